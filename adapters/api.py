@@ -142,7 +142,7 @@ class Api:
     alarming: str = r"panic:|fatal error|SIGSEGV"
     """A regular expression for log lines that no node should write."""
     compared: Collection[str] | None = None
-    """The cells in which nodes must agree (None: all). The node with the most cells is compared with the model."""
+    """The cells in which nodes must agree (None: all). Each node with other cells is compared with the model."""
     patience_s: float = 6.0
     """How long nodes may differ, without any change, before that counts as a finding."""
     settles_s: float = 0.0

@@ -9,7 +9,7 @@ import os
 import secrets
 import socket
 import struct
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -66,8 +66,7 @@ def ask_node(
 
 def log_state(address: str, port: int, log: str, timeout_s: float) -> LogState:
     """Return the state of partition 0 of ``log``, as known to this node. Raises OSError or ValueError."""
-    name = log.encode()
-    body = b"\x02" + bytes([len(name) + 1]) + name + b"\0" + bytes(3) + b"\0"  # one topic, three flags
+    body = compact_list([compact_text(log.encode()) + b"\0"]) + bytes(3) + b"\0"  # three flags
     for topic in ask_node(address, port, _METADATA, 9, body, METADATA, timeout_s)["topics"]:
         for part in topic["parts"]:
             return LogState(part["leader"], part["epoch"], tuple(part["isr"]))
@@ -181,7 +180,7 @@ class Quorum:
         if directory is None:
             raise RaftmonError(f"node {number} has not copied the cluster's metadata yet")
         host, port = controller
-        listener = b"\x02" + _text(b"CONTROLLER") + _text(host.encode()) + struct.pack(">H", port) + b"\0"
+        listener = b"\x02" + compact_text(b"CONTROLLER") + compact_text(host.encode()) + struct.pack(">Hx", port)
         voter = struct.pack(">ii", round(self._timeout_s * 1000), number) + directory + listener
         self._ask(_ADD_VOTER, 0, b"\0" + voter + b"\0")  # \0: no cluster's id
 
@@ -194,7 +193,7 @@ class Quorum:
 
     def _changeable(self) -> tuple[dict[int, bytes], dict[int, bytes]]:
         """Return ``replicas`` of a quorum that can change. One that was formatted with fixed voters is upgraded."""
-        update = b"\x02" + _text(_FEATURE) + struct.pack(">hb", _DYNAMIC, _UPGRADE) + b"\0"
+        update = b"\x02" + compact_text(_FEATURE) + struct.pack(">hb", _DYNAMIC, _UPGRADE) + b"\0"
         body = struct.pack(">i", round(self._timeout_s * 1000)) + update + b"\0\0"
         for feature in self._ask(_UPDATE_FEATURES, 1, body, f"{_DONE} results:[ name:s error:h message:s ]")["results"]:
             _check(feature)
@@ -209,9 +208,20 @@ def _check(found: Mapping[str, Any]) -> None:
         raise RaftmonError(f"Kafka's error {found['error']}: {found['message'].decode(errors='replace')}")
 
 
-def _text(data: bytes) -> bytes:
-    """A compact string of less than 127 bytes."""
-    return bytes([len(data) + 1]) + data
+def _size(count: int) -> bytes:
+    """Encode the size of a compact string or list, which is one more than ``count`` and less than 16,384."""
+    high, low = divmod(count + 1, 128)
+    return bytes([low | 128, high] if high else [low])
+
+
+def compact_text(data: bytes) -> bytes:
+    """Encode a string of a request."""
+    return _size(len(data)) + data
+
+
+def compact_list(items: Sequence[bytes]) -> bytes:
+    """Encode a list of a request."""
+    return _size(len(items)) + b"".join(items)
 
 
 CLIENT_PORT = 9092
@@ -238,9 +248,9 @@ class KafkaAdapter:
 
     Options of the cluster (Kafka's own default in brackets): ``min_isr`` 2 [1], ``flush`` 0 [0] (1: every record is
     synced before it is acknowledged), ``unclean`` false, ``session_ms`` 6000 [9000], ``lag_ms`` 3000 [30000], ``logs``
-    2 (``k0``, ``k1`` …), ``heap_mb`` 300, ``extra`` (``setting=value;setting=value``), ``server`` (the launcher that
-    ``raftmon servers install kafka`` makes), ``leads`` (whose leader a fault means: that of a log by its name, such as
-    ``k1``, or ``kv`` for registers; of ``k0`` unless it is given; or ``controller``: that of the metadata).
+    2 (``k0``, ``k1`` …), ``heap_mb`` 300, ``log_dirs`` 1, ``extra`` (``setting=value;setting=value``), ``server`` (the
+    launcher that ``raftmon servers install kafka`` makes), ``leads`` (whose leader a fault means: that of a log by its
+    name, such as ``k1``, or ``kv`` for registers; ``k0`` by default; or ``controller``: that of the metadata).
 
     Options of the clients: ``client`` (``librdkafka``, or ``java``: Kafka's own), ``acks`` all, ``idempotent`` (true
     with ``acks=all``, as in Kafka's own client; without it a record may be appended twice, which is then no anomaly),
@@ -266,6 +276,7 @@ class KafkaAdapter:
         self._session_ms = given.number("session_ms", 6000, least=100) or 0
         self._lag_ms = given.number("lag_ms", 3000, least=100) or 0
         self._heap_mb = given.number("heap_mb", 300, least=100)
+        self._log_dirs = int(given.number("log_dirs", 1, least=1, most=9) or 1)
         self._extra = given.text("extra", "") or ""
         self._logs = int(given.number("logs", 2, least=1, most=1000) or 1)
         chosen = {name: given.choice(name, *words) for name, words in _WORDS.items()}
@@ -299,13 +310,15 @@ class KafkaAdapter:
             raise InputError(f"Kafka takes no comma in the path of its data, {data}: choose another --name or --store")
         data.mkdir(parents=True, exist_ok=True)
         settings = folder / "server.properties"
-        lines = [f"{name}={value}\n" for name, value in self._settings(node, topology, data).items()]
+        log_dirs = [data] if self._log_dirs == 1 else [data / str(number) for number in range(self._log_dirs)]
+        lines = [f"{name}={value}\n" for name, value in self._settings(node, topology, log_dirs).items()]
         settings.write_text("".join(lines))
-        _format_storage(data, launcher.parent, node.index, topology.established)
+        for number, log_dir in enumerate(log_dirs):
+            _format_storage(log_dir, launcher.parent, node.index, topology.established, further=number > 0)
         heap = f"-Xmx{self._heap_mb}m -XX:+UseSerialGC -XX:TieredStopAtLevel=1"
         return NodeCommand((str(launcher), str(settings)), data, {"JVMFLAGS": heap, "LOG_DIR": str(folder)})
 
-    def _settings(self, node: Host, topology: Topology, data: Path) -> dict[str, Any]:
+    def _settings(self, node: Host, topology: Topology, log_dirs: Sequence[Path]) -> dict[str, Any]:
         voters = ",".join(f"{host.index}@{host.presented}:{PEER_PORT}" for host in topology.nodes)
         return {
             "process.roles": "broker,controller",
@@ -313,7 +326,7 @@ class KafkaAdapter:
             "controller.quorum.voters": voters,
             "listeners": f"PLAINTEXT://{node.address}:{CLIENT_PORT},CONTROLLER://{node.address}:{PEER_PORT}",
             "controller.listener.names": "CONTROLLER",
-            "log.dirs": json.dumps(str(data))[1:-1],  # properties have the same escapes
+            "log.dirs": json.dumps(",".join(map(str, log_dirs)))[1:-1],  # properties have the same escapes
             "auto.create.topics.enable": "false",
             "min.insync.replicas": self._min_isr,
             "default.replication.factor": len(topology.nodes),
@@ -413,24 +426,24 @@ def _quorum(through: Host, timeout_s: float) -> Quorum:
     return Quorum((through.address, PEER_PORT), timeout_s)
 
 
-def _format_storage(data: Path, release: Path, number: int, joins: bool) -> None:
+def _format_storage(data: Path, release: Path, number: int, joins: bool, *, further: bool) -> None:
     """What ``kafka-storage format`` does, without the seconds that a Java machine takes for it: put the cluster's first
     metadata, and who this node is, into ``data``, unless it was done before.
 
     A node that ``joins`` has another directory than any before it, by which the voters know it from its predecessor.
     ``release`` is the folder of the release, which made those metadata when it was installed. Raises InputError where
-    that has none.
+    that has none. A ``further`` log directory gets no metadata.
     """
     if (data / "meta.properties").exists():
         return
     first = release / FIRST_METADATA
     if not first.is_dir():
         raise InputError(f"{release} has no {FIRST_METADATA}: run `raftmon servers install kafka --again`")
-    directory = b"raftmon" + secrets.token_bytes(9) if joins else f"raftmon-node-{number:03}".encode()
+    directory = b"raftmon" + secrets.token_bytes(9) if joins or further else f"raftmon-node-{number:03}".encode()
     identity = base64.urlsafe_b64encode(directory).decode().rstrip("=")
     meta = f"version=1\ncluster.id={CLUSTER}\nnode.id={number}\ndirectory.id={identity}\n"
     files = {path.relative_to(first): path.read_bytes() for path in first.rglob("*") if path.is_file()}
-    for name, content in {**files, Path("meta.properties"): meta.encode()}.items():
+    for name, content in {**({} if further else files), Path("meta.properties"): meta.encode()}.items():
         (data / name).parent.mkdir(parents=True, exist_ok=True)
         with (data / name).open("wb") as file:  # synced: the power may be cut
             file.write(content)

@@ -17,6 +17,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 BATCH_HEAD = 61  # of a record batch, up to its first record
+CONTROL = 32  # the attribute of a batch that ends a transaction
 FETCH, VOTE, BEGIN_EPOCH, END_EPOCH, FETCH_SNAPSHOT = 1, 52, 53, 54, 59
 _ENDPOINTS = "endpoints:[ name:s host:s port:h ]"
 _EPOCHS = "error:h topics:[ topic:s parts:[ part:i error:h leader:i epoch:i ] ]"
@@ -63,6 +64,11 @@ METADATA = (
     "allowed:i/8-10 error:h/13"
 )
 """The response to a request for metadata."""
+FETCHED = (
+    "throttle:i error:h/7 session:i/7 topics:[ topic:s/0-12 id:u/13 "
+    "parts:[ part:i error:h high:q stable:q start:q/5 aborted:[ producer:q first:q ] preferred:i/11 records:a ] ]"
+)
+"""The response to a consumer's fetch."""
 
 _NUMBERS = {"b": ">b", "h": ">h", "i": ">i", "q": ">q"}
 _HIGHEST_API, _HIGHEST_VERSION, _LONGEST_NAME = 95, 22, 200

@@ -1,26 +1,28 @@
-"""Kafka's API for ``raftmon search``: topics with records, transactions, retention and a group that reads them.
+"""Kafka's API for ``raftmon search``: topics with records, transactions, settings, a group, and replicas that move.
 
-An object is a topic of one partition, with a replica on every broker. The brokers look at retention every half second,
-instead of every five minutes.
-
-Clients of ``confluent_kafka`` for ``raftmon search``: one that uses a topic, and a reader of whole topics.
+An object is a topic of one partition, which begins with a replica on every broker. Each record has its value as its
+key, so a compaction must keep it. The brokers apply retention and compaction every half second.
 """
 
 from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Iterator, Mapping, MutableMapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from raftmon.adapters.api import RECREATE, ApiScript
-from raftmon.search import ANY, Api, ApiObject, Call, NotDone, RequestKind
-from raftmon.setup.topology import Host
+from raftmon.adapters.base import Adapter
+from raftmon.adapters.kafka.replicas import Broker
+from raftmon.search import ANY, Api, ApiObject, Call, NotDone, RequestKind, waits_until
+from raftmon.setup.topology import Host, Topology
+from raftmon.setup.waiting import attempt
 
-_SEND_S, _CHANGE_S, _CREATE_S, _READ_S = 15.0, 10.0, 15.0, 8.0
+_SEND_S, _CHANGE_S, _CREATE_S, _READ_S, _MOVE_S = 15.0, 10.0, 15.0, 8.0, 1.0
 _NEVER_MS = 60_000
 """Records do not expire one by one: a later one could then be there without an earlier one. ``close`` ends all."""
-_PAUSE_S, _MOST = 0.1, 500
+_PAUSE_S = 0.1
 _OPEN_MS = 6000
 """How long a transaction may stay open. Then the servers abort it."""
 
@@ -32,8 +34,9 @@ class KafkaRequests:
     transactions.
     """
 
-    def __init__(self, native: Any, topic: str, kept: MutableMapping[str, Any]) -> None:
-        self._topic, self._kafka, self._kept = topic, native.module, kept
+    def __init__(self, native: Any, host: Host, target: ApiObject) -> None:
+        self._topic, self._kafka, self._kept = target.name, native.module, target.kept
+        self._host, self._hosts = host, target.hosts
         self._producer = native.producer(enable_idempotence=True, linger_ms=0, message_timeout_ms=_NEVER_MS, acks="all")
         self._admin = native.admin()
         self._native = native
@@ -63,7 +66,7 @@ class KafkaRequests:
             try:
                 yield getattr(self, f"_{request}")(arguments)
             except Exception:
-                if request != "elect":
+                if request not in ("elect", "reassign", "move"):
                     self._happened("late")
                 raise
 
@@ -76,7 +79,7 @@ class KafkaRequests:
         """Yield the offsets of records: None if the leader knows only that it has the record already."""
         delivered: list[Any] = []
         for value in values:
-            producer.produce(self._topic, value, partition=0, on_delivery=lambda *one: delivered.append(one))
+            producer.produce(self._topic, value, value, partition=0, on_delivery=lambda *one: delivered.append(one))
         producer.flush(_SEND_S)
         for error, message in delivered:
             if error is not None:
@@ -100,8 +103,10 @@ class KafkaRequests:
         if arguments["group"]:
             group = self._member().consumer_group_metadata()
             producer.send_offsets_to_transaction(self._position(arguments), group, _SEND_S)
-        end = producer.commit_transaction if arguments["end"] == "commit" else producer.abort_transaction
-        end(_SEND_S)
+        if arguments["end"] == "leave":  # the next producer aborts it, or the brokers do
+            self._transactional = None
+        else:
+            getattr(producer, f"{arguments['end']}_transaction")(_SEND_S)
         return offsets
 
     def _commit(self, arguments: Mapping[str, Any]) -> str:
@@ -146,6 +151,14 @@ class KafkaRequests:
         self._admin.elect_leaders(self._kafka.ElectionType.PREFERRED, [place]).result(_CHANGE_S)
         return "done"
 
+    def _reassign(self, arguments: Mapping[str, Any]) -> int:
+        """Give the topic these brokers, of which the first one should lead. Return Kafka's error code."""
+        return Broker(self._host, _CHANGE_S).reassign(self._topic, arguments["brokers"])
+
+    def _move(self, arguments: Mapping[str, Any]) -> Any:
+        """Move a broker's replica to its other disk. Return Kafka's error code, or None if the broker is away."""
+        return attempt(lambda: Broker(self._hosts[arguments["broker"] - 1], _MOVE_S).move(self._topic), ())[0]
+
     def create(self, config: Mapping[str, str], brokers: Sequence[int]) -> None:
         """Create the topic, once an older one of this name is gone."""
         if self._kept.get("late"):
@@ -168,34 +181,6 @@ class KafkaRequests:
         self._admin.delete_topics([self._topic])[self._topic].result(_CHANGE_S)
 
 
-def records_of(native: Any, topics: Sequence[str]) -> dict[str, dict[str, Any]]:
-    """Return what a reader of committed records gets from the first partition of each topic: value -> offset.
-
-    A value that comes twice has a list of offsets. Raises TimeoutError if a topic could not be read to its end.
-    """
-    kafka = native.module
-    found: dict[str, dict[str, Any]] = {topic: {} for topic in topics}
-    latest = kafka.admin.OffsetSpec.latest()
-    asked = native.admin().list_offsets({kafka.TopicPartition(topic, 0): latest for topic in topics})
-    left = {place.topic: end.result(_READ_S).offset for place, end in asked.items()}
-    consumer = native.consumer("raftmon", enable_partition_eof=True, enable_auto_commit=False, fetch_wait_max_ms=100)
-    with contextlib.closing(consumer):
-        consumer.assign([kafka.TopicPartition(topic, 0, kafka.OFFSET_BEGINNING) for topic in topics])
-        deadline = time.monotonic() + _READ_S
-        while left:
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"not read up to these offsets: {left}")
-            for message in consumer.consume(_MOST, _PAUSE_S):
-                topic, error = message.topic(), message.error()
-                if error is None:
-                    _add(found[topic], (message.value() or b"").decode(errors="replace"), message.offset())
-                elif error.code() != kafka.KafkaError._PARTITION_EOF:
-                    raise RuntimeError(f"{error.name()}: {error.str()}")
-                elif message.offset() >= left.get(topic, 0):  # a new leader may show the last records a bit later
-                    left.pop(topic, None)
-    return found
-
-
 def committed_of(native: Any, topics: Sequence[str]) -> dict[str, int]:
     """Return the offsets that the topics' groups have, without those that have none."""
     kafka, admin = native.module, native.admin()
@@ -215,29 +200,21 @@ def committed_of(native: Any, topics: Sequence[str]) -> dict[str, int]:
     return found
 
 
-def settings_of(native: Any, topics: Sequence[str]) -> dict[str, dict[str, str]]:
-    """Return the topics' own settings, which differ from those of the brokers."""
-    kafka = native.module.admin
-    wanted = [kafka.ConfigResource(kafka.ResourceType.TOPIC, topic) for topic in topics]
-    return {
-        resource.name: {
-            name: entry.value
-            for name, entry in answer.result(_READ_S).items()
-            if entry.source == kafka.ConfigSource.DYNAMIC_TOPIC_CONFIG.value
-        }
-        for resource, answer in native.admin().describe_configs(wanted).items()
-    }
-
-
-def _add(cells: dict[str, Any], value: str, offset: int) -> None:
-    known = cells.get(value)
-    cells[value] = offset if known is None else [*(known if isinstance(known, list) else [known]), offset]
+def _cells(records: Iterable[tuple[int, str]]) -> dict[str, Any]:
+    """Return the offset of each value. A value that comes twice has a list of offsets."""
+    offsets = defaultdict(list)
+    for offset, value in records:
+        offsets[value].append(offset)
+    return {value: found if len(found) > 1 else found[0] for value, found in offsets.items()}
 
 
 _ASK_S = 4.0
 _SHORT_MS = 2000
 _GROUP, _SETTINGS = "group", "settings"
-_TIMERS = {"log.retention.check.interval.ms": 500, "log.initial.task.delay.ms": 500, "log.segment.delete.delay.ms": 500}
+_TIMERS = {
+    "log.retention.check.interval.ms": 500, "log.initial.task.delay.ms": 500, "log.segment.delete.delay.ms": 500,
+    "log.cleaner.backoff.ms": 500, "log.cleaner.min.cleanable.ratio": 0.01,
+}  # fmt: skip
 
 
 def _settings(shape: Mapping[str, Any]) -> dict[str, str]:
@@ -281,34 +258,44 @@ class KafkaDeclaration(Api):
         "retention_ms": [None, _SHORT_MS],
         "segment_ms": [None, None, 20],
         "max_message_bytes": [None, None, 500_000],
+        "cleanup_policy": [None, None, None, "compact,delete"],
+        "segment_index_bytes": [None, None, None, 120],
+        "index_interval_bytes": [None, None, 0],
     }
     requests = {
         "send": RequestKind(10, times=(1, 20, 60)),
         "retain": RequestKind(1, {"retention_ms": [None, _SHORT_MS]}),
         "delete_records": RequestKind(1, {"before": ["middle", "last", "end"]}),
         "elect": RequestKind(0.5),
+        "reassign": RequestKind(1, {"brokers": [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 2], [3, 2]]}),
+        "move": RequestKind(1, {"broker": [1, 2, 3]}),
         "transaction": RequestKind(
-            2, {"count": [1, 5, 20], "end": ["commit", "commit", "abort"], "group": [False, True]}
+            2, {"count": [1, 5, 20], "end": [*["commit"] * 4, "abort", "abort", "leave"], "group": [False, True]}
         ),
         "commit": RequestKind(2, times=(1, 1, 5)),
     }
-    together = ((("send", {}, 20), ("delete_records", {"before": "end"}, 1), ("send", {}, 1)),)
+    together = (
+        (("send", {}, 20), ("delete_records", {"before": "end"}, 1), ("send", {}, 1)),
+        (("delete_records", {"before": "end"}, 1), ("move", {}, 1)),
+        (("reassign", {"brokers": [3, 2]}, 1), ("send", {}, 20), ("reassign", {"brokers": [1, 2, 3]}, 1)),
+    )
     faults = {"restart-all": 5, "roll": 1, "restart": 2, "kill": 2, "cut": 2, "stop": 1}  # a roll takes half a minute
     alarming = r"FATAL|Encountered fatal fault"
-    compared = ()  # each client is sent on to the leader
+    compared = ()  # each replica applies retention by itself
     patience_s = 10.0
+    clusters = 1  # a broker's start takes many seconds of a CPU
     finds_s = 20.0
     settles_s = 4.0
     script = SCRIPT
     in_order = True  # all are appended to one log, by one client after the other
 
     def options(self, settings: Mapping[str, Any]) -> dict[str, Any]:
-        """Return settings with which the brokers apply retention soon."""
-        return {"extra": ";".join(f"{name}={value}" for name, value in {**_TIMERS, **settings}.items())}
+        """Return settings with which the brokers apply retention soon, and have two disks."""
+        return {"log_dirs": 2, "extra": ";".join(f"{name}={value}" for name, value in {**_TIMERS, **settings}.items())}
 
     def connect(self, host: Host, target: ApiObject) -> KafkaRequests:
         """Return clients that find the cluster through this broker."""
-        return KafkaRequests(self.adapter.native(host, _ASK_S), target.name, target.kept)
+        return KafkaRequests(self.adapter.native(host, _ASK_S), host, target)
 
     def create(self, client: KafkaRequests, target: ApiObject) -> None:
         """Create the topic."""
@@ -318,15 +305,24 @@ class KafkaDeclaration(Api):
         """Delete the topic."""
         client.remove()
 
+    def ready(self, adapter: Adapter, host: Host, topology: Topology, timeout_s: float) -> bool:
+        """Whether the broker serves, and all of its replicas are in sync."""
+        broker = Broker(host, _ASK_S)
+        serves = adapter.ready(host, topology, timeout_s)
+        return serves and waits_until(lambda: all(broker.in_sync().values()), timeout_s, _PAUSE_S)
+
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
-        """Return what a reader gets who finds the cluster through this broker."""
+        """Return the records and settings of the broker's own replicas, and the offsets of their groups."""
+        broker = Broker(host, _ASK_S)
+        own = sorted(broker.in_sync().keys() & set(names))
+        waits_until(lambda: broker.records(own) is not None, _READ_S, _PAUSE_S)  # a transaction may still be open
+        found = {name: _cells(records) for name, records in broker.records(own).items()}
         with contextlib.closing(self.adapter.native(host, _ASK_S)) as native:
-            found = records_of(native, names)
-            for name, offset in committed_of(native, names).items():
+            for name, offset in committed_of(native, [*found]).items():
                 found[name][_GROUP] = offset
-            for name, settings in settings_of(native, names).items():
-                found[name][_SETTINGS] = settings
-        return {name: {cell: (offset, None) for cell, offset in found[name].items()} for name in names}
+        for name, settings in broker.settings(found).items():
+            found[name][_SETTINGS] = settings
+        return {name: {cell: (value, None) for cell, value in cells.items()} for name, cells in found.items()}
 
     def begin(self, shape: Mapping[str, Any]) -> dict[str, Any]:
         """Return the state of an empty topic."""

@@ -13,7 +13,16 @@ from typing import Any, NamedTuple
 import lz4.frame
 import zstandard
 
-from raftmon.adapters.kafka.codec_layouts import BATCH_HEAD, METADATA, Reader, batches, begins_request, records_in
+from raftmon.adapters.kafka.codec_layouts import (
+    BATCH_HEAD,
+    CONTROL,
+    FETCHED,
+    METADATA,
+    Reader,
+    batches,
+    begins_request,
+    records_in,
+)  # fmt: skip
 from raftmon.driver.traffic.captures import Traffic
 from raftmon.driver.traffic.conversation import CLIENT, SizedConversation
 from raftmon.driver.traffic.logs import ObservedLogs, Record
@@ -25,7 +34,6 @@ _PRODUCE, _FETCH, _METADATA, _DELETE_TOPICS, _DELETE_RECORDS = 0, 1, 3, 20, 21
 _HANDSHAKES = (3, 17, 18)  # requests that begin a connection: Metadata, SaslHandshake, ApiVersions
 _HEAD = 14  # of a request, up to the client's name
 _LARGEST = 1 << 27
-_CONTROL = 32
 
 
 class _Command(NamedTuple):
@@ -49,8 +57,7 @@ COMMANDS = {
         "replica:i/0-14 wait:i least:i most:i isolation:b session:i/7 session_epoch:i/7 "
         "topics:[ topic:s/0-12 id:u/13 parts:[ part:i epoch:i/9 offset:q last_epoch:i/12 start:q/5 most:i ] ] "
         "forgotten:[/7 topic:s/0-12 id:u/13 parts:n ] rack:s/11",
-        "throttle:i error:h/7 session:i/7 topics:[ topic:s/0-12 id:u/13 "
-        "parts:[ part:i error:h high:q stable:q start:q/5 aborted:[ producer:q first:q ] preferred:i/11 records:a ] ]",
+        FETCHED,
     ),
     _METADATA: _Command(13, 9, "", METADATA),
     _DELETE_TOPICS: _Command(6, 4, "names:[/0-3 topic:s ] topics:[/6 topic:s id:u ]", ""),
@@ -91,7 +98,7 @@ def read_batches(data: bytes) -> _Batches:
     for batch in batches(data):
         next_offset = batch.end
         packing = batch.attributes & 7
-        if batch.attributes & _CONTROL:
+        if batch.attributes & CONTROL:
             continue
         if packing and packing not in _UNPACK:
             unread += batch.records

@@ -76,9 +76,12 @@ def _wrong(one: ProgramObject, views: Mapping[str, View], compared: Collection[s
         if mine != theirs:
             yield Wrong(FindingKind.DIFFER, _difference(first, mine, name, theirs), one.number)
             return
-    found = one.states.wrong({cell: value for cell, (value, _) in held[first].items()}, time.time())
-    if found is not None:
-        yield Wrong(*found, one.number)
+    own = [name for name in held if compared is not None and held[name].keys() - {*compared}]
+    for name in own or [first]:
+        found = one.states.wrong({cell: value for cell, (value, _) in held[name].items()}, time.time())
+        if found is not None:
+            yield Wrong(found[0], f"on {name}, {found[1]}" if len(own) > 1 else found[1], one.number)
+            return
 
 
 def _difference(first: str, one: Cells, second: str, other: Cells) -> str:

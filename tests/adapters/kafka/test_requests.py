@@ -21,14 +21,18 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         {"request": "send"},
         {"request": "delete_records", "arguments": {"before": "middle"}},
         {"request": "elect"},
+        {"request": "move", "arguments": {"broker": 2}},
         {"fault": "settle"},  # a client has six seconds between two faults
         {"request": "transaction", "arguments": {"count": 5, "end": "commit", "group": True}},
         {"request": "transaction", "arguments": {"count": 5, "end": "abort", "group": True}},
         {"fault": "settle"},
         {"request": "commit", "times": 5},
+        {"request": "reassign", "arguments": {"brokers": [3, 2]}},
         {"request": "send"},
-        objects=[{"retention_ms": None, "segment_ms": 20}], copies=2,
+        objects=[{"retention_ms": None, "segment_ms": 20, "cleanup_policy": "compact,delete"}], copies=2,
     )  # fmt: skip
     assert result.wrong == []
     assert result.made == result.judged
     assert result.made
+    for step in ("move {'broker': 2}", "reassign {'brokers': [3, 2]}"):
+        assert [line for line in result.trace if f"{step} -> 0" in line], result.trace
