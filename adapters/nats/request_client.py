@@ -10,7 +10,7 @@ import contextlib
 import select
 import socket
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, MutableMapping, Sequence
 from typing import Any, NamedTuple
 
 import orjson
@@ -151,7 +151,8 @@ class NatsConnection:
     def snapshot(self, stream: str) -> tuple[dict[str, Any], list[bytes]]:
         """Return the description of a backup of a stream, and its parts. Raises NotDone if it is refused."""
         until, parts = time.monotonic() + _SNAPSHOT_S, list[bytes]()
-        order = {"deliver_subject": f"{self._inbox}.0", "chunk_size": 65536}
+        order = {"deliver_subject": f"{self._inbox}.backup.0", "chunk_size": 65536}
+        self.socket.sendall(f"SUB {order['deliver_subject']} 2\r\n".encode())  # a wildcard makes the server wait 2 s
         number = self.send(f"$JS.API.STREAM.SNAPSHOT.{stream}", orjson.dumps(order))
         about: dict[str, Any] | None = None
         over = False
@@ -174,7 +175,7 @@ class NatsConnection:
 class NatsRequests:
     """A client of one stream. ``ask`` returns ``["no", err_code]`` where JetStream refuses."""
 
-    def __init__(self, host: Host, stream: str, kept: Mapping[str, Any]) -> None:
+    def __init__(self, host: Host, stream: str, kept: MutableMapping[str, Any]) -> None:
         self.wire = NatsConnection(host)
         self.socket = self.wire.socket
         self._stream, self._kept = stream, kept
@@ -272,8 +273,22 @@ class NatsRequests:
             pass
         return [delivery(reply)[1] for reply in replies]
 
-    def _restore(self, _arguments: Mapping[str, Any]) -> Any:
-        about, parts = self.wire.snapshot(self._stream)
+    def _backup(self, a: Mapping[str, Any]) -> Any:
+        """Keep a backup for a later restore, if it has what is ``held``. A deposed leader may send an older state."""
+        try:
+            about, parts = self.wire.snapshot(self._stream)
+        except OSError as error:
+            raise NotDone(f"no backup: {error}") from error
+        held, shape = a["held"], a["held"]["shape"]
+        wanted = held["last"], len(held["messages"]), shape["max_msgs"], shape["max_msgs_per_subject"]
+        state, config = about["state"], about["config"]
+        if (state["last_seq"], state["messages"], config["max_msgs"], config["max_msgs_per_subject"]) != wanted:
+            return ["no", "another state"]
+        self._kept["backup"] = about, parts
+        return "done"
+
+    def _restore(self, a: Mapping[str, Any]) -> Any:
+        about, parts = self._kept["backup"] if a.get("earlier") else self.wire.snapshot(self._stream)
         _result(self.wire.api(f"STREAM.DELETE.{self._stream}", timeout_s=_CHANGE_S))
         order = {"config": about["config"], "state": about["state"]}
         answer = self._renewed("RESTORE", self._stream, order)

@@ -54,6 +54,8 @@ def replicas_of(host: Host, names: Sequence[str]) -> dict[str, Held | None]:
     status = http_json(f"{host.address}:{MONITOR_PORT}", "/jsz?accounts=true&streams=true&config=true", _READ_S)
     if status is None:
         raise RuntimeError("no answer from its monitoring port")
+    if not status.get("meta_cluster", {"leader": host.name}).get("leader"):
+        raise RuntimeError("the servers have no leader")
     accounts = status.get("account_details") or []
     streams = {one["name"]: one for account in accounts for one in account.get("stream_detail") or []}
     servers = status.get("meta_cluster", {}).get("cluster_size", 1)
@@ -176,9 +178,9 @@ _MOST_ACKNOWLEDGED = 400
 class NatsDeclaration(Api):
     """An object is a stream, which a second one may mirror or have as its source.
 
-    A state has its shape, the last sequence, and the messages by theirs. ``removed`` has the messages that are only in
-    the copy, if it got them in time: deletes, purges and limits of a stream do not reach its copies
-    (https://docs.nats.io/nats-concepts/jetstream/source_and_mirror).
+    A state has its shape, the last sequence, and the messages by theirs. ``backup`` has these at the last backup, which
+    an ``earlier`` restore brings back. ``removed`` has the messages that are only in the copy, if it got them in time:
+    deletes, purges and limits do not reach copies (https://docs.nats.io/nats-concepts/jetstream/source_and_mirror).
 
     The subjects are also the keys of a bucket, as https://github.com/nats-io/nats-architecture-and-design/blob/main/adr/ADR-8.md
     describes it: ``publish`` puts a value, ``publish_if`` updates a revision, ``max_msgs_per_subject`` is the history,
@@ -207,7 +209,8 @@ class NatsDeclaration(Api):
         "remove_key": RequestKind(1.5, {"subject": ["a", "b", "c"], "purge": [False, True]}),
         "consume": RequestKind(2, {"count": [1, 5, 20]}),
         "elect": RequestKind(1.5, {"of": ["stream", "stream", "consumer"]}),
-        "restore": RequestKind(0.7, risky=True, private=True),
+        "backup": RequestKind(2),
+        "restore": RequestKind(0.7, {"earlier": [False, True, True]}, risky=True, private=True),
     }
     together = (
         (("publish", {"subject": "a"}, 60), ("delete", {"message": "last"}, 1)),
@@ -215,6 +218,7 @@ class NatsDeclaration(Api):
         (("update", {"limit": "max_msgs", "value": 50}, 1), ("publish", {}, 60)),
         (("publish", {}, 5), ("consume", {"count": 5}, 1), ("elect", {}, 1), ("consume", {"count": 5}, 1)),
     )
+    meanwhile = {"upgrade-all": (("restore", {"earlier": True}, 1),)}  # a backup of the other release
     patience_s = 15.0
     clusters = 8
     compared = ("state",)
@@ -263,6 +267,10 @@ class NatsDeclaration(Api):
             a |= {"value": f"{number}.", "expect": _last_of(state, a["subject"]) + (a["expect"] == "wrong")}
         if request == "update":
             a["shape"] = {**state["shape"], a["limit"]: a["value"]}
+        if request == "backup":
+            a["held"] = self.copied({name: state[name] for name in ("shape", "last", "messages")})
+        if request == "restore":  # a copy would not go back with its origin
+            a["earlier"] = a.get("earlier") and "backup" in state and "removed" not in state
         return a
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
@@ -299,8 +307,10 @@ class NatsDeclaration(Api):
             return len(hit)
         if request == "consume" and refused is None:
             return _consumed(state, response)
+        if request == "backup" and response == "done":
+            state["backup"] = arguments["held"]
         if request == "restore":
-            state["acknowledged"] = []
+            state.update(self.copied(state["backup"]) if arguments.get("earlier") else {}, acknowledged=[])
         if request == "update":
             if refused is not None:
                 return response  # by a rule that the model does not have

@@ -168,7 +168,7 @@ def played_programs(system: str, arguments: argparse.Namespace) -> dict[str, Any
              "--store", f"{arguments.store}", "--output", f"{arguments.store / 'upgrade-check.py'}"]  # fmt: skip
     result = search_programs(search.parser().parse_args(words)).value
     for one in result["found"]:
-        if any(step.get("fault") == "upgrade" for step in one["program"]["steps"]):  # else one version has it alone
+        if any("upgrade" in step.get("fault", "") for step in one["program"]["steps"]):  # else one version has it alone
             return {"answer": UpgradeVerdict.UNSAFE, "why": f"{one['kind']}: {one['text']}", "run": one.get("file")}
     missing = [*result["vanished"], *result["unconfirmed"], *result["failed"]]
     if result["interrupted"] or missing:

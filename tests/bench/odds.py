@@ -66,22 +66,31 @@ def parts(api: Api, program: Program) -> Iterator[Program]:
         yield program.alone(index, 1)
 
 
-def can_show(api: Api, program: Program, fault: KnownFault) -> bool:
-    """Whether a drawn program has what a known bug needs."""
+def can_show(api: Api, part: Program, fault: KnownFault) -> bool:
+    """Whether one of the ``parts`` of a drawn program has what a known bug needs."""
     (shape,) = fault.program.objects
     needed = {name: value for name, value in shape.items() if value != simplest(api, name)}
-    return fault.program.settings.keys() <= program.settings.keys() and any(
-        needed.items() <= part.objects[0].items() and has_all(api, part.steps, fault.program.steps)
-        for part in parts(api, program)
-    )
+    settings = fault.program.settings.keys() <= part.settings.keys() and needed.items() <= part.objects[0].items()
+    return settings and has_all(api, part.steps, fault.program.steps)
 
 
-def chances(system: str, programs: int) -> list[tuple[KnownFault, float]]:
-    """Return the known bugs of a system, each with the share of the drawn programs that have what it needs."""
-    api = declared_api(system)
-    drawer = ProgramDrawer(api, Random(1))
-    drawn = [drawer.program(drawer.settings()) for _ in range(programs)]
-    return [(fault, sum(can_show(api, one, fault) for one in drawn) / programs) for fault in known_faults(system)]
+def chances(system: str, programs: int, enough: int | None = None) -> list[tuple[KnownFault, float]]:
+    """Return the known bugs of a system, each with the share of the drawn programs that have what it needs.
+
+    No more programs are drawn when each bug has ``enough`` of them. Those for bugs that need an upgrade have upgrades.
+    """
+    api, known = declared_api(system), list(known_faults(system))
+    found = []
+    for other in dict.fromkeys(fault.program.other for fault in known):
+        drawer = ProgramDrawer(api, Random(1), other=other)
+        faults = [one for one in known if one.program.other == other]
+        counts, drawn = [0] * len(faults), 0
+        while drawn < programs and (enough is None or min(counts) < enough):
+            of_one, drawn = list(parts(api, drawer.program(drawer.settings()))), drawn + 1
+            for number, fault in enumerate(faults):
+                counts[number] += any(can_show(api, part, fault) for part in of_one)
+        found += [(fault, count / drawn) for fault, count in zip(faults, counts, strict=True)]
+    return found
 
 
 def main() -> int:

@@ -117,14 +117,13 @@ class Nodes:
         with ThreadPoolExecutor(max(len(chosen), 1)) as pool:
             return list(pool.map(do, chosen))
 
-    def upgrade(self, name: str) -> None:
-        """Stop a node with SIGTERM, and start the release ``other`` on its data. Raises Unavailable if it is None."""
-        if self.other is None:
+    def upgrade(self, *names: str) -> None:
+        """Stop nodes with SIGTERM, and start the release ``other`` on their data. Raises Unavailable if it is None."""
+        if (other := self.other) is None:
             raise Unavailable("the program names no other release")
-        self.resume(name)
-        self.stops[name] += 1
-        self.cluster.upgrade(name, self.other)
-        self._down.discard(name)
+        self.end(*names, gently=True)
+        self.each(lambda name: self.cluster.upgrade(name, other), names)
+        self._down.difference_update(names)
 
     def wipe(self, name: str) -> None:
         """Kill a node, and restart it as the same member with an empty disk."""
@@ -241,6 +240,7 @@ FAULTS: Mapping[str, Callable[[Nodes, Order], None]] = {
     "flap": _flap,
     "swap": _swap,
     "upgrade": lambda nodes, order: nodes.upgrade(order[0]),
+    "upgrade-all": lambda nodes, order: nodes.upgrade(*order),
     "wipe": lambda nodes, order: nodes.wipe(order[0]),
     "replace": lambda nodes, order: nodes.replace(order[0]),
     "heal": lambda nodes, _order: nodes.heal(),
@@ -248,9 +248,7 @@ FAULTS: Mapping[str, Callable[[Nodes, Order], None]] = {
     "wait": lambda _nodes, _order: time.sleep(_WAIT_S),
 }
 
-ENDS_WELL = frozenset(
-    {"heal", "restart", "restart-all", "stop-all", "restart-others", "roll", "flap", "wipe", "replace", "upgrade"}
-)
+ENDS_WELL = FAULTS.keys() - {"kill", "stop", "pause", "cut", "start", "swap", "settle", "wait"}
 """The faults after which all nodes run again."""
 _RENEWING = frozenset({"wipe", "replace"})
 """The faults after which a node copies its data from the others, which must all run. A leader is never wiped."""

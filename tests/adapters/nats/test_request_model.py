@@ -85,3 +85,19 @@ def test_a_consumer_delivers_no_acknowledged_message_again() -> None:
     assert client.ask("delete", "done", message="middle") is None
     assert client.ask("consume", [3, 5], count=2) is None
     assert "[5], whose acknowledgement was confirmed" in str(client.ask("consume", [5, 6], count=2))
+
+
+def test_an_earlier_backup_brings_back_what_the_stream_had() -> None:
+    client = Client()
+    first, second = ["a", "1."], ["a", "4."]
+    assert client.ask("publish", 1, subject="a") is None
+    assert client.ask("backup", "done") is None
+    assert client.ask("delete", "done", message="last") is None
+    assert client.ask("publish", 2, subject="a") is None
+    assert client.ask("backup", ["no", "another state"]) is None
+    assert client.ask("restore", "done", earlier=False) is None
+    assert client.wrong(m2=second) is None
+    assert client.ask("restore", "done", earlier=True) is None
+    assert client.wrong(m1=first) is None
+    assert client.wrong() is FindingKind.LOST
+    assert client.wrong(m1=first, m2=second) is FindingKind.BACK

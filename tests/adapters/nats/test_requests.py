@@ -64,9 +64,13 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         {"request": "update", "arguments": {"limit": "max_msgs", "value": 10}},
         {"request": "publish", "arguments": PUBLISH, "times": 5},
         {"request": "restore"},
+        {"request": "backup"},
+        {"request": "delete", "arguments": {"message": "last"}},
+        {"request": "restore", "arguments": {"earlier": True}},
         {"request": "publish", "arguments": PUBLISH},
         objects=[STREAM], copies=2,
     )  # fmt: skip
     assert result.wrong == [], result.trace
     assert (result.made, result.judged) == (2, 2), result.trace
+    assert [line for line in result.trace if "restore {'earlier': True} -> done" in line], result.trace
     assert [line for line in result.trace if " consume " in line and "-> [2, 3, 4, 5, 6]" in line], result.trace
