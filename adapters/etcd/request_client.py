@@ -121,7 +121,7 @@ class EtcdRequests(EtcdApi):
         if request in _OF_LEASES:
             return _OF_LEASES[request](ID=a["lease"], **({"TTL": a["ttl_s"]} if request == "grant" else {}))
         if request == "compact":
-            return rpc_pb2.CompactionRequest(revision=a["revision"])
+            return rpc_pb2.CompactionRequest(revision=a["revision"], physical=a.get("physical"))
         compare = [
             rpc_pb2.Compare(
                 result="EQUAL", target="VERSION", version=one["version"], key=self._prefix + one["key"].encode()

@@ -150,7 +150,9 @@ def _words(request: str, a: Mapping[str, Any]) -> list[str] | None:
         return ["del" if request == "delete" else "get", *keys, *_of_read(a)]
     if request == "grant" and not a["negative"]:  # etcdctl does not choose ids
         return ["lease", "grant", str(a["ttl_s"])]
-    return {"revoke": ["lease", "revoke", "{lease}"], "compact": ["compact", str(a.get("revision"))]}.get(request)
+    if request == "compact":
+        return ["compact", str(a["revision"]), *["--physical"] * a.get("physical", False)]
+    return ["lease", "revoke", "{lease}"] if request == "revoke" else None
 
 
 def _of_read(a: Mapping[str, Any]) -> Iterator[str]:
@@ -265,7 +267,7 @@ class EtcdDeclaration(Api):
         "revoke": RequestKind(2, {"lease": [0, 1]}),
         "watch": RequestKind(6, {"revision": ["oldest", "old", "last"]}, reads=True),
         "progress": RequestKind(2, {"revision": ["oldest", "old", "last"]}, reads=True),
-        "compact": RequestKind(1, {"revision": ["last", "last", "old"]}),
+        "compact": RequestKind(1, {"revision": ["last", "last", "old"], "physical": [False, False, True]}),
         "write_many": RequestKind(0.1, {"count": [_FEW, _MANY]}),
         "slow_watch": RequestKind(0.1),
     }
@@ -277,6 +279,7 @@ class EtcdDeclaration(Api):
     }  # fmt: skip
     together = (
         (("delete", {}, 1), _COMPACTED),
+        (("put", {}, 1), ("delete", {"range": _EVERYTHING}, 1), _COMPACTED),
         (("txn", {}, 1), _COMPACTED),
         (("put", {"lease": 0}, 1), ("get", {}, 1)),
     )
@@ -285,7 +288,7 @@ class EtcdDeclaration(Api):
     thresholds = {
         "snapshot-count": [20, 100],
         "experimental-snapshot-catchup-entries": [5, 50],
-        "backend-batch-interval": ["1ms", "1s", "30s", "30s"],
+        "backend-batch-interval": ["10ms", "1s", "30s", "30s"],
         "experimental-compaction-batch-limit": [1, 1, 1, 10],
         "experimental-compaction-sleep-interval": ["300ms"],
         "experimental-corrupt-check-time": ["1s"],

@@ -71,6 +71,7 @@ class ProgramSearch:
         known = list(known_faults(system))
         if strange := {*given.hide} - {one.name for one in known}:
             raise InputError(f"--hide {min(strange)}: {system} has no such known bug with a program")
+        known = [one for one in known if one.program.other in (None, given.upgrade_to)]
         here = known and given.dask is None  # Dask's workers have servers of their own
         version = resolve(self.subject.affected).version if here else ""
         mends = {name: loaded.scenario.fixed_in for name, loaded in scenarios().items()}
@@ -251,10 +252,12 @@ def _print(result: SearchedPrograms) -> None:
     judged = f"{result.judged:,} of {result.objects:,} objects judged by the model to the end"
     again = f"; {result.again} programs showed a finding of before" if result.again else ""
     print(f"{result.programs:,} programs in {result.seconds:,.0f} s, {rate:.0f} per minute; {judged}{again}")
-    for text in result.vanished:
-        print_finding(verdict_of(False, None), text, ())
-    for text in result.unconfirmed:
-        print_finding("not confirmed, as the search was ended", text, ())
+    open_ = {verdict_of(False, None): result.vanished, "not confirmed, as the search was ended": result.unconfirmed}
+    for verdict, texts in open_.items():
+        for kind in FindingKind:
+            if alike := [text for text in texts if f" steps: {kind}: " in text]:
+                more = [("more", f"{len(alike) - 1} of this kind, which --json lists")] if alike[1:] else []
+                print_finding(verdict, alike[0], more)
     for text in result.failed:
         print(f"raftmon itself failed: {text}")
     if result.interrupted:

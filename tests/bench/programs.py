@@ -4,7 +4,8 @@ Each row of ``GOALS`` is a release, and how many seeds must find something there
 minutes. The rows of a release share its searches. These know the other bugs of the library, but not those of the rows
 (``--hide``), or none at all (``--blind``): then known bugs only name what was found. Each search is a line of
 ``searched_programs.jsonl`` beside this file, with the commit and the number of processors: the same command goes on
-where it was interrupted, on any machine. ``--again`` forgets them.
+where it was interrupted, on any machine. ``--again`` forgets them. A search ends when it has found what its rows want,
+and a release is left when enough seeds have. The shortest program of each seed should have at most five steps.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ import time
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
+
+from raftmon.driver.trials.programs.shrinking import SHORT
 
 KEPT = Path(__file__).with_name("searched_programs.jsonl")
 
@@ -52,10 +55,8 @@ GOALS = (
 )
 
 
-def searched(
-    server: str, seed: int, minutes: float, shrink: float, bugs: Collection[str], *, first: bool = False
-) -> dict[str, Any]:
-    """Search once for these bugs ("" is any), in a folder that is gone afterwards. If ``first``, end with the last one.
+def searched(server: str, seed: int, minutes: float, shrink: float, bugs: Collection[str]) -> dict[str, Any]:
+    """Search once until these bugs are found ("" is any), in a folder that is gone afterwards.
 
     Raises SystemExit if the search failed or was interrupted.
     """
@@ -70,7 +71,7 @@ def searched(
         ]  # fmt: skip
         search = subprocess.Popen(words, cwd=folder, stdout=subprocess.PIPE, text=True)
         ended = False
-        while first and not ended and search.poll() is None:
+        while not ended and search.poll() is None:
             time.sleep(0.5)
             found = [path.read_text() for path in Path(folder).glob("found-*.py")]
             if ended := all(any(bug in text for text in found) for bug in bugs):
@@ -87,9 +88,9 @@ def searched(
         for one in result["found"]
     ]  # fmt: skip
     return {
-        "server": server, "seed": seed, "minutes": minutes, "programs": result["programs"], "found": rows,
-        "vanished": len(result["vanished"]), "failed": result["failed"], "took_s": round(time.monotonic() - began),
-        "commit": commit, "processors": os.cpu_count(),
+        "server": server, "seed": seed, "minutes": minutes, "shrink": shrink, "programs": result["programs"],
+        "found": rows, "vanished": len(result["vanished"]), "failed": result["failed"],
+        "took_s": round(time.monotonic() - began), "commit": commit, "processors": os.cpu_count(),
     }  # fmt: skip
 
 
@@ -103,14 +104,15 @@ def table(rows: Sequence[Mapping[str, Any]], goals: Sequence[Goal]) -> tuple[lis
         hits = [after_s for after_s in first if after_s is not None and after_s <= goal.minutes * 60]
         good = len(hits) >= goal.least if goal.least else not hits and len(mine) == goal.seeds
         reached = reached and good
-        steps = sorted(one["steps"] for ours in found for one in ours)
+        steps = [min(one["steps"] for one in ours) for ours in found if ours]
         known = sorted({one["known"] or "new" for ours in found for one in ours})
         when = ", ".join("-" if after_s is None else f"{after_s:.0f} s" for after_s in first) or "not searched"
         wanted = f"{goal.least} of {goal.seeds} within {goal.minutes:g} min" if goal.least else "none"
         lines.append(
             f"{'  ' if good else '! '}{goal.server:<14}{len(hits)} of {len(mine)} seeds (wanted: {wanted}): {when}; "
-            f"steps {steps}; {goal.bug or ', '.join(known) or 'nothing'}; {sum(row['programs'] for row in mine)} "
-            f"programs, {sum(row['vanished'] for row in mine)} not repeatable"
+            f"steps {steps}{'' if max(steps, default=0) <= SHORT else ' (too many)'}; "
+            f"{goal.bug or ', '.join(known) or 'nothing'}; {sum(row['programs'] for row in mine)} programs, "
+            f"{sum(row['vanished'] for row in mine)} not repeatable"
         )
     return lines, reached
 
@@ -120,8 +122,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("servers", nargs="*", help="only these rows: nats@2.15.3")
     parser.add_argument("--seeds", type=int, default=99, help="only the first so many seeds")
-    parser.add_argument("--shrink", type=float, default=3, metavar="M", help="minutes to make each finding short")
-    parser.add_argument("--first", action="store_true", help="end a search as soon as it has reached its goals")
+    parser.add_argument("--shrink", type=float, default=5, metavar="M", help="minutes to make each finding short")
     parser.add_argument("--again", action="store_true", help="forget what was done")
     given = parser.parse_args()
     if given.again:
@@ -133,11 +134,11 @@ def main() -> int:
     done = {(row["server"], row["seed"]) for row in rows}
     for seed in range(1, given.seeds + 1):
         for goal in goals:
-            if seed > goal.seeds or (goal.server, seed) in done:
+            ours = [one for one in goals if one.server == goal.server]
+            if seed > goal.seeds or (goal.server, seed) in done or table(rows, ours)[1]:
                 continue
             done.add((goal.server, seed))
-            bugs = {one.bug for one in goals if one.server == goal.server}
-            rows.append(searched(goal.server, seed, goal.minutes, given.shrink, bugs, first=given.first))
+            rows.append(searched(goal.server, seed, goal.minutes, given.shrink, {one.bug for one in ours}))
             with KEPT.open("a") as file:
                 file.write(json.dumps(rows[-1]) + "\n")
             print(*table(rows, goals)[0], "", sep="\n", flush=True)

@@ -85,7 +85,7 @@ def _with_simplest(api: Api, program: Program, index: int, argument: tuple[str, 
     (request, name), program = argument, deepcopy(program)
     for step in program.steps:
         if isinstance(step, RequestStep) and step.object == index:
-            for kind, arguments in _parts_of(step):
+            for kind, arguments in parts_of(step):
                 if kind == request and name in arguments:
                     arguments[name] = simplest(api, name, request)
     return program
@@ -102,7 +102,7 @@ def _without(api: Api, program: Program, index: int, name: str) -> Program:
             return step.kind != name
         if step.object != index:
             return True
-        return name not in dict(_parts_of(step)) and not _sets(api, step, name)
+        return name not in dict(parts_of(step)) and not _sets(api, step, name)
 
     return replace(program, objects=tuple(objects), steps=tuple(filter(kept, program.steps)))
 
@@ -115,7 +115,7 @@ def _sets(api: Api, step: Step, name: str) -> bool:
     return created or name in [value for value in step.arguments.values() if isinstance(value, str)]
 
 
-def _parts_of(step: RequestStep) -> Iterator[tuple[str, Any]]:
+def parts_of(step: RequestStep) -> Iterator[tuple[str, Any]]:
     """Yield a request and those in it, with their arguments. A transaction has a list of such pairs."""
     waiting: list[Any] = [[step.request, step.arguments]]
     while waiting:
@@ -133,7 +133,7 @@ def cause_of(api: Api, program: Program, kind: FindingKind) -> Cause:
     usual = max(api.requests, key=lambda name: api.requests[name].weight)
     shape = {name for one in program.objects for name, value in one.items() if value != simplest(api, name)}
     shape |= {name for name in api.shape for step in program.steps if _sets(api, step, name)}
-    asked = [part for step in program.steps if isinstance(step, RequestStep) for part in _parts_of(step)]
+    asked = [part for step in program.steps if isinstance(step, RequestStep) for part in parts_of(step)]
     odd = frozenset(
         (request, name) for request, arguments in asked for name, value in arguments.items()
         if (values := _values(api, name, request)) and value != values[0]

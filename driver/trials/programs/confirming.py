@@ -22,7 +22,7 @@ from raftmon.driver.trials.programs.findings import FindingKind, Sign, Wrong, wo
 from raftmon.driver.trials.programs.findings import short as in_short
 from raftmon.driver.trials.programs.playing import PlayedProgram
 from raftmon.driver.trials.programs.program import Program, RequestStep, Step
-from raftmon.driver.trials.programs.shrinking import Shrinker, with_plain_faults
+from raftmon.driver.trials.programs.shrinking import SHORT, Shrinker, with_plain_faults
 
 _COPIES = 8
 _PLAYS = 4
@@ -36,7 +36,6 @@ are for a rare race."""
 _RARE = 4  # a finding that needs more repeats than this to show again waits for the others
 _LONGER = 2  # longer programs that are tried if the shortest one no longer shows the finding
 _OF_BUSY_MACHINES = (FindingKind.SILENT, FindingKind.FAILED)  # these must show more than once again
-_SHORT = 5  # steps: a program that stays longer has requests that the finding does not need
 
 
 class PlaysPrograms(Protocol):
@@ -152,12 +151,12 @@ class Confirmer:
                 return Confirmation.RARE
             late = Confirmation.LATE if self.clock() > self.until else Confirmation.VANISHED
             return Confirmation.REPORTED if recognized else Confirmation.BEFORE if before else late
-        if not self.patient and tally.of > _RARE * self._copies:
+        if not self.patient and tally.of > (_RARE + 1) * self._copies:
             return Confirmation.RARE
         confirmed_s = self.clock()
         self.say(f"confirmed: program {number} shows it again ({tally.shown} of {tally.of} objects); making it short")
         short, shown = self._shortest(part, tally)
-        if not self.patient and short == part and len(part.steps) > _SHORT:
+        if not self.patient and short == part and len(part.steps) > SHORT:
             return Confirmation.RARE
         cause = cause_of(self.api, short, worst(shown.wrong).kind)
         if self._before(cause):
@@ -178,7 +177,7 @@ class Confirmer:
         lacking = frozenset[str]()
         if control is not None:
             lacking = cause.requests - cause_of(self.api, control, cause.kind).requests
-        long = len(short.steps) > _SHORT
+        long = len(short.steps) > SHORT
         known = self._name(cause, lacking, long=long)
         needed = [cause]
         if long:  # further programs avoid what the known fault needs, or only what the control lacks
@@ -297,7 +296,9 @@ class Confirmer:
                     cause = cause.plain if number < count * 2 // 3 else cause
                     part = cause.avoided(self.api, part, self.random)
                 part = replace(part, calm=number % 4 < 3)  # requests without a response would weaken the model
-                tries.append(with_plain_faults(part) if number % 2 else part)
+                if not number:
+                    tries.append(with_plain_faults(self.api, part, once=True))
+                tries.append(with_plain_faults(self.api, part) if number % 2 else part)
         tally = ObjectCount(sign)
         pool = ThreadPoolExecutor(self.players.clusters)
         try:

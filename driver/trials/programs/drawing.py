@@ -34,12 +34,13 @@ def drawn(random: Random, values: Values) -> Any:
 class ProgramDrawer:
     """Draws programs on ``nodes`` nodes. ``other`` is a release for the fault ``upgrade``.
 
-    Objects that are separate are many, as they share the faults. Others are few, because any of them may be the cause.
+    Objects that are separate are many, as they share the faults. Others are one or two, because any of them may be the
+    cause, or undo what another one has prepared for a fault.
     """
 
     def __init__(self, api: Api, random: Random, nodes: int = 3, other: str | None = None) -> None:
         self._api, self._random, self._other = api, random, other
-        self._objects, self._nodes = 8 if api.separate else 2, nodes
+        self._nodes = nodes
         self._creates = type(api).create is not Api.create
 
     def settings(self) -> dict[str, Any]:
@@ -50,15 +51,15 @@ class ProgramDrawer:
     def program(self, settings: Mapping[str, Any]) -> Program:
         """Draw a program for servers with these settings."""
         random = self._random
-        shapes = tuple(self._shape() for _ in range(self._objects))
+        shapes = tuple(self._shape() for _ in range(8 if self._api.separate else random.choice([1, 2])))
         most = random.choice([4, 8, 16])
         requests = self._requests()
         tastes = [self._taste(requests) for _ in shapes]
         steps: list[Step] = []
 
         def ask() -> None:
-            for index in range(self._objects):
-                steps.extend(self._asks(index, requests, tastes[index], random.randrange(1, most)))
+            for index, taste in enumerate(tastes):
+                steps.extend(self._asks(index, requests, taste, random.randrange(1, most)))
 
         for fault in self._faults():
             if random.random() < 0.7:  # otherwise this fault directly follows the last one
@@ -81,7 +82,7 @@ class ProgramDrawer:
         yield replace(fault, during_s=_SOON_S) if wanted and during else fault
         if wanted and not during:
             yield FaultStep("settle")  # the others may have to elect a leader first
-        yield from self._follow(self._objects - 1, wanted, tastes[-1])
+        yield from self._follow(len(tastes) - 1, wanted, tastes[-1])
 
     def _shape(self) -> dict[str, Any]:
         return {name: drawn(self._random, values) for name, values in self._api.shape.items()}
@@ -132,7 +133,8 @@ class ProgramDrawer:
         random = self._random
         weights = {**(self._api.faults or FAULT_WEIGHTS), **self._api.more_faults}
         if self._other is not None:
-            weights["upgrade"] = sum(weights.values()) / 2
+            total = sum(weights.values())
+            weights |= {"upgrade": total / 2, **({"upgrade-all": total / 2} if "stop-all" in weights else {})}
         chosen = {name: weight for name, weight in weights.items() if random.random() < 0.6} or weights
         with_one_away = _WITH_ONE_AWAY if "restart-all" in weights else {"heal": 1}  # else a majority must stay
         away = 0

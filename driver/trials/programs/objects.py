@@ -21,8 +21,8 @@ _CREATE_PAUSE_S = 0.3
 _LOOK_AGAIN_S = 0.05
 _SETTLED_S = 12.0
 """How long after the last fault a request without a response may still take effect, because servers retry it."""
-_PART_S = 6.0
-"""Maximum time for an object's requests between two faults."""
+_PART_S, _STEP_S = 6.0, 0.4
+"""Maximum time for an object's requests between two faults, and per step if these are many."""
 _MOST_UNKNOWN = 3
 """After this many requests without a response, an object waits for the next fault. Each takes its full timeout."""
 
@@ -113,14 +113,15 @@ class ProgramObject:
         """Record a fault. If ``healed``, all nodes run again, and open requests soon take effect or never will."""
         self._healed_s = time.time() if healed else None
 
-    def play(self, steps: Sequence[RequestStep]) -> None:
-        """Send the requests of steps, until too many have no response or the time is over."""
+    def play(self, steps: Sequence[RequestStep]) -> Sequence[RequestStep]:
+        """Send the requests of steps, until too many have no response or the time is over. Return the begun steps."""
         self._tired, self._unknown = False, 0
-        self._until = time.monotonic() + _PART_S
-        for step in steps:
+        self._until = time.monotonic() + max(_PART_S, _STEP_S * len(steps))
+        for number, step in enumerate(steps):
             if self._tired or not self.made or time.monotonic() > self._until:
-                return
+                return steps[:number]
             self.step(step)
+        return steps
 
     def recreate(self, step: RequestStep) -> None:
         """Delete the object, and create it again with the same name. It must not contain old data."""

@@ -106,6 +106,7 @@ class PlayedProgram:
     """The findings after a program, and a ``trace`` of what happened, one line each.
 
     Of ``objects`` objects, ``made`` existed until the end, and the model could check ``judged`` until the end.
+    ``skipped`` has the indexes of the steps that were not begun, as time was over or the program ended early.
     """
 
     wrong: list[Wrong] = field(default_factory=list)
@@ -114,6 +115,7 @@ class PlayedProgram:
     made: int = 0
     judged: int = 0
     seconds: float = 0.0
+    skipped: list[int] = field(default_factory=list)
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> PlayedProgram:
@@ -136,6 +138,7 @@ class ProgramRun:
         self._calm, self._slow = program.calm, False
         self._began = time.monotonic()
         self._died: list[str] = []
+        self._begun: set[int] = set()  # the ids of steps, which may be equal
         self._lock = threading.Lock()
         self.played = PlayedProgram(objects=len(program.objects) * program.copies)
         self._objects = [self._object(name, number) for number in range(self.played.objects)]
@@ -178,6 +181,7 @@ class ProgramRun:
             finally:
                 if self._observer is not None:
                     self._observer.close()
+        self.played.skipped = [at for at, step in enumerate(self._program.steps) if id(step) not in self._begun]
         self.played.seconds = time.monotonic() - self._began
         return self.played
 
@@ -202,7 +206,7 @@ class ProgramRun:
             time.sleep(during.during_s or 0.0)
             self._fault(during)
         for one in work:
-            one.result()
+            self._begun.update(map(id, one.result()))
 
     def _observed(self) -> Observer | None:
         try:
@@ -213,6 +217,7 @@ class ProgramRun:
 
     def _fault(self, fault: FaultStep) -> None:
         began = time.monotonic()
+        self._begun.add(id(fault))
         try:
             done = apply_fault(fault, self._nodes)
         except Exception as error:

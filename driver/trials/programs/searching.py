@@ -22,8 +22,9 @@ from raftmon.driver.trials.programs.playing import PlayedProgram
 from raftmon.driver.trials.programs.program import Program
 from raftmon.setup.errors import is_full
 
-_SAME_SETTINGS = 10
-"""Number of programs with the same settings of the servers, because other settings need a new cluster."""
+_SAME_SETTINGS, _SAME_IF_SHARED = 10, 3
+"""Number of programs with the same settings of the servers, because other settings need a new cluster. If objects are
+not separate, each program leaves a history that the next one shares, and fewer programs use one cluster."""
 _FREE = 0.05
 """The share of programs that do not avoid the causes of earlier findings."""
 _PLAIN = 0.8
@@ -224,12 +225,13 @@ class ProgramSearcher:
                 result.objects += played.objects
                 result.judged += played.judged
                 result.seconds = round(now - self._began, 1)
-            if played.wrong and sum(one.worst.sign == worst(played.wrong).sign for one in self._waiting) < _MOST_ALIKE:
+            if played.wrong:  # a repeat might have time for the skipped steps, and these could hide the finding
+                begun = (step for at, step in enumerate(program.steps) if at not in played.skipped)
+                program = replace(program, steps=tuple(begun))
                 after_s = result.seconds if before is None else before.after_s
                 cause = cause_of(self.api, program, worst(played.wrong).kind)
-                self._waiting.append(_Seen(number, program, played, after_s, cause, avoided))
-                self._changed.notify_all()
-            elif played.wrong or before is not None:
+                self._add(_Seen(number, program, played, after_s, cause, avoided))
+            elif before is not None:
                 result.again += 1
             report = now - self._reported > _TELL_S
             if report:
@@ -237,14 +239,25 @@ class ProgramSearcher:
         if report:
             self.say(f"{result.programs} programs, {result.programs / result.seconds * 60:.0f} per minute")
 
+    def _add(self, seen: _Seen) -> None:
+        """Let a finding wait for its confirmation, unless it probably repeats another one."""
+        sign = seen.worst.sign
+        expected = sign.kind.harmless and self._signs[sign] and self._explains(seen)
+        if expected or sum(one.worst.sign == sign for one in self._waiting) >= _MOST_ALIKE:
+            self.result.again += 1
+        else:
+            self._waiting.append(seen)
+            self._changed.notify_all()
+
     def _kept(self, number: int) -> Path:
         return self.keep / f"program-{number}"
 
     def _drawn(self, lane: int, place: int) -> tuple[Program, frozenset[Cause]]:
         """Draw a program. Most programs avoid the causes of earlier findings."""
         settings: Mapping[str, Any] = {}
-        if place // _SAME_SETTINGS or lane % 2:  # every other lane begins with the servers' own settings
-            settings = ProgramDrawer(self.api, Random(f"{self.seed} {lane} {place // _SAME_SETTINGS}")).settings()
+        turn = place // (_SAME_SETTINGS if self.api.separate else _SAME_IF_SHARED)
+        if turn or lane % 2:  # every other lane begins with the servers' own settings
+            settings = ProgramDrawer(self.api, Random(f"{self.seed} {lane} {turn}")).settings()
         random = Random(f"{self.seed} {lane} of {self.players.clusters}, {place}")
         program = ProgramDrawer(self.api, random, other=self.other).program(settings)
         if random.random() < _FREE:
@@ -290,7 +303,6 @@ class ProgramSearcher:
     def _confirm_finding(self, seen: _Seen) -> None:
         """Repeat the most severe finding of a program, shorten it, and report it."""
         number, wrong = seen.number, seen.worst
-        self.say(str(seen))
         try:
             self._kept(number).mkdir(parents=True, exist_ok=True)
             (self._kept(number) / "trace.txt").write_text("\n".join(seen.played.trace))
@@ -305,6 +317,7 @@ class ProgramSearcher:
         if left_s < self.shrink_s * _LEAST_SHARE:
             self.result.unconfirmed.append(str(seen))
             return
+        self.say(str(seen))
         shrink_s, patient = min(self.shrink_s, left_s * _SHRINKING), seen.rare or not self._lanes
         confirmer = replace(self._confirmer, shrink_s=shrink_s, patient=patient, until=until)
         try:

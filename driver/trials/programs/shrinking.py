@@ -8,6 +8,7 @@ without the finding proves little. If objects are not separate, a run tries one 
 
 from __future__ import annotations
 
+import itertools
 import threading
 import time
 from collections import Counter
@@ -18,17 +19,22 @@ from random import Random
 from typing import Any
 
 from raftmon.adapters.api import Api
+from raftmon.driver.trials.programs.causes import parts_of
+from raftmon.driver.trials.programs.drawing import FAULT_WEIGHTS
 from raftmon.driver.trials.programs.findings import FindingKind, Sign
 from raftmon.driver.trials.programs.playing import PlayedProgram
 from raftmon.driver.trials.programs.program import FaultStep, Program, RequestStep, Step
 
+SHORT = 5
+"""A program with more steps probably has some that its finding does not need."""
 _SURE = 0.9
 _REQUEST, _FAULT = 0.1, 0.25  # maximum initial probability that a step is needed
 _NEEDED = 3  # steps that a finding mostly needs
 _TRIES, _COPIES = 12, 6
 """Number of programs per run, and number of objects with the same program if the finding names no object."""
 _MOST_DRY, _MANY = 3, 12
-_PLAINER_TRIES = 2  # a race may not show by chance
+_PLAINER_TRIES, _RACE_TRIES = 2, 8
+"""Number of runs without the finding after which a simplification is given up, and the shortest program."""
 _HOPELESS, _LEAST_PLAYS = 0.25, 24
 """If no shorter program has shown the finding after this share of the time and so many runs, it is a rare race: other
 findings wait."""
@@ -147,6 +153,8 @@ class Shrinker:
     def _shown_again(self) -> Program:
         """Return the shortest program that shows the finding once more. Others may have shown it by chance."""
         *tries, whole = self.longer
+        if self.together:  # a race hardly shows in one run, and the shortest program is worth more of them
+            tries = tries[:1] * _RACE_TRIES + tries[1:]
         copies = 1 if not self.api.separate else _COPIES
         with ThreadPoolExecutor(self.clusters) as pool:
             for first in range(0, len(tries), self.clusters):
@@ -175,7 +183,8 @@ class Shrinker:
         """Try shorter programs until each remaining step is probably needed, or none has shown it until ``first``."""
         while self.clock() < (until if self._before or self.plays < _LEAST_PLAYS else first):
             with self._lock:
-                if min((self._needed.chances[one] for one in self._best.numbers), default=1.0) >= _SURE:
+                sure = min((self._needed.chances[one] for one in self._best.numbers), default=1.0) >= _SURE
+                if sure or (self._before and len(self._best.numbers) <= _NEEDED):  # ``_plainer`` tries without each
                     return
                 base, omissions = self._best, self._omissions()
                 faults = self._some_faults(omissions)
@@ -242,35 +251,54 @@ class Shrinker:
     def _plainer(self, until: float) -> Program:
         """Return the program with simpler arguments, settings and faults that still shows the finding.
 
-        Steps that turn out to be unneeded are removed, too.
+        Steps that turn out to be unneeded are removed, too. A change that failed waits for all others, and is then
+        tried again.
         """
-        found, tried = self._program, Counter[str]()
+        found, tried = self._program, Counter[frozenset[str]]()
         while self.clock() < until:
-            changes = [one for one in (*_shorter(found), *simpler(self.api, found)) if tried[str(one)] < _PLAINER_TRIES]
-            if not changes:
+            changes = {_change(found, one): one for one in (*_shorter(found), *simpler(self.api, found))}
+            most = _PLAINER_TRIES if len(found.steps) <= SHORT else _RACE_TRIES // 2
+            order = sorted((change for change in changes if tried[change] < most), key=tried.__getitem__)
+            if not order:
                 break
-            changes.sort(key=lambda one: tried[str(one)])
-            own = [one for one in changes if (one.faults, one.settings) == (found.faults, found.settings)]
-            batch = own[:_TRIES] if own and not self.together else changes[: self.clusters]
-            tried.update(map(str, batch))
-            runs = [batch] if own and not self.together else [[one] for one in batch]
+            cluster = found.faults, found.settings
+            own = [one for one in order if (changes[one].faults, changes[one].settings) == cluster]
+            shared = bool(own) and not self.together
+            batch = own[:_TRIES] if shared else order[: self.clusters]
+            runs = [[changes[one] for one in batch]] if shared else [[changes[one]] for one in batch]
             with ThreadPoolExecutor(len(runs)) as pool:
                 hits = [hit for run in pool.map(self.hits, runs) for hit in run]
-            good = [one for one, hit in zip(batch, hits, strict=True) if hit]
-            if good:  # the others are tried again in combination with it
-                found = good[0]
-                tried.subtract(map(str, good[1:]))
+            tried.update(one for one, hit in zip(batch, hits, strict=True) if not hit)
+            if True in hits:  # the others are tried again in combination with it
+                found = changes[batch[hits.index(True)]]
         return found
 
 
-def with_plain_faults(program: Program) -> Program:
-    """Return the program with each restart or crash replaced by a restart of all nodes."""
-    ends = {*_PLAINER, *_PLAINER.values()}
-    steps = tuple(
+def _change(program: Program, variant: Program) -> frozenset[str]:
+    """Return the parts in which a variant differs. They are the same after a change of another part."""
+
+    def parts(one: Program) -> set[str]:
+        steps = [repr(step) for step in one.steps]
+        numbered = (f"{step} {steps[:number].count(step)}" for number, step in enumerate(steps))
+        return {*numbered, *map(repr, one.settings.items()), *map(repr, one.objects[0].items())}
+
+    return frozenset(parts(program) ^ parts(variant))
+
+
+def with_plain_faults(api: Api, program: Program, *, once: bool = False) -> Program:
+    """Return the program with each restart or crash replaced by a restart of all nodes, if the system survives that.
+
+    With ``once``, a single restart follows all requests and operations. That is fast, and often enough.
+    """
+    ends = {*_PLAINER, *_PLAINER.values()} if "restart-all" in (api.faults or FAULT_WEIGHTS) else set()
+    steps = [
         replace(step, kind="restart-all") if isinstance(step, FaultStep) and step.kind in ends else step
         for step in program.steps
-    )
-    return replace(program, steps=steps)
+    ]
+    if once:
+        steps = [step for step in steps if isinstance(step, RequestStep) or step.kind in api.operations]
+        steps += [FaultStep("restart-all")] if any(one.kind in ends for one in program.faults) else []
+    return replace(program, steps=tuple(steps))
 
 
 def merged(programs: Sequence[Program]) -> Program:
@@ -349,6 +377,8 @@ def _simpler_step(api: Api, step: Step) -> Iterator[Step]:
     times = [one for one in (1, *(known.times if known else ())) if one < step.times]
     for fewer in dict.fromkeys(times):
         yield replace(step, times=fewer)
+    for request, arguments in itertools.islice(parts_of(step), 1, None):  # one request of a transaction
+        yield replace(step, request=request, arguments=arguments)
     for arguments in _simpler_arguments(api, step.request, step.arguments):
         yield replace(step, arguments=arguments)
 

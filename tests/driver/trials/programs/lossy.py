@@ -172,3 +172,14 @@ class LossyPlayers:
         self.programs.append(program)
         cluster = LossyCluster(self._folder / str(next(self._numbers)), self._fault, after_delete=self._after_delete)
         return ProgramRun(program, Nodes(cluster, LossyApi(cluster)), "p", 0.05).play()
+
+
+class Ticks:
+    """A clock that goes on by a second whenever it is read."""
+
+    def __init__(self) -> None:
+        self.now = 0.0
+
+    def __call__(self) -> float:
+        self.now += 1
+        return self.now

@@ -191,3 +191,15 @@ def test_a_program_is_read_as_it_was_written() -> None:
     assert list(map(str, program.steps)) == [
         "put key=a size=0", "5 x get key=a", "restart n2", "kill leader, 0.1 s after the next requests began"
     ]  # fmt: skip
+
+
+def test_steps_after_the_end_of_a_node_count_as_skipped(tmp_path: Path) -> None:
+    assert played(LossyCluster(tmp_path / "right"), PUT, RESTART, PUT).skipped == []
+    assert played(LossyCluster(tmp_path / "wrong", "end"), PUT, RESTART, PUT, RESTART).skipped == [2, 3]
+
+
+def test_nodes_that_are_not_compared_are_each_checked_with_the_model(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(LossyApi, "compared", ())
+    other = {"request": "put", "arguments": {"key": "b", "size": 0}}
+    (wrong,) = played(LossyCluster(tmp_path, "lag"), PUT, other, RESTART).wrong
+    assert (wrong.kind, wrong.text[:18]) == (FindingKind.LOST, "on n2, 1 of 2 cell")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -21,20 +20,8 @@ from raftmon.driver.trials.programs.playing import PlayedProgram
 from raftmon.driver.trials.programs.program import FaultStep, Program, RequestStep, program_of
 from raftmon.driver.trials.programs.report import write_scenario
 from raftmon.driver.trials.programs.searching import ProgramSearcher
-from raftmon.driver.trials.programs.shrinking import Shrinker, merged, simpler
 from raftmon.setup.waiting import until
-from tests.driver.trials.programs.lossy import LossyApi, LossyCluster, LossyPlayers
-
-
-class Ticks:
-    """A clock that goes on by a second whenever it is read."""
-
-    def __init__(self) -> None:
-        self.now = 0.0
-
-    def __call__(self) -> float:
-        self.now += 1
-        return self.now
+from tests.driver.trials.programs.lossy import LossyApi, LossyCluster, LossyPlayers, Ticks
 
 
 def searched(
@@ -135,36 +122,6 @@ def test_new_programs_run_while_a_finding_is_confirmed(tmp_path: Path, monkeypat
     assert went_on == [True]
 
 
-def test_objects_of_one_play_try_different_programs() -> None:
-    put, delete = RequestStep("put", {"key": "a"}), RequestStep("delete", {"key": "a"})
-    one = Program((put, FaultStep("restart"), delete), ({"colour": "red"},))
-    other = Program((put, put, FaultStep("restart")), ({"colour": "blue"},))
-    both = merged([one, other])
-    assert both.objects == ({"colour": "red"}, {"colour": "blue"})
-    assert both.alone(0, 1) == one
-    assert both.alone(1, 1) == other
-
-
-def test_a_program_gets_plainer(tmp_path: Path) -> None:
-    arguments = {"key": "c", "size": 10}
-    steps = (RequestStep("put", arguments, 5), FaultStep("flap", "leader", 0.3))
-    players = LossyPlayers(tmp_path, "forget")
-    shrinker = Shrinker(LossyApi(LossyCluster(tmp_path)), Random(1), players.play, 2, Ticks())
-    program = Program((*steps, RequestStep("get", {"key": "a"})), ({"colour": "blue"},), settings={"fast": "yes"})
-    short = shrinker.shrink(program, Sign(FindingKind.LOST), 400)
-    assert (short.objects, short.settings) == (({"colour": "red"},), {})
-    assert list(map(str, short.steps)) == ["put key=a size=0", "restart all"]
-    assert not list(simpler(LossyApi(LossyCluster(tmp_path)), short))
-
-
-def test_the_requests_in_a_transaction_get_plainer_too() -> None:
-    api = declared_api("etcd")
-    put, plain = ({"key": "a", "size": size, "lease": None, "keeps": ""} for size in (10, 0))
-    transaction = RequestStep("txn", {"if": [], "then": [["put", put]], "else": []})
-    variants = [one.steps[0].arguments["then"] for one in simpler(api, Program((transaction,), ({},)))]
-    assert variants == [[], [["put", plain]]]
-
-
 def test_a_cause_is_avoided_by_the_value_that_it_needs_or_by_its_request(tmp_path: Path) -> None:
     api = declared_api("etcd")
     lease = next(one for one in known_faults("etcd") if one.name == "etcd-12535")
@@ -176,29 +133,6 @@ def test_a_cause_is_avoided_by_the_value_that_it_needs_or_by_its_request(tmp_pat
     positive = replace(grant, arguments={**grant.arguments, "negative": False})
     without_lease = replace(put, arguments={**put.arguments, "lease": None})
     assert set(map(str, left)) == {str((put,)), str((positive, put)), str((grant, without_lease))}
-
-
-def test_a_finding_that_no_shorter_program_shows_takes_a_quarter_of_the_time(tmp_path: Path) -> None:
-    steps = tuple(RequestStep("put", {"key": "a"}) for _ in range(9))
-    clock = Ticks()
-    shrinker = Shrinker(LossyApi(LossyCluster(tmp_path)), Random(1), lambda _one: PlayedProgram(), 1, clock)
-    assert shrinker.shrink(Program(steps, ({"colour": "red"},)), Sign(FindingKind.LOST), 400).steps == steps
-    assert 100 <= clock() < 110
-
-
-@pytest.mark.parametrize(("kind", "first"), [(FindingKind.DIFFER, True), (FindingKind.RESPONSE, False)])
-def test_reads_are_left_out_first_unless_a_response_is_wrong(tmp_path: Path, kind: FindingKind, first: bool) -> None:
-    tried: list[Program] = []
-
-    def play(one: Program) -> PlayedProgram:
-        tried.append(one)
-        return PlayedProgram()
-
-    steps = tuple(RequestStep(name, {"key": "a"}) for name in ("get", "put") * 20)
-    shrinker = Shrinker(LossyApi(LossyCluster(tmp_path)), Random(1), play, 1, Ticks())
-    shrinker.shrink(Program(steps, ({"colour": "red"},)), Sign(kind), 100)
-    left = Counter(step.request for one in tried[:10] for step in one.steps if isinstance(step, RequestStep))
-    assert (left["get"] < left["put"] / 2) is first
 
 
 def test_a_known_bug_is_known_by_what_it_needs(tmp_path: Path) -> None:
@@ -237,7 +171,7 @@ def test_a_cause_is_avoided_inside_transactions_too() -> None:
     cause, had = cause_of(api, fault.program, fault.kind), 0
 
     def has(program: Program) -> bool:
-        causes = [cause_of(api, program.alone(index, 1), fault.kind) for index in range(2)]
+        causes = [cause_of(api, program.alone(index, 1), fault.kind) for index in range(len(program.objects))]
         return any(cause.covers(one) and cause.odd <= one.odd for one in causes)
 
     for _ in range(100):
@@ -310,7 +244,7 @@ def test_every_known_program_names_what_its_control_lacks() -> None:
         assert known
         for fault in known:
             program_of(fault.program.to_json(), declared_api(system).requests)
-            assert fault.without, fault.name
+            assert fault.without or fault.program.other, fault.name  # else the control is another release
 
 
 class FaultyAfterDelete(LossyPlayers):
@@ -498,3 +432,27 @@ def test_an_argument_without_which_a_finding_comes_again_does_not_avoid_it(tmp_p
     assert confirmer.confirm(1, program, wrong, 1.0, tmp_path / "findings") is Confirmation.BEFORE
     assert confirmer.aside[0].requests == {"delete"}
     assert len(confirmer.aside[0].odd) == 1  # one of both keys must differ, or the delete leaves nothing to lose
+
+
+def test_a_finding_is_repeated_without_the_steps_that_were_skipped(tmp_path: Path, monkeypatch) -> None:
+    class Hurried(LossyPlayers):
+        def play(self, program, patience_s=None, keep=None):
+            self.programs.append(program)
+            return PlayedProgram([Wrong(FindingKind.LOST, "gone", 0)], skipped=[*range(2, len(program.steps))])
+
+    confirmed: list[Program] = []
+    monkeypatch.setattr(Confirmer, "confirm", lambda _self, _number, program, *_: confirmed.append(program))
+    players, api = Hurried(tmp_path), LossyApi(LossyCluster(tmp_path))
+    players.clusters = 1
+    ProgramSearcher(api, players, 1, lambda _: None, print, 600, tmp_path, clock=Ticks()).search(3)
+    assert confirmed[0].steps == players.programs[0].steps[:2]
+
+
+def test_the_first_repeat_has_a_single_crash_after_all_requests(tmp_path: Path) -> None:
+    players, api = LossyPlayers(tmp_path, "forget"), LossyApi(LossyCluster(tmp_path))
+    players.clusters = 1
+    put = RequestStep("put", {"key": "a", "size": 0})
+    program = Program((FaultStep("roll"), put, FaultStep("cut"), FaultStep("flap"), put), ({"colour": "red"},))
+    confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks())
+    assert confirmer.confirm(1, program, Wrong(FindingKind.LOST, "", 0), 1, tmp_path) is Confirmation.REPORTED
+    assert players.programs[0].steps == (put, put, FaultStep("restart-all"))

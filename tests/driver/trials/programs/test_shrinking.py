@@ -1,0 +1,102 @@
+"""A program with a finding gets short and plain, even if the finding is a race."""
+
+from __future__ import annotations
+
+from collections import Counter
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from raftmon.driver.trials.programs.declared import declared_api
+from raftmon.driver.trials.programs.findings import FindingKind, Sign, Wrong
+from raftmon.driver.trials.programs.playing import PlayedProgram
+from raftmon.driver.trials.programs.program import FaultStep, Program, RequestStep
+from raftmon.driver.trials.programs.shrinking import SHORT, Shrinker, merged, simpler, with_plain_faults
+from tests.driver.trials.programs.lossy import LossyApi, LossyCluster, LossyPlayers, Ticks
+
+
+def test_objects_of_one_play_try_different_programs() -> None:
+    put, delete = RequestStep("put", {"key": "a"}), RequestStep("delete", {"key": "a"})
+    one = Program((put, FaultStep("restart"), delete), ({"colour": "red"},))
+    other = Program((put, put, FaultStep("restart")), ({"colour": "blue"},))
+    both = merged([one, other])
+    assert both.objects == ({"colour": "red"}, {"colour": "blue"})
+    assert both.alone(0, 1) == one
+    assert both.alone(1, 1) == other
+
+
+def test_a_program_gets_plainer(tmp_path: Path) -> None:
+    arguments = {"key": "c", "size": 10}
+    steps = (RequestStep("put", arguments, 5), FaultStep("flap", "leader", 0.3))
+    players = LossyPlayers(tmp_path, "forget")
+    shrinker = Shrinker(LossyApi(LossyCluster(tmp_path)), Random(1), players.play, 2, Ticks())
+    program = Program((*steps, RequestStep("get", {"key": "a"})), ({"colour": "blue"},), settings={"fast": "yes"})
+    short = shrinker.shrink(program, Sign(FindingKind.LOST), 400)
+    assert (short.objects, short.settings) == (({"colour": "red"},), {})
+    assert list(map(str, short.steps)) == ["put key=a size=0", "restart all"]
+    assert not list(simpler(LossyApi(LossyCluster(tmp_path)), short))
+
+
+def test_the_requests_in_a_transaction_get_plainer_too() -> None:
+    api = declared_api("etcd")
+    put, plain = ({"key": "a", "size": size, "lease": None, "keeps": ""} for size in (10, 0))
+    transaction = RequestStep("txn", {"if": [], "then": [["put", put]], "else": []})
+    alone, *others = (one.steps[0] for one in simpler(api, Program((transaction,), ({},))))
+    assert alone == RequestStep("put", put)
+    assert [one.arguments["then"] for one in others] == [[], [["put", plain]]]
+
+
+def test_a_finding_that_no_shorter_program_shows_takes_a_quarter_of_the_time(tmp_path: Path) -> None:
+    steps = tuple(RequestStep("put", {"key": "a"}) for _ in range(9))
+    clock = Ticks()
+    shrinker = Shrinker(LossyApi(LossyCluster(tmp_path)), Random(1), lambda _one: PlayedProgram(), 1, clock)
+    assert shrinker.shrink(Program(steps, ({"colour": "red"},)), Sign(FindingKind.LOST), 400).steps == steps
+    assert 100 <= clock() < 110
+
+
+@pytest.mark.parametrize(("kind", "first"), [(FindingKind.DIFFER, True), (FindingKind.RESPONSE, False)])
+def test_reads_are_left_out_first_unless_a_response_is_wrong(tmp_path: Path, kind: FindingKind, first: bool) -> None:
+    tried: list[Program] = []
+
+    def play(one: Program) -> PlayedProgram:
+        tried.append(one)
+        return PlayedProgram()
+
+    steps = tuple(RequestStep(name, {"key": "a"}) for name in ("get", "put") * 20)
+    shrinker = Shrinker(LossyApi(LossyCluster(tmp_path)), Random(1), play, 1, Ticks())
+    shrinker.shrink(Program(steps, ({"colour": "red"},)), Sign(kind), 100)
+    left = Counter(step.request for one in tried[:10] for step in one.steps if isinstance(step, RequestStep))
+    assert (left["get"] < left["put"] / 2) is first
+
+
+def shrunk(seed: int, rate: float) -> tuple[Program, int]:
+    """Shrink 60 steps whose finding needs a grant and a restart, and shows at this rate. Return the runs, too."""
+    random, api = Random(seed), declared_api("etcd")
+    grant = RequestStep("grant", {"slot": 1, "ttl_s": 2, "negative": True})
+    others = [RequestStep("revoke", {"lease": 0})] * 29
+
+    def play(one: Program) -> PlayedProgram:
+        negative = any(step.arguments.get("negative") for step in one.steps if isinstance(step, RequestStep))
+        shows = negative and one.faults and random.random() < rate
+        return PlayedProgram([Wrong(FindingKind.DIFFER, "", 0)] if shows else [])
+
+    shrinker = Shrinker(api, random, play, 1, Ticks())
+    program = Program((*others, grant, *others, FaultStep("flap")))
+    return shrinker.shrink(program, Sign(FindingKind.DIFFER), 400), shrinker.plays
+
+
+def test_a_race_gets_short() -> None:
+    assert sum(len(shrunk(seed, 0.4)[0].steps) <= SHORT for seed in range(20)) >= 18
+
+
+def test_a_certain_finding_keeps_only_the_arguments_that_it_needs() -> None:
+    program, plays = shrunk(1, 1.0)
+    assert list(map(str, program.steps)) == ["grant slot=0 ttl_s=60 negative=True", "restart all"]
+    assert plays < 60
+
+
+def test_all_nodes_are_only_restarted_if_the_system_survives_that() -> None:
+    program = Program((FaultStep("kill"), RequestStep("put"), FaultStep("heal")))
+    assert with_plain_faults(declared_api("galera"), program) == program
+    assert with_plain_faults(declared_api("etcd"), program).faults == (FaultStep("restart-all"), FaultStep("heal"))
