@@ -26,6 +26,7 @@ CONTROL = without(PROGRAM, _DELETE)
 """Two values of a subject: the limit removes the first, the client deletes the second."""
 _PUBLISHED, _CRASH = {**_PUBLISH, "times": 60}, {"fault": "restart-all"}
 _FULL = {**PROGRAM, "objects": [{**_STREAM, "max_msgs": 30, "max_msgs_per_subject": -1}]}
+_HISTORY = {**PROGRAM, "objects": [{**_STREAM, "max_msgs_per_subject": 10}]}
 _ROLLUP = {**_PUBLISH, "arguments": {"subject": "a", "size": 0, "rollup": True}}
 _RAISED = {"request": "update", "arguments": {"limit": "max_msgs_per_subject", "value": 50}}
 VARIANTS = [
@@ -34,5 +35,6 @@ VARIANTS = [
         for one in (_DELETE, _ROLLUP)
     ),
     ({**PROGRAM, "steps": [_OTHER, _PUBLISH, _PUBLISH, _RAISED, _CRASH]}, CONTROL),
+    ({**_HISTORY, "steps": [_PUBLISHED, _ROLLUP, _CRASH]}, {**_HISTORY, "steps": [_PUBLISHED, _CRASH]}),
 ]
-"""By the stream's limit, which removed messages before a delete or a rollup of the others; and by a raised limit."""
+"""By either limit, which removed messages before a delete or a rollup of the others; and by a raised limit."""
