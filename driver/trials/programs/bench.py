@@ -32,6 +32,7 @@ from raftmon.setup.python import wake_in_time
 from raftmon.setup.topology import Topology
 
 _START_S = 180.0  # time limit for the start of nodes: a slow one on a busy machine is not a finding
+_STEPS_S = 120.0  # later steps are skipped, so that a program with many slow faults is still checked in time
 _BEYOND_REPAIR = (FindingKind.ENDED, FindingKind.SILENT, FindingKind.ALARM, FindingKind.FAILED)
 
 
@@ -51,7 +52,7 @@ class Bench:
         """Run a program. If there is a finding, copy the nodes' logs to the folder ``keep``."""
         nodes = self._cluster(program)
         run = ProgramRun(program, nodes, f"p{next(self._numbers)}", patience_s)
-        played = run.play()
+        played = run.play(_STEPS_S)
         if keep is not None and played.wrong:
             self._keep_logs(nodes, keep)
         kinds = {one.kind for one in played.wrong}

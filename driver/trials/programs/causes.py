@@ -43,11 +43,16 @@ class Cause:
         return (
             (alarm or self.kind.same(other.kind))
             and self.requests <= other.requests
-            and self.shape <= other.shape
+            and self.own_shape <= other.shape
             and (bool(other.faults) or not self.faults)
             and (self.avoidable or not other.avoidable)
             and (bool(self.requests) or self.odd <= other.odd)  # the most common request matters by its arguments
         )
+
+    @property
+    def own_shape(self) -> frozenset[str]:
+        """Return the settings that matter. Any setting shows that a new object has something of its predecessor."""
+        return frozenset() if RECREATE in self.requests else self.shape
 
     @property
     def avoidable(self) -> bool:
@@ -70,7 +75,7 @@ class Cause:
         No such reads, or other arguments, leave most of what other findings need. But few of the arguments matter.
         """
         reads = [name for name in sorted(self.requests) if name in api.requests and api.requests[name].reads]
-        needed = [*sorted(self.requests), *sorted(self.shape)]
+        needed = [*sorted(self.requests), *sorted(self.own_shape)]
         groups = [group for group in (reads, reads, needed, needed, sorted(self.odd)) if group]
         for index in range(len(program.objects)):
             if self.shows_in(cause_of(api, program.alone(index, 1), self.kind)):

@@ -18,7 +18,7 @@ from raftmon.driver.trials.programs.program import Program
 from raftmon.setup.errors import RaftmonError
 
 BENCH = "raftmon.driver.trials.programs.bench"
-LONGEST_S = 300.0
+LONGEST_S = 480.0
 """Time limit of a program. After it, the cluster is killed."""
 
 

@@ -5,6 +5,7 @@ Compares the contents of the nodes after a program with each other, and with the
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -152,8 +153,8 @@ class ProgramRun:
         made.target.last = number == self.played.objects - 1
         return made
 
-    def play(self) -> PlayedProgram:
-        """Run all steps, heal the cluster, and check the nodes. Call ``clean`` or ``leave`` afterwards."""
+    def play(self, steps_s: float = math.inf) -> PlayedProgram:
+        """Run the steps for at most ``steps_s``, heal the cluster, and check it. Then call ``clean`` or ``leave``."""
         with ThreadPoolExecutor(len(self._objects)) as pool:
             self._pool = pool
             self._observer = self._observed()
@@ -162,6 +163,8 @@ class ProgramRun:
             for is_fault, steps in groupby(self._program.steps, lambda step: isinstance(step, FaultStep)):
                 self._died += self._nodes.deaths()
                 if self._died or (self._slow and self._alarms()):  # what follows would only wait
+                    break
+                if time.monotonic() - self._began > steps_s:
                     break
                 if not is_fault:
                     self._ask([step for step in steps if isinstance(step, RequestStep)], during)

@@ -222,7 +222,7 @@ class Shrinker:
         elif len(kept) > 1 and random.random() < 0.6:
             (one,) = random.choices(list(kept), [self._needed.chances[number] for number in kept])
             kept = {one: kept[one]}
-        elif kept and random.random() < 0.7:
+        elif kept and random.random() < (0.7 if len(kept) > 1 else 0.25):  # the only one is probably needed
             omitted = self._needed.omitted(kept.keys())
             kept = {number: step for number, step in kept.items() if number not in omitted}
         if random.random() < 0.6:

@@ -203,3 +203,10 @@ def test_nodes_that_are_not_compared_are_each_checked_with_the_model(tmp_path: P
     other = {"request": "put", "arguments": {"key": "b", "size": 0}}
     (wrong,) = played(LossyCluster(tmp_path, "lag"), PUT, other, RESTART).wrong
     assert (wrong.kind, wrong.text[:18]) == (FindingKind.LOST, "on n2, 1 of 2 cell")
+
+
+def test_a_program_whose_time_is_over_is_checked_without_its_further_steps(tmp_path: Path) -> None:
+    cluster = LossyCluster(tmp_path)
+    program = program_of({"steps": [PUT, RESTART], "objects": [{"colour": "red"}]})
+    found = ProgramRun(program, Nodes(cluster, LossyApi(cluster)), "p").play(steps_s=0.0)
+    assert (found.skipped, found.wrong, found.judged) == ([0, 1], [], 1)

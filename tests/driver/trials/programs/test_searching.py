@@ -456,3 +456,15 @@ def test_the_first_repeat_has_a_single_crash_after_all_requests(tmp_path: Path) 
     confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks())
     assert confirmer.confirm(1, program, Wrong(FindingKind.LOST, "", 0), 1, tmp_path) is Confirmation.REPORTED
     assert players.programs[0].steps == (put, put, FaultStep("restart-all"))
+
+
+def test_any_setting_that_a_new_topic_inherits_is_the_known_bug() -> None:
+    api = declared_api("kafka")
+    known = [(one.name, cause_of(api, one.program, one.kind)) for one in known_faults("kafka")]
+
+    def name(*steps: RequestStep) -> str | None:
+        program = Program((*steps, FaultStep("restart-all")), ({"index_interval_bytes": 0},))
+        return known_as(cause_of(api, program, FindingKind.OTHER), known)
+
+    assert name(RequestStep("recreate", {"index_interval_bytes": None})) == "kafka-old-retention"
+    assert name(RequestStep("send")) is None
