@@ -153,6 +153,8 @@ class Api:
     """Whether a response means that earlier requests of the same client can no longer take effect."""
     separate: bool = True
     """Whether a damaged object leaves others intact, so that the cluster can be used after a finding."""
+    reused: bool = True
+    """Whether a cluster runs several programs. If not, none depends on what an earlier one has left."""
     clusters: int = 2
     """How many clusters a search runs per CPU. They mostly wait."""
     in_memory: bool = True  # whether a search keeps the nodes' data there, as servers would wait for the disk

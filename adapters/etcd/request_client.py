@@ -158,12 +158,6 @@ class EtcdRequests(EtcdApi):
         response = self._call(self._kv.Range, order)
         return response.header.revision, [self._pair(one) for one in response.kvs]
 
-    def delete_all(self) -> None:
-        """Delete every key of the object. Another one stays: a cluster without keys may raise a false alarm later."""
-        self.put("kept", "")
-        end = self._prefix[:-1] + b"0"  # the character after the slash
-        self._call(self._kv.DeleteRange, rpc_pb2.DeleteRangeRequest(key=self._prefix, range_end=end))
-
     def _watch_until(self, revision: int, until: int, *, at_once: bool) -> Any:
         """Return ``[first revision, events]`` of a watch, up to those of the revision ``until``.
 

@@ -296,6 +296,7 @@ class EtcdDeclaration(Api):
     alarming = r'panic: |"level":"(?:panic|fatal)"|fatal error: |SIGSEGV'
     patience_s = 4.0
     separate = False  # members share one revision
+    reused = False  # and one history, with its compactions
     clusters = 7
     in_memory = False  # its log reserves 64 MB, which costs nothing only on a disk
     script = SCRIPT
@@ -308,10 +309,6 @@ class EtcdDeclaration(Api):
     def connect(self, host: Host, target: ApiObject) -> EtcdRequests:
         """Return a client that sends each request once."""
         return EtcdRequests(host, target.name, _REQUEST_S, last=target.last)
-
-    def remove(self, client: EtcdRequests, target: ApiObject) -> None:
-        """Delete the keys."""
-        client.delete_all()
 
     def operate(self, operation: str, host: Host, hosts: Sequence[Host]) -> None:
         """Compact at the newest revision, rewrite one member's database, or let the members lead in turn."""

@@ -59,7 +59,7 @@ class Bench:
         damaged = kinds.intersection(_BEYOND_REPAIR) or (
             not self._api.separate and not all(one.harmless for one in kinds)
         )
-        if damaged or program.other is not None:
+        if damaged or program.other is not None or not self._api.reused:
             run.leave()
             self._end()
         else:

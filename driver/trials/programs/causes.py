@@ -61,8 +61,8 @@ class Cause:
 
     @property
     def plain(self) -> Cause:
-        """Return the cause without arguments, unless nothing else can be avoided. Some of them may not matter."""
-        return replace(self, odd=frozenset()) if self.avoidable else self
+        """Return the cause without arguments and servers' settings, which may not matter, if more can be avoided."""
+        return replace(self, odd=frozenset(), settings=frozenset()) if self.avoidable else self
 
     def shows_in(self, other: Cause) -> bool:
         """Whether a program of which ``other`` is the cause has everything that this cause needs."""

@@ -34,6 +34,7 @@ _AGAIN, _AGAIN_EACH, _PATIENCE = 8, 4, 3
 """Number of repeats of the affected object's steps, half of them with simpler faults, and how many times as many there
 are for a rare race."""
 _RARE = 4  # a finding that needs more repeats than this to show again waits for the others
+_FIRST_TURN = 70  # runs after which a program that is still long waits for the others
 _LONGER = 2  # longer programs that are tried if the shortest one no longer shows the finding
 _OF_BUSY_MACHINES = (FindingKind.SILENT, FindingKind.FAILED)  # these must show more than once again
 
@@ -86,7 +87,7 @@ class Confirmation(enum.Enum):
     BEFORE = "it has the cause of an earlier one"
     VANISHED = "it did not show again"
     LATE = "no time was left to repeat it"
-    RARE = "it hardly showed again, or no shorter program showed it, so others come first"
+    RARE = "it hardly showed again, or its program is still long, so others come first"
 
 
 @dataclass(slots=True)
@@ -118,7 +119,8 @@ class Confirmer:
     """Confirms the findings of one search. ``known`` are the faults of the library and of earlier searches.
 
     ``tell`` is called with each confirmed finding. ``aside`` has the causes that later programs avoid. If not
-    ``patient``, a rare race is left for later. After ``until``, nothing is repeated any more.
+    ``patient``, a rare race is left for later, and ``shorter`` has what is left of its program. After ``until``,
+    nothing is repeated any more.
     """
 
     api: Api
@@ -132,6 +134,7 @@ class Confirmer:
     patient: bool = True
     until: float = math.inf
     aside: list[Cause] = field(default_factory=list)
+    shorter: Program | None = None
     _tried: Counter[int] = field(default_factory=Counter)
     _here: set[int] = field(default_factory=set)  # known faults that this server has
     _recognizing: threading.Lock = field(default_factory=threading.Lock)
@@ -156,7 +159,8 @@ class Confirmer:
         confirmed_s = self.clock()
         self.say(f"confirmed: program {number} shows it again ({tally.shown} of {tally.of} objects); making it short")
         short, shown = self._shortest(part, tally)
-        if not self.patient and short == part and len(part.steps) > SHORT:
+        if not self.patient and len(short.steps) > SHORT:
+            self.shorter = short
             return Confirmation.RARE
         cause = cause_of(self.api, short, worst(shown.wrong).kind)
         if self._before(cause):
@@ -317,7 +321,7 @@ class Confirmer:
         """Return the shortest program that still shows the finding, and its count. Else return the part itself."""
         play = partial(self.players.play, patience_s=self.api.patience_s / 2)  # the shortest one is run again
         shrinker = Shrinker(self.api, self.random, play, self.players.clusters, self.clock)
-        found = shrinker.shrink(part, again.sign, self.shrink_s)
+        found = shrinker.shrink(part, again.sign, self.shrink_s, math.inf if self.patient else _FIRST_TURN)
         tried = [] if again.sign.kind in _OF_BUSY_MACHINES else [part]
         self.say(f"{len(part.steps)} steps, of which {len(found.steps)} are enough, after {shrinker.plays} plays")
         longer = [one for one in shrinker.longer if len(one.steps) > len(found.steps)]  # others did not show it again

@@ -22,9 +22,8 @@ from raftmon.driver.trials.programs.playing import PlayedProgram
 from raftmon.driver.trials.programs.program import Program
 from raftmon.setup.errors import is_full
 
-_SAME_SETTINGS, _SAME_IF_SHARED = 10, 3
-"""Number of programs with the same settings of the servers, because other settings need a new cluster. If objects are
-not separate, each program leaves a history that the next one shares, and fewer programs use one cluster."""
+_SAME_SETTINGS = 10
+"""Number of programs with the same settings of the servers, because other settings need a new cluster."""
 _FREE = 0.05
 """The share of programs that do not avoid the causes of earlier findings."""
 _PLAIN = 0.8
@@ -42,7 +41,7 @@ _MOST_ALIKE = 8
 """Number of findings with the same sign that wait at a time. Further ones hardly show anything else."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class _Seen:
     """A program with a finding that waits to be confirmed. The search saw it after ``after_s``."""
 
@@ -133,7 +132,7 @@ class ProgramSearcher:
     _lanes: int = 0
     over: bool = False
     _waiting: list[_Seen] = field(default_factory=list)
-    _busy: list[Sign] = field(default_factory=list)
+    _busy: list[_Seen] = field(default_factory=list)
     _signs: Counter[Sign] = field(default_factory=Counter)
     _changed: threading.Condition = field(default_factory=threading.Condition)
     _telling: threading.Lock = field(default_factory=threading.Lock)
@@ -255,7 +254,7 @@ class ProgramSearcher:
     def _drawn(self, lane: int, place: int) -> tuple[Program, frozenset[Cause]]:
         """Draw a program. Most programs avoid the causes of earlier findings."""
         settings: Mapping[str, Any] = {}
-        turn = place // (_SAME_SETTINGS if self.api.separate else _SAME_IF_SHARED)
+        turn = place // _SAME_SETTINGS if self.api.reused else place
         if turn or lane % 2:  # every other lane begins with the servers' own settings
             settings = ProgramDrawer(self.api, Random(f"{self.seed} {lane} {turn}")).settings()
         random = Random(f"{self.seed} {lane} of {self.players.clusters}, {place}")
@@ -280,23 +279,29 @@ class ProgramSearcher:
                 self._confirm_finding(seen)
             finally:
                 with self._changed:
-                    self._busy.remove(seen.worst.sign)
+                    self._busy.remove(seen)
                     self._changed.notify_all()
 
     def _next(self) -> _Seen | None:
-        """Wait for a finding with another sign than those that are being confirmed. Return None after the last one."""
+        """Wait for a finding that may be confirmed next to the others. Return None after the last one.
+
+        Those with the same sign take turns, and so do rare races, which would keep all others waiting for minutes.
+        """
+
+        def behind(one: _Seen, other: _Seen) -> bool:
+            return one.rare == other.rare and (one.worst.sign == other.worst.sign or bool(one.rare and self._lanes))
 
         def fitting() -> list[_Seen]:
             return [
                 one for one in self._waiting
-                if one.worst.sign not in self._busy and not (self._lanes and self._explains(one))
+                if not any(behind(one, other) for other in self._busy) and not (self._lanes and self._explains(one))
             ]  # fmt: skip
 
         with self._changed:
             self._changed.wait_for(lambda: fitting() or not (self._lanes or self._waiting))
             seen = self._taken(fitting())
             if seen is not None:
-                self._busy.append(seen.worst.sign)
+                self._busy.append(seen)
                 self._signs[seen.worst.sign] += 1
             return seen
 
@@ -332,7 +337,7 @@ class ProgramSearcher:
             self.result.unconfirmed.append(str(seen))
         elif result is Confirmation.RARE:
             with self._changed:
-                self._waiting.append(replace(seen, rare=True))
+                self._waiting.append(replace(seen, program=confirmer.shorter or seen.program, rare=True))
         elif result is Confirmation.BEFORE:
             self.result.again += 1
             self.say(f"program {number} shows a finding of before")

@@ -9,6 +9,7 @@ without the finding proves little. If objects are not separate, a run tries one 
 from __future__ import annotations
 
 import itertools
+import math
 import threading
 import time
 from collections import Counter
@@ -122,8 +123,11 @@ class Shrinker:
     _dry: int = 0
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def shrink(self, program: Program, sign: Sign, seconds: float) -> Program:
-        """Return the shortest program of one object that still shows the finding, after at most ``seconds``."""
+    def shrink(self, program: Program, sign: Sign, seconds: float, most_plays: float = math.inf) -> Program:
+        """Return the shortest program of one object that still shows the finding, after at most ``seconds``.
+
+        A program that is still long after ``most_plays`` runs is returned as it is.
+        """
         began = self.clock()
         self._program, self._sign = program, sign
         steps = dict(enumerate(program.steps))
@@ -138,10 +142,11 @@ class Shrinker:
         self._needed = Needed(self.random, chances)
         ends = began + seconds * _HOPELESS, began + seconds * 0.75
         with ThreadPoolExecutor(self.clusters) as pool:
-            for work in [pool.submit(self._leave_out, *ends) for _ in range(self.clusters)]:
+            for work in [pool.submit(self._leave_out, *ends, most_plays) for _ in range(self.clusters)]:
                 work.result()
         hopeless = not self._before and self.clock() >= ends[0]
         self._program = self._shown_again()
+        hopeless = hopeless or (self.plays >= most_plays and len(self._program.steps) > SHORT)
         # Later programs lack something of this one. An unneeded part costs more than the time to leave it out.
         return self._program if hopeless else self._plainer(max(began, self.clock() - seconds / 2) + seconds)
 
@@ -179,9 +184,11 @@ class Shrinker:
         """Whether all objects must try the same program, because the finding does not name its object."""
         return not self.api.separate or not self._sign.kind.of_object
 
-    def _leave_out(self, first: float, until: float) -> None:
+    def _leave_out(self, first: float, until: float, most_plays: float) -> None:
         """Try shorter programs until each remaining step is probably needed, or none has shown it until ``first``."""
-        while self.clock() < (until if self._before or self.plays < _LEAST_PLAYS else first):
+        while self.plays < most_plays and self.clock() < (
+            until if self._before or self.plays < _LEAST_PLAYS else first
+        ):
             with self._lock:
                 sure = min((self._needed.chances[one] for one in self._best.numbers), default=1.0) >= _SURE
                 if sure or (self._before and len(self._best.numbers) <= _NEEDED):  # ``_plainer`` tries without each

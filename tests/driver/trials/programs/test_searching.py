@@ -468,3 +468,20 @@ def test_any_setting_that_a_new_topic_inherits_is_the_known_bug() -> None:
 
     assert name(RequestStep("recreate", {"index_interval_bytes": None})) == "kafka-old-retention"
     assert name(RequestStep("send")) is None
+
+
+def test_a_program_that_stays_long_waits_for_the_others_with_what_is_left_of_it(tmp_path: Path) -> None:
+    class NeedsMany(LossyPlayers):
+        def play(self, program, patience_s=None, keep=None):
+            shows = sum(getattr(step, "request", "") == "put" for step in program.steps) >= 7
+            return PlayedProgram([Wrong(FindingKind.LOST, "gone", 0)] * shows, objects=1, made=1)
+
+    api, found = LossyApi(LossyCluster(tmp_path)), list[FoundProgram]()
+    api.separate = False
+    program = Program(tuple(RequestStep(name, {"key": "a"}) for name in ("put", "get") * 10), ({"colour": "red"},))
+    confirmer = Confirmer(api, NeedsMany(tmp_path), Random(1), print, found.append, 900, clock=Ticks(), patient=False)
+    wrong = Wrong(FindingKind.LOST, "gone", 0)
+    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.RARE
+    assert 7 <= len(confirmer.shorter.steps) < 20
+    assert replace(confirmer, patient=True).confirm(1, confirmer.shorter, wrong, 1.0, tmp_path) is Confirmation.REPORTED
+    assert [len(one.program.steps) for one in found] == [7]
