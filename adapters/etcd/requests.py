@@ -275,7 +275,8 @@ class EtcdDeclaration(Api):
         "rotate": (
             ("grant", {"slot": 0, "ttl_s": 60, "negative": False}, 1), ("time_to_live", {"lease": 0}, 400),
         ),
-        "cut": (("write_many", {"count": _MANY}, 1),),
+        "cut": (("put", {}, 60),),
+        "pause": (("put", {}, 60),),
     }  # fmt: skip
     together = (
         (("delete", {}, 1), _COMPACTED),
@@ -286,7 +287,7 @@ class EtcdDeclaration(Api):
     operations = {"compact": 4, "defragment": 1.5, "rotate": 2}
     more_faults = {"replace": 1}
     thresholds = {
-        "snapshot-count": [20, 100],
+        "snapshot-count": [20, 20, 100],
         "experimental-snapshot-catchup-entries": [5, 50],
         "backend-batch-interval": ["10ms", "1s", "30s", "30s"],
         "experimental-compaction-batch-limit": [1, 1, 1, 10],
@@ -329,7 +330,7 @@ class EtcdDeclaration(Api):
     def observe(self, hosts: Sequence[Host], prefix: str) -> EtcdObserver:
         """Watch the keys of all objects at each member."""
         with _member(hosts[0]) as member:
-            return EtcdObserver(hosts, prefix, member.revision())
+            return EtcdObserver(hosts, prefix, member.revision() + 1)
 
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
         """Return the keys and the revision of one member, without asking the others."""

@@ -25,3 +25,7 @@ PROGRAM = {
     ],
 }  # fmt: skip
 CONTROL = without(PROGRAM, _MANY)
+_RESTART = {"fault": "restart-rest"}
+_SOONER = {**PROGRAM, "steps": [*PROGRAM["steps"][:2], {**PUT, "times": 300}, _RESTART]}
+VARIANTS = ((_SOONER, without(_SOONER, _RESTART)),)
+"""Members that were restarted have only the entries since their last snapshots."""

@@ -22,6 +22,9 @@ from raftmon.driver.trials.programs.findings import FindingKind
 from raftmon.driver.trials.programs.program import PAUSES, Program, RequestStep, Step, program_of
 from raftmon.setup.errors import InputError
 
+_UNUSUAL = ("restart-rest", "wipe", "replace")
+"""Faults after which a node copies the data of others. A cause counts them as operations, which can be avoided."""
+
 
 @dataclass(frozen=True, slots=True)
 class Cause:
@@ -145,7 +148,7 @@ def cause_of(api: Api, program: Program, kind: FindingKind) -> Cause:
     )  # fmt: skip
     requests = {request for request, _ in asked} - {usual}
     faults = {one.kind for one in program.faults} - PAUSES
-    operations = faults & set(api.operations)
+    operations = faults & {*api.operations, *_UNUSUAL}
     own = frozenset(program.settings)
     return Cause(kind, frozenset(requests | operations), frozenset(shape), frozenset(faults - operations), odd, own)
 

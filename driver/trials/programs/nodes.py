@@ -236,6 +236,7 @@ FAULTS: Mapping[str, Callable[[Nodes, Order], None]] = {
     "restart-all": _restart(slice(None)),
     "stop-all": _restart(slice(None), gently=True),
     "restart-others": _restart(slice(1, None)),
+    "restart-rest": lambda nodes, order: _restart(slice(None))(nodes, [*filter(nodes.sound, order)]),
     "roll": _roll,
     "flap": _flap,
     "swap": _swap,

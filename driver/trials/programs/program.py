@@ -62,7 +62,7 @@ class FaultStep:
 
 Step = RequestStep | FaultStep
 
-ALL_NODES = frozenset({"restart-all", "stop-all", "upgrade-all", "heal", "settle", "wait"})
+ALL_NODES = frozenset({"restart-all", "restart-rest", "stop-all", "upgrade-all", "heal", "settle", "wait"})
 """The faults that ignore ``node``."""
 PAUSES = frozenset({"settle", "wait"})
 

@@ -41,7 +41,7 @@ _HOPELESS, _LEAST_PLAYS = 0.25, 24
 findings wait."""
 _PLAINER = {
     "flap": "restart", "roll": "stop-all", "kill": "restart", "swap": "restart", "restart-others": "restart-all",
-    "stop": "stop-all", "restart": "restart-all",
+    "stop": "stop-all", "restart": "restart-all", "restart-rest": "restart-all",
 }  # fmt: skip
 
 Play = Callable[[Program], PlayedProgram]

@@ -11,7 +11,7 @@ from raftmon.driver.trials.programs import nodes, playing
 from raftmon.driver.trials.programs.findings import FindingKind, Sign
 from raftmon.driver.trials.programs.nodes import Nodes
 from raftmon.driver.trials.programs.playing import PlayedProgram, ProgramRun
-from raftmon.driver.trials.programs.program import program_of
+from raftmon.driver.trials.programs.program import FaultStep, program_of
 from raftmon.setup.errors import InputError
 from tests.driver.trials.programs.lossy import LossyApi, LossyCluster
 
@@ -210,3 +210,11 @@ def test_a_program_whose_time_is_over_is_checked_without_its_further_steps(tmp_p
     program = program_of({"steps": [PUT, RESTART], "objects": [{"colour": "red"}]})
     found = ProgramRun(program, Nodes(cluster, LossyApi(cluster)), "p").play(steps_s=0.0)
     assert (found.skipped, found.wrong, found.judged) == ([0, 1], [], 1)
+
+
+def test_the_rest_is_restarted_without_the_node_that_is_away(tmp_path: Path) -> None:
+    cluster = LossyCluster(tmp_path)
+    found = Nodes(cluster, LossyApi(cluster))
+    found.cut("n2")
+    nodes.apply_fault(FaultStep("restart-rest"), found)
+    assert (dict(found.stops), found.away, cluster.down) == ({"n1": 1, "n3": 1}, set(), set())
