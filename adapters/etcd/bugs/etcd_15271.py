@@ -17,15 +17,14 @@ SCENARIO = Scenario(
     promise_source="https://etcd.io/docs/v3.4/learning/api_guarantees/#watch-apis",
 )
 _MANY = {"request": "write_many", "arguments": {"count": 6000}}  # the leader keeps 5,000 entries for followers
+_AWAY = ({**PUT, "times": 300}, {"fault": "cut", "node": "follower 2"})
 PROGRAM = {
     "finding": "a watch is wrong",
     "settings": {"snapshot-count": 100},
-    "steps": [
-        {**PUT, "times": 300}, {"fault": "cut", "node": "follower 2"}, _MANY, {"fault": "heal"}, {"fault": "settle"},
-    ],
-}  # fmt: skip
+    "steps": [*_AWAY, _MANY, {"fault": "heal"}, {"fault": "settle"}],
+}
 CONTROL = without(PROGRAM, _MANY)
 _RESTART = {"fault": "restart-rest"}
-_SOONER = {**PROGRAM, "steps": [*PROGRAM["steps"][:2], {**PUT, "times": 300}, _RESTART]}
+_SOONER = {**PROGRAM, "steps": [*_AWAY, {**PUT, "times": 300}, _RESTART]}
 VARIANTS = ((_SOONER, without(_SOONER, _RESTART)),)
 """Members that were restarted have only the entries since their last snapshots."""
