@@ -15,6 +15,9 @@ from raftmon.adapters.kafka.codec_layouts import BATCH_HEAD, CONTROL, FETCHED, M
 from raftmon.setup.topology import Host
 
 _FETCH, _LIST_OFFSETS, _METADATA, _DESCRIBE_CONFIGS, _MOVE, _DESCRIBE_LOG_DIRS, _REASSIGN = 1, 2, 3, 32, 34, 35, 45
+_OFFSET_FETCH, _FIND_COORDINATOR = 9, 10
+_COORDINATOR = "throttle:i error:h message:s node:i host:s port:i"
+_GROUP_OFFSETS = "throttle:i topics:[ topic:s parts:[ part:i offset:q epoch:i note:s error:h ] ] error:h"
 _OFFSETS = "throttle:i topics:[ topic:s parts:[ part:i error:h time:q offset:q epoch:i ] ]"
 _SETTINGS = (
     "throttle:i topics:[ error:h message:s type:b topic:s settings:[ name:s value:s fixed:b source:b secret:b "
@@ -36,13 +39,18 @@ def _topics(parts: Mapping[str, bytes]) -> bytes:
     return compact_list([compact_text(topic.encode()) + _PARTITION + part + b"\0\0" for topic, part in parts.items()])
 
 
+def _accepted(topic: str, response: dict[str, Any]) -> dict[str, Any]:
+    """Return a response, or a part of one. Raises ValueError if it has an error."""
+    if response["error"]:
+        raise ValueError(f"{topic}: Kafka's error {response['error']}")
+    return response
+
+
 def _parts(response: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield (topic, partition) of a response. Raises ValueError for a partition with an error."""
     for topic in response["topics"]:
         for part in topic["parts"]:
-            if part["error"]:
-                raise ValueError(f"{topic['topic'].decode()}: Kafka's error {part['error']}")
-            yield topic["topic"].decode(), part
+            yield topic["topic"].decode(), _accepted(topic["topic"].decode(), part)
 
 
 class Broker:
@@ -100,6 +108,22 @@ class Broker:
     def _offsets(self, topics: Iterable[str], which: int) -> dict[str, int]:
         body = struct.pack(">ib", _ANY_REPLICA, 0) + _topics(dict.fromkeys(topics, struct.pack(">iq", -1, which)))
         return {topic: part["offset"] for topic, part in _parts(self._ask(_LIST_OFFSETS, 6, body, _OFFSETS))}
+
+    def group_offsets(self, topics: Iterable[str]) -> dict[str, int]:
+        """Return the offset that the group of each topic's name has committed, if it has one.
+
+        confluent-kafka's request for this crashes the process if the coordinator changes meanwhile
+        (https://github.com/confluentinc/librdkafka/issues/5040).
+        """
+        found = {}
+        for topic in topics:
+            name = compact_text(topic.encode())
+            coordinator = _accepted(topic, self._ask(_FIND_COORDINATOR, 3, name + b"\0", _COORDINATOR))  # of a group
+            body = name + compact_list([name + _PARTITION + b"\0"]) + b"\1\0"  # not while a transaction changes it
+            address, port = coordinator["host"].decode(), coordinator["port"]
+            response = ask_node(address, port, _OFFSET_FETCH, 7, body, _GROUP_OFFSETS, self._timeout_s)
+            found |= {topic: part["offset"] for _, part in _parts(_accepted(topic, response)) if part["offset"] >= 0}
+        return found
 
     def reassign(self, topic: str, brokers: Sequence[int]) -> int:
         """Begin to move a topic's replicas to these brokers. Return Kafka's error code, which is 0 for none."""

@@ -6,7 +6,6 @@ key, so a compaction must keep it. The brokers apply retention and compaction ev
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -17,7 +16,7 @@ from raftmon.adapters.base import Adapter
 from raftmon.adapters.kafka.replicas import Broker
 from raftmon.search import ANY, Api, ApiObject, Call, NotDone, RequestKind, waits_until
 from raftmon.setup.topology import Host, Topology
-from raftmon.setup.waiting import attempt
+from raftmon.setup.waiting import attempt, eventually
 
 _SEND_S, _CHANGE_S, _CREATE_S, _READ_S, _MOVE_S = 15.0, 10.0, 15.0, 8.0, 1.0
 _NEVER_MS = 60_000
@@ -181,25 +180,6 @@ class KafkaRequests:
         self._admin.delete_topics([self._topic])[self._topic].result(_CHANGE_S)
 
 
-def committed_of(native: Any, topics: Sequence[str]) -> dict[str, int]:
-    """Return the offsets that the topics' groups have, without those that have none."""
-    kafka, admin = native.module, native.admin()
-    asked = {
-        topic: admin.list_consumer_group_offsets(
-            [kafka.ConsumerGroupTopicPartitions(topic, [kafka.TopicPartition(topic, 0)])], require_stable=True
-        )[topic]
-        for topic in topics
-    }
-    found = {}
-    for topic, answer in asked.items():
-        (place,) = answer.result(_READ_S).topic_partitions
-        if place.error is not None:
-            raise RuntimeError(str(place.error))
-        if place.offset >= 0:
-            found[topic] = place.offset
-    return found
-
-
 def _cells(records: Iterable[tuple[int, str]]) -> dict[str, Any]:
     """Return the offset of each value. A value that comes twice has a list of offsets."""
     offsets = defaultdict(list)
@@ -315,13 +295,16 @@ class KafkaDeclaration(Api):
         """Return the records and settings of the broker's own replicas, and the offsets of their groups."""
         broker = Broker(host, _ASK_S)
         own = sorted(broker.in_sync().keys() & set(names))
-        waits_until(lambda: broker.records(own) is not None, _READ_S, _PAUSE_S)  # a transaction may still be open
-        found = {name: _cells(records) for name, records in broker.records(own).items()}
-        with contextlib.closing(self.adapter.native(host, _ASK_S)) as native:
-            for name, offset in committed_of(native, [*found]).items():
-                found[name][_GROUP] = offset
+        # A transaction may still be open, and the groups' coordinator may still load their offsets.
+        records, offsets = eventually(
+            lambda: (broker.records(own), broker.group_offsets(own)),
+            f"{host.name} has its records ready", _READ_S, _PAUSE_S, (OSError, ValueError),
+        )  # fmt: skip
+        found = {name: _cells(own_records) for name, own_records in records.items()}
         for name, settings in broker.settings(found).items():
             found[name][_SETTINGS] = settings
+            if name in offsets:
+                found[name][_GROUP] = offsets[name]
         return {name: {cell: (value, None) for cell, value in cells.items()} for name, cells in found.items()}
 
     def begin(self, shape: Mapping[str, Any]) -> dict[str, Any]:
