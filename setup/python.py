@@ -38,6 +38,13 @@ def wake_in_time(late_s: float = 0.0) -> None:
     _LIBC.prctl(_PR_SET_TIMERSLACK, max(1, round(late_s * 1e9)))
 
 
+def how_it_ended(status: int) -> str:
+    """Return "was killed by SIGSEGV" or "ended with status 1". A sandbox reports a signal as 128 plus its number."""
+    names = {one.value: one.name for one in signal.Signals}
+    name = names.get(-status if status < 0 else status - 128)
+    return f"was killed by {name}" if name else f"ended with status {status}"
+
+
 def wait_until_ended(process: subprocess.Popen[Any], timeout_s: float) -> int:
     """``process.wait(timeout_s)``, without its delay of up to 50 ms. Raises subprocess.TimeoutExpired."""
     if process.poll() is None:

@@ -30,7 +30,7 @@ import orjson
 
 from raftmon.setup import sandbox
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, RaftmonError
-from raftmon.setup.python import end_with_parent, module_command
+from raftmon.setup.python import end_with_parent, how_it_ended, module_command
 from raftmon.setup.user_code import place_in_user_code, with_place
 
 _TAIL = 2000
@@ -107,10 +107,10 @@ class Apart(contextlib.AbstractContextManager["Apart"]):
             timer.cancel()
         if late.is_set():
             raise TookTooLong(f"it did not end within {timeout_s:g} s")
-        self._process.wait()
+        silent = f"it {how_it_ended(self._process.wait())}, without any output"
         self._errors.seek(0)
         last = self._errors.read().decode(errors="replace").strip()[-_TAIL:]
-        raise RaftmonError(f"{last or 'it exited without any output'}{self._see}")
+        raise RaftmonError(f"{last or silent}{self._see}")
 
     def forget(self) -> None:
         """Discard the standard error that the process has written so far."""

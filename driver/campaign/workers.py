@@ -28,7 +28,7 @@ from raftmon.driver.campaign.matrix import Cell
 from raftmon.driver.exports.packed import pack, unpack
 from raftmon.driver.run_folder import RESULTS, RunFolder
 from raftmon.setup.errors import EXIT_INTERNAL, InputError, RaftmonError
-from raftmon.setup.python import end_with_parent, module_command
+from raftmon.setup.python import end_with_parent, how_it_ended, module_command
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -125,7 +125,8 @@ def run_once(options: Sequence[str], store: Path, *, timeout_s: float) -> dict[s
     try:
         results = orjson.loads(output.splitlines()[-1])
     except (IndexError, orjson.JSONDecodeError):
-        last = errors.decode(errors="replace").strip()[-1000:] or "it exited without any output"
+        silent = f"it {how_it_ended(process.returncode)}, without any output"
+        last = errors.decode(errors="replace").strip()[-1000:] or silent
         return {**dict.fromkeys(COLUMNS), "verdict": "error", "sentence": last, "seconds": round(seconds, 2),
                 "exit_status": process.returncode, "disturbed": False, "results": None}  # fmt: skip
     return {**row_of(results), "exit_status": process.returncode, "seconds": round(seconds, 2), "results": results}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import signal
 import subprocess
 import threading
 import time
@@ -19,7 +18,7 @@ from raftmon.monitor.message_rules.triggers import split_waiting
 from raftmon.monitor.recorder.process import finish_bound_s
 from raftmon.setup.errors import EXIT_USAGE, InputError, RaftmonError
 from raftmon.setup.eventlog import EventLog
-from raftmon.setup.python import module_command, wait_until_ended
+from raftmon.setup.python import how_it_ended, module_command, wait_until_ended
 from raftmon.setup.topology import Topology
 
 QUEUE_NUM = 0
@@ -166,7 +165,7 @@ class MonitorProcess:
         if self._hung_s:
             how = f"had not moved for {self._hung_s:.0f} s (stopped, starved or hung) and was killed"
         else:
-            how = f"was killed by {signal.Signals(-code).name}" if code < 0 else f"ended with status {code}"
+            how = how_it_ended(code)
         yours = [Path(script).name for script in self._options.scripts]
         blame = f" Your rules run inside it: {', '.join(yours)}." if yours else ""
         tail = self._log_file.read_text(errors="replace")[-_TAIL:].strip()

@@ -25,6 +25,8 @@ def play(orders):
             raise KeyError("n9")
         if order == "end":
             sys.exit("no more")
+        if order == "crash":
+            os.kill(os.getpid(), 11)
         if order == "last":
             time.sleep(600)
         yield {"order": order, "pid": os.getpid()}
@@ -60,6 +62,11 @@ def test_the_last_words_of_one_that_ended_are_told(process: Apart, tmp_path: Pat
         process.ask("end")
     with pytest.raises(RaftmonError, match="no more"):
         process.ask("a")
+
+
+def test_a_crash_of_a_library_is_told_by_its_signal(process: Apart) -> None:
+    with pytest.raises(RaftmonError, match="it was killed by SIGSEGV, without any output"):
+        process.ask("crash")
 
 
 def test_one_that_takes_too_long_is_ended(process: Apart) -> None:
