@@ -22,7 +22,8 @@ real network causes it, only raftmon, which reorders or copies messages.
 
 """
 _COLUMNS = ("name", "what the client sees", "needs", "affected", "shown", "control", "shown", "fixed in")
-_MEASURED = re.compile(r"^Measured on .*$", re.MULTILINE)
+_MEASURED = re.compile(r"^Measured on (.*?)\.?$", re.MULTILINE)
+_AND = "; and on "
 _NOT_MEASURED = "not measured"
 _Row = list[str]
 """The cells of one scenario, as Markdown, in the order of ``_COLUMNS``."""
@@ -84,12 +85,17 @@ def linked_fix(releases: Sequence[str], source: str, otherwise: str) -> str:
 
 
 def page(found: Found, machine: str, there: str = "") -> str:
-    """Return docs/atlas-bugs.md with these results. Rows of other scenarios are taken from ``there``, the old page."""
+    """Return docs/atlas-bugs.md with these results. Rows of other scenarios are taken from ``there``, the old page.
+
+    The page names the machines of those rows, too.
+    """
     rows = _rows_of(there)
     for loaded, one in found:
         rows.pop(loaded.scenario.name, None)
         rows[one.scenario.name] = _row(loaded, one, _counts(one.affected), _counts(one.control) if one.control else "–")
-    return _page(f"Measured on {markdown_text(machine)}.", rows)
+    earlier = _MEASURED.search(there) if len(rows) > len(found) else None
+    machines = [*(earlier[1].split(_AND) if earlier else ()), markdown_text(machine)]
+    return _page(f"Measured on {_AND.join(dict.fromkeys(machines))}.", rows)
 
 
 def renewed(there: str, known: Mapping[str, Loaded]) -> str:

@@ -23,6 +23,7 @@ IN_README = (
     "etcd-22376",
     "nats-raised-limit",
     "nats-two-limits",
+    "nats-old-backup",
     "rabbitmq-new-queue",
     "etcd-18667",
     "nats-cas",

@@ -113,6 +113,8 @@ def test_a_page_keeps_the_rows_of_scenarios_that_were_not_played():
     text = page(second, "Linux 6", page(first, "Linux 5"))
     assert [line[:6] for line in text.splitlines() if line.startswith("| ")] == ["| name", "| a | ", "| b | "]
     assert [re.findall(r"\d of \d", line)[0] for line in text.splitlines()[-2:]] == ["2 of 2", "1 of 1"]
+    assert "Measured on Linux 5; and on Linux 6.\n" in page(second, "Linux 6", text)
+    assert "Measured on Linux 7.\n" in page(first, "Linux 7", text)
 
 
 def test_a_page_is_renewed_with_today_s_words_and_the_counts_of_today_s_versions():
