@@ -254,7 +254,7 @@ class ProgramRun:
                 self._found(wrong)
             for text in self._nodes.deaths():  # a read may have been why
                 self._found(Wrong(FindingKind.ENDED, text))
-            if self._observer is not None and not self.played.wrong:
+            if self._observer is not None and all(one.kind.harmless for one in self.played.wrong):
                 for text in self._observer.wrong():
                     self._found(Wrong(FindingKind.HISTORY, text))
         for line in self._nodes.logged():

@@ -48,18 +48,14 @@ class _Seen:
     number: int
     program: Program
     played: PlayedProgram
+    wrong: Wrong
     after_s: float
     cause: Cause
     avoided: frozenset[Cause]
     rare: bool = False
 
     def __str__(self) -> str:
-        return f"program {self.number}, after {self.after_s:.0f} s, {len(self.program.steps)} steps: {self.worst}"
-
-    @property
-    def worst(self) -> Wrong:
-        """Return the most severe finding."""
-        return worst(self.played.wrong)
+        return f"program {self.number}, after {self.after_s:.0f} s, {len(self.program.steps)} steps: {self.wrong}"
 
 
 @dataclass(slots=True)
@@ -175,7 +171,7 @@ class ProgramSearcher:
         """Only make a program with a known finding shorter, with all clusters, within ``shrink_s``."""
         self._confirmer.players.clusters = self.players.clusters
         cause = cause_of(self.api, program, wrong.kind)
-        self._waiting.append(_Seen(0, program, PlayedProgram([wrong]), 0.0, cause, frozenset(), rare=True))
+        self._waiting.append(_Seen(0, program, PlayedProgram([wrong]), wrong, 0.0, cause, frozenset(), rare=True))
         return self.search(0.0)
 
     def _play_lane(self, lane: int) -> None:
@@ -208,7 +204,7 @@ class ProgramSearcher:
             return None
 
         def rank(one: _Seen) -> tuple[int, ...]:
-            return one.rare, self._signs[one.worst.sign], severity(one.worst), len(one.program.steps)
+            return one.rare, self._signs[one.wrong.sign], severity(one.wrong), len(one.program.steps)
 
         seen = min(some, key=rank)
         self._waiting.remove(seen)
@@ -228,8 +224,9 @@ class ProgramSearcher:
                 begun = (step for at, step in enumerate(program.steps) if at not in played.skipped)
                 program = replace(program, steps=tuple(begun))
                 after_s = result.seconds if before is None else before.after_s
-                cause = cause_of(self.api, program, worst(played.wrong).kind)
-                self._add(_Seen(number, program, played, after_s, cause, avoided))
+                wrong = self._chosen(played.wrong)
+                cause = cause_of(self.api, program, wrong.kind)
+                self._add(_Seen(number, program, played, wrong, after_s, cause, avoided))
             elif before is not None:
                 result.again += 1
             report = now - self._reported > _TELL_S
@@ -238,11 +235,17 @@ class ProgramSearcher:
         if report:
             self.say(f"{result.programs} programs, {result.programs / result.seconds * 60:.0f} per minute")
 
+    def _chosen(self, found: Sequence[Wrong]) -> Wrong:
+        """Return the finding of a program to confirm: damaged data, or else one that was confirmed least often."""
+        if not worst(found).kind.harmless:
+            return worst(found)
+        return min(found, key=lambda one: (self._signs[one.sign], severity(one)))
+
     def _add(self, seen: _Seen) -> None:
         """Let a finding wait for its confirmation, unless it probably repeats another one."""
-        sign = seen.worst.sign
+        sign = seen.wrong.sign
         expected = sign.kind.harmless and self._signs[sign] and self._explains(seen)
-        if expected or sum(one.worst.sign == sign for one in self._waiting) >= _MOST_ALIKE:
+        if expected or sum(one.wrong.sign == sign for one in self._waiting) >= _MOST_ALIKE:
             self.result.again += 1
         else:
             self._waiting.append(seen)
@@ -289,7 +292,7 @@ class ProgramSearcher:
         """
 
         def behind(one: _Seen, other: _Seen) -> bool:
-            return one.rare == other.rare and (one.worst.sign == other.worst.sign or bool(one.rare and self._lanes))
+            return one.rare == other.rare and (one.wrong.sign == other.wrong.sign or bool(one.rare and self._lanes))
 
         def fitting() -> list[_Seen]:
             return [
@@ -302,12 +305,12 @@ class ProgramSearcher:
             seen = self._taken(fitting())
             if seen is not None:
                 self._busy.append(seen)
-                self._signs[seen.worst.sign] += 1
+                self._signs[seen.wrong.sign] += 1
             return seen
 
     def _confirm_finding(self, seen: _Seen) -> None:
-        """Repeat the most severe finding of a program, shorten it, and report it."""
-        number, wrong = seen.number, seen.worst
+        """Repeat the finding of a program, shorten it, and report it."""
+        number, wrong = seen.number, seen.wrong
         try:
             self._kept(number).mkdir(parents=True, exist_ok=True)
             (self._kept(number) / "trace.txt").write_text("\n".join(seen.played.trace))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,7 +14,7 @@ from raftmon.driver.trials.programs.nodes import Nodes
 from raftmon.driver.trials.programs.playing import PlayedProgram, ProgramRun
 from raftmon.driver.trials.programs.program import FaultStep, program_of
 from raftmon.setup.errors import InputError
-from tests.driver.trials.programs.lossy import LossyApi, LossyCluster
+from tests.driver.trials.programs.lossy import LossyApi, LossyClient, LossyCluster
 
 PUT = {"request": "put", "arguments": {"key": "a", "size": 0}}
 DELETE = {"request": "delete", "arguments": {"key": "a"}}
@@ -55,6 +56,16 @@ def test_what_a_restart_does_wrong_is_found(tmp_path: Path, fault: str, kind: Fi
     assert {one.kind for one in found.wrong} == {kind}
     assert text in found.wrong[0].text
     assert found.hit(Sign(kind)) == ({None} if kind is FindingKind.ENDED else {0, 1, 2})
+
+
+def test_a_wrong_response_does_not_hide_a_wrong_watch_but_lost_data_explains_it(tmp_path, monkeypatch) -> None:
+    observer = SimpleNamespace(wrong=lambda: ["an event came twice"], close=lambda: None)
+    monkeypatch.setattr(LossyApi, "observe", lambda *_: observer)
+    found = played(LossyCluster(tmp_path / "loses", "forget"), PUT, RESTART)
+    assert [one.kind for one in found.wrong] == [FindingKind.LOST]
+    monkeypatch.setattr(LossyClient, "ask", lambda *_: "never written")
+    found = played(LossyCluster(tmp_path / "invents"), GET)
+    assert [one.kind for one in found.wrong] == [FindingKind.RESPONSE, FindingKind.HISTORY]
 
 
 def test_no_fault_waits_for_a_node_that_ended_by_itself(tmp_path: Path) -> None:

@@ -104,6 +104,26 @@ def test_a_program_from_before_a_cause_was_known_is_not_confirmed_for_it(tmp_pat
     assert searcher.search(100).again > 0
 
 
+def test_a_wrong_response_in_every_program_does_not_hide_the_other_findings(tmp_path, monkeypatch) -> None:
+    wrong = [Wrong(kind, "get returned 1") for kind in (FindingKind.RESPONSE, FindingKind.HISTORY, FindingKind.ENDED)]
+    players, confirmed = LossyPlayers(tmp_path), set[Wrong]()
+
+    def confirm(_self: Confirmer, _number: int, _program: Program, one: Wrong, *_: object) -> Confirmation:
+        confirmed.add(one)
+        return Confirmation.REPORTED
+
+    def play(*_: object) -> PlayedProgram:
+        until(lambda: not (searcher._waiting or searcher._busy), 10, 0.001)
+        return PlayedProgram(list(wrong))
+
+    monkeypatch.setattr(Confirmer, "confirm", confirm)
+    monkeypatch.setattr(players, "play", play)
+    api = LossyApi(LossyCluster(tmp_path))
+    searcher = ProgramSearcher(api, players, 1, lambda _: None, print, 600, tmp_path / "findings", clock=Ticks())
+    searcher.search(60)
+    assert confirmed == set(wrong)
+
+
 def test_new_programs_run_while_a_finding_is_confirmed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     players, api = LossyPlayers(tmp_path, "forget"), LossyApi(LossyCluster(tmp_path))
     players.clusters = 4
