@@ -122,7 +122,7 @@ class Broker:
             body = name + compact_list([name + _PARTITION + b"\0"]) + b"\1\0"  # not while a transaction changes it
             address, port = coordinator["host"].decode(), coordinator["port"]
             response = ask_node(address, port, _OFFSET_FETCH, 7, body, _GROUP_OFFSETS, self._timeout_s)
-            found |= {topic: part["offset"] for _, part in _parts(_accepted(topic, response)) if part["offset"] >= 0}
+            found |= {own: part["offset"] for own, part in _parts(_accepted(topic, response)) if part["offset"] >= 0}
         return found
 
     def reassign(self, topic: str, brokers: Sequence[int]) -> int:
