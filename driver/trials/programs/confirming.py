@@ -135,6 +135,7 @@ class Confirmer:
     until: float = math.inf
     aside: list[Cause] = field(default_factory=list)
     shorter: Program | None = None
+    confirmed_s: float = math.inf  # when the finding first showed again, which may be in an earlier turn
     _tried: Counter[int] = field(default_factory=Counter)
     _here: set[int] = field(default_factory=set)  # known faults that this server has
     _recognizing: threading.Lock = field(default_factory=threading.Lock)
@@ -156,7 +157,7 @@ class Confirmer:
             return Confirmation.REPORTED if recognized else Confirmation.BEFORE if before else late
         if not self.patient and tally.of > (_RARE + 1) * self._copies:
             return Confirmation.RARE
-        confirmed_s = self.clock()
+        confirmed_s = self.confirmed_s = min(self.confirmed_s, self.clock())
         self.say(f"confirmed: program {number} shows it again ({tally.shown} of {tally.of} objects); making it short")
         short, shown = self._shortest(part, tally)
         if not self.patient and len(short.steps) > SHORT:

@@ -21,6 +21,7 @@ _KEPT = 0.8
 _TASTE = 0.4
 """Probability that an object uses only one or two values of an argument."""
 _TOGETHER = 0.3
+_BY_SNAPSHOT = 0.7
 _SOON_S = 0.02
 _RECREATE = 0.15
 _OPERATION = 0.5
@@ -73,7 +74,8 @@ class ProgramDrawer:
     ) -> Iterator[Step]:
         """Yield a fault, and sometimes the requests that find more during it (``Api.meanwhile``).
 
-        They are sent by the last object, whose client avoids nodes that are away.
+        They are sent by the last object, whose client avoids nodes that are away. Such a node is then far behind, and
+        often comes back to others that were restarted: it needs a snapshot.
         """
         random, wanted = self._random, self._api.meanwhile.get(fault.kind, ())
         if not {name for name, _, _ in wanted} <= set(requests) or random.random() >= _TOGETHER:
@@ -83,6 +85,9 @@ class ProgramDrawer:
         if wanted and not during:
             yield FaultStep("settle")  # the others may have to elect a leader first
         yield from self._follow(len(tastes) - 1, wanted, tastes[-1])
+        restarts = "restart-all" in (self._api.faults or FAULT_WEIGHTS)
+        if wanted and fault.kind in AWAY and restarts and random.random() < _BY_SNAPSHOT:
+            yield FaultStep("restart-rest")
 
     def _shape(self) -> dict[str, Any]:
         return {name: drawn(self._random, values) for name, values in self._api.shape.items()}

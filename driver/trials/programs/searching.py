@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 import threading
 import time
 from collections import Counter
@@ -53,6 +54,7 @@ class _Seen:
     cause: Cause
     avoided: frozenset[Cause]
     rare: bool = False
+    confirmed_s: float = math.inf
 
     def __str__(self) -> str:
         return f"program {self.number}, after {self.after_s:.0f} s, {len(self.program.steps)} steps: {self.wrong}"
@@ -327,7 +329,9 @@ class ProgramSearcher:
             return
         self.say(str(seen))
         shrink_s, patient = min(self.shrink_s, left_s * _SHRINKING), seen.rare or not self._lanes
-        confirmer = replace(self._confirmer, shrink_s=shrink_s, patient=patient, until=until)
+        confirmer = replace(
+            self._confirmer, shrink_s=shrink_s, patient=patient, until=until, confirmed_s=seen.confirmed_s
+        )
         try:
             result = confirmer.confirm(number, seen.program, wrong, seen.after_s, self._kept(number))
         except (KeyboardInterrupt, CancelledError):
@@ -339,8 +343,9 @@ class ProgramSearcher:
         elif result is Confirmation.LATE:
             self.result.unconfirmed.append(str(seen))
         elif result is Confirmation.RARE:
+            program = confirmer.shorter or seen.program
             with self._changed:
-                self._waiting.append(replace(seen, program=confirmer.shorter or seen.program, rare=True))
+                self._waiting.append(replace(seen, program=program, rare=True, confirmed_s=confirmer.confirmed_s))
         elif result is Confirmation.BEFORE:
             self.result.again += 1
             self.say(f"program {number} shows a finding of before")

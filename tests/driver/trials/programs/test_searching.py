@@ -503,5 +503,19 @@ def test_a_program_that_stays_long_waits_for_the_others_with_what_is_left_of_it(
     wrong = Wrong(FindingKind.LOST, "gone", 0)
     assert confirmer.confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.RARE
     assert 7 <= len(confirmer.shorter.steps) < 20
+    first_turn_s = confirmer.clock()
     assert replace(confirmer, patient=True).confirm(1, confirmer.shorter, wrong, 1.0, tmp_path) is Confirmation.REPORTED
     assert [len(one.program.steps) for one in found] == [7]
+    assert found[0].confirmed_s < first_turn_s
+
+
+def test_a_node_that_is_far_behind_often_comes_back_to_restarted_ones() -> None:
+    drawer = ProgramDrawer(declared_api("etcd"), Random(1))
+    triples = [
+        one
+        for steps in (drawer.program({}).steps for _ in range(300))
+        for one in zip(steps, steps[1:], steps[2:], strict=False)
+    ]
+    settle = FaultStep("settle")
+    after = [last for first, many, last in triples if first == settle and getattr(many, "times", 1) == 60]
+    assert after.count(FaultStep("restart-rest")) > len(after) / 2 > 5
