@@ -115,7 +115,7 @@ class Broker:
         confluent-kafka's request for this crashes the process if the coordinator changes meanwhile
         (https://github.com/confluentinc/librdkafka/issues/5040).
         """
-        found = {}
+        found: dict[str, int] = {}
         for topic in topics:
             name = compact_text(topic.encode())
             coordinator = _accepted(topic, self._ask(_FIND_COORDINATOR, 3, name + b"\0", _COORDINATOR))  # of a group

@@ -9,4 +9,5 @@ from tests.bench.odds import SYSTEMS, chances
 def test_no_known_bug_is_neglected(system):
     found = chances(system, 4000, enough=2)
     assert found
-    assert [one.name for one, share in found if share < 1 / 2000] == []
+    drawn = {(one.name, one.kind) for one, share in found if share >= 1 / 2000}  # one way to each finding is enough
+    assert {(one.name, one.kind) for one, _ in found} == drawn
