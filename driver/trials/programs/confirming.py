@@ -132,6 +132,7 @@ class Confirmer:
     known: Sequence[KnownFault] = ()
     clock: Callable[[], float] = time.monotonic
     patient: bool = True
+    later_until: float = math.inf  # after this, a confirmed finding is reported as long as it is
     until: float = math.inf
     aside: list[Cause] = field(default_factory=list)
     shorter: Program | None = None
@@ -160,7 +161,7 @@ class Confirmer:
         confirmed_s = self.confirmed_s = min(self.confirmed_s, self.clock())
         self.say(f"confirmed: program {number} shows it again ({tally.shown} of {tally.of} objects); making it short")
         short, shown = self._shortest(part, tally)
-        if not self.patient and len(short.steps) > SHORT:
+        if not self.patient and len(short.steps) > SHORT and self.clock() < self.later_until:
             self.shorter = short
             return Confirmation.RARE
         cause = cause_of(self.api, short, worst(shown.wrong).kind)

@@ -35,7 +35,7 @@ _TELL_S, _WAKES_S = 15.0, 1.0
 _PER_FINDING = 4
 """Maximum number of clusters that make one finding short. With more, each would try less that is new."""
 _LEAST_SHARE = 0.3
-"""After the end, a finding for which less than this share of the time is left is only listed."""
+"""After the end, an unconfirmed finding for which less than this share of the time is left is only listed."""
 _SHRINKING = 0.6
 """The share of the time left in which a finding is made short. The rest is for its repeats and its control."""
 _MOST_ALIKE = 8
@@ -324,14 +324,15 @@ class ProgramSearcher:
             return
         until = self._end + self.shrink_s
         left_s = until - self.clock()
-        if left_s < self.shrink_s * _LEAST_SHARE:
+        if left_s < self.shrink_s * _LEAST_SHARE and seen.confirmed_s == math.inf:
             self.result.unconfirmed.append(str(seen))
             return
         self.say(str(seen))
-        shrink_s, patient = min(self.shrink_s, left_s * _SHRINKING), seen.rare or not self._lanes
+        shrink_s, patient = min(self.shrink_s, max(0.0, left_s) * _SHRINKING), seen.rare or not self._lanes
         confirmer = replace(
-            self._confirmer, shrink_s=shrink_s, patient=patient, until=until, confirmed_s=seen.confirmed_s
-        )
+            self._confirmer, shrink_s=shrink_s, patient=patient, later_until=self._end, until=until,
+            confirmed_s=seen.confirmed_s,
+        )  # fmt: skip
         try:
             result = confirmer.confirm(number, seen.program, wrong, seen.after_s, self._kept(number))
         except (KeyboardInterrupt, CancelledError):

@@ -490,12 +490,36 @@ def test_any_setting_that_a_new_topic_inherits_is_the_known_bug() -> None:
     assert name(RequestStep("send")) is None
 
 
-def test_a_program_that_stays_long_waits_for_the_others_with_what_is_left_of_it(tmp_path: Path) -> None:
-    class NeedsMany(LossyPlayers):
-        def play(self, program, patience_s=None, keep=None):
-            shows = sum(getattr(step, "request", "") == "put" for step in program.steps) >= 7
-            return PlayedProgram([Wrong(FindingKind.LOST, "gone", 0)] * shows, objects=1, made=1)
+class NeedsMany(LossyPlayers):
+    def play(self, program, patience_s=None, keep=None):
+        shows = sum(getattr(step, "request", "") == "put" for step in program.steps) >= 7
+        return PlayedProgram([Wrong(FindingKind.LOST, "gone", 0)] * shows, objects=1, made=1)
 
+
+@pytest.mark.parametrize("over_s", [99.0, 1e6], ids=["its turn is late", "the time is over"])
+def test_a_confirmed_finding_that_stays_long_is_reported_when_no_time_is_left(tmp_path, monkeypatch, over_s) -> None:
+    api, found, now = LossyApi(LossyCluster(tmp_path)), list[FoundProgram](), [0.0]
+    api.separate = False
+    shortest, confirm = Confirmer._shortest, Confirmer.confirm
+
+    def slowly(*arguments):
+        short = shortest(*arguments)
+        now[0] = max(now[0], over_s)
+        return short
+
+    def then_late(*arguments):
+        result = confirm(*arguments)
+        now[0] = 1e6
+        return result
+
+    monkeypatch.setattr(Confirmer, "_shortest", slowly)
+    monkeypatch.setattr(Confirmer, "confirm", then_late)
+    searcher = ProgramSearcher(api, NeedsMany(tmp_path), 1, print, found.append, 60, tmp_path, clock=lambda: now[0])
+    searcher.search(100)
+    assert [(one.kind, one.confirmed_s) for one in found] == [(FindingKind.LOST, 0.0)]
+
+
+def test_a_program_that_stays_long_waits_for_the_others_with_what_is_left_of_it(tmp_path: Path) -> None:
     api, found = LossyApi(LossyCluster(tmp_path)), list[FoundProgram]()
     api.separate = False
     program = Program(tuple(RequestStep(name, {"key": "a"}) for name in ("put", "get") * 10), ({"colour": "red"},))
