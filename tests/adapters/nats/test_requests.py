@@ -39,6 +39,23 @@ def test_a_copy_has_what_its_origin_had(tmp_path: Path) -> None:
     assert (result.made, result.judged) == (3, 3), result.trace
 
 
+def test_an_earlier_backup_brings_back_a_deleted_message(tmp_path: Path) -> None:
+    result = played(
+        tmp_path, "nats", None,
+        {"request": "publish", "arguments": PUBLISH, "times": 5},
+        {"fault": "settle"},  # after a slow request, the others before the next fault are skipped
+        {"request": "backup"},
+        {"fault": "settle"},
+        {"request": "delete", "arguments": {"message": "last"}},
+        {"fault": "settle"},
+        {"request": "restore", "arguments": {"earlier": True}},
+        objects=[STREAM], copies=2,
+    )  # fmt: skip
+    assert result.wrong == [], result.trace
+    assert (result.made, result.judged) == (2, 2), result.trace
+    assert [line for line in result.trace if "restore {'earlier': True} -> done" in line], result.trace
+
+
 def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
     result = played(
         tmp_path, "nats", None,
@@ -64,13 +81,9 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         {"request": "update", "arguments": {"limit": "max_msgs", "value": 10}},
         {"request": "publish", "arguments": PUBLISH, "times": 5},
         {"request": "restore"},
-        {"request": "backup"},
-        {"request": "delete", "arguments": {"message": "last"}},
-        {"request": "restore", "arguments": {"earlier": True}},
         {"request": "publish", "arguments": PUBLISH},
         objects=[STREAM], copies=2,
     )  # fmt: skip
     assert result.wrong == [], result.trace
     assert (result.made, result.judged) == (2, 2), result.trace
-    assert [line for line in result.trace if "restore {'earlier': True} -> done" in line], result.trace
     assert [line for line in result.trace if " consume " in line and "-> [2, 3, 4, 5, 6]" in line], result.trace
