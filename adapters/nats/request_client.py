@@ -293,10 +293,19 @@ class NatsRequests:
         order = {"config": about["config"], "state": about["state"]}
         answer = self._renewed("RESTORE", self._stream, order)
         for part in [*parts, b""]:
-            (last,) = self.wire.responses([self.wire.send(answer["deliver_subject"], part)], _CHUNK_S)
+            last = self._delivered(answer["deliver_subject"], part)
         if "error" in (reply := orjson.loads(last.body)):  # the old stream is deleted, so it is no refusal
             raise RuntimeError(f"the backup was not restored: {reply['error']}")
         return "done"
+
+    def _delivered(self, subject: str, part: bytes) -> NatsMessage:
+        """Send a part of a backup, and return the response. This server may not know yet who takes the subject."""
+        for _ in range(_TRIES):
+            (response,) = self.wire.responses([self.wire.send(subject, part)], _CHUNK_S)
+            if not response.untaken:
+                return response
+            time.sleep(_PAUSE_S)
+        raise RuntimeError("no server takes the parts of the backup")
 
     def create(self, shape: Mapping[str, Any]) -> None:
         """Create the stream, and its copy, as soon as older ones of their names are gone."""
