@@ -19,10 +19,11 @@ import orjson
 from raftmon.adapters.api import RECREATE, Api
 from raftmon.driver.reproduce.loading import scenarios
 from raftmon.driver.trials.programs.findings import FindingKind
+from raftmon.driver.trials.programs.nodes import RENEWING
 from raftmon.driver.trials.programs.program import PAUSES, Program, RequestStep, Step, program_of
 from raftmon.setup.errors import InputError
 
-_UNUSUAL = ("restart-rest", "wipe", "replace")
+_UNUSUAL = RENEWING | {"restart-rest"}
 """Faults after which a node copies the data of others. A cause counts them as operations, which can be avoided."""
 
 

@@ -43,6 +43,8 @@ class ProgramDrawer:
         self._api, self._random, self._other = api, random, other
         self._nodes = nodes
         self._creates = type(api).create is not Api.create
+        self._weights = {**(api.faults or FAULT_WEIGHTS), **api.more_faults}
+        self._restarts_all = "restart-all" in self._weights  # else a majority must stay
 
     def settings(self) -> dict[str, Any]:
         """Draw settings of the servers. New settings need a new cluster, so several programs should share them."""
@@ -85,8 +87,7 @@ class ProgramDrawer:
         if wanted and not during:
             yield FaultStep("settle")  # the others may have to elect a leader first
         yield from self._follow(len(tastes) - 1, wanted, tastes[-1])
-        restarts = "restart-all" in (self._api.faults or FAULT_WEIGHTS)
-        if wanted and fault.kind in AWAY and restarts and random.random() < _BY_SNAPSHOT:
+        if wanted and fault.kind in AWAY and self._restarts_all and random.random() < _BY_SNAPSHOT:
             yield FaultStep("restart-rest")
 
     def _shape(self) -> dict[str, Any]:
@@ -135,13 +136,12 @@ class ProgramDrawer:
 
     def _faults(self) -> Iterator[FaultStep]:
         """Yield faults that leave a majority running, except those that briefly end all nodes."""
-        random = self._random
-        weights = {**(self._api.faults or FAULT_WEIGHTS), **self._api.more_faults}
+        random, weights = self._random, dict(self._weights)
         if self._other is not None:
             total = sum(weights.values())
             weights |= {"upgrade": total / 2, **({"upgrade-all": total / 2} if "stop-all" in weights else {})}
         chosen = {name: weight for name, weight in weights.items() if random.random() < 0.6} or weights
-        with_one_away = _WITH_ONE_AWAY if "restart-all" in weights else {"heal": 1}  # else a majority must stay
+        with_one_away = _WITH_ONE_AWAY if self._restarts_all else {"heal": 1}
         away = 0
         for _ in range(random.choice([1, 2, 4, 6])):
             if self._api.operations and random.random() < _OPERATION:

@@ -251,7 +251,7 @@ FAULTS: Mapping[str, Callable[[Nodes, Order], None]] = {
 
 ENDS_WELL = FAULTS.keys() - {"kill", "stop", "pause", "cut", "start", "swap", "settle", "wait"}
 """The faults after which all nodes run again."""
-_RENEWING = frozenset({"wipe", "replace"})
+RENEWING = frozenset({"wipe", "replace"})
 """The faults after which a node copies its data from the others, which must all run. A leader is never wiped."""
 AWAY = frozenset({"kill", "stop", "pause", "cut"})
 """The faults after which a node is down, paused or isolated."""
@@ -265,7 +265,7 @@ def check_fault(fault: FaultStep, operations: Mapping[str, float]) -> None:
 
 def apply_fault(fault: FaultStep, nodes: Nodes) -> str:
     """Execute a fault or an operation of the system. Return a line for the trace."""
-    if fault.kind in _RENEWING:
+    if fault.kind in RENEWING:
         nodes.heal()
         _settle(nodes, nodes.names)
     if fault.kind in ALL_NODES:  # no leader is looked for: a crash right after a response finds what was not written
