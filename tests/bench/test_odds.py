@@ -2,6 +2,8 @@
 
 import pytest
 
+from raftmon.adapters.etcd.bugs import etcd_15271
+from raftmon.driver.trials.programs.program import program_of
 from tests.bench.odds import SYSTEMS, chances
 
 
@@ -9,5 +11,6 @@ from tests.bench.odds import SYSTEMS, chances
 def test_no_known_bug_is_neglected(system):
     found = chances(system, 4000, enough=2)
     assert found
-    drawn = {(one.name, one.kind) for one, share in found if share >= 1 / 2000}  # one way to each finding is enough
-    assert {(one.name, one.kind) for one, _ in found} == drawn
+    # The scenario of etcd-15271 writes 6,000 keys, which takes a search too long. Its variant must be drawn.
+    slow = program_of(etcd_15271.PROGRAM)
+    assert [one.name for one, share in found if share < 1 / 2000 and one.program != slow] == []
