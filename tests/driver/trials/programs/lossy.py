@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from raftmon.adapters.capabilities import Leadership
+from raftmon.driver.trials.programs.findings import FindingKind, Wrong
 from raftmon.driver.trials.programs.nodes import Nodes
 from raftmon.driver.trials.programs.playing import PlayedProgram, ProgramRun
 from raftmon.driver.trials.programs.program import Program
@@ -172,6 +173,14 @@ class LossyPlayers:
         self.programs.append(program)
         cluster = LossyCluster(self._folder / str(next(self._numbers)), self._fault, after_delete=self._after_delete)
         return ProgramRun(program, Nodes(cluster, LossyApi(cluster)), "p", 0.05).play()
+
+
+class NeedsMany(LossyPlayers):
+    """Loses data in every program with at least seven puts."""
+
+    def play(self, program, patience_s=None, keep=None):
+        shows = sum(getattr(step, "request", "") == "put" for step in program.steps) >= 7
+        return PlayedProgram([Wrong(FindingKind.LOST, "gone", 0)] * shows, objects=1, made=1)
 
 
 class Ticks:

@@ -1,0 +1,149 @@
+"""A finding is repeated, made short and named, or left for later."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from pathlib import Path
+from random import Random
+
+from raftmon.driver.trials.programs.causes import KnownFault, cause_of
+from raftmon.driver.trials.programs.confirming import Confirmation, Confirmer, FoundProgram
+from raftmon.driver.trials.programs.findings import FindingKind, Wrong
+from raftmon.driver.trials.programs.program import FaultStep, Program, RequestStep, program_of
+from tests.driver.trials.programs.lossy import LossyApi, LossyCluster, LossyPlayers, NeedsMany, Ticks
+
+
+class FaultyAfterDelete(LossyPlayers):
+    """The servers have their fault only in programs that delete something, of whatever object."""
+
+    def __init__(self, folder: Path, fault: str) -> None:
+        super().__init__(folder, fault)
+        self._of_deletes = fault
+
+    def play(self, program, patience_s=None, keep=None):
+        deletes = any(getattr(one, "request", "") == "delete" for one in program.steps)
+        self._fault = self._of_deletes if deletes else ""
+        return super().play(program, patience_s, keep)
+
+
+def test_where_objects_are_not_separate_any_of_them_may_have_caused_a_finding(tmp_path: Path) -> None:
+    (tmp_path / "findings").mkdir()
+    api, keep = LossyApi(LossyCluster(tmp_path)), tmp_path / "findings"
+    api.separate = False
+    reported: list[FoundProgram] = []
+    confirmer = Confirmer(
+        api, FaultyAfterDelete(tmp_path, "forget"), Random(1), lambda _: None, reported.append, 60, clock=Ticks()
+    )
+    put, delete = RequestStep("put", {"key": "a", "size": 0}), RequestStep("delete", {"key": "b"}, object=1)
+    program = Program((put, delete, FaultStep("restart")), ({"colour": "red"}, {"colour": "red"}))
+    assert confirmer.confirm(1, program, Wrong(FindingKind.LOST, "gone", 0), 1.0, keep) is Confirmation.REPORTED
+    assert {step.request for step in reported[0].program.steps if isinstance(step, RequestStep)} == {"put", "delete"}
+    assert reported[0].without == "delete key=b"
+
+
+def test_a_node_that_ends_is_no_earlier_loss_though_it_needs_the_same_requests(tmp_path: Path) -> None:
+    (tmp_path / "findings").mkdir()
+    api, found = LossyApi(LossyCluster(tmp_path)), list[FoundProgram]()
+    confirmer = Confirmer(
+        api, FaultyAfterDelete(tmp_path, "end"), Random(1), lambda _: None, found.append, 60, clock=Ticks()
+    )
+    put, delete = RequestStep("put", {"key": "a", "size": 0}), RequestStep("delete", {"key": "a"})
+    program = Program((put, delete, FaultStep("restart")), ({"colour": "red"},))
+    confirmer.aside = [cause_of(api, program, FindingKind.LOST)]
+    wrong = Wrong(FindingKind.ENDED, "n1 ended by itself")
+    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path / "findings") is Confirmation.REPORTED
+    assert found[0].kind is FindingKind.ENDED
+
+
+def test_of_a_long_finding_only_what_its_control_lacks_is_avoided(tmp_path: Path) -> None:
+    """With no time to make it short, it still has requests that it does not need."""
+    players, api = LossyPlayers(tmp_path, "forget", after_delete=True), LossyApi(LossyCluster(tmp_path))
+    confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 0, clock=Ticks())
+    put, get, delete = (RequestStep(name, {"key": "a"}) for name in ("put", "get", "delete"))
+    program = Program((put, get, get, delete, put, get, FaultStep("restart")), ({"colour": "red"},))
+    assert confirmer.confirm(1, program, Wrong(FindingKind.LOST, "", 0), 1, tmp_path) is Confirmation.REPORTED
+    assert [one.requests for one in confirmer.aside] == [{"delete"}]
+
+
+def test_a_finding_that_hardly_shows_again_waits_for_the_others(tmp_path: Path) -> None:
+    class Racing(LossyPlayers):
+        def play(self, program, patience_s=None, keep=None):
+            self._fault = "forget" if len(self.programs) % 6 == 5 else ""
+            return super().play(program, patience_s, keep)
+
+    players, api = Racing(tmp_path), LossyApi(LossyCluster(tmp_path))
+    players.clusters = 1
+    confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks(), patient=False)
+    program = Program((RequestStep("put", {"key": "a", "size": 0}), FaultStep("restart")), ({"colour": "red"},))
+    wrong = Wrong(FindingKind.LOST, "gone", 0)
+    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.RARE
+    assert replace(confirmer, patient=True).confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.REPORTED
+
+
+def test_after_the_end_nothing_is_repeated(tmp_path: Path) -> None:
+    players, api = LossyPlayers(tmp_path), LossyApi(LossyCluster(tmp_path))
+    players.clusters = 1
+    confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks(), until=0)
+    program = Program((RequestStep("put", {"key": "a", "size": 0}), FaultStep("restart")), ({"colour": "red"},))
+    wrong = Wrong(FindingKind.LOST, "gone", 0)
+    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.LATE
+    assert len(players.programs) <= 2  # the second one may have begun
+    assert replace(confirmer, until=math.inf).confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.VANISHED
+
+
+def test_a_finding_that_came_another_way_is_known_by_its_kind(tmp_path: Path) -> None:
+    class AfterDelete(LossyPlayers):
+        def play(self, program, patience_s=None, keep=None):
+            asked = {one.request for one in program.steps if isinstance(one, RequestStep)}
+            self._fault = "forget" if "delete" in asked else ""
+            return super().play(program, patience_s, keep)
+
+    def steps(*requests: str) -> Program:
+        asked = [{"request": one, "arguments": {"key": key, "size": 0}} for key in "ab" for one in requests]
+        return program_of({"steps": [*asked, {"fault": "restart"}], "copies": 8})
+
+    fault = KnownFault("old", FindingKind.LOST, steps("delete", "put"), steps("put"), "delete")
+    reported: list[FoundProgram] = []
+    api = LossyApi(LossyCluster(tmp_path))
+    confirmer = Confirmer(api, AfterDelete(tmp_path), Random(1), print, reported.append, 60, [fault])
+    found = confirmer.confirm(1, steps("put"), Wrong(FindingKind.LOST, "gone", 0), 1.0, tmp_path)
+    assert (found, [one.known for one in reported]) == (Confirmation.REPORTED, ["old"])
+
+
+def test_an_argument_without_which_a_finding_comes_again_does_not_avoid_it(tmp_path: Path) -> None:
+    (tmp_path / "findings").mkdir()
+    api, players = LossyApi(LossyCluster(tmp_path)), LossyPlayers(tmp_path, "forget", after_delete=True)
+    put, delete = RequestStep("put", {"key": "c", "size": 0}), RequestStep("delete", {"key": "b"})
+    program = Program((put, delete, FaultStep("restart")), ({"colour": "red"},))
+    confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks())
+    confirmer.aside = [cause_of(api, program, FindingKind.LOST)]
+    assert confirmer.aside[0].odd == {("put", "key"), ("delete", "key")}
+    wrong = Wrong(FindingKind.LOST, "gone", 0)
+    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path / "findings") is Confirmation.BEFORE
+    assert confirmer.aside[0].requests == {"delete"}
+    assert len(confirmer.aside[0].odd) == 1  # one of both keys must differ, or the delete leaves nothing to lose
+
+
+def test_the_first_repeat_has_a_single_crash_after_all_requests(tmp_path: Path) -> None:
+    players, api = LossyPlayers(tmp_path, "forget"), LossyApi(LossyCluster(tmp_path))
+    players.clusters = 1
+    put = RequestStep("put", {"key": "a", "size": 0})
+    program = Program((FaultStep("roll"), put, FaultStep("cut"), FaultStep("flap"), put), ({"colour": "red"},))
+    confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks())
+    assert confirmer.confirm(1, program, Wrong(FindingKind.LOST, "", 0), 1, tmp_path) is Confirmation.REPORTED
+    assert players.programs[0].steps == (put, put, FaultStep("restart-all"))
+
+
+def test_a_program_that_stays_long_waits_for_the_others_with_what_is_left_of_it(tmp_path: Path) -> None:
+    api, found = LossyApi(LossyCluster(tmp_path)), list[FoundProgram]()
+    api.separate = False
+    program = Program(tuple(RequestStep(name, {"key": "a"}) for name in ("put", "get") * 10), ({"colour": "red"},))
+    confirmer = Confirmer(api, NeedsMany(tmp_path), Random(1), print, found.append, 900, clock=Ticks(), patient=False)
+    wrong = Wrong(FindingKind.LOST, "gone", 0)
+    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.RARE
+    assert 7 <= len(confirmer.shorter.steps) < 20
+    first_turn_s = confirmer.clock()
+    assert replace(confirmer, patient=True).confirm(1, confirmer.shorter, wrong, 1.0, tmp_path) is Confirmation.REPORTED
+    assert [len(one.program.steps) for one in found] == [7]
+    assert found[0].confirmed_s < first_turn_s
