@@ -9,7 +9,7 @@ import orjson
 import pytest
 
 from raftmon.adapters.nats import request_client
-from raftmon.adapters.nats.request_client import NatsRequests
+from raftmon.adapters.nats.request_client import NatsMessage, NatsRequests
 
 SHAPE = {"replicas": 3, "max_msgs": -1, "max_msgs_per_subject": -1, "discard": "old"}
 
@@ -22,7 +22,7 @@ def client(answers: dict[str, list[Any]], last: Any = None) -> NatsRequests:
         api=lambda what, *_args, **_more: answers[what].pop(0),
         snapshot=lambda _stream: ({"config": {}, "state": {}}, []),
         send=lambda *_: 1,
-        responses=lambda *_: [SimpleNamespace(body=orjson.dumps(last))],
+        responses=lambda *_: [NatsMessage(1, None, "", orjson.dumps(last))],
     )
     return made
 
@@ -33,6 +33,17 @@ def test_a_backup_that_is_not_restored_has_an_unknown_outcome() -> None:
         client(answers, {"error": {"err_code": 10062}}).ask("restore", {})
     answers = {"STREAM.DELETE.s": [{}], "STREAM.RESTORE.s": [{"deliver_subject": "to"}]}
     assert client(answers, {}).ask("restore", {}) == "done"
+
+
+def test_a_part_of_a_backup_is_sent_again_until_a_server_takes_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(request_client.time, "sleep", lambda _s: None)
+    untaken, taken = NatsMessage(1, None, "NATS/1.0 503", b""), NatsMessage(1, None, "", b"{}")
+    made = client({"STREAM.DELETE.s": [{}] * 2, "STREAM.RESTORE.s": [{"deliver_subject": "to"}] * 2})
+    responses = [untaken, untaken, taken, *[untaken] * 20]
+    made.wire.responses = lambda *_: [responses.pop(0)]
+    assert made.ask("restore", {}) == "done"
+    with pytest.raises(RuntimeError, match="no server takes the parts"):
+        made.ask("restore", {})
 
 
 def test_a_stream_is_created_once_the_old_one_is_gone(monkeypatch: pytest.MonkeyPatch) -> None:
