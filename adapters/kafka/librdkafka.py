@@ -32,7 +32,8 @@ class Librdkafka:
         self._transactional: Any = None
         self._consumer: Any = None
         self._next: tuple[str, int] | None = None  # what the consumer reads next
-        self._told_end = False  # whether librdkafka said that the log ends there, which it does once
+        # The end of the log, which librdkafka reports once. Markers of transactions may lie between the two.
+        self._told_end: int | None = None
 
     def _made(self, kind: Any, **settings: Any) -> Any:
         """Return a producer or a consumer. Settings are librdkafka's, with ``_`` for each dot."""
@@ -122,10 +123,11 @@ class Librdkafka:
             consumer = self._at(log, offset)
             while not found and not ended and time.monotonic() < until:
                 first = consumer.poll(_LOOK_S)
-                ended = first is None and self._told_end and self.end(log) <= offset
+                ended = first is None and self._told_end is not None and self.end(log) <= self._told_end
                 for message in [first, *consumer.consume(_MOST, 0)] if first is not None else ():
                     error = message.error()
                     ended = error is not None  # records may follow an end, if they came just now
+                    self._told_end = message.offset() if ended else None
                     if error is None:
                         found.append((message.offset(), message.value()))
                     elif error.code() != self._kafka.KafkaError._PARTITION_EOF:
@@ -137,7 +139,6 @@ class Librdkafka:
             self._forget()
             raise
         self._next = (log, found[-1][0] + 1 if found else offset)
-        self._told_end = ended
         return found, ended
 
     def _at(self, log: str, offset: int) -> Any:
@@ -148,7 +149,7 @@ class Librdkafka:
                 isolation_level=self._options["isolation"], enable_partition_eof=True, check_crcs=True,
             )  # fmt: skip
         if self._next != (log, offset):
-            self._told_end = False
+            self._told_end = None
             self._consumer.assign([self._kafka.TopicPartition(log, 0, offset)])
             self._next = (log, offset)
         return self._consumer
@@ -164,7 +165,7 @@ class Librdkafka:
             raise Definite(str(error)) from error
 
     def _forget(self) -> None:
-        consumer, self._consumer, self._next, self._told_end = self._consumer, None, None, False
+        consumer, self._consumer, self._next, self._told_end = self._consumer, None, None, None
         if consumer is not None:
             with contextlib.suppress(self._kafka.KafkaException, RuntimeError):
                 consumer.close()

@@ -1,8 +1,9 @@
-"""What becomes of a record that librdkafka could not deliver, or that it never took."""
+"""What becomes of a record that librdkafka could not deliver, or that it never took, and where a log ends."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -111,3 +112,18 @@ def test_a_commit_that_fails_leaves_open_whether_the_transaction_is_committed(li
     with pytest.raises(Indefinite, match="a transaction of a"):
         one.transaction("a", [("k0", b"1")], commit=True)
     assert library.done == ["init", "begin", "commit", "begin", "abort", "begin", "abort", "begin", "commit"]
+
+
+def test_a_log_whose_last_offsets_are_markers_ends_behind_them(library: Library) -> None:
+    end = SimpleNamespace(error=lambda: SimpleNamespace(code=lambda: "EOF"), offset=lambda: 9)
+    messages = [SimpleNamespace(error=lambda: None, offset=lambda: 4, value=lambda: b"last")]
+    library.KafkaError, library.TopicPartition = SimpleNamespace(_PARTITION_EOF="EOF"), lambda *_: None
+    library.Consumer = lambda _settings: SimpleNamespace(
+        assign=lambda _parts: None,
+        poll=lambda _timeout_s: messages.pop() if messages else None,
+        consume=lambda *_: [end],
+        get_watermark_offsets=lambda *_, **__: (0, 9),
+    )
+    reader = client(isolation="read_committed")
+    assert reader.fetch("k0", 4, 1.0) == ([(4, b"last")], True)
+    assert reader.fetch("k0", 5, 1.0) == ([], True)
