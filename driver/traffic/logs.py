@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from raftmon.driver.histories.memory import LOOKS, check_memory
@@ -120,7 +120,7 @@ class ObservedLogs:
         known = _Known(self._sends, self._polls)
         seen: dict[tuple[str, str | None], tuple[_Poll, set[int]]] = {}
         position: dict[tuple[int, str], int] = {}
-        for poll in self._polls:
+        for poll in _in_turn(self._polls):
             if poll.begin is None or position.get((poll.client, poll.log)) != poll.begin:
                 before_ns = poll.call_ns - 1  # at the same time, they would be those of two processes
                 add(poll._replace(call_ns=before_ns), "assign", [poll.log], before_ns)
@@ -146,6 +146,19 @@ class ObservedLogs:
             for _ in range(len(offsets) - tried[log, value]):
                 add(poll, "send", [["send", log, value]], None, apart=True)
         return History(operations, meta=meta)
+
+
+def _in_turn(polls: Iterable[_Poll]) -> Iterator[_Poll]:
+    """Yield the polls so that a client's next one of a log begins after its last one, with time for an ``assign``.
+
+    A capture may stamp a response later than the request that follows it. Polls that overlap would be written as
+    those of two processes, and each would seem to skip the other's records.
+    """
+    ended: dict[tuple[int, str], int] = {}
+    for poll in polls:
+        call_ns = max(poll.call_ns, ended.get((poll.client, poll.log), -2) + 2)
+        end_ns = ended[poll.client, poll.log] = max(poll.end_ns, call_ns)
+        yield poll._replace(call_ns=call_ns, end_ns=end_ns)
 
 
 class _Known:

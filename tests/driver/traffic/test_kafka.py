@@ -11,7 +11,10 @@ import pytest
 
 from raftmon.driver.checkers.base import combine
 from raftmon.driver.checkers.safe import check_safely
+from raftmon.driver.histories.model import Meta
+from raftmon.driver.histories.operation import NamedProcess
 from raftmon.driver.histories.writers import events_of
+from raftmon.driver.traffic.logs import ObservedLogs, Record
 from raftmon.driver.traffic.verdict import check_captures
 from raftmon.setup.servers import resolve
 from tests.command_line import raftmon
@@ -97,6 +100,14 @@ def test_a_consumer_is_one_process_in_a_written_history(tmp_path):
     consumer.fetch(10, 0, batch(0, (0, b"", b"0"), (1, b"", b"1")))
     consumer.fetch(11, 2, batch(2, (2, b"", b"2")))
     history, _ = check_captures([write_capture(tmp_path / "made.pcapng", packets)], check_safely)
+    assert len({event["process"] for event in events_of(history) if event["f"] in ("assign", "poll")}) == 1
+
+
+def test_a_consumer_stays_one_process_if_a_response_is_stamped_after_its_next_request():
+    logs = ObservedLogs()
+    for offset, (call_ns, end_ns) in enumerate([(100, 210), (200, 300), (400, 500), (400, 600)]):
+        logs.polled(1, "t-0", [Record(offset, None, str(offset))], offset, offset + 1, call_ns, end_ns)
+    history = logs.history({1: NamedProcess(1, "consumer")}, {1: None}, Meta())
     assert len({event["process"] for event in events_of(history) if event["f"] in ("assign", "poll")}) == 1
 
 
