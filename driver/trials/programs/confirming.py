@@ -22,7 +22,8 @@ from raftmon.driver.trials.programs.findings import FindingKind, Sign, Wrong, wo
 from raftmon.driver.trials.programs.findings import short as in_short
 from raftmon.driver.trials.programs.playing import PlayedProgram
 from raftmon.driver.trials.programs.program import Program, RequestStep, Step
-from raftmon.driver.trials.programs.shrinking import SHORT, Shrinker, with_plain_faults
+from raftmon.driver.trials.programs.shrinking import SHORT, Shrinker
+from raftmon.driver.trials.programs.variants import with_plain_faults
 
 _COPIES = 8
 _PLAYS = 4

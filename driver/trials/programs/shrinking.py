@@ -13,18 +13,16 @@ import math
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from random import Random
-from typing import Any
 
 from raftmon.adapters.api import Api
-from raftmon.driver.trials.programs.causes import parts_of
-from raftmon.driver.trials.programs.drawing import FAULT_WEIGHTS
 from raftmon.driver.trials.programs.findings import FindingKind, Sign
 from raftmon.driver.trials.programs.playing import PlayedProgram
 from raftmon.driver.trials.programs.program import FaultStep, Program, RequestStep, Step
+from raftmon.driver.trials.programs.variants import PLAINER, change, combined, shorter, simpler
 
 SHORT = 5
 """A program with more steps probably has some that its finding does not need."""
@@ -39,10 +37,6 @@ _PLAINER_TRIES, _RACE_TRIES = 2, 8
 _HOPELESS, _LEAST_PLAYS = 0.25, 24
 """If no shorter program has shown the finding after this share of the time and so many runs, it is a rare race: other
 findings wait."""
-_PLAINER = {
-    "flap": "restart", "roll": "stop-all", "kill": "restart", "swap": "restart", "restart-others": "restart-all",
-    "stop": "stop-all", "restart": "restart-all", "restart-rest": "restart-all",
-}  # fmt: skip
 
 Play = Callable[[Program], PlayedProgram]
 
@@ -95,7 +89,7 @@ class _Short:
 
     @property
     def cost(self) -> tuple[int, int]:
-        return len(self.asks) + len(self.faults), sum(one.kind in _PLAINER for one in self.faults.values())
+        return len(self.asks) + len(self.faults), sum(one.kind in PLAINER for one in self.faults.values())
 
     @property
     def numbers(self) -> set[int]:
@@ -233,7 +227,7 @@ class Shrinker:
             omitted = self._needed.omitted(kept.keys())
             kept = {number: step for number, step in kept.items() if number not in omitted}
         if random.random() < 0.6:
-            kept = {number: replace(one, kind=_PLAINER.get(one.kind, one.kind)) for number, one in kept.items()}
+            kept = {number: replace(one, kind=PLAINER.get(one.kind, one.kind)) for number, one in kept.items()}
         return kept
 
     def _omissions(self) -> list[frozenset[int]]:
@@ -259,53 +253,27 @@ class Shrinker:
         """Return the program with simpler arguments, settings and faults that still shows the finding.
 
         Steps that turn out to be unneeded are removed, too. A change that failed waits for all others, and is then
-        tried again.
+        tried again. Changes that succeeded in the same round are tried in combination in the next one.
         """
-        found, tried = self._program, Counter[frozenset[str]]()
+        found, tried, both = self._program, Counter[frozenset[str]](), list[Program]()
         while self.clock() < until:
-            changes = {_change(found, one): one for one in (*_shorter(found), *simpler(self.api, found))}
+            variants = (*both, *shorter(found), *simpler(self.api, found))
+            changes = {change(found, one): one for one in variants if one != found}
             most = _PLAINER_TRIES if len(found.steps) <= SHORT else _RACE_TRIES // 2
-            order = sorted((change for change in changes if tried[change] < most), key=tried.__getitem__)
+            order = sorted((one for one in changes if tried[one] < most), key=tried.__getitem__)
             if not order:
                 break
-            cluster = found.faults, found.settings
-            own = [one for one in order if (changes[one].faults, changes[one].settings) == cluster]
-            shared = bool(own) and not self.together
-            batch = own[:_TRIES] if shared else order[: self.clusters]
-            runs = [[changes[one] for one in batch]] if shared else [[changes[one]] for one in batch]
+            cluster = None if self.together else (found.faults, found.settings)
+            shared = [one for one in order if (changes[one].faults, changes[one].settings) == cluster]
+            runs = [shared[:_TRIES], *([one] for one in order if one not in shared), shared[:_TRIES]]
+            runs = [run for run in runs if run][: self.clusters]
             with ThreadPoolExecutor(len(runs)) as pool:
-                hits = [hit for run in pool.map(self.hits, runs) for hit in run]
-            tried.update(one for one, hit in zip(batch, hits, strict=True) if not hit)
-            if True in hits:  # the others are tried again in combination with it
-                found = changes[batch[hits.index(True)]]
+                results = pool.map(self.hits, [[changes[one] for one in run] for run in runs])
+                hits = list(zip(itertools.chain(*runs), itertools.chain(*results), strict=True))
+            tried.update(one for one, hit in hits if not hit)
+            if better := [changes[one] for one in order if (one, True) in hits]:
+                found, both = better[0], [combined(found, better)]
         return found
-
-
-def _change(program: Program, variant: Program) -> frozenset[str]:
-    """Return the parts in which a variant differs. They are the same after a change of another part."""
-
-    def parts(one: Program) -> set[str]:
-        steps = [repr(step) for step in one.steps]
-        numbered = (f"{step} {steps[:number].count(step)}" for number, step in enumerate(steps))
-        return {*numbered, *map(repr, one.settings.items()), *map(repr, one.objects[0].items())}
-
-    return frozenset(parts(program) ^ parts(variant))
-
-
-def with_plain_faults(api: Api, program: Program, *, once: bool = False) -> Program:
-    """Return the program with each restart or crash replaced by a restart of all nodes, if the system survives that.
-
-    With ``once``, a single restart follows all requests and operations. That is fast, and often enough.
-    """
-    ends = {*_PLAINER, *_PLAINER.values()} if "restart-all" in (api.faults or FAULT_WEIGHTS) else set()
-    steps = [
-        replace(step, kind="restart-all") if isinstance(step, FaultStep) and step.kind in ends else step
-        for step in program.steps
-    ]
-    if once:
-        steps = [step for step in steps if isinstance(step, RequestStep) or step.kind in api.operations]
-        steps += [FaultStep("restart-all")] if any(one.kind in ends for one in program.faults) else []
-    return replace(program, steps=tuple(steps))
 
 
 def merged(programs: Sequence[Program]) -> Program:
@@ -330,77 +298,3 @@ def _sections(program: Program) -> list[list[RequestStep]]:
         else:
             found.append([])
     return found
-
-
-def _shorter(program: Program) -> Iterator[Program]:
-    """Yield the program without each of its steps."""
-    for number in range(len(program.steps)) if len(program.steps) > 1 else ():
-        yield replace(program, steps=(*program.steps[:number], *program.steps[number + 1 :]))
-
-
-def simpler(api: Api, program: Program) -> Iterator[Program]:
-    """Yield variants of a program with one simplification each: of a setting, an argument, a count or a fault.
-
-    The first one has the simplest value of every argument.
-    """
-    first = tuple(_with_plain_arguments(api, step) for step in program.steps)
-    if first != program.steps:
-        yield replace(program, steps=first)
-    if program.settings:
-        yield replace(program, settings={})
-    for name in program.settings if len(program.settings) > 1 else ():
-        yield replace(program, settings={key: value for key, value in program.settings.items() if key != name})
-    (shape,) = program.objects
-    for settings in _simpler_arguments(api, "", shape):
-        yield replace(program, objects=(settings,))
-    for number, step in enumerate(program.steps):
-        if isinstance(step, FaultStep) and step.during_s is not None:  # the fault after the next requests
-            end = next(
-                (n for n in range(number + 1, len(program.steps)) if isinstance(program.steps[n], FaultStep)), None
-            )
-            after, late = program.steps[number + 1 : end], replace(step, during_s=None)
-            rest = () if end is None else program.steps[end:]
-            yield replace(program, steps=(*program.steps[:number], *after, late, *rest))
-        for plain in _simpler_step(api, step):
-            yield replace(program, steps=(*program.steps[:number], plain, *program.steps[number + 1 :]))
-
-
-def _with_plain_arguments(api: Api, step: Step) -> Step:
-    if isinstance(step, FaultStep) or step.request not in api.requests:
-        return step
-    values = api.requests[step.request].arguments
-    first = {name: one[0] for name, one in values.items() if not callable(one) and name in step.arguments}
-    return replace(step, arguments={**step.arguments, **first})
-
-
-def _simpler_step(api: Api, step: Step) -> Iterator[Step]:
-    if isinstance(step, FaultStep):
-        if step.during_s is not None:
-            yield replace(step, during_s=None)
-        if step.kind in _PLAINER:
-            yield replace(step, kind=_PLAINER[step.kind])
-        return
-    known = api.requests.get(step.request)
-    times = [one for one in (1, *(known.times if known else ())) if one < step.times]
-    for fewer in dict.fromkeys(times):
-        yield replace(step, times=fewer)
-    for request, arguments in itertools.islice(parts_of(step), 1, None):  # one request of a transaction
-        yield replace(step, request=request, arguments=arguments)
-    for arguments in _simpler_arguments(api, step.request, step.arguments):
-        yield replace(step, arguments=arguments)
-
-
-def _simpler_arguments(api: Api, request: str, given: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yield the arguments with one simpler value each. A drawn list lacks an item, or has a simpler one."""
-    known = api.requests.get(request)
-    for name, values in (known.arguments if known else api.shape).items():
-        value = given.get(name)
-        if name in given and not callable(values) and value != values[0]:
-            yield {**given, name: values[0]}
-        elif callable(values) and isinstance(value, list):
-            for index in range(len(value)):
-                yield {**given, name: value[:index] + value[index + 1 :]}
-            for index, part in enumerate(value):
-                if isinstance(part, list) and part[0] in api.requests:  # a request of a transaction
-                    for plain in _simpler_arguments(api, *part):
-                        yield {**given, name: [*value[:index], [part[0], plain], *value[index + 1 :]]}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 from pathlib import Path
 from random import Random
 
@@ -12,7 +13,8 @@ from raftmon.driver.trials.programs.declared import declared_api
 from raftmon.driver.trials.programs.findings import FindingKind, Sign, Wrong
 from raftmon.driver.trials.programs.playing import PlayedProgram
 from raftmon.driver.trials.programs.program import FaultStep, Program, RequestStep
-from raftmon.driver.trials.programs.shrinking import SHORT, Shrinker, merged, simpler, with_plain_faults
+from raftmon.driver.trials.programs.shrinking import SHORT, Shrinker, merged
+from raftmon.driver.trials.programs.variants import combined, simpler, with_plain_faults
 from tests.driver.trials.programs.lossy import LossyApi, LossyCluster, LossyPlayers, Ticks
 
 
@@ -36,6 +38,35 @@ def test_a_program_gets_plainer(tmp_path: Path) -> None:
     assert (short.objects, short.settings) == (({"colour": "red"},), {})
     assert list(map(str, short.steps)) == ["put key=a size=0", "restart all"]
     assert not list(simpler(LossyApi(LossyCluster(tmp_path)), short))
+
+
+def test_changes_that_succeed_in_one_run_are_combined_in_the_next() -> None:
+    def play(one: Program) -> PlayedProgram:
+        alone = [one.alone(number, 1) for number in range(len(one.objects))]
+        shows = [n for n, its in enumerate(alone) if len(its.steps) == 3 and its.objects[0]["discard"] == "new"]
+        return PlayedProgram([Wrong(FindingKind.LOST, "", number) for number in shows])
+
+    shape = {"replicas": 1, "max_msgs": 5, "max_msgs_per_subject": 10, "discard": "new", "copy": "mirror"}
+    publish = RequestStep("publish", {"subject": "a"}, 5)
+    shrinker = Shrinker(declared_api("nats"), Random(1), play, 1, Ticks())
+    shrinker._program, shrinker._sign = Program((publish,) * 3, (shape,)), Sign(FindingKind.LOST)
+    short = shrinker._plainer(400)
+    assert [name for name, value in short.objects[0].items() if value == shape[name]] == ["discard"]
+    assert [step.times for step in short.steps] == [1, 1, 1]
+    assert shrinker.plays < 7  # seven changes succeed
+
+
+def test_of_two_changes_that_conflict_the_first_is_kept() -> None:
+    put = {"key": "a", "size": 10}
+    program = Program(
+        (RequestStep("txn", {"then": [["put", put]]}), FaultStep("flap", during_s=0.1)), settings={"a": 1}
+    )
+    variants = [
+        replace(program, steps=(RequestStep("put", put), program.steps[1])),
+        replace(program, steps=(RequestStep("txn", {"then": []}), FaultStep("flap"))),
+        replace(program, settings={}),
+    ]
+    assert combined(program, variants) == Program((RequestStep("put", put), FaultStep("flap")))
 
 
 def test_the_requests_in_a_transaction_get_plainer_too() -> None:
