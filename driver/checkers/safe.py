@@ -24,6 +24,7 @@ from raftmon.driver.checkers.base import Checker, Result, Valid, stops_by_itself
 from raftmon.driver.checkers.extent import UNDERSTOOD, extent_of, with_extent
 from raftmon.driver.histories.model import History
 from raftmon.setup.limits import limit_memory
+from raftmon.setup.python import how_it_ended
 from raftmon.setup.user_code import with_place
 
 TIMEOUT_S = 60.0
@@ -130,7 +131,7 @@ def _in_child(checker: Checker, history: History, timeout_s: float | None, memor
         return result
     how = "ended without a result" if memory_mb is None else f"ended without a result (limit {memory_mb:g} MB)"
     if os.WIFSIGNALED(status):
-        how = f"was ended by signal {signal.Signals(os.WTERMSIG(status)).name}"
+        how = how_it_ended(-os.WTERMSIG(status))
     return unknown(
         checker, f"unknown: the checker {checker.name} {how if finished else f'was not done after {timeout_s:g} s'}"
     )
