@@ -196,9 +196,22 @@ class Confirmer:
     def _parts(self, program: Program, wrong: Wrong) -> list[Program]:
         """Return programs of one object that may show the finding. If objects are not separate, one has all steps."""
         own = range(len(program.objects)) if wrong.object is None else [wrong.object % len(program.objects)]
-        if self.api.separate or len(program.objects) == 1:
-            return [program.alone(index, self._copies) for index in own]
-        return [program.joined(), *(program.alone(index, 1) for index in own if wrong.object is not None)]
+        if not self.api.separate and len(program.objects) > 1:
+            return [program.joined(), *(program.alone(index, 1) for index in own if wrong.object is not None)]
+        suspects = self._suspects(program, wrong.sign) if len(own) > 2 * self.players.clusters else own
+        return [program.alone(index, self._copies) for index in dict.fromkeys([*suspects, *own])]
+
+    def _suspects(self, program: Program, sign: Sign) -> Sequence[int]:
+        """Return the objects that probably caused a finding of the whole cluster. They are found by bisection."""
+
+        def shows(one: Program) -> bool:
+            return self.clock() <= self.until and bool(self.players.play(one).hit(sign))
+
+        indexes = range(len(program.objects))
+        whole = next(filter(shows, [with_plain_faults(self.api, program, once=True), program]), None)
+        while whole is not None and (half := len(indexes) // 2):
+            indexes = indexes[:half] if shows(whole.only(indexes[:half])) else indexes[half:]
+        return indexes
 
     def _needs(self) -> list[Cause]:
         return [cause_of(self.api, one.program, one.kind) for one in self.known]

@@ -88,11 +88,17 @@ class Program:
         """Return the fault steps."""
         return tuple(step for step in self.steps if isinstance(step, FaultStep))
 
+    def only(self, indexes: Sequence[int]) -> Program:
+        """Return the program with only these objects and all faults."""
+        steps = [step for step in self.steps if isinstance(step, FaultStep) or step.object in indexes]
+        theirs = (
+            one if isinstance(one, FaultStep) else replace(one, object=indexes.index(one.object)) for one in steps
+        )
+        return replace(self, steps=tuple(theirs), objects=tuple(self.objects[index] for index in indexes))
+
     def alone(self, index: int, copies: int) -> Program:
         """Return the program with only the object ``index`` and all faults. ``copies`` equal objects execute it."""
-        steps = [step for step in self.steps if isinstance(step, FaultStep) or step.object == index]
-        mine = tuple(step if isinstance(step, FaultStep) else replace(step, object=0) for step in steps)
-        return replace(self, steps=mine, objects=(self.objects[index],), copies=copies)
+        return replace(self.only([index]), copies=copies)
 
     def joined(self) -> Program:
         """Return the program in which one object executes the steps of all."""

@@ -56,6 +56,20 @@ def test_a_node_that_ends_is_no_earlier_loss_though_it_needs_the_same_requests(t
     assert found[0].kind is FindingKind.ENDED
 
 
+def test_the_object_that_ends_a_node_is_found_by_bisection(tmp_path: Path) -> None:
+    players, api = FaultyAfterDelete(tmp_path, "end"), LossyApi(LossyCluster(tmp_path))
+    players.clusters, confirmed_after, found = 1, [], []
+    confirmer = Confirmer(
+        api, players, Random(1), lambda _: confirmed_after.append(len(players.programs)), found.append, 60,
+        clock=Ticks(),
+    )  # fmt: skip
+    asks = [RequestStep("delete" if number == 6 else "put", {"key": "a"}, object=number) for number in range(8)]
+    program = Program((*asks, FaultStep("restart")), ({"colour": "red"},) * 8)
+    assert confirmer.confirm(1, program, Wrong(FindingKind.ENDED, "n1"), 1.0, tmp_path) is Confirmation.REPORTED
+    assert confirmed_after[0] <= 6  # one object after another takes 13 runs
+    assert found[0].without == "delete key=a"
+
+
 def test_of_a_long_finding_only_what_its_control_lacks_is_avoided(tmp_path: Path) -> None:
     """With no time to make it short, it still has requests that it does not need."""
     players, api = LossyPlayers(tmp_path, "forget", after_delete=True), LossyApi(LossyCluster(tmp_path))
