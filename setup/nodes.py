@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import threading
@@ -28,6 +29,8 @@ _LINE_BYTES = 270
 _START = "--- start "  # precedes the output of each start
 _GO_SAYS_WHY = ("panic: ", "fatal error: ", "SIG")
 _JAVASCRIPT_SAYS_WHY = ("Error: ", "TypeError: ", "RangeError: ", "ReferenceError: ", "AssertionError")
+_FATAL = re.compile(r"\bFATAL\b|\bERROR .*\bfatal\b")
+_AFTER_FATAL = 100  # lines of its stack trace, and of other threads that go on logging
 _TRACE_LINES = 3000  # of all goroutines
 _DAEMON = ": if it went into the background, tell it to stay in the foreground (a script: exec it)"
 _LONGEST_STOP_S = 5.0
@@ -232,11 +235,12 @@ class NodeProcess:
             return f"(no log: {error.strerror})"
 
     def last_word(self, beside: str | None = None) -> str:
-        """Return the last line that was logged since the last start, or the one with the reason (Go, JavaScript)."""
+        """Return the last line that was logged since the last start, or the one with the reason for the end."""
         _, started, text = self.tail(beside, _TRACE_LINES).rpartition(_START)
         lines = text.strip().splitlines()[1 if started else 0 :] or ["nothing"]
         reasons = _JAVASCRIPT_SAYS_WHY if lines[-1].startswith("Node.js v") else _GO_SAYS_WHY
-        return next((line for line in lines if line.startswith(reasons)), lines[-1])
+        last = next(filter(_FATAL.search, reversed(lines[-_AFTER_FATAL:])), lines[-1])
+        return next((line for line in lines if line.startswith(reasons)), last)
 
     def _tree(self) -> list[psutil.Process]:
         """Return the node's programs and all their descendants, parents first, and other members of their group.

@@ -61,6 +61,8 @@ def test_its_last_word_is_of_its_last_life_and_of_a_trace_the_reason(make, tmp_p
     for said, word in (
         ("panic: no entry\n\ngoroutine 1:\n\tmain.go:5", "panic: no entry"),
         ("throw 1;\n\nTypeError: no entry\n    at main.js:5\n\nNode.js v20.20.2", "TypeError: no entry"),
+        ("[1] ERROR Encountered fatal fault\n\tat Main.java:5\n[2] INFO replayed", "[1] ERROR Encountered fatal fault"),
+        ("FATAL long ago\n" + "served\n" * 200, "served"),
         ("a\nb", "b"),
         ("", "nothing"),
     ):
