@@ -340,7 +340,7 @@ class Confirmer:
         found = shrinker.shrink(part, again.sign, self.shrink_s, math.inf if self.patient else _FIRST_TURN)
         tried = [] if again.sign.kind in _OF_BUSY_MACHINES else [part]
         self.say(f"{len(part.steps)} steps, of which {len(found.steps)} are enough, after {shrinker.plays} plays")
-        longer = [one for one in shrinker.longer if len(one.steps) > len(found.steps)]  # others did not show it again
+        longer = [one for one in shrinker.longer if one != found]
         for candidate in (found, *longer[:_LONGER], part):
             if candidate not in tried:
                 tried.append(candidate)

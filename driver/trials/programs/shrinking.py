@@ -146,12 +146,16 @@ class Shrinker:
 
     @property
     def longer(self) -> list[Program]:
+        """Return the result before it was made plain, and the longer programs that were the shortest one earlier."""
+        return [self._program, *(one for one in self._earlier() if len(one.steps) > len(self._program.steps))]
+
+    def _earlier(self) -> list[Program]:
         """Return all programs that became the shortest one at some time, the shortest first."""
         return [self._of(one) for one in (self._best, *reversed(self._before))]
 
     def _shown_again(self) -> Program:
         """Return the shortest program that shows the finding once more. Others may have shown it by chance."""
-        *tries, whole = self.longer
+        *tries, whole = self._earlier()
         if self.together:  # a race hardly shows in one run, and the shortest program is worth more of them
             tries = tries[:1] * _RACE_TRIES + tries[1:]
         copies = 1 if not self.api.separate else _COPIES
@@ -271,7 +275,8 @@ class Shrinker:
                 results = pool.map(self.hits, [[changes[one] for one in run] for run in runs])
                 hits = list(zip(itertools.chain(*runs), itertools.chain(*results), strict=True))
             tried.update(one for one, hit in hits if not hit)
-            if better := [changes[one] for one in order if (one, True) in hits]:
+            shown = [one for one in order if (one, True) in hits]
+            if better := [changes[one] for one in [one for one in shown if (one, False) not in hits] or shown]:
                 found, both = better[0], [combined(found, better)]
         return found
 

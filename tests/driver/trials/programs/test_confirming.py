@@ -10,6 +10,7 @@ from random import Random
 from raftmon.driver.trials.programs.causes import KnownFault, cause_of
 from raftmon.driver.trials.programs.confirming import Confirmation, Confirmer, FoundProgram
 from raftmon.driver.trials.programs.findings import FindingKind, Wrong
+from raftmon.driver.trials.programs.playing import PlayedProgram
 from raftmon.driver.trials.programs.program import FaultStep, Program, RequestStep, program_of
 from tests.driver.trials.programs.lossy import LossyApi, LossyCluster, LossyPlayers, NeedsMany, Ticks
 
@@ -68,6 +69,25 @@ def test_the_object_that_ends_a_node_is_found_by_bisection(tmp_path: Path) -> No
     assert confirmer.confirm(1, program, Wrong(FindingKind.ENDED, "n1"), 1.0, tmp_path) is Confirmation.REPORTED
     assert confirmed_after[0] <= 6  # one object after another takes 13 runs
     assert found[0].without == "delete key=a"
+
+
+def test_if_the_plain_program_does_not_show_a_finding_again_the_short_one_is_reported(tmp_path: Path) -> None:
+    class NeedsTime:
+        """Large values show the finding. Small ones do only while other objects keep the cluster busy."""
+
+        clusters = 1
+
+        def play(self, program, patience_s=None, keep=None):
+            sizes = [(one.object, one.arguments["size"]) for one in program.steps if isinstance(one, RequestStep)]
+            shown = {number for number, size in sizes if program.faults and (size or len(program.objects) > 1)}
+            return PlayedProgram([Wrong(FindingKind.LOST, "gone", number) for number in shown], objects=8, made=8)
+
+    api, found = LossyApi(LossyCluster(tmp_path)), list[FoundProgram]()
+    confirmer = Confirmer(api, NeedsTime(), Random(1), print, found.append, 600, clock=Ticks())
+    put = RequestStep("put", {"key": "a", "size": 10})
+    program = Program((*[put] * 20, FaultStep("restart-all")), ({"colour": "blue"},))
+    assert confirmer.confirm(1, program, Wrong(FindingKind.LOST, "", 0), 1, tmp_path) is Confirmation.REPORTED
+    assert found[0].program.steps == (put, FaultStep("restart-all"))
 
 
 def test_of_a_long_finding_only_what_its_control_lacks_is_avoided(tmp_path: Path) -> None:
