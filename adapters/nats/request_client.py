@@ -288,14 +288,24 @@ class NatsRequests:
         return "done"
 
     def _restore(self, a: Mapping[str, Any]) -> Any:
+        """Replace the stream by its backup, and its copy by a new one.
+
+        An old copy would rightly get all messages again: https://github.com/nats-io/nats-server/pull/8384
+        """
         about, parts = self._kept["backup"] if a.get("earlier") else self.wire.snapshot(self._stream)
-        _result(self.wire.api(f"STREAM.DELETE.{self._stream}", timeout_s=_CHANGE_S))
-        order = {"config": about["config"], "state": about["state"]}
-        answer = self._renewed("RESTORE", self._stream, order)
-        for part in [*parts, b""]:
-            last = self._delivered(answer["deliver_subject"], part)
-        if "error" in (reply := orjson.loads(last.body)):  # the old stream is deleted, so it is no refusal
-            raise RuntimeError(f"the backup was not restored: {reply['error']}")
+        copy = [copy_of(self._stream)] if a.get("shape", {}).get("copy") else []
+        try:
+            for name in [*copy, self._stream]:
+                _result(self.wire.api(f"STREAM.DELETE.{name}", timeout_s=_CHANGE_S))
+            answer = self._renewed("RESTORE", self._stream, {"config": about["config"], "state": about["state"]})
+            for part in [*parts, b""]:
+                last = self._delivered(answer["deliver_subject"], part)
+            if "error" in (reply := orjson.loads(last.body)):  # the old stream is deleted, so it is no refusal
+                raise RuntimeError(f"the backup was not restored: {reply['error']}")
+            for name in copy:
+                self._renewed("CREATE", name, _copy_configuration(self._stream, a["shape"]))
+        except NotDone as error:
+            raise RuntimeError(f"the restore may be done in part: {error}") from error
         return "done"
 
     def _delivered(self, subject: str, part: bytes) -> NatsMessage:

@@ -269,7 +269,8 @@ class NatsDeclaration(Api):
             a["shape"] = {**state["shape"], a["limit"]: a["value"]}
         if request == "backup":
             a["held"] = self.copied({name: state[name] for name in ("shape", "last", "messages")})
-        if request == "restore":  # a copy would not go back with its origin
+        if request == "restore":  # the model of a copy does not go back with its origin
+            a |= {"shape": state["shape"]} if "removed" in state else {}
             a["earlier"] = a.get("earlier") and "backup" in state and "removed" not in state
         return a
 

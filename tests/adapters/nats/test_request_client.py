@@ -8,6 +8,7 @@ from typing import Any
 import orjson
 import pytest
 
+from raftmon.adapters.api import NotDone
 from raftmon.adapters.nats import request_client
 from raftmon.adapters.nats.request_client import NatsMessage, NatsRequests
 
@@ -33,6 +34,18 @@ def test_a_backup_that_is_not_restored_has_an_unknown_outcome() -> None:
         client(answers, {"error": {"err_code": 10062}}).ask("restore", {})
     answers = {"STREAM.DELETE.s": [{}], "STREAM.RESTORE.s": [{"deliver_subject": "to"}]}
     assert client(answers, {}).ask("restore", {}) == "done"
+
+
+def test_a_restore_that_no_server_takes_has_deleted_the_stream() -> None:
+    def api(what: str, *_args: Any, **_more: Any) -> Any:
+        if what.startswith("STREAM.RESTORE"):
+            raise NotDone("no responders")
+        return {}
+
+    made = client({})
+    made.wire.api = api
+    with pytest.raises(RuntimeError, match="done in part"):
+        made.ask("restore", {})
 
 
 def test_a_part_of_a_backup_is_sent_again_until_a_server_takes_it(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -56,6 +56,17 @@ def test_an_earlier_backup_brings_back_a_deleted_message(tmp_path: Path) -> None
     assert [line for line in result.trace if "restore {'earlier': True} -> done" in line], result.trace
 
 
+def test_the_copy_of_a_restored_stream_has_each_message_once(tmp_path: Path) -> None:
+    steps = [{"request": "publish", "arguments": PUBLISH, "times": 5}, {"request": "restore"}]
+    result = played(
+        tmp_path, "nats", None,
+        *(part for step in [*steps, steps[0]] for part in (step, {**step, "object": 1}, {"fault": "wait"})),
+        objects=[{**STREAM, "copy": "source"}, {**STREAM, "copy": "mirror"}],
+    )  # fmt: skip
+    assert result.wrong == [], result.trace
+    assert (result.made, result.judged) == (2, 2), result.trace
+
+
 def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
     result = played(
         tmp_path, "nats", None,
