@@ -13,6 +13,7 @@ The codec extracts the cluster's metadata about partitions, as ``extra`` of the 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -133,6 +134,7 @@ __all__ = ["INVARIANTS", "LIMITS", "InvariantChecker", "Violation", "Witness"]
 
 _MAX_VIOLATIONS = 1000
 _MAX_GROUPS = 10_000
+_UNNAMED = re.compile(r"[0-9a-f]{12,16}")
 MAX_INDEXES = 40_000  # of all groups together; an entry with all that is known of it takes some 1.2 KB
 
 
@@ -288,6 +290,8 @@ class InvariantChecker:
 
     def _stale(self, group: str, accept: Fact, real: Fact) -> None:
         _, _, _, _, follower, leader, term, _ = accept
+        if bool(_UNNAMED.fullmatch(self._name(leader))) != bool(_UNNAMED.fullmatch(self._name(real[4]))):
+            return  # in a record that begins late, an id may not be known yet as that of a named node
         sentence = f"{follower}, in term {term}, accepted an append of {leader}, but {real[4]} leads that term"
         key = (term, follower, leader)
         self._add("no_stale_append", group, key, sentence, fact_witness(accept), fact_witness(real))

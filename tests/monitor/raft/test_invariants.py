@@ -128,6 +128,13 @@ def test_an_accepted_append_is_judged_when_the_leader_becomes_known_later() -> N
     assert [violation.invariant for violation in _broken(stale, leader)] == ["no_stale_append"]
 
 
+def test_an_id_without_a_name_may_be_that_of_the_leader() -> None:
+    accept = message("MsgAppResp", "n2", "9e737febb6b99eee", 5, index=4, stream="message", packet=9)
+    assert not _broken(message("MsgHeartbeat", "n3", "n2", 5), accept)
+    (violation,) = _broken(message("MsgHeartbeat", "b71f75320dc06a6c", "n2", 5), accept)
+    assert violation.invariant == "no_stale_append"
+
+
 def test_the_entry_before_belongs_to_an_entry_too() -> None:
     one = message("MsgApp", "n1", "n2", 5, log_term=2, index=10, entries=[(3, 11, b"a")])
     other = message("MsgApp", "n1", "n3", 5, log_term=1, index=10, entries=[(3, 11, b"a")])
