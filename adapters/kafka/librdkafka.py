@@ -32,7 +32,7 @@ class Librdkafka:
         self._transactional: Any = None
         self._consumer: Any = None
         self._next: tuple[str, int] | None = None  # what the consumer reads next
-        # The end of the log, which librdkafka reports once. Markers of transactions may lie between the two.
+        # The end of the log, which librdkafka reports once. Markers of transactions may follow the last record.
         self._told_end: int | None = None
 
     def _made(self, kind: Any, **settings: Any) -> Any:

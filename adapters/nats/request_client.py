@@ -293,17 +293,16 @@ class NatsRequests:
         An old copy would rightly get all messages again: https://github.com/nats-io/nats-server/pull/8384
         """
         about, parts = self._kept["backup"] if a.get("earlier") else self.wire.snapshot(self._stream)
-        copy = [copy_of(self._stream)] if a.get("shape", {}).get("copy") else []
+        shape = a.get("shape", {})
         try:
-            for name in [*copy, self._stream]:
+            for name in self._streams(copied=bool(shape.get("copy"))):
                 _result(self.wire.api(f"STREAM.DELETE.{name}", timeout_s=_CHANGE_S))
             answer = self._renewed("RESTORE", self._stream, {"config": about["config"], "state": about["state"]})
             for part in [*parts, b""]:
                 last = self._delivered(answer["deliver_subject"], part)
             if "error" in (reply := orjson.loads(last.body)):  # the old stream is deleted, so it is no refusal
                 raise RuntimeError(f"the backup was not restored: {reply['error']}")
-            for name in copy:
-                self._renewed("CREATE", name, _copy_configuration(self._stream, a["shape"]))
+            self._create_copy(shape)
         except NotDone as error:
             raise RuntimeError(f"the restore may be done in part: {error}") from error
         return "done"
@@ -320,6 +319,9 @@ class NatsRequests:
     def create(self, shape: Mapping[str, Any]) -> None:
         """Create the stream, and its copy, as soon as older ones of their names are gone."""
         self._renewed("CREATE", self._stream, configuration(self._stream, shape))
+        self._create_copy(shape)
+
+    def _create_copy(self, shape: Mapping[str, Any]) -> None:
         if shape.get("copy"):
             self._renewed("CREATE", copy_of(self._stream), _copy_configuration(self._stream, shape))
 
@@ -336,9 +338,13 @@ class NatsRequests:
 
     def remove(self, *, copied: bool) -> None:
         """Delete the stream, and its copy first."""
-        for name in [copy_of(self._stream), self._stream] if copied else [self._stream]:
+        for name in self._streams(copied=copied):
             with contextlib.suppress(NotDone):
                 self.wire.api(f"STREAM.DELETE.{name}", timeout_s=_CHANGE_S)
+
+    def _streams(self, *, copied: bool) -> list[str]:
+        """Return the names of the object's streams in the order in which they are deleted."""
+        return [copy_of(self._stream), self._stream] if copied else [self._stream]
 
 
 def _result(answer: Mapping[str, Any], wanted: str | None = None) -> Any:

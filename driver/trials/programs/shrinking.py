@@ -274,9 +274,10 @@ class Shrinker:
             with ThreadPoolExecutor(len(runs)) as pool:
                 results = pool.map(self.hits, [[changes[one] for one in run] for run in runs])
                 hits = list(zip(itertools.chain(*runs), itertools.chain(*results), strict=True))
-            tried.update(one for one, hit in hits if not hit)
-            shown = [one for one in order if (one, True) in hits]
-            if better := [changes[one] for one in [one for one in shown if (one, False) not in hits] or shown]:
+            shown, missed = {one for one, hit in hits if hit}, [one for one, hit in hits if not hit]
+            tried.update(missed)
+            best = shown.difference(missed) or shown  # a change that never missed is less likely to be chance
+            if better := [changes[one] for one in order if one in best]:
                 found, both = better[0], [combined(found, better)]
         return found
 

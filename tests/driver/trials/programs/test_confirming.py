@@ -127,12 +127,6 @@ def test_after_the_end_nothing_is_repeated(tmp_path: Path) -> None:
 
 
 def test_a_finding_that_came_another_way_is_known_by_its_kind(tmp_path: Path) -> None:
-    class AfterDelete(LossyPlayers):
-        def play(self, program, patience_s=None, keep=None):
-            asked = {one.request for one in program.steps if isinstance(one, RequestStep)}
-            self._fault = "forget" if "delete" in asked else ""
-            return super().play(program, patience_s, keep)
-
     def steps(*requests: str) -> Program:
         asked = [{"request": one, "arguments": {"key": key, "size": 0}} for key in "ab" for one in requests]
         return program_of({"steps": [*asked, {"fault": "restart"}], "copies": 8})
@@ -140,7 +134,7 @@ def test_a_finding_that_came_another_way_is_known_by_its_kind(tmp_path: Path) ->
     fault = KnownFault("old", FindingKind.LOST, steps("delete", "put"), steps("put"), "delete")
     reported: list[FoundProgram] = []
     api = LossyApi(LossyCluster(tmp_path))
-    confirmer = Confirmer(api, AfterDelete(tmp_path), Random(1), print, reported.append, 60, [fault])
+    confirmer = Confirmer(api, FaultyAfterDelete(tmp_path, "forget"), Random(1), print, reported.append, 60, [fault])
     found = confirmer.confirm(1, steps("put"), Wrong(FindingKind.LOST, "gone", 0), 1.0, tmp_path)
     assert (found, [one.known for one in reported]) == (Confirmation.REPORTED, ["old"])
 
