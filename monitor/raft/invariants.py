@@ -14,8 +14,9 @@ The codec extracts the cluster's metadata about partitions, as ``extra`` of the 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, NamedTuple
 
 from raftmon.monitor.raft.directory import Incarnations
@@ -134,7 +135,7 @@ __all__ = ["INVARIANTS", "LIMITS", "InvariantChecker", "Violation", "Witness"]
 
 _MAX_VIOLATIONS = 1000
 _MAX_GROUPS = 10_000
-_UNNAMED = re.compile(r"[0-9a-f]{12,16}")
+_UNNAMED = re.compile(r"[0-9a-f]{12,16}")  # how ``Directory`` shows an id until it knows the name
 MAX_INDEXES = 40_000  # of all groups together; an entry with all that is known of it takes some 1.2 KB
 
 
@@ -157,10 +158,16 @@ class InvariantChecker:
         self.forgotten = 0
         self._entries = 0  # of all groups
         self._in_sync = InSync(self.checked)
+        self._undecided: dict[tuple[str, str], Callable[[], None]] = {}
+        self._named = 0  # the size of ``renamed`` when they were last tried
 
     def feed(self, message: RaftMessage, comment: str | None = None) -> list[Violation]:
         """Process one message. ``comment`` describes what a rule did to it (``drop MsgAppResp …``, ``forge …``)."""
         before = len(self.violations)
+        if self._undecided and self._named != len(self._renamed):
+            undecided, self._undecided, self._named = self._undecided, {}, len(self._renamed)
+            for decide in undecided.values():
+                decide()
         if message.source is not None:
             group = self._groups.get(message.group)
             if group is None and len(self._groups) < _MAX_GROUPS:
@@ -205,6 +212,21 @@ class InvariantChecker:
         if (rule, group, *key) not in self._seen and len(self.violations) < _MAX_VIOLATIONS:
             self._seen.add((rule, group, *key))
             self.violations.append(Violation(rule, sentence, witnesses, group))
+
+    def _add_if_two(
+        self, nodes: tuple[str | None, str | None], rule: str, group: str, sentence: str, *witnesses: Witness
+    ) -> None:
+        """Report a contradiction that needs two different nodes. ``sentence`` identifies it within the group.
+
+        In a record that begins late, an id may not be known yet as that of a named node. Then its name decides later.
+        """
+        one, other = map(self._name, nodes)
+        if bool(_UNNAMED.fullmatch(one)) == bool(_UNNAMED.fullmatch(other)):
+            if one != other:
+                self._add(rule, group, (sentence,), sentence, *witnesses)
+        elif len(self._undecided) < _MAX_VIOLATIONS:
+            later = partial(self._add_if_two, nodes, rule, group, sentence, *witnesses)
+            self._undecided.setdefault((group, sentence), later)
 
     def _name(self, node: str | None) -> str:
         return self._renamed.get(node or "", node or "")
@@ -259,8 +281,8 @@ class InvariantChecker:
                     self._stale(message.group, accept, fact)
         elif not self._same(known[4], message.source):
             sentence = f"{known[4]} and {message.source} both act as leader of term {message.term}"
-            key = (message.term, known[4], message.source)
-            self._report("election_safety", message, key, sentence, fact_witness(known))
+            both = fact_witness(known), witness_of(message)
+            self._add_if_two((known[4], message.source), "election_safety", message.group, sentence, *both)
 
     def _vote(self, group: Group, message: RaftMessage, fact: Fact) -> None:
         if message.target is None or not message.term:
@@ -275,7 +297,8 @@ class InvariantChecker:
                 group.votes[key] = fact
                 return
             sentence = f"{message.source} voted in term {message.term} for {known[5]} and for {message.target}"
-            self._report("one_vote", message, (*key, known[5], message.target), sentence, fact_witness(known))
+            both = fact_witness(known), witness_of(message)
+            self._add_if_two((known[5], message.target), "one_vote", message.group, sentence, *both)
 
     def _accepts(self, group: Group, message: RaftMessage, fact: Fact) -> None:
         if message.target is None or not message.term or not message.channel.answers_bear_own_term:
@@ -290,11 +313,8 @@ class InvariantChecker:
 
     def _stale(self, group: str, accept: Fact, real: Fact) -> None:
         _, _, _, _, follower, leader, term, _ = accept
-        if bool(_UNNAMED.fullmatch(self._name(leader))) != bool(_UNNAMED.fullmatch(self._name(real[4]))):
-            return  # in a record that begins late, an id may not be known yet as that of a named node
         sentence = f"{follower}, in term {term}, accepted an append of {leader}, but {real[4]} leads that term"
-        key = (term, follower, leader)
-        self._add("no_stale_append", group, key, sentence, fact_witness(accept), fact_witness(real))
+        self._add_if_two((leader, real[4]), "no_stale_append", group, sentence, *map(fact_witness, (accept, real)))
 
     def _names(self, message: RaftMessage, details: Mapping[str, Any], fact: Fact) -> None:
         """Check the leaders and the in-sync sets of partitions in the cluster's metadata."""

@@ -128,9 +128,28 @@ def test_an_accepted_append_is_judged_when_the_leader_becomes_known_later() -> N
     assert [violation.invariant for violation in _broken(stale, leader)] == ["no_stale_append"]
 
 
-def test_an_id_without_a_name_may_be_that_of_the_leader() -> None:
-    accept = message("MsgAppResp", "n2", "9e737febb6b99eee", 5, index=4, stream="message", packet=9)
-    assert not _broken(message("MsgHeartbeat", "n3", "n2", 5), accept)
+_ID = "9e737febb6b99eee"
+_WITH_AN_ID = {
+    "no_stale_append": (("MsgHeartbeat", "n3", "n2", 5), ("MsgAppResp", "n2", _ID, 5)),
+    "election_safety": (("MsgHeartbeat", "n3", "n2", 5), ("MsgHeartbeat", _ID, "n2", 5)),
+    "one_vote": (("MsgVoteResp", "n2", "n3", 5), ("MsgVoteResp", "n2", _ID, 5)),
+}
+
+
+@pytest.mark.parametrize("rule", _WITH_AN_ID)
+@pytest.mark.parametrize(("name", "broken"), [("n3", False), ("n1", True)])
+def test_an_id_without_a_name_is_judged_when_it_has_one(rule, name, broken) -> None:
+    renamed = {}
+    checker = InvariantChecker(renamed)
+    for one in _WITH_AN_ID[rule]:
+        assert not checker.feed(message(*one, index=4))
+    renamed[_ID] = name
+    found = checker.feed(message("MsgHeartbeatResp", "n2", "n3", 5))
+    assert [violation.invariant for violation in found] == [rule] * broken
+
+
+def test_two_ids_without_names_are_two_nodes() -> None:
+    accept = message("MsgAppResp", "n2", _ID, 5, index=4, stream="message", packet=9)
     (violation,) = _broken(message("MsgHeartbeat", "b71f75320dc06a6c", "n2", 5), accept)
     assert violation.invariant == "no_stale_append"
 
