@@ -34,6 +34,7 @@ _LEAN = 4  # maximum number of unneeded parts that are removed while a control i
 _AGAIN, _AGAIN_EACH, _PATIENCE = 8, 4, 3
 """Number of repeats of the affected object's steps, half of them with simpler faults, and how many times as many there
 are for a rare race."""
+_LEAST_AGAIN = 2  # repeats after which a finding lets waiting ones go first
 _RARE = 4  # a finding that needs more repeats than this to show again waits for the others
 _FIRST_TURN = 70  # runs after which a program that is still long waits for the others
 _LONGER = 2  # longer programs that are tried if the shortest one no longer shows the finding
@@ -88,7 +89,14 @@ class Confirmation(enum.Enum):
     BEFORE = "it has the cause of an earlier one"
     VANISHED = "it did not show again"
     LATE = "no time was left to repeat it"
-    RARE = "it hardly showed again, or its program is still long, so others come first"
+
+
+@dataclass(frozen=True, slots=True)
+class Postponed:
+    """A finding that waits for the others, because it hardly showed again, or because its program is still long."""
+
+    program: Program
+    confirmed_s: float = math.inf  # when it first showed again
 
 
 @dataclass(slots=True)
@@ -120,8 +128,8 @@ class Confirmer:
     """Confirms the findings of one search. ``known`` are the faults of the library and of earlier searches.
 
     ``tell`` is called with each confirmed finding. ``aside`` has the causes that later programs avoid. If not
-    ``patient``, a rare race is left for later, and ``shorter`` has what is left of its program. After ``until``,
-    nothing is repeated any more.
+    ``patient``, a rare race is postponed. So is a finding that has not shown again while ``others_wait``. After
+    ``until``, nothing is repeated any more.
     """
 
     api: Api
@@ -136,15 +144,19 @@ class Confirmer:
     later_until: float = math.inf  # after this, a confirmed finding is reported as long as it is
     until: float = math.inf
     aside: list[Cause] = field(default_factory=list)
-    shorter: Program | None = None
-    confirmed_s: float = math.inf  # when the finding first showed again, which may be in an earlier turn
+    others_wait: Callable[[], bool] = bool
     _tried: Counter[int] = field(default_factory=Counter)
     _here: set[int] = field(default_factory=set)  # known faults that this server has
     _recognizing: threading.Lock = field(default_factory=threading.Lock)
     _first: tuple[int, float, int] = (0, 0.0, 0)  # ``number``, ``after_s`` and ``steps_before`` of ``FoundProgram``
 
-    def confirm(self, number: int, program: Program, wrong: Wrong, after_s: float, keep: Path) -> Confirmation:
-        """Repeat a program's finding, shorten it, and report it. Known faults that may explain it are tried first."""
+    def confirm(
+        self, number: int, program: Program, wrong: Wrong, after_s: float, keep: Path, confirmed_s: float = math.inf
+    ) -> Confirmation | Postponed:
+        """Repeat a program's finding, shorten it, and report it. Known faults that may explain it are tried first.
+
+        ``confirmed_s`` is that of an earlier turn.
+        """
         self._first = (number, after_s, len(program.steps))
         parts = self._parts(program, wrong)
         with self._recognizing:
@@ -153,18 +165,17 @@ class Confirmer:
         before = any(self._before(cause_of(self.api, part, one.kind)) for part in parts for one in self.aside)
         part, tally = self._again(parts, wrong.sign)
         if part is None:
-            if not recognized and not self.patient and not (before and wrong.kind.harmless):
-                return Confirmation.RARE
+            if not recognized and (not self.patient or self.others_wait()) and not (before and wrong.kind.harmless):
+                return Postponed(program, confirmed_s)
             late = Confirmation.LATE if self.clock() > self.until else Confirmation.VANISHED
             return Confirmation.REPORTED if recognized else Confirmation.BEFORE if before else late
         if not self.patient and tally.of > (_RARE + 1) * self._copies:
-            return Confirmation.RARE
-        confirmed_s = self.confirmed_s = min(self.confirmed_s, self.clock())
+            return Postponed(program, confirmed_s)
+        confirmed_s = min(confirmed_s, self.clock())
         self.say(f"confirmed: program {number} shows it again ({tally.shown} of {tally.of} objects); making it short")
         short, shown = self._shortest(part, tally)
         if not self.patient and len(short.steps) > SHORT and self.clock() < self.later_until:
-            self.shorter = short
-            return Confirmation.RARE
+            return Postponed(short, confirmed_s)
         cause = cause_of(self.api, short, worst(shown.wrong).kind)
         if self._before(cause):
             self._learn(cause)
@@ -323,11 +334,11 @@ class Confirmer:
         pool = ThreadPoolExecutor(self.players.clusters)
         try:
             plays = {pool.submit(self.players.play, one): one for one in tries}
-            for play in as_completed(plays):
+            for done, play in enumerate(as_completed(plays), 1):
                 tally.add(play.result())
                 if tally.shown:
                     return replace(plays[play], copies=1), tally
-                if self.clock() > self.until:
+                if self.clock() > self.until or (done >= _LEAST_AGAIN and self.others_wait()):
                     break
         finally:
             pool.shutdown(wait=False, cancel_futures=True)

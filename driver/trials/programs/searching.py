@@ -16,7 +16,7 @@ from typing import Any
 
 from raftmon.adapters.api import Api
 from raftmon.driver.trials.programs.causes import Cause, KnownFault, cause_of
-from raftmon.driver.trials.programs.confirming import Confirmation, Confirmer, FoundProgram, PlaysPrograms
+from raftmon.driver.trials.programs.confirming import Confirmation, Confirmer, FoundProgram, PlaysPrograms, Postponed
 from raftmon.driver.trials.programs.drawing import ProgramDrawer
 from raftmon.driver.trials.programs.findings import FindingKind, Sign, Wrong, severity, worst
 from raftmon.driver.trials.programs.playing import PlayedProgram
@@ -153,6 +153,8 @@ class ProgramSearcher:
         self._began = self._reported = self.clock()
         self._end, self._lanes = self._began + seconds, self.players.clusters
         at_once = -(-self._lanes // self._confirmer.players.clusters // 2)
+        if at_once == 1:  # else a rare race leaves room for the others
+            self._confirmer.others_wait = self._untried_wait
         with ThreadPoolExecutor(self._lanes + at_once) as pool:
             work = {pool.submit(self._play_lane, lane) for lane in range(self._lanes)}
             work |= {pool.submit(self._confirm_findings) for _ in range(at_once)}
@@ -196,6 +198,10 @@ class ProgramSearcher:
         with self._changed:
             self._changed.wait_for(lambda: self.over or lane < self.players.clusters - len(self._busy) * share)
             return self._taken(list(filter(self._explains, self._waiting)))
+
+    def _untried_wait(self) -> bool:
+        with self._changed:
+            return any(not one.rare and not self._explains(one) for one in self._waiting)
 
     def _explains(self, seen: _Seen) -> bool:
         return any(one.plain.shows_in(seen.cause) for one in self._confirmer.aside if one not in seen.avoided)
@@ -329,12 +335,9 @@ class ProgramSearcher:
             return
         self.say(str(seen))
         shrink_s, patient = min(self.shrink_s, max(0.0, left_s) * _SHRINKING), seen.rare or not self._lanes
-        confirmer = replace(
-            self._confirmer, shrink_s=shrink_s, patient=patient, later_until=self._end, until=until,
-            confirmed_s=seen.confirmed_s,
-        )  # fmt: skip
+        confirmer = replace(self._confirmer, shrink_s=shrink_s, patient=patient, later_until=self._end, until=until)
         try:
-            result = confirmer.confirm(number, seen.program, wrong, seen.after_s, self._kept(number))
+            result = confirmer.confirm(number, seen.program, wrong, seen.after_s, self._kept(number), seen.confirmed_s)
         except (KeyboardInterrupt, CancelledError):
             self.result.unconfirmed.append(str(seen))
             raise
@@ -343,10 +346,9 @@ class ProgramSearcher:
             self.say(f"program {number} does not show it again")
         elif result is Confirmation.LATE:
             self.result.unconfirmed.append(str(seen))
-        elif result is Confirmation.RARE:
-            program = confirmer.shorter or seen.program
+        elif isinstance(result, Postponed):
             with self._changed:
-                self._waiting.append(replace(seen, program=program, rare=True, confirmed_s=confirmer.confirmed_s))
+                self._waiting.append(replace(seen, program=result.program, rare=True, confirmed_s=result.confirmed_s))
         elif result is Confirmation.BEFORE:
             self.result.again += 1
             self.say(f"program {number} shows a finding of before")

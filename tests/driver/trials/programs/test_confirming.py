@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 
 from raftmon.driver.trials.programs.causes import KnownFault, cause_of
-from raftmon.driver.trials.programs.confirming import Confirmation, Confirmer, FoundProgram
+from raftmon.driver.trials.programs.confirming import Confirmation, Confirmer, FoundProgram, Postponed
 from raftmon.driver.trials.programs.findings import FindingKind, Wrong
 from raftmon.driver.trials.programs.playing import PlayedProgram
 from raftmon.driver.trials.programs.program import FaultStep, Program, RequestStep, program_of
@@ -111,7 +111,7 @@ def test_a_finding_that_hardly_shows_again_waits_for_the_others(tmp_path: Path) 
     confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks(), patient=False)
     program = Program((RequestStep("put", {"key": "a", "size": 0}), FaultStep("restart")), ({"colour": "red"},))
     wrong = Wrong(FindingKind.LOST, "gone", 0)
-    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.RARE
+    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path) == Postponed(program)
     assert replace(confirmer, patient=True).confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.REPORTED
 
 
@@ -169,9 +169,10 @@ def test_a_program_that_stays_long_waits_for_the_others_with_what_is_left_of_it(
     program = Program(tuple(RequestStep(name, {"key": "a"}) for name in ("put", "get") * 10), ({"colour": "red"},))
     confirmer = Confirmer(api, NeedsMany(tmp_path), Random(1), print, found.append, 900, clock=Ticks(), patient=False)
     wrong = Wrong(FindingKind.LOST, "gone", 0)
-    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.RARE
-    assert 7 <= len(confirmer.shorter.steps) < 20
+    left = confirmer.confirm(1, program, wrong, 1.0, tmp_path)
+    assert 7 <= len(left.program.steps) < 20
     first_turn_s = confirmer.clock()
-    assert replace(confirmer, patient=True).confirm(1, confirmer.shorter, wrong, 1.0, tmp_path) is Confirmation.REPORTED
+    confirmer.patient = True
+    assert confirmer.confirm(1, left.program, wrong, 1.0, tmp_path, left.confirmed_s) is Confirmation.REPORTED
     assert [len(one.program.steps) for one in found] == [7]
     assert found[0].confirmed_s < first_turn_s

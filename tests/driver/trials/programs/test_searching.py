@@ -120,6 +120,34 @@ def test_a_wrong_response_in_every_program_does_not_hide_the_other_findings(tmp_
     assert confirmed == set(wrong)
 
 
+def test_with_two_clusters_a_finding_that_does_not_show_again_lets_the_next_one_go_first(tmp_path) -> None:
+    repeats, repeats_before = [], []
+
+    class OneByChance(LossyPlayers):
+        def play(self, program, patience_s=None, keep=None):
+            if keep is None:
+                until(lambda: repeats_before or (len(repeats) < 2 and searcher._waiting), 10, 0.001)
+                repeats.append(program)
+            elif keep.name == "program-1":
+                until(lambda: searcher._busy, 10, 0.001)
+                return PlayedProgram([Wrong(FindingKind.DIFFER, "the next one", 0)])
+            elif keep.name == "program-2":
+                return PlayedProgram([Wrong(FindingKind.LOST, "by chance", 0)])
+            return PlayedProgram()
+
+    def say(text):
+        if "the next one" in text:
+            repeats_before.append(len(repeats))
+            now[0] = 2.0
+
+    players, now = OneByChance(tmp_path), [0.5]
+    players.clusters = 2
+    api = LossyApi(LossyCluster(tmp_path))
+    searcher = ProgramSearcher(api, players, 1, say, print, 60, tmp_path, clock=lambda: now[0])
+    assert len(searcher.search(1).vanished) == 2
+    assert repeats_before[0] == 2
+
+
 def test_new_programs_run_while_a_finding_is_confirmed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     players, api = LossyPlayers(tmp_path, "forget"), LossyApi(LossyCluster(tmp_path))
     players.clusters = 4
