@@ -255,6 +255,10 @@ class NatsDeclaration(Api):
         removed: dict[str, Any] = {"removed": {}} if shape.get("copy") else {}
         return {"shape": dict(shape), "last": 0, "messages": {}, "acknowledged": [], **removed}
 
+    def copied(self, state: dict[str, Any]) -> dict[str, Any]:
+        """Return a copy that shares the messages themselves, as the model changes none."""
+        return {name: dict(part) if isinstance(part, dict) else part for name, part in state.items()}
+
     def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
         """Choose sequences, values and the whole new configuration."""
         a = dict(arguments)
@@ -335,13 +339,13 @@ def _last_of(state: Mapping[str, Any], subject: str) -> int:
 
 def _published(state: dict[str, Any], a: Mapping[str, Any], response: Any, refused: int | None) -> Any:
     messages, shape = state["messages"], state["shape"]
-    last = _last_of(state, a["subject"])
-    if "expect" in a and a["expect"] != last:
+    if "expect" in a and a["expect"] != _last_of(state, a["subject"]):
         return ["no", refused if refused in OTHER_LAST else OTHER_LAST[0]]
     if shape["discard"] == "new" and shape["max_msgs"] > 0:
         if refused in _FULL:  # the leader counts messages that are under way, so it may refuse below the limit
             return response
-        if len(messages) >= shape["max_msgs"] and not (last and (shape["max_msgs_per_subject"] > 0 or a.get("rollup"))):
+        replaces = (shape["max_msgs_per_subject"] > 0 or a.get("rollup")) and _last_of(state, a["subject"])
+        if len(messages) >= shape["max_msgs"] and not replaces:
             return ["no", _FULL[0]]
     known = isinstance(response, int) and response > state["last"]
     state["last"] = response if known else state["last"] + 1  # the server may leave some out
@@ -369,10 +373,10 @@ def _consumed(state: dict[str, Any], response: Any) -> Any:
 def _trim(state: dict[str, Any]) -> None:
     """Remove what the limits remove: the oldest messages of a subject, then the oldest of all."""
     messages, shape, count = state["messages"], state["shape"], dict[str, int]()
-    for seq in sorted(messages, key=int, reverse=True):
+    for seq in sorted(messages, key=int, reverse=True) if shape["max_msgs_per_subject"] > 0 else ():
         subject = messages[seq][0]
         count[subject] = count.get(subject, 0) + 1
-        if 0 < shape["max_msgs_per_subject"] < count[subject]:
+        if count[subject] > shape["max_msgs_per_subject"]:
             del messages[seq]
     if shape["max_msgs"] > 0 and shape["discard"] == "old":
         for seq in sorted(messages, key=int)[: -shape["max_msgs"]]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
 import orjson
@@ -21,14 +22,14 @@ _MOST_OPEN = 5
 """Maximum number of request chains with an unknown outcome. If there are more, the model is no longer used."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class _Possible:
     """A state, and chains of requests that may still take effect, each in order."""
 
     state: State
     open: tuple[tuple[Call, ...], ...] = ()
 
-    @property
+    @cached_property
     def key(self) -> bytes:
         return orjson.dumps([self.state, self.open], option=orjson.OPT_SORT_KEYS | orjson.OPT_NON_STR_KEYS)
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from random import Random
 from typing import Any
 
+import orjson
 import pytest
 
 from raftmon.adapters.nats.requests import API
+from raftmon.driver.trials.programs.drawing import drawn
 from raftmon.driver.trials.programs.findings import FindingKind
 from raftmon.driver.trials.programs.states import PossibleStates
 
@@ -101,3 +104,16 @@ def test_an_earlier_backup_brings_back_what_the_stream_had() -> None:
     assert client.wrong(m1=first) is None
     assert client.wrong() is FindingKind.LOST
     assert client.wrong(m1=first, m2=second) is FindingKind.BACK
+
+
+@pytest.mark.parametrize("copy", [None, "source"])
+def test_the_model_leaves_earlier_states_and_backups_as_they_were(copy) -> None:
+    state, random, earlier = API.begin({**STREAM, "copy": copy}), Random(1), []
+    for number in range(400):
+        request = random.choice(list(API.requests))
+        given = {name: drawn(random, values) for name, values in API.requests[request].arguments.items()}
+        earlier.append((state, orjson.dumps(state)))
+        arguments, state = API.fill(state, request, given, number), API.copied(state)
+        API.model(state, request, arguments, {"backup": "done", "consume": [number]}.get(request))
+    assert state["backup"]["messages"]
+    assert all(orjson.dumps(one) == before for one, before in earlier)
