@@ -4,8 +4,9 @@ Each row of ``GOALS`` is a release, and how many seeds must find something there
 minutes. The rows of a release share its searches. These know the other bugs of the library, but not those of the rows
 (``--hide``), or none at all (``--blind``): then known bugs only name what was found. Each search is a line of
 ``searched_programs.jsonl`` beside this file, with the commit and the number of processors: the same command goes on
-where it was interrupted, on any machine. ``--again`` forgets them. A search ends when it has found what its rows want,
-and a release is left when enough seeds have. The shortest program of each seed should have at most five steps.
+where it was interrupted, on any machine. ``--again`` forgets those of the rows. A search ends when it has found what
+its rows want, and a release is left when enough seeds have. The shortest program of each seed should have at most five
+steps.
 """
 
 from __future__ import annotations
@@ -123,14 +124,15 @@ def main() -> int:
     parser.add_argument("servers", nargs="*", help="only these rows: nats@2.15.3")
     parser.add_argument("--seeds", type=int, default=99, help="only the first so many seeds")
     parser.add_argument("--shrink", type=float, default=5, metavar="M", help="minutes to make each finding short")
-    parser.add_argument("--again", action="store_true", help="forget what was done")
+    parser.add_argument("--again", action="store_true", help="forget the searches of these rows")
     given = parser.parse_args()
-    if given.again:
-        KEPT.unlink(missing_ok=True)
     if strange := set(given.servers) - {goal.server for goal in GOALS}:
         parser.error(f"there is no row {', '.join(strange)}, only {', '.join(goal.server for goal in GOALS)}")
     goals = [goal for goal in GOALS if not given.servers or goal.server in given.servers]
     rows = [json.loads(line) for line in KEPT.read_text().splitlines()] if KEPT.exists() else []
+    if given.again:
+        rows = [row for row in rows if row["server"] not in {goal.server for goal in goals}]
+        KEPT.write_text("".join(json.dumps(row) + "\n" for row in rows))
     done = {(row["server"], row["seed"]) for row in rows}
     for seed in range(1, given.seeds + 1):
         for goal in goals:
