@@ -1,12 +1,14 @@
 """Identifies the causes of findings, and keeps further programs from showing the same cause again.
 
 A search would repeatedly find the fault that is easiest to trigger. So each object of its further programs lacks one
-thing that this fault needs. Everything else is still drawn.
+thing that this fault needs. Everything else is still drawn. That also hides other faults that need the same requests,
+so a cause that seldom shows is seldom avoided.
 """
 
 from __future__ import annotations
 
 import contextlib
+from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
@@ -25,6 +27,10 @@ from raftmon.setup.errors import InputError
 
 _UNUSUAL = RENEWING | {"restart-rest"}
 """Faults after which a node copies the data of others. A cause counts them as operations, which can be avoided."""
+_TOLERATED = 0.02
+"""The share of programs in which an earlier cause may show again. Each of them is run once more without it."""
+_REMEMBERED, _AT_FIRST = 500, 5
+"""Numbers of programs: by the last so many a cause is judged, and at first it is assumed to show in one of so many."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +93,27 @@ class Cause:
                 change = _without if isinstance(one, str) else _with_simplest
                 program = change(api, program, index, one)
         return program
+
+
+class Recurrence:
+    """Knows how often causes show in the programs that have their requests. Threads may share it."""
+
+    def __init__(self, api: Api) -> None:
+        self._api = api
+        self._played: deque[tuple[Cause, set[FindingKind]]] = deque(maxlen=_REMEMBERED)
+
+    def add(self, program: Program, found: Iterable[FindingKind]) -> None:
+        """Record a program, and the kinds of its findings."""
+        self._played.append((cause_of(self._api, program, FindingKind.FAILED), set(found)))
+
+    def tolerated(self, cause: Cause) -> float:
+        """Return the share of programs that need not avoid a cause of damage."""
+        plain = cause.plain
+        able = [(one, kinds) for one, kinds in self._played.copy() if plain.covers(replace(one, kind=cause.kind))]
+        shown = sum(
+            any(not kind.harmless and plain.covers(replace(one, kind=kind)) for kind in kinds) for one, kinds in able
+        )
+        return min(1.0, _TOLERATED * (len(able) + _AT_FIRST) / (shown + 1))
 
 
 def _with_simplest(api: Api, program: Program, index: int, argument: tuple[str, str]) -> Program:

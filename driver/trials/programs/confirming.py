@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence, Set
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import islice
+from itertools import islice, product
 from pathlib import Path
 from random import Random
 from typing import Any, Protocol
@@ -23,7 +23,7 @@ from raftmon.driver.trials.programs.findings import short as in_short
 from raftmon.driver.trials.programs.playing import PlayedProgram
 from raftmon.driver.trials.programs.program import Program, RequestStep, Step
 from raftmon.driver.trials.programs.shrinking import SHORT, Shrinker
-from raftmon.driver.trials.programs.variants import with_plain_faults
+from raftmon.driver.trials.programs.variants import with_plain_faults, without_faults
 
 _COPIES = 8
 _PLAYS = 4
@@ -169,9 +169,9 @@ class Confirmer:
                 return Postponed(program, confirmed_s)
             late = Confirmation.LATE if self.clock() > self.until else Confirmation.VANISHED
             return Confirmation.REPORTED if recognized else Confirmation.BEFORE if before else late
-        if not self.patient and tally.of > (_RARE + 1) * self._copies:
-            return Postponed(program, confirmed_s)
         confirmed_s = min(confirmed_s, self.clock())
+        if not self.patient and tally.of > (_RARE + 1) * self._copies:
+            return Postponed(part, confirmed_s)
         self.say(f"confirmed: program {number} shows it again ({tally.shown} of {tally.of} objects); making it short")
         short, shown = self._shortest(part, tally)
         if not self.patient and len(short.steps) > SHORT and self.clock() < self.later_until:
@@ -311,29 +311,36 @@ class Confirmer:
             against, _ = self._tallied(fault.control, None, Sign(fault.kind), None, 1)
         return shown, against
 
-    def _again(self, parts: Sequence[Program], sign: Sign) -> tuple[Program | None, ObjectCount]:
-        """Return the part that shows the finding again, without the causes in ``aside``. None if no part does.
+    def _repeats(self, parts: Sequence[Program], kind: FindingKind) -> Iterator[Program]:
+        """Yield the variants of the parts that may show a finding again, without the causes in ``aside``.
 
-        Only the last third of the tries may lack just an argument, with which an earlier finding could show again.
+        Only the last third may lack just an argument, with which an earlier finding could show again. A wrong response
+        is tried without faults first. That is fast, and it keeps the requests of all causes that need a fault.
         """
-        aside = [one for one in self.aside if one.kind.may_show_as(sign.kind)]
-        tries = []
+
+        def avoiding(part: Program, *, plain: bool) -> Program:
+            for cause in [one for one in self.aside if one.kind.may_show_as(kind)]:
+                part = (cause.plain if plain else cause).avoided(self.api, part, self.random)
+            return part
+
+        if kind.harmless and (quiet := without_faults(self.api, parts[0])) != parts[0]:
+            yield avoiding(quiet, plain=True)
         count = _AGAIN if len(parts) == 1 else _AGAIN_EACH
         if self.patient and not self.api.separate:  # one object is in one place when a fault comes
             count *= _PATIENCE
-        for number in range(count):
-            for part in parts:
-                for cause in aside:
-                    cause = cause.plain if number < count * 2 // 3 else cause
-                    part = cause.avoided(self.api, part, self.random)
-                part = replace(part, calm=number % 4 < 3)  # requests without a response would weaken the model
-                if not number:
-                    tries.append(with_plain_faults(self.api, part, once=True))
-                tries.append(with_plain_faults(self.api, part) if number % 2 else part)
+        for number, whole in product(range(count), parts):
+            part = avoiding(whole, plain=number < count * 2 // 3)
+            part = replace(part, calm=number % 4 < 3)  # requests without a response would weaken the model
+            if not number:
+                yield with_plain_faults(self.api, part, once=True)
+            yield with_plain_faults(self.api, part) if number % 2 else part
+
+    def _again(self, parts: Sequence[Program], sign: Sign) -> tuple[Program | None, ObjectCount]:
+        """Return a variant of a part that shows the finding again. None if no variant does."""
         tally = ObjectCount(sign)
         pool = ThreadPoolExecutor(self.players.clusters)
         try:
-            plays = {pool.submit(self.players.play, one): one for one in tries}
+            plays = {pool.submit(self.players.play, one): one for one in self._repeats(parts, sign.kind)}
             for done, play in enumerate(as_completed(plays), 1):
                 tally.add(play.result())
                 if tally.shown:

@@ -68,8 +68,14 @@ class FindingKind(enum.StrEnum):
         return self in (FindingKind.RESPONSE, FindingKind.HISTORY)
 
     def may_show_as(self, other: FindingKind) -> bool:
-        """Whether the cause of this may be why ``other`` was found. Damaged data shows as anything but an end."""
-        return self is other or other.harmless or not (self.harmless or other is FindingKind.ENDED)
+        """Whether the cause of this may be why ``other`` was found. Damaged data shows as anything but an end.
+
+        An end or an alarm does not explain wrong data, because data is compared only if all nodes serve.
+        """
+        if other.harmless:
+            return self.harmless or self.of_object
+        of_nodes = not other.of_object
+        return self is other or (not self.harmless and other is not FindingKind.ENDED and (self.of_object or of_nodes))
 
     def same(self, other: FindingKind) -> bool:
         """Whether two findings may have the same cause. Lost data, for example, may also show in a response."""

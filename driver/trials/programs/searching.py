@@ -15,7 +15,7 @@ from random import Random
 from typing import Any
 
 from raftmon.adapters.api import Api
-from raftmon.driver.trials.programs.causes import Cause, KnownFault, cause_of
+from raftmon.driver.trials.programs.causes import Cause, KnownFault, Recurrence, cause_of
 from raftmon.driver.trials.programs.confirming import Confirmation, Confirmer, FoundProgram, PlaysPrograms, Postponed
 from raftmon.driver.trials.programs.drawing import ProgramDrawer
 from raftmon.driver.trials.programs.findings import FindingKind, Sign, Wrong, severity, worst
@@ -25,8 +25,6 @@ from raftmon.setup.errors import is_full
 
 _SAME_SETTINGS = 10
 """Number of programs with the same settings of the servers, because other settings need a new cluster."""
-_FREE = 0.05
-"""The share of programs that do not avoid the causes of earlier findings."""
 _PLAIN = 0.8
 """The share of earlier causes that a new program avoids by their requests and settings, whatever the arguments are."""
 _BEYOND_HARMLESS = 0.5
@@ -124,6 +122,7 @@ class ProgramSearcher:
     clock: Callable[[], float] = time.monotonic
     result: SearchedPrograms = field(default_factory=SearchedPrograms)
     _confirmer: Confirmer = field(init=False)
+    _recurrence: Recurrence = field(init=False)
     _began: float = 0.0
     _end: float = 0.0
     _reported: float = 0.0
@@ -138,6 +137,7 @@ class ProgramSearcher:
     def __post_init__(self) -> None:
         share = _Share(self, min(_PER_FINDING, -(-self.players.clusters // 2)))
         random = Random(f"{self.seed} again")
+        self._recurrence = Recurrence(self.api)
         self._confirmer = Confirmer(
             self.api, share, random, self.say, self._found, self.shrink_s, self.known, self.clock
         )
@@ -183,7 +183,8 @@ class ProgramSearcher:
         try:
             for place in itertools.count():
                 while (seen := self._explained(lane)) is not None:
-                    self._play(seen.number, *self._avoiding(seen.program, Random(seen.number), 1.0), seen)
+                    without = self._avoiding(seen.program, tuple(self._confirmer.aside), Random(seen.number), 1.0)
+                    self._play(seen.number, *without, seen)
                 if self.clock() >= self._end:
                     return
                 self._play(1 + lane + place * self.players.clusters, *self._drawn(lane, place))
@@ -224,6 +225,7 @@ class ProgramSearcher:
         result, now = self.result, self.clock()
         with self._changed:
             if before is None:
+                self._recurrence.add(program, [one.kind for one in played.wrong])
                 result.programs += 1
                 result.objects += played.objects
                 result.judged += played.judged
@@ -270,15 +272,17 @@ class ProgramSearcher:
             settings = ProgramDrawer(self.api, Random(f"{self.seed} {lane} {turn}")).settings()
         random = Random(f"{self.seed} {lane} of {self.players.clusters}, {place}")
         program = ProgramDrawer(self.api, random, other=self.other).program(settings)
-        if random.random() < _FREE:
-            return program, frozenset()
-        return self._avoiding(program, random, harmless=random.random() >= _BEYOND_HARMLESS)
+        beyond_harmless = random.random() < _BEYOND_HARMLESS
+        causes = [
+            one for one in self._confirmer.aside
+            if not (beyond_harmless if one.kind.harmless else random.random() < self._recurrence.tolerated(one))
+        ]  # fmt: skip
+        return self._avoiding(program, causes, random, _PLAIN)
 
     def _avoiding(
-        self, program: Program, random: Random, plain: float = _PLAIN, *, harmless: bool = True
+        self, program: Program, causes: Sequence[Cause], random: Random, plain: float
     ) -> tuple[Program, frozenset[Cause]]:
-        """Return a program without the causes that are known, and these. The share ``plain`` ignores arguments."""
-        causes = tuple(one for one in self._confirmer.aside if harmless or not one.kind.harmless)
+        """Return a program without these causes, and the causes. The share ``plain`` ignores their arguments."""
         for cause in causes:
             program = (cause.plain if random.random() < plain else cause).avoided(self.api, program, random)
         return program, frozenset(causes)

@@ -61,9 +61,15 @@ def with_plain_faults(api: Api, program: Program, *, once: bool = False) -> Prog
         for step in program.steps
     ]
     if once:
-        steps = [step for step in steps if isinstance(step, RequestStep) or step.kind in api.operations]
+        steps = [*without_faults(api, program).steps]
         steps += [FaultStep("restart-all")] if any(one.kind in ends for one in program.faults) else []
     return replace(program, steps=tuple(steps))
+
+
+def without_faults(api: Api, program: Program) -> Program:
+    """Return the program with only its requests and the system's operations."""
+    kept = (step for step in program.steps if isinstance(step, RequestStep) or step.kind in api.operations)
+    return replace(program, steps=tuple(kept))
 
 
 def shorter(program: Program) -> Iterator[Program]:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-from raftmon.driver.trials.programs.causes import cause_of, known_as, known_faults
+from raftmon.driver.trials.programs.causes import Recurrence, cause_of, known_as, known_faults
 from raftmon.driver.trials.programs.declared import declared_api
 from raftmon.driver.trials.programs.drawing import ProgramDrawer
 from raftmon.driver.trials.programs.findings import FindingKind, Sign, Wrong
@@ -107,3 +107,16 @@ def test_any_setting_that_a_new_topic_inherits_is_the_known_bug() -> None:
 
     assert name(RequestStep("recreate", {"index_interval_bytes": None})) == "kafka-old-retention"
     assert name(RequestStep("send")) is None
+
+
+def test_a_cause_is_avoided_as_often_as_it_shows_in_the_programs_that_have_its_requests(tmp_path: Path) -> None:
+    api = LossyApi(LossyCluster(tmp_path))
+    deletes, gets = (Program((RequestStep(name, {"key": "a"}),), ({"colour": "red"},)) for name in ("delete", "get"))
+    seldom, often = (cause_of(api, one, FindingKind.LOST) for one in (deletes, gets))
+    recurrence = Recurrence(api)
+    assert recurrence.tolerated(seldom) <= 0.1
+    for number in range(100):
+        recurrence.add(deletes, [FindingKind.RESPONSE, FindingKind.ALARM] if number else [FindingKind.LOST])
+        recurrence.add(gets, [FindingKind.BACK] * (number % 2))
+    assert recurrence.tolerated(seldom) == 1
+    assert 0.03 < recurrence.tolerated(often) < 0.05

@@ -7,8 +7,10 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
+import pytest
+
 from raftmon.driver.trials.programs.causes import KnownFault, cause_of
-from raftmon.driver.trials.programs.confirming import Confirmation, Confirmer, FoundProgram, Postponed
+from raftmon.driver.trials.programs.confirming import Confirmation, Confirmer, FoundProgram
 from raftmon.driver.trials.programs.findings import FindingKind, Wrong
 from raftmon.driver.trials.programs.playing import PlayedProgram
 from raftmon.driver.trials.programs.program import FaultStep, Program, RequestStep, program_of
@@ -111,7 +113,7 @@ def test_a_finding_that_hardly_shows_again_waits_for_the_others(tmp_path: Path) 
     confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks(), patient=False)
     program = Program((RequestStep("put", {"key": "a", "size": 0}), FaultStep("restart")), ({"colour": "red"},))
     wrong = Wrong(FindingKind.LOST, "gone", 0)
-    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path) == Postponed(program)
+    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path).confirmed_s < math.inf
     assert replace(confirmer, patient=True).confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.REPORTED
 
 
@@ -151,6 +153,33 @@ def test_an_argument_without_which_a_finding_comes_again_does_not_avoid_it(tmp_p
     assert confirmer.confirm(1, program, wrong, 1.0, tmp_path / "findings") is Confirmation.BEFORE
     assert confirmer.aside[0].requests == {"delete"}
     assert len(confirmer.aside[0].odd) == 1  # one of both keys must differ, or the delete leaves nothing to lose
+
+
+@pytest.mark.parametrize(
+    ("earlier", "kind", "needs_fault"),
+    [
+        (FindingKind.ALARM, FindingKind.HISTORY, True),
+        (FindingKind.ALARM, FindingKind.DIFFER, True),
+        (FindingKind.ENDED, FindingKind.LOST, True),
+        (FindingKind.DIFFER, FindingKind.HISTORY, False),
+    ],
+)
+def test_an_earlier_cause_does_not_hide_another_fault_with_the_same_requests(tmp_path, earlier, kind, needs_fault):
+    class AfterDelete:
+        clusters = 1
+
+        def play(self, program, patience_s=None, keep=None):
+            shows = delete in program.steps and bool(program.faults or not needs_fault)
+            return PlayedProgram([Wrong(kind, "other")] * shows, objects=1, made=1)
+
+    api, found = LossyApi(LossyCluster(tmp_path)), list[FoundProgram]()
+    api.separate = False
+    put, delete = RequestStep("put", {"key": "a", "size": 0}), RequestStep("delete", {"key": "a"})
+    program = Program((put, delete, FaultStep("restart-all")), ({"colour": "red"},))
+    confirmer = Confirmer(api, AfterDelete(), Random(1), print, found.append, 60, clock=Ticks())
+    confirmer.aside = [cause_of(api, program, earlier)]
+    assert confirmer.confirm(1, program, Wrong(kind, "other"), 1.0, tmp_path) is Confirmation.REPORTED
+    assert [(one.kind, bool(one.program.faults)) for one in found] == [(kind, needs_fault)]
 
 
 def test_the_first_repeat_has_a_single_crash_after_all_requests(tmp_path: Path) -> None:
