@@ -163,6 +163,11 @@ class Api:
     adapter: Any = None
     """The adapter of the cluster, which is set before any method is called."""
 
+    @property
+    def usual(self) -> str:
+        """Return the request with the greatest weight. Every program has it, so it is not the cause of a finding."""
+        return max(self.requests, key=lambda name: self.requests[name].weight)
+
     def connect(self, host: Host, target: ApiObject) -> ApiClient:
         """Return a client of this node for an object."""
         raise NotImplementedError

@@ -166,7 +166,6 @@ def parts_of(step: RequestStep) -> Iterator[tuple[str, Any]]:
 
 def cause_of(api: Api, program: Program, kind: FindingKind) -> Cause:
     """Return the requests, settings and faults of a program as a ``Cause``. It is exact only for a short program."""
-    usual = max(api.requests, key=lambda name: api.requests[name].weight)
     shape = {name for one in program.objects for name, value in one.items() if value != simplest(api, name)}
     shape |= {name for name in api.shape for step in program.steps if _sets(api, step, name)}
     asked = [part for step in program.steps if isinstance(step, RequestStep) for part in parts_of(step)]
@@ -174,7 +173,7 @@ def cause_of(api: Api, program: Program, kind: FindingKind) -> Cause:
         (request, name) for request, arguments in asked for name, value in arguments.items()
         if (values := _values(api, name, request)) and value != values[0]
     )  # fmt: skip
-    requests = {request for request, _ in asked} - {usual}
+    requests = {request for request, _ in asked} - {api.usual}
     faults = {one.kind for one in program.faults} - PAUSES
     operations = faults & {*api.operations, *_UNUSUAL}
     own = frozenset(program.settings)

@@ -397,8 +397,7 @@ class Confirmer:
 
 def controls_of(api: Api, program: Program) -> Iterator[tuple[Program, str]]:
     """Yield (variant, missing part) for each part of a short program. Rare requests are left out first."""
-    weights = {name: kind.weight for name, kind in api.requests.items()}
-    usual = max(weights, key=lambda name: weights[name])
+    weights, usual = {name: kind.weight for name, kind in api.requests.items()}, api.usual
     asks = [step for step in program.steps if isinstance(step, RequestStep)]
     rare = sorted((step for step in asks if step.request != usual), key=lambda step: weights.get(step.request, 0.0))
 

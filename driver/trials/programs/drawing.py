@@ -95,9 +95,8 @@ class ProgramDrawer:
 
     def _requests(self) -> list[str]:
         """Draw the kinds of requests of a program. The most common kind is always included."""
-        weights = {name: one.weight for name, one in self._api.requests.items() if one.weight}
-        usual = max(weights, key=lambda name: weights[name])
-        return [name for name in weights if name == usual or self._random.random() < _KEPT]
+        names = [name for name, one in self._api.requests.items() if one.weight]
+        return [name for name in names if name == self._api.usual or self._random.random() < _KEPT]
 
     def _taste(self, requests: Sequence[str]) -> dict[tuple[str, str], Values]:
         found: dict[tuple[str, str], Values] = {}

@@ -126,8 +126,20 @@ def _simpler_step(api: Api, step: Step) -> Iterator[Step]:
         yield replace(step, times=fewer)
     for request, arguments in itertools.islice(parts_of(step), 1, None):  # one request of a transaction
         yield replace(step, request=request, arguments=arguments)
+    yield from _as_usual(api, step)
     for arguments in _simpler_arguments(api, step.request, step.arguments):
         yield replace(step, arguments=arguments)
+
+
+def _as_usual(api: Api, step: RequestStep) -> Iterator[RequestStep]:
+    """Yield the most common request in place of another change of the same key, such as a write with a condition."""
+    wanted, known = api.requests[api.usual].arguments, api.requests.get(step.request)
+    if not known or known.reads or step.request == api.usual or next(iter(wanted), None) not in step.arguments:
+        return
+    listed = {name: values for name, values in wanted.items() if not callable(values)}
+    arguments = {name: step.arguments.get(name, values[0]) for name, values in listed.items()}
+    if len(listed) == len(wanted) and all(arguments[name] in values for name, values in listed.items()):
+        yield replace(step, request=api.usual, arguments=arguments)
 
 
 def _simpler_arguments(api: Api, request: str, given: Mapping[str, Any]) -> Iterator[dict[str, Any]]:

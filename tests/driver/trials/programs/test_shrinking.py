@@ -127,6 +127,13 @@ def test_a_certain_finding_keeps_only_the_arguments_that_it_needs() -> None:
     assert plays < 60
 
 
+def test_a_write_with_a_condition_may_become_a_plain_one() -> None:
+    conditional = RequestStep("publish_if", {"subject": "b", "size": 100, "expect": "right"})
+    program = Program((conditional, RequestStep("purge", {"subject": None, "keep": 0})))
+    plain = [one.steps for one in simpler(declared_api("nats"), program) if "publish " in " ".join(map(str, one.steps))]
+    assert plain == [(RequestStep("publish", {"subject": "b", "size": 100, "rollup": False}), program.steps[1])]
+
+
 def test_all_nodes_are_only_restarted_if_the_system_survives_that() -> None:
     program = Program((FaultStep("kill"), RequestStep("put"), FaultStep("heal")))
     assert with_plain_faults(declared_api("galera"), program) == program
