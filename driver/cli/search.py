@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import argparse
 import secrets
+import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -195,10 +196,9 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.output is not None:
         check_scenario_file(arguments.output)
     ways = _ways(arguments)
-    each = argparse.Namespace(**{**vars(arguments), "minutes": arguments.minutes / len(ways)})
     reports: dict[str, SearchReport] = {}
     with StoreRoom(arguments.store) as room:
-        _search_in(ways, each, reports)
+        _search_in(ways, arguments, reports)
     if arguments.json and reports:
         print_json(_joined(reports))
     statuses = [report.status for report in reports.values()]
@@ -209,12 +209,18 @@ def main(arguments: argparse.Namespace) -> int:
 
 
 def _search_in(ways: Sequence[str], arguments: argparse.Namespace, reports: dict[str, SearchReport]) -> None:
-    """Search in one way after the other, and add each report to ``reports``. A signal ends it with those there are."""
-    for way in ways:
+    """Search in one way after the other, and add each report to ``reports``. A signal ends it with those there are.
+
+    If a way takes longer than its share, because it shortens findings, the later ones get less, but at least half.
+    """
+    share, began = arguments.minutes / len(ways), time.monotonic()
+    for number, way in enumerate(ways):
+        left = arguments.minutes - (time.monotonic() - began) / 60
+        minutes = min(share, max(share / 2, left / (len(ways) - number))) if number else share
         if len(ways) > 1:
-            say(f"{_NAMES[way]}: {arguments.minutes:.3g} minutes")
+            say(f"{_NAMES[way]}: {minutes:.3g} minutes")
         try:
-            reports[way] = _SEARCHES[way](arguments)
+            reports[way] = _SEARCHES[way](argparse.Namespace(**{**vars(arguments), "minutes": minutes}))
         except KeyboardInterrupt:
             if not reports:
                 raise

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -38,6 +39,21 @@ def test_ways_share_the_minutes(words: str, ways: dict[str, float], monkeypatch:
     monkeypatch.setattr(search, "_SEARCHES", {way: searched(way) for way in ("api", "orders", "faults")})
     assert main(["search", "--minutes", "6", *words.split()]) == 0
     assert asked == ways
+
+
+@pytest.mark.parametrize(("api_takes", "others_get"), [(3, 1.5), (9, 1)])
+def test_a_way_that_takes_longer_leaves_less_for_the_others(api_takes, others_get, monkeypatch) -> None:
+    given, taken = [], []
+
+    def search_it(arguments):
+        given.append(arguments.minutes)
+        taken.append(arguments.minutes if taken else api_takes)
+        return SearchReport({}, EXIT_VALID, lambda: None)
+
+    monkeypatch.setattr(search, "_SEARCHES", dict.fromkeys(("api", "orders", "faults"), search_it))
+    monkeypatch.setattr(search, "time", SimpleNamespace(monotonic=lambda: sum(taken) * 60))
+    assert main(["search", "--minutes", "6"]) == 0
+    assert given == [2, others_get, others_get]
 
 
 def test_json_has_the_fields_of_orders_and_the_others_by_name(
