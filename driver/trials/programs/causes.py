@@ -248,10 +248,16 @@ def remember(path: Path, fault: KnownFault) -> None:
 
 
 def known_as(cause: Cause, known: Iterable[tuple[str, Cause]]) -> str | None:
-    """Return the name of the known cause that covers ``cause``: of the same kind, if possible, and most specific."""
+    """Return the name of the known cause that covers ``cause``: of the same kind, if possible, and most specific.
+
+    A fault that damages some data does not explain an object that is gone.
+    """
 
     def special(one: Cause) -> int:
         return len(one.requests | one.shape) + len(one.odd & cause.odd) - len(one.odd - cause.odd)
 
-    fitting = [(one.kind is cause.kind, special(one), name) for name, one in known if one.covers(cause)]
+    fitting = [
+        (one.kind is cause.kind, special(one), name) for name, one in known
+        if one.covers(cause) and (one.kind is cause.kind or cause.kind is not FindingKind.GONE)
+    ]  # fmt: skip
     return max(fitting, default=(False, 0, None))[2]

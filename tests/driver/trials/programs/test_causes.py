@@ -39,6 +39,8 @@ def test_a_known_bug_is_known_by_what_it_needs(tmp_path: Path) -> None:
     assert known_as(cause("put", "delete", "get"), known.items()) == "deleted"
     assert known_as(cause("put", "get", colour="blue"), known.items()) == "blue"
     assert known_as(cause("put"), [("deleted", known["deleted"])]) is None
+    assert known_as(replace(known["deleted"], kind=FindingKind.BACK), known.items()) == "deleted"
+    assert known_as(replace(known["deleted"], kind=FindingKind.GONE), known.items()) is None
     large = replace(known["blue"], odd=frozenset({("put", "size")}))
     assert not large.covers(known["blue"])
     assert large.covers(replace(large, requests=frozenset({"get"})))
