@@ -87,9 +87,10 @@ class _MemberWatch:
             self._over.wait(_AGAIN_S)
 
     def _take(self, response: Any) -> None:
-        for event in response.events:
+        """Record the events of a response. All events of one revision come in the same response."""
+        for number, event in enumerate(response.events):
             revision = event.kv.mod_revision
-            if revision < self.next - 1:
+            if revision < self.next - bool(number):
                 self.wrong.append(
                     f"{self.host.name} sent an event of revision {revision} to a watch that had got one of revision "
                     f"{self.next - 1}"

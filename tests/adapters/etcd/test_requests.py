@@ -11,7 +11,7 @@ import orjson
 import pytest
 from grpc import ChannelConnectivity
 
-from raftmon.adapters.etcd.requests import HangsUp
+from raftmon.adapters.etcd.requests import HangsUp, _MemberWatch
 from raftmon.adapters.systems import with_server
 from raftmon.driver.trials.programs.bench import Bench
 from raftmon.driver.trials.programs.causes import known_faults
@@ -162,6 +162,16 @@ def test_a_watch_ends_when_its_member_closes_the_connection() -> None:
         assert not ended
     changed(ChannelConnectivity.IDLE)
     assert ended
+
+
+@pytest.mark.parametrize(("responses", "wrong"), [([[2, 2], [3]], 0), ([[2], [2]], 1), ([[3], [2]], 1), ([[3, 2]], 1)])
+def test_a_watch_that_gets_its_last_revision_again_went_back(responses, wrong, monkeypatch) -> None:
+    monkeypatch.setattr(_MemberWatch, "_watch", lambda _self: None)
+    watch = _MemberWatch(SimpleNamespace(name="n1"), "k", 2, "n1")
+    for revisions in responses:
+        events = [SimpleNamespace(type=0, kv=SimpleNamespace(mod_revision=one, key=b"k")) for one in revisions]
+        watch._take(SimpleNamespace(events=events))
+    assert len(watch.wrong) == wrong
 
 
 def test_the_model_leaves_a_copied_state_as_it_was() -> None:
