@@ -147,6 +147,7 @@ class Confirmer:
     others_wait: Callable[[], bool] = bool
     _tried: Counter[int] = field(default_factory=Counter)
     _here: set[int] = field(default_factory=set)  # known faults that this server has
+    _recognized: set[str] = field(default_factory=set)
     _recognizing: threading.Lock = field(default_factory=threading.Lock)
     _first: tuple[int, float, int] = (0, 0.0, 0)  # ``number``, ``after_s`` and ``steps_before`` of ``FoundProgram``
 
@@ -295,12 +296,11 @@ class Confirmer:
             for number, (shown, against) in zip(numbers, tallies, strict=True)
             if any(one.kind is shown.sign.kind for one in shown.wrong) and (not against.of or against.rarer(shown))
         ]
-        names: set[str] = set()
         for number, shown, against in known:
             fault, self._tried[number] = self.known[number], _ATTEMPTS
             self.aside.append(needs[number])
-            if fault.name not in names:  # else it is a variant of a fault that was reported
-                names.add(fault.name)
+            if fault.name not in self._recognized:  # else it is a variant of a fault that was reported
+                self._recognized.add(fault.name)
                 self._found(fault.program, shown, fault.control, fault.without, against, fault.name, self.clock())
         return bool(known)
 

@@ -6,6 +6,7 @@ import math
 from dataclasses import replace
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -139,6 +140,21 @@ def test_a_finding_that_came_another_way_is_known_by_its_kind(tmp_path: Path) ->
     confirmer = Confirmer(api, FaultyAfterDelete(tmp_path, "forget"), Random(1), print, reported.append, 60, [fault])
     found = confirmer.confirm(1, steps("put"), Wrong(FindingKind.LOST, "gone", 0), 1.0, tmp_path)
     assert (found, [one.known for one in reported]) == (Confirmation.REPORTED, ["old"])
+
+
+def test_a_known_fault_with_variants_of_two_kinds_is_reported_once(tmp_path: Path) -> None:
+    kinds = (FindingKind.RESPONSE, FindingKind.HISTORY)
+    program = Program((RequestStep("delete", {"key": "a"}),), ({"colour": "red"},))
+
+    def play(one, *_):
+        return PlayedProgram([Wrong(kind, "wrong") for kind in kinds if one.steps], objects=1, made=1)
+
+    api, found = LossyApi(LossyCluster(tmp_path)), list[FoundProgram]()
+    known = [KnownFault("old", kind, program, None, "") for kind in kinds]
+    confirmer = Confirmer(api, SimpleNamespace(clusters=1, play=play), Random(1), print, found.append, 60, known)
+    for kind in kinds:
+        assert replace(confirmer).confirm(1, program, Wrong(kind, "wrong"), 1.0, tmp_path) is Confirmation.REPORTED
+    assert [one.known for one in found] == ["old"]
 
 
 def test_an_argument_without_which_a_finding_comes_again_does_not_avoid_it(tmp_path: Path) -> None:
