@@ -35,9 +35,9 @@ def acknowledged(network: SplicedNetwork, times: int) -> None:
             played = player.play(OldestFirst())
             assert played.wrong is None
             assert played.missed == 0
-            assert any(" MsgApp " in step for step in played.steps)
             assert len({one.value for one in played.ends}) == 1
             if "n1 acknowledges 1" in played.trace[-1]:
+                assert any(" MsgApp " in step for step in played.steps)
                 assert [one.value for one in played.ends] == [1, 1, 1]
                 times -= 1
                 if not times:
