@@ -96,7 +96,8 @@ class ProgramDrawer:
     def _requests(self) -> list[str]:
         """Draw the kinds of requests of a program. The most common kind is always included."""
         names = [name for name, one in self._api.requests.items() if one.weight]
-        return [name for name in names if name == self._api.usual or self._random.random() < _KEPT]
+        usual = self._api.usual
+        return [name for name in names if name == usual or self._random.random() < _KEPT]
 
     def _taste(self, requests: Sequence[str]) -> dict[tuple[str, str], Values]:
         found: dict[tuple[str, str], Values] = {}

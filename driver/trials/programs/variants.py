@@ -56,13 +56,13 @@ def with_plain_faults(api: Api, program: Program, *, once: bool = False) -> Prog
     With ``once``, a single restart follows all requests and operations. That is fast, and often enough.
     """
     ends = {*PLAINER, *PLAINER.values()} if "restart-all" in (api.faults or FAULT_WEIGHTS) else set()
+    if once:
+        restart = [FaultStep("restart-all")] if any(one.kind in ends for one in program.faults) else []
+        return replace(program, steps=(*without_faults(api, program).steps, *restart))
     steps = [
         replace(step, kind="restart-all") if isinstance(step, FaultStep) and step.kind in ends else step
         for step in program.steps
     ]
-    if once:
-        steps = [*without_faults(api, program).steps]
-        steps += [FaultStep("restart-all")] if any(one.kind in ends for one in program.faults) else []
     return replace(program, steps=tuple(steps))
 
 
