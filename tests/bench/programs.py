@@ -85,7 +85,7 @@ def searched(server: str, seed: int, minutes: float, shrink: float, bugs: Collec
         {
             "after_s": one["confirmed_s"], "steps": len(one["program"]["steps"]), "kind": one["kind"],
             "known": one["known"], "shown": [one["shown"], one["of"]],
-            # Somebody must check whether a new finding is true. One that may be a security problem is not kept.
+            # A new finding is kept, so that it can be checked. One that may be a security problem is not.
             **({} if one["known"] or one["report_privately"] else {"seen": one["text"], "program": one["program"]}),
         }
         for one in result["found"]
