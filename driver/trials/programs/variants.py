@@ -132,14 +132,19 @@ def _simpler_step(api: Api, step: Step) -> Iterator[Step]:
 
 
 def _as_usual(api: Api, step: RequestStep) -> Iterator[RequestStep]:
-    """Yield the most common request in place of another change of the same key, such as a write with a condition."""
-    wanted, known = api.requests[api.usual].arguments, api.requests.get(step.request)
-    if not known or known.reads or step.request == api.usual or next(iter(wanted), None) not in step.arguments:
+    """Yield a plain write in place of another change of the same key, such as a write with a condition.
+
+    The plain one is the most common request, or else the first declared one that changes this kind of key.
+    """
+    changes = [name for name in (api.usual, *api.requests) if not api.requests[name].reads]
+    plain = next((name for name in changes if next(iter(api.requests[name].arguments), None) in step.arguments), None)
+    if plain is None or plain == step.request or step.request not in changes:
         return
+    wanted = api.requests[plain].arguments
     listed = {name: values for name, values in wanted.items() if not callable(values)}
     arguments = {name: step.arguments.get(name, values[0]) for name, values in listed.items()}
     if len(listed) == len(wanted) and all(arguments[name] in values for name, values in listed.items()):
-        yield replace(step, request=api.usual, arguments=arguments)
+        yield replace(step, request=plain, arguments=arguments)
 
 
 def _simpler_arguments(api: Api, request: str, given: Mapping[str, Any]) -> Iterator[dict[str, Any]]:

@@ -141,6 +141,29 @@ def test_a_script_on_real_servers_tells_right_data_from_wrong(
     assert (wrong.finished, wrong.shows) == (True, True), wrong.printed
 
 
+@pytest.mark.parametrize(
+    ("more", "shows"),
+    [
+        ("db.xlen('A:x1')", False),
+        ("db.xreadgroup('g1', 'w1', {'A:x1': '>'})", True),  # redis-12898: only entries-read differs
+        ("own = redis.Redis(port=6372); own.config_set('replica-read-only', 'no'); own.expire('A:s1', 999)", True),
+    ],
+)
+def test_a_script_of_redis_compares_all_that_the_search_compares(more: str, shows: bool) -> None:
+    api = declared_api("redis")
+    wanted = ("SET string value PX", "RPUSH", "HSET ", "SADD", "ZADD", "PFADD", "XADD", "XGROUP CREATE ")
+    requests = [next(name for name in api.requests if name.startswith(one)) for one in wanted]
+    steps = [
+        {"request": name, "arguments": {word: values[0] for word, values in api.requests[name].arguments.items()}}
+        for name in requests
+    ]
+    text = script_of(api, program_of({"steps": steps}))
+    assert len(text.splitlines()) <= MOST_LINES
+    text = text.replace("until = time.time() + 30", f"db.wait(2, 0); {more}; db.wait(2, 0); until = time.time() + 3")
+    ran = run_script(text, resolve("redis@7.0.15").path)
+    assert (ran.finished, ran.shows) == (True, shows), ran.printed
+
+
 def test_a_report_says_what_the_script_printed_and_whether_to_publish(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

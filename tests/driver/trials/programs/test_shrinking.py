@@ -134,6 +134,14 @@ def test_a_write_with_a_condition_may_become_a_plain_one() -> None:
     assert plain == [(RequestStep("publish", {"subject": "b", "size": 100, "rollup": False}), program.steps[1])]
 
 
+def test_a_change_of_another_kind_of_key_may_become_the_plain_write_of_that_kind() -> None:
+    arguments = {"stream": "x2", "value": ""}
+    program = Program((RequestStep("XADD stream MAXLEN ~ count * f value", {**arguments, "count": 1}),))
+    assert (RequestStep("XADD stream * f value", arguments),) in [
+        one.steps for one in simpler(declared_api("redis"), program)
+    ]
+
+
 def test_all_nodes_are_only_restarted_if_the_system_survives_that() -> None:
     program = Program((FaultStep("kill"), RequestStep("put"), FaultStep("heal")))
     assert with_plain_faults(declared_api("galera"), program) == program
