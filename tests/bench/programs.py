@@ -49,9 +49,7 @@ GOALS = (
     Goal("valkey@8.1.1", 4, 4),
     Goal("dqlite@1.11.5", 4, 0),
     *(Goal("etcd@3.5.1", 20, 8, 10, f"etcd-{issue}") for issue in (12535, 15220, 17506, 17529, 18089, 18667)),
-    Goal("etcd@3.5.5", 20, 8, 10, "etcd-14685"),
-    Goal("etcd@3.5.5", 20, 8, 10, "etcd-15271"),
-    Goal("etcd@3.5.13", 20, 8, 10, "etcd-17780"),
+    *(Goal("etcd@3.5.5", 20, 8, 10, f"etcd-{issue}") for issue in (14685, 15271, 17780)),
     Goal("etcd@3.5.16", 20, 8, 10, "etcd-19179"),
 )
 
