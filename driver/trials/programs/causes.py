@@ -95,6 +95,13 @@ class Cause:
         return program
 
 
+def avoiding(api: Api, program: Program, causes: Iterable[Cause], random: Random, plain: float) -> Program:
+    """Return a program without these causes. The share ``plain`` of them is avoided whatever the arguments are."""
+    for cause in causes:
+        program = (cause.plain if random.random() < plain else cause).avoided(api, program, random)
+    return program
+
+
 class Recurrence:
     """Knows how often causes show in the programs that have their requests. Threads may share it."""
 

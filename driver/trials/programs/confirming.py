@@ -17,7 +17,7 @@ from random import Random
 from typing import Any, Protocol
 
 from raftmon.adapters.api import Api
-from raftmon.driver.trials.programs.causes import Cause, KnownFault, cause_of, is_private, known_as
+from raftmon.driver.trials.programs.causes import Cause, KnownFault, avoiding, cause_of, is_private, known_as
 from raftmon.driver.trials.programs.findings import FindingKind, Sign, Wrong, worst
 from raftmon.driver.trials.programs.findings import short as in_short
 from raftmon.driver.trials.programs.playing import PlayedProgram
@@ -317,19 +317,14 @@ class Confirmer:
         Only the last third may lack just an argument, with which an earlier finding could show again. A wrong response
         is tried without faults first. That is fast, and it keeps the requests of all causes that need a fault.
         """
-
-        def avoiding(part: Program, *, plain: bool) -> Program:
-            for cause in [one for one in self.aside if one.kind.may_show_as(kind)]:
-                part = (cause.plain if plain else cause).avoided(self.api, part, self.random)
-            return part
-
+        causes = [one for one in self.aside if one.kind.may_show_as(kind)]
         if kind.harmless and (quiet := without_faults(self.api, parts[0])) != parts[0]:
-            yield avoiding(quiet, plain=True)
+            yield avoiding(self.api, quiet, causes, self.random, 1.0)
         count = _AGAIN if len(parts) == 1 else _AGAIN_EACH
         if self.patient and not self.api.separate:  # one object is in one place when a fault comes
             count *= _PATIENCE
         for number, whole in product(range(count), parts):
-            part = avoiding(whole, plain=number < count * 2 // 3)
+            part = avoiding(self.api, whole, causes, self.random, float(number < count * 2 // 3))
             part = replace(part, calm=number % 4 < 3)  # requests without a response would weaken the model
             if not number:
                 yield with_plain_faults(self.api, part, once=True)

@@ -15,7 +15,7 @@ from random import Random
 from typing import Any
 
 from raftmon.adapters.api import Api
-from raftmon.driver.trials.programs.causes import Cause, KnownFault, Recurrence, cause_of
+from raftmon.driver.trials.programs.causes import Cause, KnownFault, Recurrence, avoiding, cause_of
 from raftmon.driver.trials.programs.confirming import Confirmation, Confirmer, FoundProgram, PlaysPrograms, Postponed
 from raftmon.driver.trials.programs.drawing import ProgramDrawer
 from raftmon.driver.trials.programs.findings import FindingKind, Sign, Wrong, severity, worst
@@ -183,8 +183,9 @@ class ProgramSearcher:
         try:
             for place in itertools.count():
                 while (seen := self._explained(lane)) is not None:
-                    without = self._avoiding(seen.program, tuple(self._confirmer.aside), Random(seen.number), 1.0)
-                    self._play(seen.number, *without, seen)
+                    causes = tuple(self._confirmer.aside)
+                    without = avoiding(self.api, seen.program, causes, Random(seen.number), 1.0)
+                    self._play(seen.number, without, frozenset(causes), seen)
                 if self.clock() >= self._end:
                     return
                 self._play(1 + lane + place * self.players.clusters, *self._drawn(lane, place))
@@ -277,15 +278,7 @@ class ProgramSearcher:
             one for one in self._confirmer.aside
             if not (beyond_harmless if one.kind.harmless else random.random() < self._recurrence.tolerated(one))
         ]  # fmt: skip
-        return self._avoiding(program, causes, random, _PLAIN)
-
-    def _avoiding(
-        self, program: Program, causes: Sequence[Cause], random: Random, plain: float
-    ) -> tuple[Program, frozenset[Cause]]:
-        """Return a program without these causes, and the causes. The share ``plain`` ignores their arguments."""
-        for cause in causes:
-            program = (cause.plain if random.random() < plain else cause).avoided(self.api, program, random)
-        return program, frozenset(causes)
+        return avoiding(self.api, program, causes, random, _PLAIN), frozenset(causes)
 
     def _confirm_findings(self) -> None:
         """Confirm one finding after another, until no program runs any more."""
