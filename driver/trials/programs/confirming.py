@@ -325,7 +325,7 @@ class Confirmer:
             count *= _PATIENCE
         for number, whole in product(range(count), parts):
             part = avoiding(self.api, whole, causes, self.random, float(number < count * 2 // 3))
-            part = replace(part, calm=number % 4 < 3)  # requests without a response would weaken the model
+            part = replace(part, calm=number % 3 < 2)  # requests without a response would weaken the model
             if not number:
                 yield with_plain_faults(self.api, part, once=True)
             yield with_plain_faults(self.api, part) if number % 2 else part

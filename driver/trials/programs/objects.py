@@ -28,7 +28,10 @@ _MOST_UNKNOWN = 3
 
 
 class ProgramObject:
-    """An object, used by one thread at a time. It is only used and checked while ``made``, i.e. if it surely exists."""
+    """An object, used by one thread at a time. It is only used and checked while ``made``, i.e. if it surely exists.
+
+    If it is ``wary``, its client leaves a node that is paused or cut off. Every other object is.
+    """
 
     def __init__(
         self, api: Api, nodes: Nodes, name: str, number: int, shape: Mapping[str, Any],
@@ -36,7 +39,7 @@ class ProgramObject:
     ) -> None:  # fmt: skip
         self.name, self.number, self.shape = name, number, shape
         self.states = PossibleStates(api, api.begin(shape))
-        self.made = False
+        self.made, self.wary = False, bool(number % 2)
         self.target = ApiObject(name, shape, nodes.hosts)
         self._api, self._nodes, self._found, self._note = api, nodes, found, note
         self._client: ApiClient | None = None
@@ -53,7 +56,7 @@ class ProgramObject:
         nodes = self._nodes
         if self._client is not None:
             ended = self._life != nodes.stops[self._node] or _hung_up(self._client)
-            if ended or (self.number % 2 and not nodes.sound(self._node)):  # only every other client notices a fault
+            if ended or (self.wary and not nodes.sound(self._node)):
                 self.leave()
         deadline = time.monotonic() + self._api.finds_s
         why: Exception | None = None

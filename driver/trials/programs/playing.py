@@ -151,6 +151,7 @@ class ProgramRun:
         shape = self._program.objects[number % len(self._program.objects)]
         made = ProgramObject(self._api, self._nodes, f"{name}o{number}", number, shape, found, self._note)
         made.target.last = number == self.played.objects - 1
+        made.wary |= made.target.last and self._calm  # else a lone object may depend on which node leads
         return made
 
     def play(self, steps_s: float = math.inf) -> PlayedProgram:

@@ -32,6 +32,8 @@ _NEEDED = 3  # steps that a finding mostly needs
 _TRIES, _COPIES = 12, 6
 """Number of programs per run, and number of objects with the same program if the finding names no object."""
 _MOST_DRY, _MANY = 3, 12
+_PLAIN, _LESS_PLAIN = 0.6, 0.7
+"""The share of runs with simpler faults, and its factor after each of them that does not show the finding."""
 _PLAINER_TRIES, _RACE_TRIES = 2, 8
 """Number of runs without the finding after which a simplification is given up, and the shortest program."""
 _HOPELESS, _LEAST_PLAYS = 0.25, 24
@@ -115,6 +117,7 @@ class Shrinker:
     _needed: Needed = field(init=False)
     _before: list[_Short] = field(default_factory=list)
     _dry: int = 0
+    _plain: float = _PLAIN
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def shrink(self, program: Program, sign: Sign, seconds: float, most_plays: float = math.inf) -> Program:
@@ -202,7 +205,9 @@ class Shrinker:
         self, base: _Short, tries: Sequence[_Short], omissions: Sequence[frozenset[int]], hits: Sequence[bool]
     ) -> None:
         needed, gone = self._needed, frozenset(base.faults) - frozenset(tries[0].faults)
-        if not gone:
+        if not tries[0].faults.items() <= base.faults.items():
+            self._plain = _PLAIN if any(hits) else self._plain * _LESS_PLAIN
+        elif not gone:
             needed.whole([hit for out, hit in zip(omissions, hits, strict=True) if not out])
         if sum(hits) < 1 + (bool(gone) and len(tries) > 1):  # one of many may be chance
             needed.missed(gone | omissions[0] if len(tries) == 1 else gone)
@@ -230,7 +235,7 @@ class Shrinker:
         elif kept and random.random() < (0.7 if len(kept) > 1 else 0.25):  # the only one is probably needed
             omitted = self._needed.omitted(kept.keys())
             kept = {number: step for number, step in kept.items() if number not in omitted}
-        if random.random() < 0.6:
+        if random.random() < self._plain:
             kept = {number: replace(one, kind=PLAINER.get(one.kind, one.kind)) for number, one in kept.items()}
         return kept
 

@@ -34,6 +34,12 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
     assert any("restart n2 (leader: n1)" in line for line in found.trace)
 
 
+@pytest.mark.parametrize(("calm", "node"), [(True, "n2"), (False, "n1")])
+def test_in_a_calm_program_a_lone_object_leaves_a_node_that_is_cut_off(tmp_path: Path, calm: bool, node: str) -> None:
+    found = played(LossyCluster(tmp_path), PUT, {"fault": "cut", "node": "n1"}, GET, calm=calm)
+    assert next(line for line in found.trace if " get " in line).endswith(f"{node})")
+
+
 def test_an_alarm_during_a_slow_fault_ends_the_program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(LossyApi, "alarms", lambda _self, _host: ["CORRUPT"])
     assert any("get" in line for line in played(LossyCluster(tmp_path / "quick"), PUT, RESTART, GET).trace)

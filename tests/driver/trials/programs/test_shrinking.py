@@ -121,6 +121,19 @@ def test_a_race_gets_short() -> None:
     assert sum(len(shrunk(seed, 0.4)[0].steps) <= SHORT for seed in range(20)) >= 18
 
 
+def test_simpler_faults_that_never_show_a_finding_are_soon_tried_seldom() -> None:
+    tried: list[Program] = []
+
+    def play(one: Program) -> PlayedProgram:
+        tried.append(one)
+        shows = len(one.steps) > 50 and FaultStep("restart-rest") in one.faults
+        return PlayedProgram([Wrong(FindingKind.HISTORY, "")] if shows else [])
+
+    program = Program((FaultStep("restart-rest"), *[RequestStep("revoke", {"lease": 0})] * 59))
+    Shrinker(declared_api("etcd"), Random(1), play, 1, Ticks()).shrink(program, Sign(FindingKind.HISTORY), 400, 70)
+    assert 0 < sum(FaultStep("restart-all") in one.faults for one in tried[:70]) < 15
+
+
 def test_a_certain_finding_keeps_only_the_arguments_that_it_needs() -> None:
     program, plays = shrunk(1, 1.0)
     assert list(map(str, program.steps)) == ["grant slot=0 ttl_s=60 negative=True", "restart all"]
