@@ -3,7 +3,7 @@
 from typing import Any
 
 from raftmon.adapters.etcd.bugs import PUT
-from raftmon.scenario import Scenario
+from raftmon.scenario import Scenario, without
 
 SCENARIO = Scenario(
     title="members differ after one failed transaction",
@@ -19,12 +19,15 @@ SCENARIO = Scenario(
 )
 
 
-def _transaction(revision: str) -> dict[str, Any]:
+def _transaction(revision: str, *before: dict[str, Any]) -> dict[str, Any]:
     """Return a program with a transaction that writes, and then reads at this revision."""
     parts = [["put", PUT["arguments"]], ["get", {"range": ["a", ""], "revision": revision}]]
     transaction = {"request": "txn", "arguments": {"if": [], "then": parts, "else": []}}
-    return {"finding": "nodes differ", "steps": [PUT, transaction]}
+    return {"finding": "nodes differ", "steps": [PUT, *before, transaction]}
 
 
 PROGRAM, CONTROL = _transaction("next"), _transaction("now")
 """A future revision is refused like a compacted one."""
+_COMPACT = {"request": "compact", "arguments": {"revision": "last"}}
+_COMPACTED = _transaction("oldest", PUT, _COMPACT)
+VARIANTS = ((_COMPACTED, without(_COMPACTED, _COMPACT)),)

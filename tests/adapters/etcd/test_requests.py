@@ -106,6 +106,14 @@ def test_a_program_shows_a_known_bug(tmp_path: Path, name: str, kind: FindingKin
     assert [one.kind for one in found][:1] == [kind]
 
 
+def test_a_transaction_that_reads_before_a_compaction_is_a_known_bug(tmp_path: Path) -> None:
+    ways = [one for one in known_faults("etcd") if one.name == "etcd-18667"]
+    (fault,) = [one for one in ways if one.without.startswith("compact")]
+    found = played(tmp_path / "with", "etcd", "etcd@3.5.1", **fault.program.to_json()).wrong
+    assert [one.kind for one in found][:1] == [fault.kind]
+    assert played(tmp_path / "without", "etcd", "etcd@3.5.1", **fault.control.to_json()).wrong == []
+
+
 def test_a_cluster_with_other_settings_gets_the_network_of_the_last_one(tmp_path: Path) -> None:
     api = declared_api("etcd")
     put = {"request": "put", "arguments": PUT}
