@@ -141,12 +141,20 @@ def test_a_script_on_real_servers_tells_right_data_from_wrong(
     assert (wrong.finished, wrong.shows) == (True, True), wrong.printed
 
 
+ON_REPLICA = "own = redis.Redis(port=6372); own.config_set('replica-read-only', 'no')"
+
+
 @pytest.mark.parametrize(
     ("more", "shows"),
     [
         ("db.xlen('A:x1')", False),
         ("db.xreadgroup('g1', 'w1', {'A:x1': '>'})", True),  # redis-12898: only entries-read differs
-        ("own = redis.Redis(port=6372); own.config_set('replica-read-only', 'no'); own.expire('A:s1', 999)", True),
+        (f"{ON_REPLICA}; own.expire('A:s1', 999)", True),
+        (
+            f"[db.xadd('A:x9', {{'f': 0}}, n) for n in range(1, 12)]; db.wait(2, 0); {ON_REPLICA}; "
+            "own.xadd('A:x9', {'f': 1}, 12); db.xadd('A:x9', {'f': 2}, 12)",
+            True,
+        ),  # only the twelfth entry differs
     ],
 )
 def test_a_script_of_redis_compares_all_that_the_search_compares(more: str, shows: bool) -> None:
