@@ -45,6 +45,10 @@ class Goal(NamedTuple):
     bug: str = ""
     per_minute: int = 0
 
+    def counted(self, row: Mapping[str, Any]) -> list[Any]:
+        """Return the findings of a search that the goal is about."""
+        return [one for one in row["found"] if self.bug in ("", one["known"])] if self.least else doubtful(row)
+
 
 GOALS = (
     Goal("nats@2.10.22", 4, 4),
@@ -127,8 +131,7 @@ def table(rows: Sequence[Mapping[str, Any]], goals: Sequence[Goal]) -> tuple[lis
     lines, reached = [], True
     for goal in goals:
         mine = [row for row in rows if row["server"] == goal.server and row["seed"] <= goal.seeds]
-        found = [[one for one in row["found"] if goal.bug in ("", one["known"])] for row in mine]
-        found = found if goal.least else [doubtful(row) for row in mine]
+        found = [goal.counted(row) for row in mine]
         first = [min((one["after_s"] for one in ours), default=None) for ours in found]
         hits = [after_s for after_s in first if after_s is not None and after_s <= goal.minutes * 60]
         good = len(hits) >= goal.least if goal.least else not hits and len(mine) == goal.seeds

@@ -76,8 +76,8 @@ class ProgramDrawer:
     ) -> Iterator[Step]:
         """Yield a fault, and sometimes the requests that find more during it (``Api.meanwhile``).
 
-        They are sent by the last object, whose client mostly avoids nodes that are away. Such a node is then far
-        behind, and often comes back to others that were restarted: it needs a snapshot.
+        They are sent by the last object. Its client avoids nodes that are away if the objects are even in number. Such
+        a node is then far behind, and often comes back to others that were restarted: it needs a snapshot.
         """
         random, wanted = self._random, self._api.meanwhile.get(fault.kind, ())
         if not {name for name, _, _ in wanted} <= set(requests) or random.random() >= _TOGETHER:

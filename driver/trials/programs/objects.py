@@ -30,7 +30,7 @@ _MOST_UNKNOWN = 3
 class ProgramObject:
     """An object, used by one thread at a time. It is only used and checked while ``made``, i.e. if it surely exists.
 
-    If it is ``wary``, its client leaves a node that is paused or cut off. Every other object is.
+    If it is ``wary``, its client leaves a node that is paused or cut off.
     """
 
     def __init__(
@@ -39,7 +39,7 @@ class ProgramObject:
     ) -> None:  # fmt: skip
         self.name, self.number, self.shape = name, number, shape
         self.states = PossibleStates(api, api.begin(shape))
-        self.made, self.wary = False, bool(number % 2)
+        self.made = self.wary = False
         self.target = ApiObject(name, shape, nodes.hosts)
         self._api, self._nodes, self._found, self._note = api, nodes, found, note
         self._client: ApiClient | None = None

@@ -151,7 +151,8 @@ class ProgramRun:
         shape = self._program.objects[number % len(self._program.objects)]
         made = ProgramObject(self._api, self._nodes, f"{name}o{number}", number, shape, found, self._note)
         made.target.last = number == self.played.objects - 1
-        made.wary |= made.target.last and self._calm  # else a lone object may depend on which node leads
+        # Every second client stays at a node that is away. A calm program must not depend on which node leads.
+        made.wary = bool(number % 2) or (made.target.last and self._calm)
         return made
 
     def play(self, steps_s: float = math.inf) -> PlayedProgram:

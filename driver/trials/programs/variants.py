@@ -126,12 +126,12 @@ def _simpler_step(api: Api, step: Step) -> Iterator[Step]:
         yield replace(step, times=fewer)
     for request, arguments in itertools.islice(parts_of(step), 1, None):  # one request of a transaction
         yield replace(step, request=request, arguments=arguments)
-    yield from _as_usual(api, step)
+    yield from _as_plain_write(api, step)
     for arguments in _simpler_arguments(api, step.request, step.arguments):
         yield replace(step, arguments=arguments)
 
 
-def _as_usual(api: Api, step: RequestStep) -> Iterator[RequestStep]:
+def _as_plain_write(api: Api, step: RequestStep) -> Iterator[RequestStep]:
     """Yield a plain write in place of another change of the same key, such as a write with a condition.
 
     The plain one is the most common request, or else the first declared one that changes this kind of key.
