@@ -24,8 +24,8 @@ NO_MESSAGE = 10037
 _CONNECT_S, _ASK_S, _CHANGE_S, _SNAPSHOT_S, _CHUNK_S = 1.0, 3.0, 6.0, 8.0, 15.0
 _TEMPORARILY_UNAVAILABLE = 10008
 """An error after which the request may be carried out all the same."""
-_NOT_YET_REMOVED = (10058, 10130)
-"""The errors of creating and of restoring a stream while an older one still has its name."""
+_NOT_YET = (10058, 10130, 10005)
+"""The errors of creating or restoring a stream while an older one still has its name, or a server is not back yet."""
 _NO_STREAM = 10059
 _CONSUMER = "c"
 """The name of each stream's durable consumer."""
@@ -326,12 +326,12 @@ class NatsRequests:
             self._renewed("CREATE", copy_of(self._stream), _copy_configuration(self._stream, shape))
 
     def _renewed(self, how: str, name: str, order: Mapping[str, Any]) -> Any:
-        """Create or restore a stream as soon as an older one of its name is gone. Raises RuntimeError if refused."""
+        """Create or restore a stream as soon as the servers can. Raises RuntimeError if they refuse."""
         for _ in range(_TRIES):
             answer = self.wire.api(f"STREAM.{how}.{name}", order, _CHANGE_S)
             if "error" not in answer:
                 return answer
-            if answer["error"].get("err_code") not in _NOT_YET_REMOVED:
+            if answer["error"].get("err_code") not in _NOT_YET:
                 break
             time.sleep(_PAUSE_S)
         raise RuntimeError(answer["error"]["description"])

@@ -36,6 +36,15 @@ def test_a_backup_that_is_not_restored_has_an_unknown_outcome() -> None:
     assert client(answers, {}).ask("restore", {}) == "done"
 
 
+def test_a_restore_waits_for_a_server_that_is_not_back_yet(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(request_client.time, "sleep", lambda _s: None)
+    offline = {"error": {"err_code": 10005, "description": "no suitable peers for placement, peer offline"}}
+    answers = {"STREAM.DELETE.s": [{}], "STREAM.RESTORE.s": [offline, offline, {"deliver_subject": "to"}]}
+    assert client(answers, {}).ask("restore", {}) == "done"
+    with pytest.raises(RuntimeError, match="peer offline"):
+        client({"STREAM.DELETE.s": [{}], "STREAM.RESTORE.s": [offline] * 20}).ask("restore", {})
+
+
 def test_a_restore_that_no_server_takes_has_deleted_the_stream() -> None:
     def api(what: str, *_args: Any, **_more: Any) -> Any:
         if what.startswith("STREAM.RESTORE"):

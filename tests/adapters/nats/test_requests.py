@@ -88,9 +88,11 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         {"request": "purge", "arguments": {"subject": "a", "keep": 3}},
         {"fault": "kill", "node": "follower"},
         {"fault": "heal"},
+        {"fault": "settle"},
         {"request": "publish", "arguments": {**PUBLISH, "rollup": True}},
         {"request": "update", "arguments": {"limit": "max_msgs", "value": 10}},
         {"request": "publish", "arguments": PUBLISH, "times": 5},
+        {"fault": "settle"},  # after a slow request, the others before the next fault are skipped
         {"request": "restore"},
         {"request": "publish", "arguments": PUBLISH},
         objects=[STREAM], copies=2,
