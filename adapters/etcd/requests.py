@@ -299,7 +299,7 @@ class EtcdDeclaration(Api):
     patience_s = 4.0
     separate = False  # members share one revision
     reused = False  # and one history, with its compactions
-    clusters = 8
+    clusters = 7
     in_memory = False  # its log reserves 64 MB, which costs nothing only on a disk
     script = SCRIPT
 
