@@ -76,6 +76,9 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         {"request": "publish_if", "arguments": {"subject": "b", "size": 0, "expect": "wrong"}},
         {"request": "delete", "arguments": {"message": "first"}},
         {"request": "read", "arguments": {"message": "last"}},
+        {"fault": "settle"},
+        {"request": "consume", "arguments": {"count": 5}},
+        {"fault": "wait"},  # a new consumer may deliver nothing at first
         {"request": "consume", "arguments": {"count": 5}},
         {"request": "elect"},
         {"request": "elect", "arguments": {"of": "consumer"}},
