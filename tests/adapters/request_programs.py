@@ -2,32 +2,22 @@
 
 from __future__ import annotations
 
-import warnings
 from pathlib import Path
 
 from raftmon.adapters.systems import with_server
 from raftmon.driver.trials.programs.bench import Bench
 from raftmon.driver.trials.programs.declared import declared_api
-from raftmon.driver.trials.programs.findings import FindingKind
 from raftmon.driver.trials.programs.playing import PlayedProgram
 from raftmon.driver.trials.programs.program import program_of
 
 
 def played(folder: Path, system: str, server: str | None, *steps: dict, **more: object) -> PlayedProgram:
-    """Return the result of these steps on three nodes.
-
-    If a node did not serve, they are played once more on a new cluster, as a search would do. A real server is
-    sometimes without a leader for too long, but a wrong declaration fails both times.
-    """
+    """Return the result of these steps on three nodes."""
     api = declared_api(system)
     program = program_of({"steps": steps, **more}, api.requests)
     bench = Bench(system, with_server(system, server, {}), api, folder)
     try:
-        result = bench.play(program)
-        if {one.kind for one in result.wrong} == {FindingKind.SILENT}:
-            warnings.warn("\n".join(["the program is played again:", *result.trace]), stacklevel=2)
-            return bench.play(program)
-        return result
+        return bench.play(program)
     finally:
         bench.close()
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 import select
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
-from raftmon.adapters.api import RECREATE, Api, ApiClient, ApiObject, Call, NotDone
+from raftmon.adapters.api import RECREATE, ApiClient, ApiObject, Call, NotDone
 from raftmon.adapters.base import Definite
 from raftmon.driver.trials.programs.findings import FindingKind, short
 from raftmon.driver.trials.programs.nodes import Nodes
@@ -34,14 +34,13 @@ class ProgramObject:
     """
 
     def __init__(
-        self, api: Api, nodes: Nodes, name: str, number: int, shape: Mapping[str, Any],
-        found: Callable[[FindingKind, str], None], note: Callable[[str], None],
+        self, nodes: Nodes, target: ApiObject, number: int, found: Callable[[FindingKind, str], None],
+        note: Callable[[str], None], *, wary: bool,
     ) -> None:  # fmt: skip
-        self.name, self.number, self.shape = name, number, shape
-        self.states = PossibleStates(api, api.begin(shape))
-        self.made = self.wary = False
-        self.target = ApiObject(name, shape, nodes.hosts)
-        self._api, self._nodes, self._found, self._note = api, nodes, found, note
+        self.target, self.name, self.number, self.shape = target, target.name, number, target.shape
+        self.states = PossibleStates(nodes.api, nodes.api.begin(target.shape))
+        self.made = False
+        self._api, self._nodes, self._found, self._note, self._wary = nodes.api, nodes, found, note, wary
         self._client: ApiClient | None = None
         self._node = nodes.names[number % len(nodes.names)]
         self._life = 0  # ``Nodes.stops`` of the client's node when it connected
@@ -56,7 +55,7 @@ class ProgramObject:
         nodes = self._nodes
         if self._client is not None:
             ended = self._life != nodes.stops[self._node] or _hung_up(self._client)
-            if ended or (self.wary and not nodes.sound(self._node)):
+            if ended or (self._wary and not nodes.sound(self._node)):
                 self.leave()
         deadline = time.monotonic() + self._api.finds_s
         why: Exception | None = None

@@ -15,14 +15,14 @@ from functools import partial
 from itertools import groupby
 from typing import Any
 
-from raftmon.adapters.api import Cells, Observer, waits_until
+from raftmon.adapters.api import ApiObject, Cells, Observer, waits_until
 from raftmon.driver.trials.programs.findings import FindingKind, Sign, Wrong, differences, short
 from raftmon.driver.trials.programs.nodes import ENDS_WELL, FAULTS, Nodes, apply_fault
 from raftmon.driver.trials.programs.objects import ProgramObject
 from raftmon.driver.trials.programs.program import FaultStep, Program, RequestStep
 
 LONGEST_S = 60.0
-"""How long nodes are compared while their contents still change."""
+"""How long nodes are compared while their contents still change, or while one does not return them."""
 _AGREED_S = 4.0
 _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 0.02, 1.0
 
@@ -30,9 +30,12 @@ View = Mapping[str, Cells | None] | str
 """The contents of all objects on one node, or why they could not be read."""
 
 
-def disagreements(nodes: Nodes, objects: Sequence[ProgramObject], patience_s: float) -> list[Wrong]:
-    """Return what is wrong with the nodes' contents and stays so for ``patience_s``. Empty at once if nothing is."""
-    began = time.monotonic()
+def disagreements(nodes: Nodes, objects: Sequence[ProgramObject], hurried_s: float | None) -> list[Wrong]:
+    """Return what is wrong with the nodes' contents and stays so for ``Api.patience_s``. Empty at once if nothing is.
+
+    A node that runs has ``LONGEST_S`` to return its contents. ``hurried_s`` replaces both limits.
+    """
+    began, patience_s = time.monotonic(), nodes.api.patience_s if hurried_s is None else hurried_s
     since, before = dict.fromkeys((one.name for one in objects), began), dict[str, Any]()
     pause_s = _FIRST_PAUSE_S
     while True:
@@ -45,7 +48,8 @@ def disagreements(nodes: Nodes, objects: Sequence[ProgramObject], patience_s: fl
         wrong = [(found, now - since[one.name]) for one in objects for found in _wrong(one, views, nodes.api.compared)]
         slow = {FindingKind.DIFFER: patience_s, FindingKind.SILENT: patience_s}  # else all agree: nothing will change
         lasting = [(one, s) for one, s in wrong if s > slow.get(one.kind, min(patience_s, _AGREED_S))]
-        if len(lasting) == len(wrong) or now - began > LONGEST_S:  # contents that still change may become equal
+        late = hurried_s is None and any(isinstance(one, str) and nodes.sound(name) for name, one in views.items())
+        if (len(lasting) == len(wrong) and not late) or now - began > LONGEST_S:  # changing contents may become equal
             return [Wrong(one.kind, f"{one.text}, unchanged for {s:.0f} s", one.object) for one, s in lasting]
         time.sleep(pause_s)
         pause_s = min(_LONGEST_PAUSE_S, pause_s * 2)
@@ -134,7 +138,7 @@ class ProgramRun:
 
     def __init__(self, program: Program, nodes: Nodes, name: str, patience_s: float | None = None) -> None:
         self._program, self._nodes, self._api, self._name = program, nodes, nodes.api, name
-        self._patience_s = self._api.patience_s if patience_s is None else patience_s
+        self._patience_s = patience_s
         nodes.other = program.other
         self._calm, self._slow = program.calm, False
         self._began = time.monotonic()
@@ -149,11 +153,10 @@ class ProgramRun:
             self._found(Wrong(kind, text, number))
 
         shape = self._program.objects[number % len(self._program.objects)]
-        made = ProgramObject(self._api, self._nodes, f"{name}o{number}", number, shape, found, self._note)
-        made.target.last = number == self.played.objects - 1
+        target = ApiObject(f"{name}o{number}", shape, self._nodes.hosts, last=number == self.played.objects - 1)
         # Every second client stays at a node that is away. A calm program must not depend on which node leads.
-        made.wary = bool(number % 2) or (made.target.last and self._calm)
-        return made
+        wary = bool(number % 2) or (target.last and self._calm)
+        return ProgramObject(self._nodes, target, number, found, self._note, wary=wary)
 
     def play(self, steps_s: float = math.inf) -> PlayedProgram:
         """Run the steps for at most ``steps_s``, heal the cluster, and check it. Then call ``clean`` or ``leave``."""

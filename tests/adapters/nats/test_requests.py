@@ -78,7 +78,7 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         {"request": "read", "arguments": {"message": "last"}},
         {"fault": "settle"},
         {"request": "consume", "arguments": {"count": 5}},
-        {"fault": "wait"},  # a new consumer may deliver nothing at first
+        {"fault": "wait"},  # a pull has a time limit, so a single one may return nothing
         {"request": "consume", "arguments": {"count": 5}},
         {"request": "elect"},
         {"request": "elect", "arguments": {"of": "consumer"}},

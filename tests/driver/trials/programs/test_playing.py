@@ -92,11 +92,35 @@ def test_a_node_that_ends_when_its_data_are_read_is_found(tmp_path: Path, monkey
 
     def ends(_self: LossyApi, host: Any, _names: Any) -> None:
         cluster._ended = [f"{host.name} ended by itself"]
+        cluster.down.add(host.name)
         raise ConnectionError
 
     monkeypatch.setattr(LossyApi, "contents", ends)
     found = {one.kind for one in played(cluster, PUT).wrong}
     assert found == {FindingKind.ENDED, FindingKind.SILENT}
+
+
+@pytest.mark.parametrize(("hurried_s", "kinds"), [(None, []), (0.0, [FindingKind.SILENT])])
+def test_a_node_that_runs_has_more_time_to_return_its_data_than_to_agree(tmp_path, monkeypatch, hurried_s, kinds):
+    refusals, contents = iter(range(9)), LossyApi.contents
+
+    def slow(self, host, names):
+        if next(refusals, None) is not None:
+            raise ConnectionError
+        return contents(self, host, names)
+
+    monkeypatch.setattr(LossyApi, "contents", slow)
+    monkeypatch.setattr(LossyApi, "patience_s", 0.0)
+    api = LossyApi(cluster := LossyCluster(tmp_path))
+    program = program_of({"steps": [PUT], "objects": [{"colour": "red"}]}, api.requests)
+    assert [one.kind for one in ProgramRun(program, Nodes(cluster, api), "p", hurried_s).play().wrong] == kinds
+
+
+def test_a_node_that_never_returns_its_data_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(LossyApi, "contents", lambda *_: 1 / 0)
+    monkeypatch.setattr(LossyApi, "patience_s", 0.0)
+    monkeypatch.setattr(playing, "LONGEST_S", 0.2)
+    assert [one.kind for one in played(LossyCluster(tmp_path), PUT).wrong] == [FindingKind.SILENT]
 
 
 @pytest.mark.parametrize("fault", ["wipe", "replace", "upgrade"])
