@@ -31,5 +31,6 @@ _WATCHED = {
 _LATER = {"request": "watch", "arguments": {"revision": "oldest"}}
 PROGRAM = {**_WATCHED, "finding": "a response is wrong", "steps": [*_WATCHED["steps"], _LATER]}
 CONTROL = without(PROGRAM, _ROLL)
-VARIANTS = ((_WATCHED, without(_WATCHED, _ROLL)),)
-"""A watch that a restart interrupts misses the delete, too."""
+_ASKED = {**PROGRAM, "steps": [*_WATCHED["steps"], {**_LATER, "request": "progress"}]}
+VARIANTS = tuple((one, without(one, _ROLL)) for one in (_WATCHED, _ASKED))
+"""A watch that a restart interrupts misses the delete, too, and so does one that is asked for its progress."""

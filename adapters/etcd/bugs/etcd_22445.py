@@ -1,0 +1,27 @@
+"""etcd issue 22445: a transaction may change a key twice, if one change is a delete without an end.
+
+etcd refuses all other such transactions. A compaction of this revision keeps only one of the two changes.
+"""
+
+from raftmon.adapters.etcd.bugs import PUT
+from raftmon.scenario import Scenario, without
+
+SCENARIO = Scenario(
+    title="a watch misses half of a transaction",
+    seen="a watch from the compacted revision gives the delete and not the put before it",
+    needs="no fault: a transaction that writes a key and deletes all keys from it on; a compaction of this revision",
+    affected=("etcd@3.7.4",),
+    control_without="the compaction",
+    sources=("https://github.com/etcd-io/etcd/issues/22445", "https://github.com/etcd-io/etcd/pull/22395"),
+    promise="A watch can ask for all events from the compacted revision on, and none of them is left out.",
+    promise_source="https://etcd.io/docs/v3.6/learning/api/#watch-streams",
+)
+_BOTH = {"if": [], "then": [["put", PUT["arguments"]], ["delete", {"range": ["a", "\0"]}]], "else": []}
+_COMPACT = {"request": "compact", "arguments": {"revision": "last", "physical": True}}
+_WATCHED = {"finding": "a watch is wrong", "steps": [{"request": "txn", "arguments": _BOTH}, _COMPACT]}
+_LATER = {"request": "watch", "arguments": {"revision": "oldest"}}
+PROGRAM = {"finding": "a response is wrong", "steps": [*_WATCHED["steps"], _LATER]}
+CONTROL = without(PROGRAM, _COMPACT)
+_ASKED = {**PROGRAM, "steps": [*_WATCHED["steps"], {**_LATER, "request": "progress"}]}
+VARIANTS = tuple((one, without(one, _COMPACT)) for one in (_WATCHED, _ASKED))
+"""The watches that the search opens after the last step miss it, too, and so does one that is asked for its progress."""
