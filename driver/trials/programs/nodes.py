@@ -5,6 +5,7 @@ The cluster has a monitor in a scenario, and none in a search.
 
 from __future__ import annotations
 
+import contextlib
 import re
 import time
 from collections import Counter
@@ -39,6 +40,8 @@ class Nodes:
         self.stops: Counter[str] = Counter()
         self.away: set[str] = set()
         """The nodes that are cut off from the others."""
+        self.alarmed = False
+        """Whether a node has returned an alarm."""
         self._down: set[str] = set()
         self._paused: set[str] = set()
         self._read: dict[Path, int] = {}
@@ -142,11 +145,35 @@ class Nodes:
         changes.remove(name)
         changes.add(name)
         self._down.discard(name)
-        self.ready(name, _SETTLE_S)
+        self.settles(name)
 
     def ready(self, name: str, timeout_s: float) -> bool:
         """Whether a node serves clients within ``timeout_s``."""
         return self.api.ready(self.cluster.adapter, self.host(name), self.cluster.topology, timeout_s)
+
+    def settles(self, name: str) -> bool:
+        """Wait until a node serves, unless it is not sound. Return whether it does."""
+        return self.waits(lambda ask_s: not self.sound(name) or self.ready(name, ask_s)) and self.sound(name)
+
+    def waits(self, holds_within: Callable[[float], bool]) -> bool:
+        """Whether a condition holds in time after a fault. An alarm ends the wait, as the nodes may refuse requests."""
+        deadline = time.monotonic() + _SETTLE_S
+        while not holds_within(_ASK_S):
+            if time.monotonic() > deadline or self.alarmed or self.alarms():
+                return False
+        return True
+
+    def alarms(self) -> list[str]:
+        """Return the alarms of the sound nodes. A node that does not serve may not return its own."""
+
+        def of(name: str) -> list[str]:
+            with contextlib.suppress(Exception):
+                return [f"{name}: {alarm}" for alarm in self.api.alarms(self.host(name))]
+            return []
+
+        found = [text for texts in self.each(of, [*filter(self.sound, self.names)]) for text in texts]
+        self.alarmed = self.alarmed or bool(found)
+        return found
 
     def ranked(self) -> list[str]:
         """Return the names of all nodes, with the leader of the newest term first."""
@@ -199,7 +226,7 @@ def _roll(nodes: Nodes, order: Order) -> None:
     for name in order:
         nodes.end(name, gently=True)
         nodes.heal(name)
-        if not nodes.ready(name, _SETTLE_S):
+        if not nodes.settles(name):
             break
     nodes.heal()
 
@@ -220,10 +247,7 @@ def _swap(nodes: Nodes, order: Order) -> None:
 
 
 def _settle(nodes: Nodes, order: Order) -> None:
-    deadline = time.monotonic() + _SETTLE_S
-    for name in order:
-        while nodes.sound(name) and not nodes.ready(name, _ASK_S) and time.monotonic() < deadline:
-            pass
+    nodes.waits(lambda ask_s: all(not nodes.sound(name) or nodes.ready(name, ask_s) for name in order))
 
 
 FAULTS: Mapping[str, Callable[[Nodes, Order], None]] = {

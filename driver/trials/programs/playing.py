@@ -103,7 +103,7 @@ def _difference(first: str, one: Cells, second: str, other: Cells) -> str:
 
 SERVES_S = 60.0
 """Within this time after the last fault, all nodes must serve again."""
-_FIRST_ASK_S, _ASK_S, _CALM_S, _SLOW_S = 1.5, 5.0, 30.0, 10.0
+_FIRST_ASK_S, _ASK_S = 1.5, 5.0
 
 
 @dataclass(slots=True)
@@ -139,8 +139,8 @@ class ProgramRun:
     def __init__(self, program: Program, nodes: Nodes, name: str, patience_s: float | None = None) -> None:
         self._program, self._nodes, self._api, self._name = program, nodes, nodes.api, name
         self._patience_s = patience_s
-        nodes.other = program.other
-        self._calm, self._slow = program.calm, False
+        nodes.other, nodes.alarmed = program.other, False
+        self._calm = program.calm
         self._began = time.monotonic()
         self._died: list[str] = []
         self._begun: set[int] = set()  # the ids of steps, which may be equal
@@ -167,7 +167,7 @@ class ProgramRun:
             during: FaultStep | None = None
             for is_fault, steps in groupby(self._program.steps, lambda step: isinstance(step, FaultStep)):
                 self._died += self._nodes.deaths()
-                if self._died or (self._slow and self._alarms()):  # what follows would only wait
+                if self._died or self._nodes.alarmed:  # what follows would only wait
                     break
                 if time.monotonic() - self._began > steps_s:
                     break
@@ -230,15 +230,13 @@ class ProgramRun:
             done = apply_fault(fault, self._nodes)
         except Exception as error:
             done = f"{fault.kind}: {type(error).__name__}: {short(error)}"
-        took_s = time.monotonic() - began
-        self._slow = self._slow or took_s > _SLOW_S
-        self._note(f"* {done} ({took_s:.2f} s)")
+        self._note(f"* {done} ({time.monotonic() - began:.2f} s)")
         if fault.kind in FAULTS:
             for one in self._objects:
                 one.disturbed(healed=fault.kind in ENDS_WELL)
-            if self._calm and not waits_until(self._serves_objects, _CALM_S):
+            if self._calm and not self._nodes.waits(partial(waits_until, self._serves_objects)):
                 self._calm = False  # further waits would be in vain
-                self._note(f"* some objects are not served {_CALM_S:.0f} s later")
+                self._note("* some objects are not served in time")
 
     def _serves_objects(self) -> bool:
         """Whether all sound nodes return the contents of all objects. Raises the errors of the API."""
@@ -274,7 +272,7 @@ class ProgramRun:
             ready = nodes.each(partial(nodes.ready, timeout_s=ask_s))
             silent = [name for name, serves in zip(nodes.names, ready, strict=True) if not serves]
             self._died += nodes.deaths()
-            alarms = [] if self._died else self._alarms()  # without a leader, nodes may not return them
+            alarms = [] if self._died else nodes.alarms()  # without a leader, nodes may not return them
             if not silent or self._died or alarms or time.monotonic() > deadline:
                 break
             ask_s = _ASK_S
@@ -286,16 +284,6 @@ class ProgramRun:
             text = f"{', '.join(silent)} did not serve {SERVES_S:.0f} s after the last fault"
             self._found(Wrong(FindingKind.SILENT, text))
         return not (silent or self._died or alarms)
-
-    def _alarms(self) -> list[str]:
-        def alarms(name: str) -> list[str]:
-            try:
-                return [f"{name}: {alarm}" for alarm in self._api.alarms(self._nodes.host(name))]
-            except Exception as error:  # a node that does not serve may not return its alarms
-                self._note(f"{name} does not return its alarms: {type(error).__name__}: {short(error)}")
-                return []
-
-        return [text for found in self._nodes.each(alarms) for text in found]
 
     def _found(self, wrong: Wrong) -> None:
         self.played.wrong.append(wrong)

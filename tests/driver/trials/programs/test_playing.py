@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -40,11 +41,13 @@ def test_in_a_calm_program_a_lone_object_leaves_a_node_that_is_cut_off(tmp_path:
     assert next(line for line in found.trace if " get " in line).endswith(f"{node})")
 
 
-def test_an_alarm_during_a_slow_fault_ends_the_program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("fault", ["roll", "settle"])
+def test_an_alarm_ends_the_wait_for_a_node_and_the_program(tmp_path, monkeypatch, fault) -> None:
     monkeypatch.setattr(LossyApi, "alarms", lambda _self, _host: ["CORRUPT"])
-    assert any("get" in line for line in played(LossyCluster(tmp_path / "quick"), PUT, RESTART, GET).trace)
-    monkeypatch.setattr(playing, "_SLOW_S", -1.0)
-    found = played(LossyCluster(tmp_path / "slow"), PUT, RESTART, GET)
+    assert any("get" in line for line in played(LossyCluster(tmp_path / "quick"), PUT, {"fault": fault}, GET).trace)
+    monkeypatch.setattr(nodes, "_SETTLE_S", math.inf)
+    monkeypatch.setattr(LossyApi, "ready", lambda *_: False)
+    found = played(LossyCluster(tmp_path / "slow"), PUT, {"fault": fault}, GET)
     assert {one.kind for one in found.wrong} == {FindingKind.ALARM}
     assert not any("get" in line for line in found.trace)
 
