@@ -28,6 +28,8 @@ from raftmon.setup.topology import Host
 _CLIENT_PORT = 2379
 _AGAIN_S = 0.2
 _POLL_S, _CATCH_UP_S = 0.05, 10.0
+_POLLED_S = 0.6
+"""gRPC asks for a channel's state 0.2 s longer than needed. If Python exits meanwhile, a destructor waits forever."""
 
 
 class HangsUp:
@@ -112,6 +114,7 @@ class EtcdObserver:
         """End the watches."""
         for watch in self._watches:
             watch.close()
+        threading.Thread(target=time.sleep, args=[_POLLED_S]).start()
 
     def wrong(self) -> list[str]:
         """Return what is wrong with the events, once all watches have the one of a last write, or after a timeout."""
@@ -299,7 +302,7 @@ class EtcdDeclaration(Api):
     patience_s = 4.0
     separate = False  # members share one revision
     reused = False  # and one history, with its compactions
-    clusters = 7
+    clusters = 8
     in_memory = False  # its log reserves 64 MB, which costs nothing only on a disk
     script = SCRIPT
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 import time
 from pathlib import Path
 from random import Random
@@ -170,6 +172,15 @@ def test_a_watch_ends_when_its_member_closes_the_connection() -> None:
         assert not ended
     changed(ChannelConnectivity.IDLE)
     assert ended
+
+
+def test_a_process_exits_right_after_it_watched_members_that_are_gone() -> None:
+    code = (
+        "from types import SimpleNamespace; from raftmon.adapters.etcd import requests\n"
+        "requests._CATCH_UP_S = 0.3\n"
+        "requests.EtcdObserver([SimpleNamespace(name='n1', address='127.0.0.1')] * 3, 'k', 1).close()"
+    )
+    subprocess.run([sys.executable, "-c", code], check=True, timeout=60)
 
 
 @pytest.mark.parametrize(("responses", "wrong"), [([[2, 2], [3]], 0), ([[2], [2]], 1), ([[3], [2]], 1), ([[3, 2]], 1)])
