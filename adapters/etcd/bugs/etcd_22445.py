@@ -24,4 +24,4 @@ PROGRAM = {"finding": "a response is wrong", "steps": [*_WATCHED["steps"], _LATE
 CONTROL = without(PROGRAM, _COMPACT)
 _ASKED = {**PROGRAM, "steps": [*_WATCHED["steps"], {**_LATER, "request": "progress"}]}
 VARIANTS = tuple((one, without(one, _COMPACT)) for one in (_WATCHED, _ASKED))
-"""The watches that the search opens after the last step miss it, too, and so does one that is asked for its progress."""
+"""The watches that the search opens at the end miss it, too, and so does one that is asked for its progress."""
