@@ -26,7 +26,7 @@ from raftmon.driver.trials.programs.program import PAUSES, Program, RequestStep,
 from raftmon.setup.errors import InputError
 
 _UNUSUAL = RENEWING | {"restart-rest"}
-"""Faults after which a node copies the data of others. A cause counts them as operations, which can be avoided."""
+"""Faults after which a node copies the data of others. A cause also counts them as operations, which it avoids."""
 _TOLERATED = 0.02
 """The share of programs in which an earlier cause may show again. Each of them is run once more without it."""
 _REMEMBERED, _AT_FIRST = 500, 5
@@ -183,8 +183,8 @@ def cause_of(api: Api, program: Program, kind: FindingKind) -> Cause:
     requests = {request for request, _ in asked} - {api.usual}
     faults = {one.kind for one in program.faults} - PAUSES
     operations = faults & {*api.operations, *_UNUSUAL}
-    own = frozenset(program.settings)
-    return Cause(kind, frozenset(requests | operations), frozenset(shape), frozenset(faults - operations), odd, own)
+    own, of_nodes = frozenset(program.settings), frozenset(faults - {*api.operations})
+    return Cause(kind, frozenset(requests | operations), frozenset(shape), of_nodes, odd, own)
 
 
 def is_private(api: Api, kind: FindingKind, program: Program) -> bool:
