@@ -156,10 +156,11 @@ class Nodes:
         return self.waits(lambda ask_s: not self.sound(name) or self.ready(name, ask_s)) and self.sound(name)
 
     def waits(self, holds_within: Callable[[float], bool]) -> bool:
-        """Whether a condition holds in time after a fault. An alarm ends the wait, as the nodes may refuse requests."""
+        """Whether a condition holds in time after a fault. An alarm ends the wait, and so does a node's own end."""
         deadline = time.monotonic() + _SETTLE_S
         while not holds_within(_ASK_S):
-            if time.monotonic() > deadline or self.alarmed or self.alarms():
+            ended = {*self.names} - self._down - {*self.cluster.alive()}
+            if time.monotonic() > deadline or ended or self.alarmed or self.alarms():
                 return False
         return True
 

@@ -84,6 +84,14 @@ def test_no_fault_waits_for_a_node_that_ended_by_itself(tmp_path: Path) -> None:
     assert [found.sound(name) for name in found.names] == [True, False, True]
 
 
+def test_no_fault_waits_for_the_others_when_a_node_has_ended_by_itself(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(nodes, "_SETTLE_S", math.inf)
+    monkeypatch.setattr(LossyApi, "ready", lambda *_: False)
+    cluster = LossyCluster(tmp_path)
+    cluster.down.add("n2")
+    assert not Nodes(cluster, LossyApi(cluster)).settles("n1")
+
+
 def test_a_program_ends_when_a_node_has_ended_by_itself(tmp_path: Path) -> None:
     found = played(LossyCluster(tmp_path, "end"), PUT, RESTART, GET)
     assert {one.kind for one in found.wrong} == {FindingKind.ENDED}
