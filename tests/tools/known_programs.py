@@ -16,12 +16,11 @@ from tests.adapters.request_programs import played
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 
-ON = {"etcd-19179": "etcd@3.5.16"}
+ON = {"etcd-19179": "etcd@3.5.16", **dict.fromkeys(["etcd-22209", "etcd-22376", "etcd-22445"], "etcd@3.7.4")}
 """Where they are shown, unless on 3.5.1."""
-FAULTS = [one for one in known_faults("etcd") if one.name != "etcd-false-alarm"]  # it needs flags of its scenario
 
 
-@pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.name)
+@pytest.mark.parametrize("fault", list(known_faults("etcd")), ids=lambda fault: fault.name)
 def test_it_is_shown(tmp_path: Path, fault) -> None:
     """Races get ten attempts."""
     server = ON.get(fault.name, "etcd@3.5.1")
