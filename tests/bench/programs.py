@@ -63,7 +63,7 @@ GOALS = (
     *(Goal("etcd@3.5.1", 20, 8, 10, f"etcd-{issue}") for issue in (12535, 15220, 17506, 17529, 18089, 18667)),
     *(Goal("etcd@3.5.5", 20, 8, 10, f"etcd-{issue}") for issue in (14685, 15271, 17780)),
     Goal("etcd@3.5.16", 20, 8, 10, "etcd-19179"),
-    Goal("etcd@3.7.4", 10, 0, 1, per_minute=100),
+    Goal("etcd@3.7.4", 20, 0, 1, per_minute=100),
 )
 NEWEST = ("nats@2.15.3", "kafka@4.4.0", "etcd@3.7.4")
 PER_FALSE_ALARM = 1000
