@@ -247,7 +247,12 @@ class ProgramSearcher:
             self.say(f"{result.programs} programs, {result.programs / result.seconds * 60:.0f} per minute")
 
     def _chosen(self, found: Sequence[Wrong]) -> Wrong:
-        """Return the finding of a program to confirm: damaged data, or else one that was confirmed least often."""
+        """Return the finding of a program to confirm: damaged data, or else one that was confirmed least often.
+
+        A node's end explains its silence and its log. Wrong responses may come from what it lost.
+        """
+        if ended := [one for one in found if one.kind is FindingKind.ENDED]:
+            found = [*ended, *(one for one in found if one.kind.of_object and not one.kind.harmless)]
         if not worst(found).kind.harmless:
             return worst(found)
         return min(found, key=lambda one: (self._signs[one.sign], severity(one)))

@@ -100,8 +100,11 @@ def test_a_program_from_before_a_cause_was_known_is_not_confirmed_for_it(tmp_pat
     assert searcher.search(100).again > 0
 
 
-def test_a_wrong_response_in_every_program_does_not_hide_the_other_findings(tmp_path, monkeypatch) -> None:
-    wrong = [Wrong(kind, "get returned 1") for kind in (FindingKind.RESPONSE, FindingKind.HISTORY, FindingKind.ENDED)]
+@pytest.mark.parametrize(
+    ("kinds", "chosen"), [("RESPONSE HISTORY ALARM", 3), ("ENDED RESPONSE SILENT LOGGED", 1), ("LOST ENDED", 1)]
+)
+def test_a_wrong_response_hides_no_other_finding_but_an_end_does(tmp_path, monkeypatch, kinds, chosen) -> None:
+    wrong = [Wrong(FindingKind[kind], "get returned 1") for kind in kinds.split()]
     players, confirmed = LossyPlayers(tmp_path), set[Wrong]()
 
     def confirm(_self: Confirmer, _number: int, _program: Program, one: Wrong, *_: object) -> Confirmation:
@@ -117,7 +120,7 @@ def test_a_wrong_response_in_every_program_does_not_hide_the_other_findings(tmp_
     api = LossyApi(LossyCluster(tmp_path))
     searcher = ProgramSearcher(api, players, 1, lambda _: None, print, 600, tmp_path / "findings", clock=Ticks())
     searcher.search(60)
-    assert confirmed == set(wrong)
+    assert confirmed == set(wrong[:chosen])
 
 
 def test_with_two_clusters_a_finding_that_does_not_show_again_lets_the_next_one_go_first(tmp_path) -> None:
