@@ -141,6 +141,15 @@ def test_a_script_on_real_servers_tells_right_data_from_wrong(
     assert (wrong.finished, wrong.shows) == (True, True), wrong.printed
 
 
+def test_a_script_of_etcd_shows_an_alarm_of_members_that_still_read() -> None:
+    text = script_of(declared_api("etcd"), program_of({"steps": [{"fault": "wait"}]}))
+    alarm = '{"action": "ACTIVATE", "memberID": 1, "alarm": "NOSPACE"}'
+    raises = f"import urllib.request as u; u.urlopen('http://127.0.0.1:12371/v3/maintenance/alarm', b'{alarm}')"
+    text = text.replace("time.sleep(2)", raises).replace("time.time() + 30", "time.time() + 1")
+    ran = run_script(text, resolve("etcd@3.5.30").path)
+    assert (ran.shows, "alarm:NOSPACE" in ran.printed) == (True, True), ran.printed
+
+
 ON_REPLICA = "own = redis.Redis(port=6372); own.config_set('replica-read-only', 'no')"
 
 
