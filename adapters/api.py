@@ -143,6 +143,8 @@ class Api:
     """A regular expression for log lines that no node should write."""
     compared: Collection[str] | None = None
     """The cells in which nodes must agree (None: all). Each node with other cells is compared with the model."""
+    traits: Mapping[str, Callable[[str, Arguments], bool]] = {}
+    """Unusual uses of requests, by name. A wrong response that needs one is avoided by it, which hides few others."""
     patience_s: float = 6.0
     """How long nodes may differ, without any change, before that counts as a finding."""
     settles_s: float = 0.0

@@ -4,7 +4,7 @@ A transaction can do both if the delete has no end. The compaction of this revis
 that are asked for the key end by themselves.
 """
 
-from raftmon.adapters.etcd.bugs import PUT
+from raftmon.adapters.etcd.bugs import DELETE, PUT
 from raftmon.scenario import Scenario, without
 
 SCENARIO = Scenario(
@@ -25,3 +25,7 @@ PROGRAM = {
     "steps": [PUT, _AGAIN, {"request": "compact", "arguments": {"revision": "last"}}, {"fault": "wait"}, _READ],
 }
 CONTROL = without(PROGRAM, _AGAIN)
+_COMPACTED = {"request": "compact", "arguments": {"revision": "last", "physical": True}}
+_LOST = {"finding": "a response is wrong", "steps": [PUT, _AGAIN, _COMPACTED, {"fault": "restart-all"}, DELETE]}
+VARIANTS = ((_LOST, without(_LOST, _AGAIN)),)
+"""After a restart, the key is missing."""

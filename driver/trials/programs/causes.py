@@ -86,7 +86,8 @@ class Cause:
         """
         reads = [name for name in sorted(self.requests) if name in api.requests and api.requests[name].reads]
         needed = [*sorted(self.requests), *sorted(self.own_shape)]
-        groups = [group for group in (reads, reads, needed, needed, sorted(self.odd)) if group]
+        traits = sorted(self.requests & api.traits.keys()) if self.kind.harmless else []
+        groups = [traits] if traits else [one for one in (reads, reads, needed, needed, sorted(self.odd)) if one]
         for index in range(len(program.objects)):
             if self.shows_in(cause_of(api, program.alone(index, 1), self.kind)):
                 one: Any = random.choice(random.choice(groups))
@@ -145,7 +146,7 @@ def _without(api: Api, program: Program, index: int, name: str) -> Program:
             return step.kind != name
         if step.object != index:
             return True
-        return name not in dict(parts_of(step)) and not _sets(api, step, name)
+        return name not in _names(api, parts_of(step)) and not _sets(api, step, name)
 
     return replace(program, objects=tuple(objects), steps=tuple(filter(kept, program.steps)))
 
@@ -171,6 +172,11 @@ def parts_of(step: RequestStep) -> Iterator[tuple[str, Any]]:
             waiting += value.values()
 
 
+def _names(api: Api, parts: Iterable[tuple[str, Any]]) -> set[str]:
+    """Return the names of requests, and of their traits."""
+    return {name for part in parts for name in (part[0], *(name for name, has in api.traits.items() if has(*part)))}
+
+
 def cause_of(api: Api, program: Program, kind: FindingKind) -> Cause:
     """Return the requests, settings and faults of a program as a ``Cause``. It is exact only for a short program."""
     shape = {name for one in program.objects for name, value in one.items() if value != simplest(api, name)}
@@ -180,7 +186,7 @@ def cause_of(api: Api, program: Program, kind: FindingKind) -> Cause:
         (request, name) for request, arguments in asked for name, value in arguments.items()
         if (values := _values(api, name, request)) and value != values[0]
     )  # fmt: skip
-    requests = {request for request, _ in asked} - {api.usual}
+    requests = _names(api, asked) - {api.usual}
     faults = {one.kind for one in program.faults} - PAUSES
     operations = faults & {*api.operations, *_UNUSUAL}
     own, of_nodes = frozenset(program.settings), frozenset(faults - {*api.operations})

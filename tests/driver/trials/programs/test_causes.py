@@ -59,6 +59,23 @@ def test_each_object_lacks_one_thing_that_a_finding_needs(tmp_path: Path) -> Non
     assert (7 in deleting, deleting & blue, deleting | blue) == (True, set(), set(range(8)))
 
 
+def test_a_wrong_response_that_needs_a_trait_leaves_other_programs_with_the_same_requests() -> None:
+    api, known = declared_api("etcd"), {one.name: one for one in reversed(list(known_faults("etcd")))}
+    endless, plain = known["etcd-22445"].program, known["etcd-18089"].program
+    cause = cause_of(api, endless, FindingKind.RESPONSE)
+    both = replace(plain, steps=(endless.steps[0], *plain.steps))
+    assert all(cause.plain.avoided(api, both, Random(seed)) == plain for seed in range(20))
+
+
+def test_a_known_fault_with_a_restart_explains_a_program_that_replaces_a_member() -> None:
+    api = declared_api("etcd")
+    restarts, replaces = (
+        cause_of(api, Program((RequestStep("delete", {"range": ["a", ""]}), FaultStep(kind)), ({},)), FindingKind.LOST)
+        for kind in ("restart", "replace")
+    )
+    assert (restarts.covers(replaces), replaces.covers(restarts)) == (True, False)
+
+
 def test_a_cause_is_avoided_inside_transactions_too() -> None:
     api, random = declared_api("etcd"), Random(1)
     fault = next(one for one in known_faults("etcd") if one.name == "etcd-22209")  # a read of names alone
