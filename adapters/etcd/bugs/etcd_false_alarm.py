@@ -27,5 +27,5 @@ SCENARIO = Scenario(
 )
 _STEPS = [{**PUT, "times": 600}, DELETE, {"fault": "compact"}, {"fault": "wait"}, {"fault": "wait"}]
 PROGRAM = {"finding": "the system raised an alarm", "settings": _SETTINGS, "steps": _STEPS}
-CONTROL = {**PROGRAM, "steps": [{**PUT, "arguments": {**PUT["arguments"], "key": "b"}}, *_STEPS]}
+CONTROL = {**PROGRAM, "steps": [{**PUT, "arguments": {"key": "b", "size": 0, "lease": None}}, *_STEPS]}
 """Delete the only key, and compact its revisions one by one. In the control, another key is left."""
