@@ -290,7 +290,7 @@ class EtcdDeclaration(Api):
         (("txn", {}, 1), _COMPACTED),
         (("put", {"lease": 0}, 1), ("get", {}, 1)),
     )
-    traits = {"endless delete": lambda request, given: request == "delete" and given["range"][1] == TO_THE_END}
+    traits = {"endless delete": lambda request, given: request == "delete" and TO_THE_END in given.get("range", ())}
     operations = {"compact": 4, "defragment": 1.5, "rotate": 2}
     more_faults = {"replace": 1}
     thresholds = {
