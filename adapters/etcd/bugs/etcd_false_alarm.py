@@ -25,7 +25,10 @@ SCENARIO = Scenario(
     ),
     promise_source="https://etcd.io/docs/v3.6/op-guide/data_corruption/",
 )
-_STEPS = [{**PUT, "times": 600}, DELETE, {"fault": "compact"}, {"fault": "wait"}, {"fault": "wait"}]
+_STEPS = [{**PUT, "times": 600}, {"fault": "compact"}, DELETE, {"fault": "wait"}, {"fault": "wait"}]
 PROGRAM = {"finding": "the system raised an alarm", "settings": _SETTINGS, "steps": _STEPS}
 CONTROL = {**PROGRAM, "steps": [{**PUT, "arguments": {"key": "b", "size": 0, "lease": None}}, *_STEPS]}
-"""Delete the only key, and compact its revisions one by one. In the control, another key is left."""
+"""Delete the only key while its revisions are compacted one by one. In the control, another key is left.
+
+The delete comes after the compaction, because a busy machine skips the requests that follow so many writes.
+"""
