@@ -8,7 +8,6 @@ order of the revisions. A watch that breaks is resumed from the next revision at
 from __future__ import annotations
 
 import contextlib
-import socket
 import threading
 import time
 from collections import defaultdict
@@ -71,11 +70,10 @@ class _MemberWatch:
     def _watch(self) -> None:
         start, end = self._prefix, range_end(self._prefix)
         while not self._over.is_set():
+            # Its destructor closes the channel. gRPC's own thread would fail if it was closed before.
+            channel = grpc.insecure_channel(f"{self.host.address}:{_CLIENT_PORT}", options=CHANNEL_OPTIONS)
             create = rpc_pb2.WatchCreateRequest(key=start, range_end=end, start_revision=self.next)
-            with contextlib.suppress(grpc.RpcError, OSError), contextlib.ExitStack() as ends:
-                socket.create_connection((self.host.address, _CLIENT_PORT), _CATCH_UP_S).close()  # a channel costs more
-                # Its destructor closes the channel. gRPC's own thread would fail if it was closed before.
-                channel = grpc.insecure_channel(f"{self.host.address}:{_CLIENT_PORT}", options=CHANNEL_OPTIONS)
+            with contextlib.suppress(grpc.RpcError), contextlib.ExitStack() as ends:
                 self._call = rpc_pb2_grpc.WatchStub(channel).Watch(watch_requests([create], self._over))
                 hangs_up = HangsUp(self._call)
                 channel.subscribe(hangs_up)
