@@ -16,9 +16,13 @@ SCENARIO = Scenario(
     promise="A watch can ask for all events from the compacted revision on, and none of them is left out.",
     promise_source="https://etcd.io/docs/v3.6/learning/api/#watch-streams",
 )
-_BOTH = {"if": [], "then": [["put", PUT["arguments"]], ["delete", {"range": ["a", "\0"]}]], "else": []}
-_COMPACT = {"request": "compact", "arguments": {"revision": "last", "physical": True}}
-_WATCHED = {"finding": "a watch is wrong", "steps": [{"request": "txn", "arguments": _BOTH}, _COMPACT]}
+_INNER = ["txn", {"if": [], "then": [["delete", {"range": ["a", "\0"]}]], "else": []}]
+_BOTH = {"if": [], "then": [["put", PUT["arguments"]], _INNER], "else": []}
+_COMPACT = {"request": "compact", "arguments": {"revision": "last"}}
+_WATCHED = {
+    "finding": "a watch is wrong",
+    "steps": [{"request": "txn", "arguments": _BOTH}, _COMPACT, {"fault": "wait"}],
+}
 _LATER = {"request": "watch", "arguments": {"revision": "oldest"}}
 PROGRAM = {"finding": "a response is wrong", "steps": [*_WATCHED["steps"], _LATER]}
 CONTROL = without(PROGRAM, _COMPACT)
