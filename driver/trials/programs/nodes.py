@@ -5,7 +5,6 @@ The cluster has a monitor in a scenario, and none in a search.
 
 from __future__ import annotations
 
-import contextlib
 import re
 import time
 from collections import Counter
@@ -21,6 +20,7 @@ from raftmon.driver.faults.membership import MemberChanges
 from raftmon.driver.trials.programs.program import ALL_NODES, FaultStep
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Host
+from raftmon.setup.waiting import attempt
 
 _Result = TypeVar("_Result")
 _MOST_LINES = 4
@@ -151,9 +151,10 @@ class Nodes:
         """Whether a node serves clients within ``timeout_s``."""
         return self.api.ready(self.cluster.adapter, self.host(name), self.cluster.topology, timeout_s)
 
-    def settles(self, name: str) -> bool:
-        """Wait until a node serves, unless it is not sound. Return whether it does."""
-        return self.waits(lambda ask_s: not self.sound(name) or self.ready(name, ask_s)) and self.sound(name)
+    def settles(self, *names: str) -> bool:
+        """Wait until the sound ones of these nodes serve. Return whether all of them do."""
+        served = self.waits(lambda ask_s: all(self.ready(name, ask_s) for name in names if self.sound(name)))
+        return served and all(map(self.sound, names))
 
     def waits(self, holds_within: Callable[[float], bool]) -> bool:
         """Whether a condition holds in time after a fault. An alarm ends the wait, and so does a node's own end."""
@@ -168,9 +169,7 @@ class Nodes:
         """Return the alarms of the sound nodes. A node that does not serve may not return its own."""
 
         def of(name: str) -> list[str]:
-            with contextlib.suppress(Exception):
-                return [f"{name}: {alarm}" for alarm in self.api.alarms(self.host(name))]
-            return []
+            return attempt(lambda: [f"{name}: {alarm}" for alarm in self.api.alarms(self.host(name))], ())[0] or []
 
         found = [text for texts in self.each(of, [*filter(self.sound, self.names)]) for text in texts]
         self.alarmed = self.alarmed or bool(found)
@@ -248,7 +247,7 @@ def _swap(nodes: Nodes, order: Order) -> None:
 
 
 def _settle(nodes: Nodes, order: Order) -> None:
-    nodes.waits(lambda ask_s: all(not nodes.sound(name) or nodes.ready(name, ask_s) for name in order))
+    nodes.settles(*order)
 
 
 FAULTS: Mapping[str, Callable[[Nodes, Order], None]] = {
