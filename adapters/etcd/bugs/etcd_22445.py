@@ -1,6 +1,6 @@
 """etcd issue 22445: a transaction may change a key twice, if one change is a delete without an end.
 
-etcd refuses all other such transactions. A compaction of this revision keeps only one of the two changes.
+etcd is meant to refuse such a transaction. A compaction of this revision keeps only one of the two changes.
 """
 
 from raftmon.adapters.etcd.bugs import PUT
