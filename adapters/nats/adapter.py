@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from raftmon.adapters.asking import ask_until, http_json
 from raftmon.adapters.base import Client, Definite, NodeCommand, clients_are
@@ -22,12 +22,13 @@ from raftmon.adapters.nats.request_client import CLIENT_PORT
 from raftmon.adapters.options import Options, configured, program
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Host, Topology
-from raftmon.setup.waiting import until
+from raftmon.setup.waiting import attempt, until
 
+_T = TypeVar("_T")
 PEER_PORT = 6222
 MONITOR_PORT = 8222
 _MOST_REPLICAS = 5
-_ASK_AGAIN_S, _PAUSE_S, _CHANGES_S = 0.1, 0.05, 2.0
+_ASK_AGAIN_S, _PAUSE_S, _DROPPED_S, _CHANGES_S = 0.1, 0.05, 1.0, 2.0
 _TOO_PRECISE = re.compile(r"(\.\d{1,6})\d*")  # nanoseconds, which Python does not read
 _AT_LEAST_ONCE = dict.fromkeys(("deliveries", "delivery-order"), "total-queue")
 """A consumer whose leader changes may deliver a message again, out of order and without a mark."""
@@ -134,11 +135,11 @@ class NatsAdapter:
 
     def move_leader(self, leader: Host, to: Host, timeout_s: float) -> str:
         """See ``MoveLeader``. The stream's leader steps down, and JetStream elects the next one."""
+        before = _awaited(leader, _leader, timeout_s)
         with _asked(leader, timeout_s) as ask:
-            before = _leader(ask)
             ask("LEADER.STEPDOWN")
-            now = until(lambda: _leader(ask), timeout_s, _PAUSE_S)
-        return f"{before or leader.name} stepped down as leader of the stream; {now} leads"
+        now = _awaited(leader, _leader, timeout_s)
+        return f"{before or leader.name} stepped down as leader of the stream; {now or 'no server'} leads"
 
     def members(self, through: Host, timeout_s: float) -> dict[str, str]:
         """See ``Members``. The members are the servers that hold the bucket's stream."""
@@ -159,7 +160,7 @@ class NatsAdapter:
                 if config["num_replicas"] != replicas:
                     config["num_replicas"] = replicas
                     ask("UPDATE", config)
-            until(lambda: len(_peers(ask)) > held, _CHANGES_S, _PAUSE_S)
+        _awaited(through, lambda ask: len(_peers(ask)) > held, _CHANGES_S)
 
     def remove_member(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Members``. The server leaves the stream's Raft group, and JetStream replaces it if it has another one.
@@ -170,7 +171,7 @@ class NatsAdapter:
         with _asked(through, timeout_s) as ask:
 
             def gone() -> bool:
-                return until(lambda: node.name not in _peers(ask), _CHANGES_S, _PAUSE_S)
+                return bool(_awaited(through, lambda ask: node.name not in _peers(ask), _CHANGES_S))
 
             try:
                 ask("PEER.REMOVE", {"peer": node.name})
@@ -190,6 +191,12 @@ def _asked(through: Host, timeout_s: float) -> Iterator[Callable[..., dict[str, 
     """Yield ``ask(request, body=None)``, for requests about the bucket's stream. See ``NatsClient.api``."""
     with contextlib.closing(NatsClient(through, timeout_s)) as client:
         yield lambda request, body=None: client.api(f"STREAM.{request}.{STREAM}", body, read=request == "INFO")
+
+
+def _awaited(through: Host, read: Callable[[Callable[..., dict[str, Any]]], _T], timeout_s: float) -> _T | None:
+    """Return the first true result of ``read(ask)``. A stream drops or refuses requests while it elects a leader."""
+    with _asked(through, _DROPPED_S) as ask:
+        return until(lambda: attempt(lambda: read(ask), not_yet=(Definite,))[0], timeout_s, _PAUSE_S)
 
 
 def _peers(ask: Callable[..., dict[str, Any]]) -> list[str]:
