@@ -1,144 +1,24 @@
 """etcd's API for ``raftmon search``: keys under a prefix, leases, transactions, reads and watches of the past.
 
-Everything that a program changes is watched at each member. All members must send the same events, each once and in the
-order of the revisions. A watch that breaks is resumed from the next revision at the same member. The request
-``progress`` asks a new watch at once how far it is: the events up to there must have arrived.
+Everything that a program changes is watched at each member (``observer.py``). The request ``progress`` asks a new watch
+at once how far it is: the events up to there must have arrived.
 """
 
 from __future__ import annotations
 
 import contextlib
-import threading
 import time
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from random import Random
 from typing import Any
 
-import grpc
-from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
-
 from raftmon.adapters.api import ApiScript
-from raftmon.adapters.etcd.api import CHANNEL_OPTIONS, EtcdApi, EtcdRefused, range_end, watch_requests
+from raftmon.adapters.etcd.api import EtcdApi
+from raftmon.adapters.etcd.observer import EtcdObserver
 from raftmon.adapters.etcd.request_client import EtcdRequests
 from raftmon.adapters.etcd.semantics import MOST_EVENTS, ORDERS, TO_THE_END, changed, end_lease
 from raftmon.search import ANY, Api, ApiObject, RequestKind
 from raftmon.setup.topology import Host
-
-_CLIENT_PORT = 2379
-_AGAIN_S = 0.2
-_POLL_S, _CATCH_UP_S = 0.05, 10.0
-_POLLED_S = 0.6
-"""gRPC asks for a channel's state 0.2 s longer than needed. If Python exits meanwhile, a destructor waits forever."""
-
-
-class HangsUp:
-    """Cancels a call when its server closes the connection. A member that stops waits 6 s for open watches."""
-
-    def __init__(self, call: Any) -> None:
-        self._call, self._connected = call, False
-
-    def __call__(self, state: grpc.ChannelConnectivity) -> None:
-        """Take the connection's new state."""
-        if state is grpc.ChannelConnectivity.READY:
-            self._connected = True
-        elif self._connected:
-            self._call.cancel()
-
-
-class _MemberWatch:
-    """One member's events by revision. ``skipped`` are ranges of revisions that were compacted meanwhile."""
-
-    def __init__(self, host: Host, prefix: str, first: int, name: str) -> None:
-        self.host, self.name = host, name
-        self.events: defaultdict[int, list[str]] = defaultdict(list)
-        self.skipped: list[range] = []
-        self.wrong: list[str] = []
-        self.next = first
-        self._prefix = prefix.encode()
-        self.began, self._over = threading.Event(), threading.Event()
-        self._call: Any = None
-        self._thread = threading.Thread(target=self._watch, name=f"watch-{host.name}", daemon=True)
-        self._thread.start()
-
-    def close(self) -> None:
-        """End the watch."""
-        self._over.set()
-        if self._call is not None:
-            self._call.cancel()
-
-    def _watch(self) -> None:
-        start, end = self._prefix, range_end(self._prefix)
-        while not self._over.is_set():
-            # Its destructor closes the channel. gRPC's own thread would fail if it was closed before.
-            channel = grpc.insecure_channel(f"{self.host.address}:{_CLIENT_PORT}", options=CHANNEL_OPTIONS)
-            create = rpc_pb2.WatchCreateRequest(key=start, range_end=end, start_revision=self.next)
-            with contextlib.suppress(grpc.RpcError), contextlib.ExitStack() as ends:
-                self._call = rpc_pb2_grpc.WatchStub(channel).Watch(watch_requests([create], self._over))
-                hangs_up = HangsUp(self._call)
-                channel.subscribe(hangs_up)
-                ends.callback(channel.unsubscribe, hangs_up)  # else gRPC asks for the channel's state forever
-                for response in self._call:
-                    self.began.set()
-                    if response.canceled:
-                        if response.compact_revision > self.next:
-                            self.skipped.append(range(self.next, response.compact_revision))
-                            self.next = response.compact_revision
-                        break
-                    self._take(response)
-            self._over.wait(_AGAIN_S)
-
-    def _take(self, response: Any) -> None:
-        """Record the events of a response. All events of one revision come in the same response."""
-        for number, event in enumerate(response.events):
-            revision = event.kv.mod_revision
-            if revision < self.next - bool(number):
-                self.wrong.append(
-                    f"{self.host.name} sent an event of revision {revision} to a watch that had got one of revision "
-                    f"{self.next - 1}"
-                )
-            self.events[revision].append(f"{'delete' if event.type else 'put'} {event.kv.key.decode()}")
-            self.next = max(self.next, revision + 1)
-
-
-class EtcdObserver:
-    """A watch at every member, for the keys with a prefix, and at the end a second one from the same revision on."""
-
-    def __init__(self, hosts: Sequence[Host], prefix: str, first: int) -> None:
-        self._prefix, self._first = prefix, first
-        self._watches = [_MemberWatch(host, prefix, first, host.name) for host in hosts]
-        for watch in self._watches:  # on a busy machine, a short program could end before
-            watch.began.wait(_CATCH_UP_S)
-
-    def close(self) -> None:
-        """End the watches."""
-        for watch in self._watches:
-            watch.close()
-        threading.Thread(target=time.sleep, args=[_POLLED_S]).start()
-
-    def wrong(self) -> list[str]:
-        """Return what is wrong with the events, once all watches have the one of a last write, or after a timeout."""
-        hosts = [watch.host for watch in self._watches]
-        try:
-            with _member(hosts[0]) as member:
-                last = member.put(f"{self._prefix}0/~", "")
-        except EtcdRefused:  # without a last event, none is certainly missing
-            return []
-        self._watches += [_MemberWatch(one, self._prefix, self._first, f"{one.name} later") for one in hosts]
-        deadline = time.monotonic() + _CATCH_UP_S
-        while min(watch.next for watch in self._watches) <= last and time.monotonic() < deadline:
-            time.sleep(_POLL_S)
-        found = [text for watch in self._watches for text in watch.wrong[:1]]
-        for revision in sorted({revision for watch in self._watches for revision in list(watch.events)}):
-            sent = {
-                watch.name: sorted(watch.events.get(revision, ()))
-                for watch in self._watches
-                if not any(revision in one for one in watch.skipped)
-            }
-            if len({tuple(events) for events in sent.values()}) > 1:
-                received = "; ".join(f"{name} {', '.join(events) or 'nothing'}" for name, events in sent.items())
-                return [*found, f"watches of revision {revision} differ: {received}"]
-        return found
 
 
 def _words(request: str, a: Mapping[str, Any]) -> list[str] | None:

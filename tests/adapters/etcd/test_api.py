@@ -2,15 +2,12 @@
 
 import threading
 from concurrent import futures
-from types import SimpleNamespace
 
 import grpc
 import pytest
 from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
 
-from raftmon.adapters.etcd import requests
 from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused, Event, Watched
-from raftmon.setup.waiting import eventually
 
 
 class FakeEtcd(rpc_pb2_grpc.KVServicer, rpc_pb2_grpc.WatchServicer, rpc_pb2_grpc.AuthServicer):
@@ -52,8 +49,7 @@ def fake(tmp_path):
     rpc_pb2_grpc.add_KVServicer_to_server(fake, server)
     rpc_pb2_grpc.add_WatchServicer_to_server(fake, server)
     rpc_pb2_grpc.add_AuthServicer_to_server(fake, server)
-    fake.address = f"unix:{tmp_path / 'etcd'}"
-    fake.target = f"{fake.address}:2379"  # the path of a socket, with the port that clients add
+    fake.target = f"unix:{tmp_path / 'etcd'}"
     server.add_insecure_port(fake.target)
     server.start()
     yield fake
@@ -95,30 +91,3 @@ def test_who_logs_in_writes_by_that_name(fake):
     api.watch("k", 1, 1)
     assert fake.users == ["ann:secret"] * 4
     api.close()
-
-
-def test_a_search_compares_the_events_of_all_members(fake, monkeypatch, tmp_path):
-    monkeypatch.setattr(requests, "_CATCH_UP_S", 3.0)  # n2 never has the last event
-    hosts = [
-        SimpleNamespace(name="n1", address=fake.address),
-        SimpleNamespace(name="n2", address=f"unix:{tmp_path}/no"),
-    ]
-    observer = requests.EtcdObserver(hosts, "k", 1)
-    wrong = observer.wrong()
-    assert wrong == ["watches of revision 7 differ: n1 put k; n2 nothing; n1 later put k; n2 later nothing"]
-    observer.close()
-
-
-def test_a_watch_that_broke_leaves_no_thread_behind(fake):
-    def of_grpc():
-        return sum("(_run)" in one.name for one in threading.enumerate())
-
-    before = of_grpc()
-    watch = requests._MemberWatch(SimpleNamespace(name="n1", address=fake.address), "k", 1, "n1")
-    for _ in range(5):  # each time, a new watch replaces one whose call was cancelled
-        eventually(lambda: watch.events or None, "an event")
-        watch.events.clear()
-        watch._call.cancel()
-    eventually(lambda: watch.events or None, "an event")
-    watch.close()
-    eventually(lambda: of_grpc() <= before or None, "the end of gRPC's threads")

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 import time
 from pathlib import Path
 from random import Random
-from types import SimpleNamespace
 
 import orjson
 import pytest
-from grpc import ChannelConnectivity
 
-from raftmon.adapters.etcd.requests import HangsUp, _MemberWatch
 from raftmon.adapters.systems import with_server
 from raftmon.driver.trials.programs.bench import Bench
 from raftmon.driver.trials.programs.causes import known_faults
@@ -162,35 +157,6 @@ def test_a_read_of_the_past_may_include_a_put_without_a_response() -> None:
     assert read(3, "2.", 2, 3, 2) is None
     assert read(2, "1.", 2, 2, 1) is None
     assert read(0, "1.", 2, 2, 1) is not None
-
-
-def test_a_watch_ends_when_its_member_closes_the_connection() -> None:
-    ended: list[bool] = []
-    changed = HangsUp(SimpleNamespace(cancel=lambda: ended.append(True)))
-    for state in (ChannelConnectivity.IDLE, ChannelConnectivity.CONNECTING, ChannelConnectivity.READY):
-        changed(state)
-        assert not ended
-    changed(ChannelConnectivity.IDLE)
-    assert ended
-
-
-def test_a_process_exits_right_after_it_watched_members_that_are_gone() -> None:
-    code = (
-        "from types import SimpleNamespace; from raftmon.adapters.etcd import requests\n"
-        "requests._CATCH_UP_S = 0.3\n"
-        "requests.EtcdObserver([SimpleNamespace(name='n1', address='127.0.0.1')] * 3, 'k', 1).close()"
-    )
-    subprocess.run([sys.executable, "-c", code], check=True, timeout=60)
-
-
-@pytest.mark.parametrize(("responses", "wrong"), [([[2, 2], [3]], 0), ([[2], [2]], 1), ([[3], [2]], 1), ([[3, 2]], 1)])
-def test_a_watch_that_gets_its_last_revision_again_went_back(responses, wrong, monkeypatch) -> None:
-    monkeypatch.setattr(_MemberWatch, "_watch", lambda _self: None)
-    watch = _MemberWatch(SimpleNamespace(name="n1"), "k", 2, "n1")
-    for revisions in responses:
-        events = [SimpleNamespace(type=0, kv=SimpleNamespace(mod_revision=one, key=b"k")) for one in revisions]
-        watch._take(SimpleNamespace(events=events))
-    assert len(watch.wrong) == wrong
 
 
 def test_the_model_leaves_a_copied_state_as_it_was() -> None:
