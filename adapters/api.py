@@ -74,7 +74,10 @@ class ApiObject:
 
 
 class ApiClient(Protocol):
-    """A connection to one node for one thread. It may also have ``ask_many(calls)``, which yields the responses."""
+    """A connection to one node for one thread. It may also have ``ask_many(calls)``, which yields the responses.
+
+    If it has ``rest()``, that is called when no request follows for a while, such as before a fault.
+    """
 
     def ask(self, request: str, arguments: Arguments) -> Any:
         """Send a request once, and return its response or refusal as JSON.

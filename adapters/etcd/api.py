@@ -12,7 +12,7 @@ import hashlib
 import os
 import threading
 import time
-from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import grpc
@@ -110,11 +110,14 @@ class Watched(NamedTuple):
 
 
 class EtcdApi:
-    """The API of one node at ``target`` (``IP:port``). Raises EtcdRefused if etcd returns an error."""
+    """The API of one node at ``target`` (``IP:port``). Raises EtcdRefused if etcd returns an error.
 
-    def __init__(self, target: str, timeout_s: float = 5.0) -> None:
+    ``channel`` opens another kind of channel to the target than that of ``grpcio``.
+    """
+
+    def __init__(self, target: str, timeout_s: float = 5.0, channel: Callable[[str], Any] | None = None) -> None:
         self.target = target
-        self._channel = grpc.insecure_channel(target, options=CHANNEL_OPTIONS)
+        self._channel = channel(target) if channel else grpc.insecure_channel(target, options=CHANNEL_OPTIONS)
         self._timeout_s = timeout_s
         self._token: tuple[tuple[str, str], ...] = ()
         self._kv = rpc_pb2_grpc.KVStub(self._channel)

@@ -6,9 +6,11 @@ import contextlib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+import grpc
 from etcd3.etcdrpc import rpc_pb2
 
-from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused, range_end, watch_slowly
+from raftmon.adapters.etcd.api import CHANNEL_OPTIONS, EtcdApi, EtcdRefused, range_end, watch_slowly
+from raftmon.adapters.etcd.plain_grpc import PlainChannel
 from raftmon.adapters.etcd.semantics import TO_THE_END
 from raftmon.search import NotDone
 from raftmon.setup.topology import Host
@@ -50,7 +52,7 @@ class EtcdRequests(EtcdApi):
     """
 
     def __init__(self, host: Host, name: str, timeout_s: float, *, last: bool = False) -> None:
-        super().__init__(f"{host.address}:{_CLIENT_PORT}", timeout_s)
+        super().__init__(f"{host.address}:{_CLIENT_PORT}", timeout_s, PlainChannel)
         self._end = TO_THE_END.encode() if last else None
         self._prefix = f"{name}/".encode()
         self._calls = {
@@ -58,11 +60,15 @@ class EtcdRequests(EtcdApi):
             "time_to_live": self._lease.LeaseTimeToLive, "compact": self._kv.Compact, "delete": self._kv.DeleteRange,
             "get": self._kv.Range, "txn": self._kv.Txn,
         }  # fmt: skip
-        try:  # gRPC's own way to wait for a connection only looks every 0.2 s
+        try:  # a member listens before it serves
             self._call(self._maintenance.Status, rpc_pb2.StatusRequest(), _CONNECT_S)
         except EtcdRefused as error:
             self.close()
             raise NotDone(f"{host.name} takes no connection") from error
+
+    def rest(self) -> None:
+        """Close the connection until the next request, so that a member that stops does not wait for it."""
+        self.close()
 
     def turn_to(self, name: str) -> None:
         """Use another object from now on."""
@@ -168,7 +174,12 @@ class EtcdRequests(EtcdApi):
         events: list[Any] = []
         name = self._prefix.decode()
         watch = [(f"{name}a", f"{name}z".encode(), revision)]
-        with contextlib.closing(self._watching(watch, _WATCH_S, progress=at_once, progress_s=_PROGRESS_S)) as responses:
+        with (
+            grpc.insecure_channel(self.target, options=CHANNEL_OPTIONS) as channel,
+            contextlib.closing(
+                self._watching(watch, _WATCH_S, channel, progress=at_once, progress_s=_PROGRESS_S)
+            ) as responses,
+        ):
             for response in responses:
                 if response.canceled:
                     if response.compact_revision > revision:

@@ -13,8 +13,7 @@ from random import Random
 from typing import Any
 
 from raftmon.adapters.api import ApiScript
-from raftmon.adapters.etcd.api import EtcdApi
-from raftmon.adapters.etcd.observer import EtcdObserver
+from raftmon.adapters.etcd.observer import EtcdObserver, member_api
 from raftmon.adapters.etcd.request_client import EtcdRequests
 from raftmon.adapters.etcd.semantics import MOST_EVENTS, ORDERS, TO_THE_END, changed, end_lease
 from raftmon.search import ANY, Api, ApiObject, RequestKind
@@ -201,7 +200,7 @@ class EtcdDeclaration(Api):
         if operation == "rotate":
             _rotate(hosts)
             return
-        with _member(host) as member:
+        with member_api(host) as member:
             if operation == "compact":
                 member.compact(member.revision(), physical=False)
             else:
@@ -209,12 +208,12 @@ class EtcdDeclaration(Api):
 
     def alarms(self, host: Host) -> Iterable[str]:
         """Return the active alarms of etcd, such as CORRUPT."""
-        with _member(host) as member:
+        with member_api(host) as member:
             return member.alarms()
 
     def observe(self, hosts: Sequence[Host], prefix: str) -> EtcdObserver:
         """Watch the keys of all objects at each member."""
-        with _member(hosts[0]) as member:
+        with member_api(hosts[0]) as member:
             return EtcdObserver(hosts, prefix, member.revision() + 1)
 
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
@@ -322,17 +321,13 @@ class EtcdDeclaration(Api):
         return {"revision": ANY, **{key: pair[:4] for key, pair in state["keys"].items()}}
 
 
-def _member(host: Host) -> contextlib.closing[EtcdApi]:
-    return contextlib.closing(EtcdApi(f"{host.address}:2379", _ASK_S))
-
-
 def _rotate(hosts: Sequence[Host]) -> None:
     """Let each member lead in turn, three times. A new leader is not yet right for a moment.
 
     ``EtcdAdapter.move_leader`` opens connections for each change, so clients would rarely meet that moment.
     """
     with contextlib.ExitStack() as opened:
-        members = [opened.enter_context(_member(one)) for one in hosts]
+        members = [opened.enter_context(member_api(one)) for one in hosts]
         for member in members * 3:
             view = member.status()
             if view["leader"] != view["member"]:

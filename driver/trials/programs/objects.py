@@ -101,6 +101,7 @@ class ProgramObject:
                 time.sleep(_CREATE_PAUSE_S)
             else:
                 self.made = True
+                self._rest()
                 return
         self._note(f"{self.name} could not be created: {type(why).__name__}: {why}")
 
@@ -119,11 +120,16 @@ class ProgramObject:
         """Send the requests of steps, until too many have no response or the time is over. Return the begun steps."""
         self._tired, self._unknown = False, 0
         self._until = time.monotonic() + max(_PART_S, _STEP_S * len(steps))
-        for number, step in enumerate(steps):
-            if self._tired or not self.made or time.monotonic() > self._until:
-                return steps[:number]
-            self.step(step)
-        return steps
+        begun = 0
+        while begun < len(steps) and self.made and not self._tired and time.monotonic() <= self._until:
+            self.step(steps[begun])
+            begun += 1
+        self._rest()
+        return steps[:begun]
+
+    def _rest(self) -> None:
+        if (rest := getattr(self._client, "rest", None)) is not None:
+            rest()
 
     def recreate(self, step: RequestStep) -> None:
         """Delete the object, and create it again with the same name. It must not contain old data."""

@@ -79,8 +79,8 @@ def test_a_watch_skips_what_was_compacted(member):
     assert (watch.skipped, list(watch.events)) == ([range(1, 6)], [6, 7])
 
 
-def test_a_watch_takes_more_than_its_window_in_messages_of_many_frames(member):
-    member.value = b"v" * (observer._WINDOW_BYTES // 3)
+def test_a_watch_takes_messages_of_many_frames(member):
+    member.value = b"v" * 1_500_000
     watch = watched()
     watch.close()
     assert (member.asked, len(watch.events)) == ([1], LAST)
@@ -96,7 +96,7 @@ def test_a_member_that_stops_does_not_wait_for_a_watch(member):
 @pytest.mark.parametrize(("responses", "wrong"), [([[2, 2], [3]], 0), ([[2], [2]], 1), ([[3], [2]], 1), ([[3, 2]], 1)])
 def test_a_watch_that_gets_its_last_revision_again_went_back(responses, wrong, monkeypatch) -> None:
     monkeypatch.setattr(_MemberWatch, "_watch", lambda _self: None)
-    watch = _MemberWatch(SimpleNamespace(name="n1"), "k", 2, "n1")
+    watch = _MemberWatch(N1, "k", 2, "n1")
     for revisions in responses:
         events = [SimpleNamespace(type=0, kv=SimpleNamespace(mod_revision=one, key=b"k")) for one in revisions]
         watch._take(SimpleNamespace(events=events))
