@@ -125,6 +125,6 @@ if __name__ == "__main__":
     # All nodes of all clusters share the CPUs. More threads of Go would only search for work.
     os.environ.setdefault("GOMAXPROCS", "1")
     os.environ.setdefault("GOGC", "400")  # servers live for seconds, and their small heaps are collected too often
-    wake_in_time(0.001)  # Go's runtime wakes up every 20 µs otherwise, which takes a fifth of the CPU time
+    wake_in_time(0.005)  # Go's runtime wakes up every 20 µs otherwise, which takes a fifth of the CPU time
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent process handles Ctrl-C
     raise SystemExit(worker(_played))
