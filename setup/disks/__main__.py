@@ -6,6 +6,7 @@ It mounts the disk, serves it until SIGTERM, and carries out JSON lines from its
 
 from __future__ import annotations
 
+import io
 import logging
 import sys
 import threading
@@ -39,7 +40,8 @@ def _answer(filesystem: DiskFilesystem, injector: Injector, random: Random, requ
 
 
 def _serve(filesystem: DiskFilesystem, injector: Injector, random: Random) -> None:
-    for line in sys.stdin.buffer:
+    # Python aborts at its exit if this thread holds the lock of a buffered stdin.
+    for line in io.FileIO(sys.stdin.fileno(), closefd=False):
         try:
             answer = {"ok": True, "result": _answer(filesystem, injector, random, orjson.loads(line))}
         except Exception as error:  # report it to the driver, and keep the disk running

@@ -103,3 +103,15 @@ def test_every_way_to_sync_a_file_saves_it(tmp_path, saves):
         assert path.read_bytes() == (b"old" if saves is _by_nothing else b"new")
     finally:
         disk.close()
+
+
+def test_a_disk_ends_cleanly_while_it_waits_for_a_request(tmp_path):
+    disk = NodeDisk(tmp_path / "n1", "seed")
+    disk.open()
+    try:
+        disk.usage()
+        disk._process.terminate()
+        assert disk._process.wait(30) == 0
+    finally:
+        disk.close()
+    assert os.listdir(tmp_path) == ["n1"]
