@@ -268,10 +268,14 @@ def test_on_loopback_links_are_told_apart_by_who_dialled(tmp_path):
     process.terminate()
     assert process.wait(30) == 0
     counters = orjson.loads((tmp_path / "monitor.json").read_bytes())
-    rows = tshark(tmp_path / "packets.pcapng", "frame.interface_name", "tcp.srcport", "tcp.dstport", "tcp.len")
+    fields = ("frame.interface_name", "tcp.srcport", "tcp.dstport", "tcp.len", "tcp.seq", "ip.id")
+    rows = tshark(tmp_path / "packets.pcapng", *fields)
     dialled = {row[0] for row in rows if row[2] == "12380"}, {row[0] for row in rows if row[2] == "2380"}
     assert dialled == ({"n1->n2"}, {"n2->n1"})
-    assert sum(int(row[3]) for row in rows) == 20_000  # each byte once, both ways, both connections
+    data = [tuple(row[1:]) for row in rows if int(row[3])]
+    assert len(set(data)) == len(data)  # each packet once; what TCP sends again on a busy machine has another id
+    places = {(source, target, int(seq) + at) for source, target, size, seq, _ in data for at in range(int(size))}
+    assert len(places) == 20_000  # both ways, both connections
     assert counters["delayed"] > 0
     assert (counters["unknown_link"], counters["truncated"]) == (0, 0)
 
