@@ -19,6 +19,8 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
+
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.monitor.attach.chains import bridges, local_addresses, parse_hosts, plan, unreached, unseen
 from raftmon.monitor.attach.guardian import installed
@@ -122,8 +124,8 @@ def _serve(arguments: argparse.Namespace, hosts: tuple[MonitoredHost, ...], fold
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, lambda *_: process.stop())
     if any(host.address.startswith("127.") or host.address == "::1" for host in hosts):
-        with contextlib.suppress(OSError, ValueError):
-            mtu = int(Path("/sys/class/net/lo/mtu").read_text())
+        with contextlib.suppress(OSError, KeyError):
+            mtu = psutil.net_if_stats()["lo"].mtu  # /sys may be that of another network namespace
             if mtu > _LARGEST_MTU:  # the verdict would be unknown
                 cut = f"loopback's MTU is {mtu}, and packets over {_LARGEST_MTU} bytes reach the queue cut"
                 print(f"raftmon monitor: {cut}: run `ip link set lo mtu 1500` first", file=sys.stderr)

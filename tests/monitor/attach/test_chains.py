@@ -256,7 +256,7 @@ def test_without_record_nothing_stays_in_the_temporary_folder(tmp_path):
 
 
 @pytest.mark.net
-def test_on_loopback_links_are_told_apart_by_who_dialled(tmp_path):
+def test_on_loopback_links_are_told_apart_by_who_dialled(tmp_path, capfd):
     ip("link", "set", "lo", "mtu", "1500", "up")
     first, second = Node("127.0.0.1", 2380), Node("127.0.0.1", 12380)
     process = attached(tmp_path, "--queue", "5", "--node", "n1=127.0.0.1:2380", "--node", "n2=127.0.0.1:12380")
@@ -278,6 +278,7 @@ def test_on_loopback_links_are_told_apart_by_who_dialled(tmp_path):
     assert len(places) == 20_000  # both ways, both connections
     assert counters["delayed"] > 0
     assert (counters["unknown_link"], counters["truncated"]) == (0, 0)
+    assert "MTU" not in capfd.readouterr().err
 
 
 @pytest.mark.net
