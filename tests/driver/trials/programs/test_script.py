@@ -141,6 +141,15 @@ def test_a_script_on_real_servers_tells_right_data_from_wrong(
     assert (wrong.finished, wrong.shows) == (True, True), wrong.printed
 
 
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_a_script_of_nats_counts_a_stream_that_some_servers_do_not_hold(replicas: int) -> None:
+    shape = {"replicas": replicas, "max_msgs": -1, "max_msgs_per_subject": -1, "discard": "old", "copy": None}
+    publish = {"request": "publish", "arguments": {"subject": "a", "size": 0, "rollup": False}, "times": 3}
+    text = script_of(declared_api("nats"), program_of({"objects": [shape], "steps": [publish]}))
+    ran = run_script(text, resolve("nats").path)
+    assert (ran.finished, ran.shows, ran.printed.count("has {'A': 3}")) == (True, False, 3), ran.printed
+
+
 def test_a_script_of_etcd_shows_an_alarm_of_members_that_still_read() -> None:
     text = script_of(declared_api("etcd"), program_of({"steps": [{"fault": "wait"}]}))
     alarm = '{"action": "ACTIVATE", "memberID": 1, "alarm": "NOSPACE"}'
