@@ -20,14 +20,15 @@ from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused, range_end
 from raftmon.adapters.etcd.plain_grpc import CallFailed, PlainChannel
 from raftmon.setup.topology import Host
 
-_AGAIN_S, _ASK_S = 0.2, 3.0
-_POLL_S, _CATCH_UP_S = 0.05, 10.0
+ASK_S = 3.0
+"""Time limit of the search's own calls."""
+_AGAIN_S, _POLL_S, _CATCH_UP_S = 0.2, 0.05, 10.0
 _WATCH = "/etcdserverpb.Watch/Watch"
 
 
 def member_api(host: Host) -> contextlib.closing[EtcdApi]:
     """Return a member's API for the search's own calls. It has no streams."""
-    return contextlib.closing(EtcdApi(f"{host.address}:{CLIENT_PORT}", _ASK_S, PlainChannel))
+    return contextlib.closing(EtcdApi(f"{host.address}:{CLIENT_PORT}", ASK_S, PlainChannel))
 
 
 class _MemberWatch:

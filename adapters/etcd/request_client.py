@@ -9,13 +9,13 @@ from typing import Any
 import grpc
 from etcd3.etcdrpc import rpc_pb2
 
+from raftmon.adapters.etcd.adapter import CLIENT_PORT
 from raftmon.adapters.etcd.api import CHANNEL_OPTIONS, EtcdApi, EtcdRefused, range_end, watch_slowly
 from raftmon.adapters.etcd.plain_grpc import PlainChannel
 from raftmon.adapters.etcd.semantics import TO_THE_END
 from raftmon.search import NotDone
 from raftmon.setup.topology import Host
 
-_CLIENT_PORT = 2379
 _CONNECT_S = 1.0
 _REFUSED = ("INVALID_ARGUMENT", "NOT_FOUND", "OUT_OF_RANGE", "FAILED_PRECONDITION", "ALREADY_EXISTS")
 """The codes of documented refusals."""
@@ -52,7 +52,7 @@ class EtcdRequests(EtcdApi):
     """
 
     def __init__(self, host: Host, name: str, timeout_s: float, *, last: bool = False) -> None:
-        super().__init__(f"{host.address}:{_CLIENT_PORT}", timeout_s, PlainChannel)
+        super().__init__(f"{host.address}:{CLIENT_PORT}", timeout_s, PlainChannel)
         self._end = TO_THE_END.encode() if last else None
         self._prefix = f"{name}/".encode()
         self._calls = {

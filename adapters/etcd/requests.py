@@ -13,7 +13,7 @@ from random import Random
 from typing import Any
 
 from raftmon.adapters.api import ApiScript
-from raftmon.adapters.etcd.observer import EtcdObserver, member_api
+from raftmon.adapters.etcd.observer import ASK_S, EtcdObserver, member_api
 from raftmon.adapters.etcd.request_client import EtcdRequests
 from raftmon.adapters.etcd.semantics import MOST_EVENTS, ORDERS, TO_THE_END, changed, end_lease
 from raftmon.search import ANY, Api, ApiObject, RequestKind
@@ -86,8 +86,8 @@ SCRIPT = ApiScript(
 )
 
 
-_REQUEST_S, _ASK_S, _DEFRAGMENT_S = 1.5, 3.0, 20.0
-"""Time limits: of a program's requests, which are sent during faults, of the search's own, and of ``defragment``."""
+_REQUEST_S, _DEFRAGMENT_S = 1.5, 20.0
+"""Time limits: of a program's requests, which are sent during faults, and of ``defragment``."""
 _KEYS = ["a", "a", "b", "c"]
 _RANGES = [["a", ""], ["a", ""], ["b", ""], ["a", "c"], ["a", "z"]]
 _EVERYTHING = ["a", "z"]
@@ -219,7 +219,7 @@ class EtcdDeclaration(Api):
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
         """Return the keys and the revision of one member, without asking the others."""
         found = {}
-        with contextlib.closing(EtcdRequests(host, "", _ASK_S)) as client:
+        with contextlib.closing(EtcdRequests(host, "", ASK_S)) as client:
             for name in names:
                 client.turn_to(name)
                 revision, pairs = client.own(_EVERYTHING)
