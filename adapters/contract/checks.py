@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from raftmon.adapters.base import Client, Definite
-from raftmon.adapters.contract.cluster import RELAY, Broken, Context, Skipped, expect
+from raftmon.adapters.contract.cluster import RELAY, Broken, Context, ContractCluster, Skipped, expect
 from raftmon.adapters.contract.operations import (
     OPERATION_CHECKS,
     acknowledged_writes_survive_a_restart,
@@ -343,6 +343,11 @@ class CheckResult:
         return f"{word}  {self.promise}" + (f"\n         {self.sentence}" if self.sentence else "")
 
 
+def _with_deaths(context: Context, sentence: str) -> str:
+    """Name the nodes that ended by themselves, as the system and not the adapter is then the likely cause."""
+    return "; ".join((sentence, *(context.cluster.deaths() if isinstance(context.cluster, ContractCluster) else ())))
+
+
 def run_contract(
     context: Context, on_result: Callable[[CheckResult], None] = lambda _: None, checks: Sequence[Check] = CHECKS
 ) -> list[CheckResult]:
@@ -357,9 +362,9 @@ def run_contract(
         except Skipped as reason:
             result = CheckResult(name, promise, None, str(reason))
         except Broken as broken:
-            result = CheckResult(name, promise, False, str(broken))
+            result = CheckResult(name, promise, False, _with_deaths(context, str(broken)))
         except Exception as error:
-            result = CheckResult(name, promise, False, with_place(error))
+            result = CheckResult(name, promise, False, _with_deaths(context, with_place(error)))
         results.append(result)
         on_result(result)
     return results

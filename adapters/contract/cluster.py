@@ -6,6 +6,7 @@ import contextlib
 import errno
 import functools
 import shutil
+import signal
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -85,6 +86,14 @@ class ContractCluster:
         self._processes[node.name].wait_ready(
             lambda: self._readiness.ask(node, 1.0), self._start_timeout_s, advice=lambda: self._readiness.advice(node)
         )
+
+    def deaths(self) -> list[str]:
+        """Return a sentence about each node that ended by itself and is down."""
+        return [
+            f"{name} ended by itself with exit code {process.exit_codes[-1]}: {process.last_word()}"
+            for name, process in self._processes.items()
+            if not process.alive and process.exit_codes[-1:] not in ([], [-signal.SIGKILL])
+        ]
 
     def kill(self, node: Host) -> None:
         """Send SIGKILL, and return when the node is dead."""

@@ -18,7 +18,7 @@ from raftmon.adapters.capabilities import (
     Snapshot,
     capability,
 )
-from raftmon.adapters.contract.cluster import Broken, Context, Skipped, expect
+from raftmon.adapters.contract.cluster import SERVES_S, Broken, Context, Skipped, expect
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.readiness import Readiness
 from raftmon.setup.topology import Host
@@ -224,7 +224,7 @@ def _repeated(call: Callable[[], Any], within_s: float, waits_for: type[Exceptio
 def _acknowledged_write(client: Client, key: str, value: Any, timeout_s: float) -> None:
     """Write until it is acknowledged. After a fault, the outcome may be unknown before the cluster serves again."""
     try:
-        _repeated(lambda: client.write(key, value), RECOVERY_S + timeout_s)
+        _repeated(lambda: client.write(key, value), SERVES_S + timeout_s)
     except Exception as error:
         raise Broken(f"a healed cluster acknowledged no write: {type(error).__name__}: {error}") from error
 
@@ -288,10 +288,14 @@ def acknowledged_writes_survive_a_restart(context: Context) -> None:
         try:
             found = _repeated(lambda: client.read("contract-kept"), RECOVERY_S + context.timeout_s)
         except Exception as error:
-            if not isinstance(error, Definite) or node in context.serving():
-                raise Broken(f"a client did not find its restarted node again: {error}") from error
-            with context.client() as witness:  # the node is no longer the leader, and refuses reads
-                found = witness.read("contract-kept")
+            if isinstance(error, Definite) and node not in context.serving():
+                with context.client() as witness:  # the node is no longer the leader, and refuses reads
+                    found = _repeated(lambda: witness.read("contract-kept"), SERVES_S)
+            else:
+                try:  # the restart may have begun a long election
+                    found = _repeated(lambda: client.read("contract-kept"), SERVES_S)
+                except Exception as last:
+                    raise Broken(f"a client did not find its restarted node again: {last}") from last
         expect(found, "kept", "a read after the node was killed and restarted")
 
 

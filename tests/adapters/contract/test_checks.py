@@ -9,7 +9,7 @@ import pytest
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.contract import CHECKS, Broken, Context, run_contract
 from raftmon.adapters.contract.checks import dead_or_stopped_node_fails_in_time
-from raftmon.adapters.contract.operations import OPERATION_CHECKS
+from raftmon.adapters.contract.operations import OPERATION_CHECKS, acknowledged_writes_survive_a_restart
 from raftmon.adapters.memory.adapter import MemoryAdapter
 from raftmon.setup.topology import Topology
 
@@ -155,6 +155,52 @@ def test_one_unknown_answer_after_a_fault_breaks_no_promise():
     cluster = SimpleNamespace(topology=Topology.star(3), kill=harm, start=heal, pause=harm, resume=heal)
     dead_or_stopped_node_fails_in_time(Context(cluster, adapter, 1.0))
     assert adapter.up
+
+
+class Electing(MemoryAdapter):
+    """Honest, and refuses everything for some seconds of its own clock after each restart."""
+
+    nodes_needed = True
+
+    def __init__(self, election_s):
+        super().__init__({"latency_ms": 0})
+        self.election_s, self.elected_s, self.now_s = election_s, 0.0, 0.0
+
+    def monotonic(self):
+        return self.now_s
+
+    def sleep(self, seconds):
+        self.now_s += seconds
+
+    def restart(self, _node):
+        self.elected_s = self.now_s + self.election_s
+
+    def ready(self, *_):
+        return self.now_s >= self.elected_s
+
+    def connect(self, node, timeout_s):
+        honest = super().connect(node, timeout_s)
+
+        def call(verb, *given):
+            if not self.ready():  # A write that waits for the quorum times out, so the node seems to accept writes.
+                raise (Indefinite if verb == "write" else Definite)("Quorum not available")
+            return getattr(honest, verb)(*given)
+
+        verbs = {verb: functools.partial(call, verb) for verb in ("read", "write", "cas")}
+        return SimpleNamespace(**verbs, close=honest.close)
+
+
+@pytest.mark.parametrize("check", [acknowledged_writes_survive_a_restart, dead_or_stopped_node_fails_in_time])
+@pytest.mark.parametrize(("election_s", "kept"), [(12.0, True), (1000.0, False)])
+def test_a_long_election_breaks_no_promise_and_an_endless_one_does(check, election_s, kept, monkeypatch):
+    """A split vote costs antietcd up to 12 s."""
+    adapter = Electing(election_s)
+    for module in ("operations", "cluster"):
+        monkeypatch.setattr(f"raftmon.adapters.contract.{module}.time", adapter)
+    done = dict.fromkeys(("kill", "start", "pause", "resume"), adapter.restart)
+    cluster = SimpleNamespace(topology=Topology.star(3), **done)
+    (result,) = run_contract(Context(cluster, adapter, 1.0), checks=[check])
+    assert result.kept is kept, result
 
 
 class Led(MemoryAdapter):

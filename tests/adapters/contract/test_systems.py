@@ -3,9 +3,10 @@
 import shutil
 from pathlib import Path
 
+import psutil
 import pytest
 
-from raftmon.adapters.contract import CHECKS, Context, LoopbackCluster, run_contract
+from raftmon.adapters.contract import CHECKS, Broken, Context, LoopbackCluster, run_contract
 from raftmon.adapters.contract.operations import (
     OPERATION_CHECKS,
     dead_or_stopped_node_fails_in_time,
@@ -14,9 +15,12 @@ from raftmon.adapters.contract.operations import (
 from raftmon.adapters.systems import SYSTEMS, system
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.servers import resolve
+from raftmon.setup.waiting import until
 
 VERSIONS = {"etcd": ("etcd@3.4.23", "etcd@3.5.1"), "ovsdb": ("ovsdb@3.1.0",)}
 """The servers to test, of systems that are not tested on the default one."""
+OPTIONS = {"antietcd": {"use_locks": False}}
+"""With its locks, a change of leader can end a node of antietcd (the known bug ``antietcd-locks``)."""
 WITHOUT = {"memory", "nothing", "rabbitmq"}
 """Systems that the contract is not about: two have no nodes, and RabbitMQ has queues only."""
 
@@ -71,7 +75,7 @@ def broken_promises(results, known=frozenset()):
 def test_the_system_keeps_every_promise(name, server, tmp_path):
     if name == "antietcd" and shutil.which("npm") is None:
         pytest.skip("npm is not installed")
-    adapter = system(name, {"server": str(resolve(server).path)} if server else {})
+    adapter = system(name, OPTIONS.get(name, {}) | ({"server": str(resolve(server).path)} if server else {}))
     known = KNOWN.get(name, frozenset())
     assert broken_promises(contract(adapter, tmp_path), known) == []
 
@@ -84,6 +88,23 @@ def test_the_example_of_the_guide_keeps_every_promise(tmp_path):
     adapter = system(str(EXAMPLE))
     results = contract(adapter, tmp_path)
     assert broken_promises(results) == []
+
+
+@pytest.mark.net
+def test_a_broken_promise_names_a_node_that_ended_by_itself(tmp_path):
+    def fails(_context):
+        raise Broken("no write")
+
+    adapter = system(str(EXAMPLE))
+    with LoopbackCluster(adapter, 3, tmp_path) as cluster:
+        cluster.kill(cluster.topology.nodes[1])
+        last = cluster.topology.nodes[2].address
+        (server,) = (one for one in psutil.Process().children() if last in one.cmdline())
+        server.terminate()
+        assert until(cluster.deaths, 30.0)
+        (result,) = run_contract(Context(cluster, adapter, 1.0), checks=[fails])
+    assert result.sentence.startswith("no write; n3 ended by itself with exit code -15: ")
+    assert "n2" not in result.sentence
 
 
 def test_a_new_system_takes_less_than_sixty_lines():
