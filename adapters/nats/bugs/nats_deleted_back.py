@@ -29,6 +29,8 @@ _FULL = {**PROGRAM, "objects": [{**_STREAM, "max_msgs": 30, "max_msgs_per_subjec
 _HISTORY = {**PROGRAM, "objects": [{**_STREAM, "max_msgs_per_subject": 10}]}
 _ROLLUP = {**_PUBLISH, "arguments": {"subject": "a", "size": 0, "rollup": True}}
 _RAISED = {"request": "update", "arguments": {"limit": "max_msgs_per_subject", "value": 50}}
+_SINGLE = {**PROGRAM, "objects": [{**_STREAM, "replicas": 1, "max_msgs_per_subject": 4}]}
+_FIVE, _PURGE = {**_PUBLISH, "times": 5}, {"request": "purge", "arguments": {"subject": None, "keep": 3}}
 VARIANTS = [
     *(
         ({**_FULL, "steps": [_PUBLISHED, one, _CRASH]}, {**_FULL, "steps": [_PUBLISHED, _CRASH]})
@@ -36,5 +38,6 @@ VARIANTS = [
     ),
     ({**PROGRAM, "steps": [_OTHER, _PUBLISH, _PUBLISH, _RAISED, _CRASH]}, CONTROL),
     ({**_HISTORY, "steps": [_PUBLISHED, _ROLLUP, _CRASH]}, {**_HISTORY, "steps": [_PUBLISHED, _CRASH]}),
+    ({**_SINGLE, "steps": [_FIVE, _PURGE, _CRASH]}, {**_SINGLE, "steps": [_FIVE, _CRASH]}),
 ]
-"""By either limit, which removed messages before a delete or a rollup of the others; and by a raised limit."""
+"""By either limit, which removed messages before a delete, rollup or purge of others; and by a raised limit."""
