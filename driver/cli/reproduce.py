@@ -111,7 +111,7 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.report is not None:
         say(f"running the script of {arguments.report}")
         ran = report_scenario(arguments.report, *found[0])
-        say(f"the report is in {arguments.report}{'' if ran.shows else ': its script did not show the bug'}")
+        say(f"the report is in {arguments.report}{'' if ran.shows else f': its script {ran.outcome}'}")
     if arguments.json:
         rows = [result.to_json() for _, result in found]
         print_json(rows[0] if len(rows) == 1 else rows)

@@ -169,7 +169,7 @@ class ProgramSearch:
         except InputError as error:
             self.found[-1]["report"] = f"none: {error}"
         else:
-            self.found[-1]["report"] = f"{target}{'' if ran.shows else ' (its script did not show the finding)'}"
+            self.found[-1]["report"] = f"{target}{'' if ran.shows else f' (its script {ran.outcome})'}"
 
 
 def _free(wanted: Path) -> Path:

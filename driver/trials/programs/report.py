@@ -77,6 +77,13 @@ class RanScript(NamedTuple):
     shows: bool
     finished: bool
 
+    @property
+    def outcome(self) -> str:
+        """What the script did, as the predicate of a sentence."""
+        if not self.finished:
+            return "failed before it had a result"
+        return "showed the fault" if self.shows else "did not show the fault this time, which may be a race"
+
 
 def script_of(api: Api, program: Program, first: int = 1, options: Mapping[str, Any] | None = None) -> str:
     """Return the script of a short program whose objects are equal. ``first`` is the server that acts as the leader.
@@ -237,7 +244,6 @@ def write_report(target: Path, loaded: Loaded, version: str, rates: Mapping[str,
     package, places = api.script.client_package, [*sys.path, str(server.path.parent / CLIENTS)]
     installed = next(iter(importlib.metadata.distributions(name=package, path=places)), None)
     client = f"{package} of the same release" if installed is None else f"{package} {installed.version}"
-    shown = "" if ran.shows else " It did not show the fault this time, so it may be a race."
     expected = f"{scenario.promise} {scenario.promise_source}".strip()
     lines = [
         f"# {scenario.title[0].upper()}{scenario.title[1:]} ({server.system} {server.version})", "",
@@ -247,8 +253,8 @@ def write_report(target: Path, loaded: Loaded, version: str, rates: Mapping[str,
         "### Server and client version", "", "| server | shows it |", "|---|---|",
         *(f"| {name} | {rate} |" for name, rate in rates.items()), "", f"Client: {client}.", "",
         "### Host environment", "", f"{platform.system()} {platform.machine()}, all servers on one machine.", "",
-        "### Steps to reproduce", "", "```python", ran.text.rstrip(), "```", "", f"It prints:{shown}", "", "```text",
-        ran.printed, "```", "",
+        "### Steps to reproduce", "", "```python", ran.text.rstrip(), "```", "",
+        f"The script {ran.outcome}. It printed:", "", "```text", ran.printed, "```", "",
     ]  # fmt: skip
     if "CONTROL" in data:
         control = program_of(data["CONTROL"], api.requests)
