@@ -182,7 +182,7 @@ class EtcdDeclaration(Api):
     patience_s = 4.0
     separate = False  # members share one revision
     reused = False  # and one history, with its compactions
-    clusters = 7
+    clusters = 8
     in_memory = False  # its log reserves 64 MB, which costs nothing only on a disk
     script = SCRIPT
 
