@@ -35,8 +35,7 @@ KEPT = Path(__file__).with_name("searched_programs.jsonl")
 class Goal(NamedTuple):
     """``least`` of so many seeds find something within ``minutes``, or this bug. If ``least`` is 0, none may.
 
-    The searches run at least ``per_minute`` programs while no finding is repeated or shortened. That takes up to half
-    of the clusters, for as long as the server's bugs need. The table also has the rate of the whole time.
+    The searches run at least ``per_minute`` programs.
     """
 
     server: str
@@ -106,7 +105,6 @@ def searched(server: str, seed: int, minutes: float, shrink: float, bugs: Collec
     ]  # fmt: skip
     return {
         "server": server, "seed": seed, "minutes": minutes, "shrink": shrink, "programs": result["programs"],
-        "unshared": [result["unshared_programs"], result["unshared_seconds"]],
         "found": rows, "vanished": len(result["vanished"]), "failed": result["failed"],
         "took_s": round(time.monotonic() - began), "commit": commit, "processors": os.cpu_count(),
     }  # fmt: skip
@@ -128,17 +126,6 @@ def false_alarms(rows: Sequence[Mapping[str, Any]]) -> tuple[str, bool]:
     ), good
 
 
-def _speed(rows: Sequence[Mapping[str, Any]], goal: Goal) -> tuple[str, bool]:
-    """Return a clause about the programs per minute, and whether they are enough in at least half of the time."""
-    minutes = goal.minutes * len(rows)
-    programs, seconds = map(sum, zip(*(row["unshared"] for row in rows), strict=True))
-    per_minute = programs / max(seconds, 1) * 60
-    return (
-        f" ({sum(row['programs'] for row in rows) / minutes:.0f} per minute; {per_minute:.0f} in the "
-        f"{seconds / 60:.1f} min without a finding to confirm, wanted: {goal.per_minute})"
-    ), per_minute >= goal.per_minute and seconds / 60 >= minutes / 2
-
-
 def table(rows: Sequence[Mapping[str, Any]], goals: Sequence[Goal]) -> tuple[list[str], bool]:
     """Return a line for each goal, and whether all are reached. A goal without enough searches is not."""
     lines, reached = [], True
@@ -149,8 +136,9 @@ def table(rows: Sequence[Mapping[str, Any]], goals: Sequence[Goal]) -> tuple[lis
         hits = [after_s for after_s in first if after_s is not None and after_s <= goal.minutes * 60]
         good = len(hits) >= goal.least if goal.least else not hits and len(mine) == goal.seeds
         programs = sum(row["programs"] for row in mine)
-        speed, fast = _speed(mine, goal) if goal.per_minute and mine else ("", True)
-        good = good and fast
+        per_minute = programs / (goal.minutes * max(1, len(mine)))
+        good = good and per_minute >= goal.per_minute
+        speed = f" ({per_minute:.0f} per minute; wanted: {goal.per_minute})" if goal.per_minute else ""
         reached = reached and good
         steps = [min(one["steps"] for one in ours) for ours in found if ours]
         known = sorted({one["known"] or "new" for ours in found for one in ours})

@@ -6,8 +6,7 @@ from tests.bench.programs import Goal, false_alarms, table
 
 
 def row(programs, *found, server="etcd@3.7.4", seed=1):
-    counts = {"programs": programs, "unshared": [programs, 600], "vanished": 0}
-    return {"server": server, "seed": seed, "found": list(found), **counts}
+    return {"server": server, "seed": seed, "programs": programs, "found": list(found), "vanished": 0}
 
 
 def finding(known=None, kind="nodes differ", after_s=10):
@@ -34,13 +33,6 @@ def test_false_alarms_are_counted_on_enough_programs_of_the_newest_releases(rows
 )
 def test_a_goal_without_findings_needs_its_speed_and_allows_known_bugs(rows, reached):
     assert table(rows, [Goal("etcd@3.7.4", 10, 0, 1, per_minute=100)])[1] is reached
-
-
-@pytest.mark.parametrize(("unshared", "reached"), [([500, 300], True), ([499, 300], False), ([700, 299], False)])
-def test_the_speed_is_that_of_the_time_without_confirmations_if_this_is_half_of_it(unshared, reached):
-    lines, good = table([{**row(800), "unshared": unshared}], [Goal("etcd@3.7.4", 10, 0, 1, per_minute=100)])
-    assert good is reached
-    assert "(80 per minute; " in lines[0]
 
 
 @pytest.mark.parametrize(("second", "reached"), [(finding("b", after_s=60), True), (finding("b", after_s=61), False),

@@ -64,14 +64,11 @@ class SearchedPrograms:
 
     ``again`` counts the findings with the cause of an earlier one, or like several that wait. ``vanished`` are findings
     that did not show again, ``unconfirmed`` those for which no time was left, and ``failed`` failures of raftmon
-    itself, as one line each. The model could check ``judged`` of ``objects`` to the end. ``unshared_programs``
-    ended in those ``unshared_seconds`` in which no finding took clusters away.
+    itself, as one line each. The model could check ``judged`` of ``objects`` to the end.
     """
 
     programs: int = 0
     seconds: float = 0.0
-    unshared_programs: int = 0
-    unshared_seconds: float = 0.0
     objects: int = 0
     judged: int = 0
     again: int = 0
@@ -130,7 +127,6 @@ class ProgramSearcher:
     _end: float = 0.0
     _reported: float = 0.0
     _lanes: int = 0
-    _shared: bool = False  # whether a finding has had clusters since the last program ended
     over: bool = False
     _waiting: list[_Seen] = field(default_factory=list)
     _busy: list[_Seen] = field(default_factory=list)
@@ -234,11 +230,7 @@ class ProgramSearcher:
                 result.programs += 1
                 result.objects += played.objects
                 result.judged += played.judged
-                last_s, result.seconds = result.seconds, round(now - self._began, 1)
-                if not self._shared:
-                    result.unshared_programs += 1
-                    result.unshared_seconds = round(result.unshared_seconds + result.seconds - last_s, 1)
-                self._shared = bool(self._busy)
+                result.seconds = round(now - self._began, 1)
             if played.wrong:  # a repeat might have time for the skipped steps, and these could hide the finding
                 begun = (step for at, step in enumerate(program.steps) if at not in played.skipped)
                 program = replace(program, steps=tuple(begun))
@@ -323,7 +315,6 @@ class ProgramSearcher:
             seen = self._taken(fitting())
             if seen is not None:
                 self._busy.append(seen)
-                self._shared = True
                 self._signs[seen.wrong.sign] += 1
             return seen
 

@@ -39,7 +39,6 @@ def test_a_right_cluster_gives_no_finding(tmp_path: Path) -> None:
     assert (result.found, result.vanished, result.failed) == ([], [], [])
     assert result.programs > 5
     assert result.judged == result.objects
-    assert (result.unshared_programs, result.unshared_seconds) == (result.programs, result.seconds)
 
 
 def test_a_loss_is_found_made_short_and_has_a_control(tmp_path: Path) -> None:
@@ -51,32 +50,6 @@ def test_a_loss_is_found_made_short_and_has_a_control(tmp_path: Path) -> None:
     assert first.without.startswith("delete")
     assert len(searcher.result.found) == 1  # the others have the same cause
     assert first.steps_before > 3
-
-
-def test_the_time_of_a_confirmation_is_not_unshared(tmp_path, monkeypatch) -> None:
-    players, now = LossyPlayers(tmp_path), [0.0]
-    players.clusters = 1
-
-    def play(*_: object) -> PlayedProgram:
-        now[0] += 1
-        return PlayedProgram([Wrong(FindingKind.LOST, "a key")] if now[0] == 3 else [])
-
-    def confirm(*_: object) -> Confirmation:
-        now[0] += 20
-        return Confirmation.REPORTED
-
-    def drawn(self, *arguments):
-        until(lambda: not (self._waiting or self._busy), 30, 0.001)
-        return draw(self, *arguments)
-
-    draw = ProgramSearcher._drawn
-    monkeypatch.setattr(ProgramSearcher, "_drawn", drawn)
-    monkeypatch.setattr(Confirmer, "confirm", confirm)
-    monkeypatch.setattr(players, "play", play)
-    api = LossyApi(LossyCluster(tmp_path))
-    result = ProgramSearcher(api, players, 1, lambda _: None, print, 60, tmp_path, clock=lambda: now[0]).search(30)
-    assert (result.programs, result.seconds) == (10, 30)
-    assert (result.unshared_programs, result.unshared_seconds) == (9, 9)
 
 
 def test_a_found_program_is_made_shorter_later(tmp_path: Path) -> None:
