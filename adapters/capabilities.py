@@ -360,7 +360,8 @@ class Taken(NamedTuple):
 class Queues(Protocol):
     """Capability: first-in, first-out queues.
 
-    A client of a system that may deliver a value again without marking it has ``marks_redelivery = False``.
+    A client of a system that may deliver a value again without marking it has ``marks_redelivery = False``. Its
+    ``dequeue`` raises Indefinite if a request gets no response, since the first delivery of a value may be lost.
     """
 
     def enqueue(self, queue: str, value: Any) -> None:

@@ -126,7 +126,7 @@ class NatsClient:
         self._publish(queue, value, "workqueue")
 
     def dequeue(self, queue: str, at_most_once: bool = False) -> Taken | None:
-        """See ``Queues``. Raises Definite if none arrives in time. Messages stay until they are acknowledged."""
+        """See ``Queues``. Raises Indefinite without a response: a message may be on its way, and then returns late."""
         if at_most_once:
             raise Definite("a work queue of JetStream needs acknowledgements: leave out --workload-option ack=auto")
         self._declare(queue, "workqueue")
@@ -137,7 +137,7 @@ class NatsClient:
                 message = next(wire.pull(queue, _CONSUMER, 1, deadline), None)
             except (OSError, ValueError) as error:
                 self.close()
-                raise Definite(f"{type(error).__name__}: {error}") from error
+                raise Indefinite(f"{type(error).__name__}: {error}") from error
             if message is not None and message.reply is not None:
                 try:
                     list(wire.responses([wire.send(message.reply, b"+ACK")], self._timeout_s / 2))

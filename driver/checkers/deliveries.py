@@ -7,13 +7,15 @@ Both check ``enqueue``, ``dequeue`` and ``drain`` with unique values, in O(n log
 - *unexpected*, *too-early* (before its enqueue began), *recovered* (harmless: the enqueue's outcome was unknown).
 - *duplicate*: a value was delivered twice although at most once was promised (``at_most_once``), or without being
   marked as *redelivered* (harmless) by the broker, unless it does not promise such marks (``unmarked``).
-- *order*: b was first delivered before a, although a's enqueue had returned before b's began.
+- *order*: b was first delivered before a, although a's enqueue had returned before b's began. An ``unmarked`` a may
+  be a redelivery, so each earlier dequeue of unknown outcome accounts for one such value.
 
 Sources: Jepsen's ``total-queue``; AMQP 0-9-1 on ``redelivered`` and on order (4.7, "Message Ordering Guarantees").
 """
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from typing import Any
 
 from raftmon.driver.checkers.base import Result
@@ -22,6 +24,8 @@ from raftmon.driver.checkers.queues import by_value, expand_drains
 from raftmon.driver.checkers.sweep import with_highest_before
 from raftmon.driver.histories.model import History
 from raftmon.driver.histories.operation import Operation
+
+_Row = tuple[Operation, Operation]  # the enqueue of a value, and its first delivery
 
 
 def _told(operation: Operation, name: str) -> bool:
@@ -121,20 +125,48 @@ class DeliveryOrder:
                 if put.ok
             ]
             compared += len(rows)
-            # For each b: of all values whose enqueue returned before b's began, the one that was delivered last.
-            swept = with_highest_before(
-                *(rows, rows, lambda row: row[0].call_ns, lambda row: row[0].end_ns),
-                lambda row: (row[1].call_ns, _place(row[1])),
-            )
-            for (put, taken), last in swept:
-                if last is not None and _before(taken, last[1]):
-                    sentence = (
-                        f"{put.value!r} was delivered before {last[0].value!r}, though {last[0].value!r} had been "
-                        f"acknowledged before {put.value!r} was sent"
-                    )
-                    found.add("order", sentence, [put, last[0], taken, last[1]], key=key)
+            for (put, taken), last in _unexplained(rows, operations):
+                sentence = (
+                    f"{put.value!r} was delivered before {last[0].value!r}, though {last[0].value!r} had been "
+                    f"acknowledged before {put.value!r} was sent"
+                )
+                found.add("order", sentence, [put, last[0], taken, last[1]], key=key)
         good = f"{compared} values were delivered in the order in which they were enqueued"
         return found.result(self.name, good=good, details={"compared": compared})
+
+
+def _unexplained(rows: list[_Row], operations: list[Operation]) -> list[tuple[_Row, _Row]]:
+    """Return the pairs of ``_overtaking``, without the unmarked values that a lost response can explain."""
+    lost_ns = sorted(one.call_ns for one in operations if _lost_response(one))
+    suspects = rows
+    while True:
+        pairs = _overtaking(rows, suspects)
+        overtaken_ns: dict[int, int] = {}
+        for (_, taken), late in pairs:
+            if _told(late[1], "unmarked"):
+                overtaken_ns[id(late)] = min(taken.end_ns, overtaken_ns.get(id(late), taken.end_ns))
+        explained = set()
+        for identity, at_ns in overtaken_ns.items():
+            if earlier := bisect_right(lost_ns, at_ns):
+                del lost_ns[earlier - 1]  # the latest one, as the others can explain more
+                explained.add(identity)
+        if not explained:
+            return pairs
+        suspects = [row for row in suspects if id(row) not in explained]
+
+
+def _lost_response(one: Operation) -> bool:
+    """Whether the broker may have sent a value that the client did not get. An error ends an incomplete drain."""
+    return one.f in ("dequeue", "drain") and (one.indefinite or not (one.extra or {}).get("whole", True))
+
+
+def _overtaking(rows: list[_Row], suspects: list[_Row]) -> list[tuple[_Row, _Row]]:
+    """Return each value that overtook suspects, with the suspect that was delivered last."""
+    swept = with_highest_before(
+        *(rows, suspects, lambda row: row[0].call_ns, lambda row: row[0].end_ns),
+        lambda row: (row[1].call_ns, _place(row[1])),
+    )
+    return [(row, last) for row, last in swept if last is not None and _before(row[1], last[1])]
 
 
 def _before(one: Operation, other: Operation) -> bool:

@@ -1,13 +1,14 @@
 """JetStream's work queues and streams, on one real server."""
 
 import os
+import signal
 import subprocess
 import time
 from pathlib import Path
 
 import pytest
 
-from raftmon.adapters.base import Definite
+from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Taken
 from raftmon.adapters.nats.adapter import CLIENT_PORT
 from raftmon.adapters.nats.client import NatsClient
@@ -27,6 +28,8 @@ def clients(tmp_path: Path):
     def client(timeout_s: float = 20.0) -> NatsClient:
         made.append(NatsClient(host, timeout_s))
         return made[-1]
+
+    client.server = process
 
     def bucket() -> bool:
         client(5.0).make_bucket(1)
@@ -57,9 +60,19 @@ def test_a_message_that_nobody_acknowledged_comes_again_and_is_no_empty_queue(cl
     dies.enqueue("q0", 1)
     dies._connected().send("$JS.API.CONSUMER.MSG.NEXT.q0.takers", b"1")
     assert dies._connected().next(time.monotonic() + 5.0).body == b"1"
-    with pytest.raises(Definite):
+    with pytest.raises((Definite, Indefinite)):
         clients(0.5).dequeue("q0")
     assert other.dequeue("q0") == Taken(1, True)
+
+
+@pytest.mark.servers
+def test_a_dequeue_without_a_response_has_an_unknown_outcome(clients) -> None:
+    client = clients(2.0)
+    client.enqueue("q0", 1)
+    clients.server.send_signal(signal.SIGSTOP)
+    os.waitpid(clients.server.pid, os.WUNTRACED)
+    with pytest.raises(Indefinite):
+        client.dequeue("q0")
 
 
 @pytest.mark.servers

@@ -158,3 +158,38 @@ def test_a_broker_need_not_mark_what_it_does_not_promise_to_mark() -> None:
     assert anomalies(Story().put(1).take(1).take(1).total()) == {"duplicate"}
     again = Story().put(1).take(1, unmarked=True).drain(1, unmarked=True).total()
     assert (again.valid, anomalies(again)) == (Valid.YES, {"redelivered"})
+
+
+def late(lost: str, *order: int, **marks: Any) -> Valid:
+    """Judge the order of the values 1 to 4. A dequeue with the outcome ``lost`` stands where ``order`` has 0."""
+    story = Story().put(1).put(2).put(3).put(4)
+    for value in order:
+        story.take(value, **marks) if value else story.add("dequeue", None, lost)
+    return story.order().valid
+
+
+@pytest.mark.parametrize(
+    ("order", "valid"),
+    [
+        ((0, 2, 3, 4, 1), Valid.YES),
+        ((2, 3, 4, 1), Valid.NO),
+        ((2, 0, 3, 4, 1), Valid.NO),  # 2 came before the response was lost
+        ((0, 3, 4, 1, 2), Valid.NO),  # one response holds one value
+        ((0, 0, 3, 4, 1, 2), Valid.YES),
+        ((0, 2, 0, 4, 1, 3), Valid.YES),
+        ((0, 3, 0, 4, 2, 1), Valid.NO),
+    ],
+)
+def test_a_lost_response_explains_one_late_value_that_is_unmarked(order: tuple[int, ...], valid: Valid) -> None:
+    assert late("info", *order, unmarked=True) is valid
+
+
+def test_a_refusal_or_a_broker_that_marks_explains_no_late_value() -> None:
+    assert late("fail", 0, 2, 1, unmarked=True) is Valid.NO
+    assert late("info", 0, 2, 1) is Valid.NO
+
+
+@pytest.mark.parametrize(("whole", "valid"), [(False, Valid.YES), (True, Valid.NO)])
+def test_a_drain_that_broke_off_may_have_lost_a_response(whole: bool, valid: Valid) -> None:
+    story = Story().put(1).put(2).put(3).drain(1, whole=whole, unmarked=True).drain(3, 2, unmarked=True)
+    assert story.order().valid is valid
