@@ -39,6 +39,13 @@ class NotDone(Exception):
     """The request certainly had no effect, and its refusal says nothing about the object: it may be sent again."""
 
 
+class Overtaken(Exception):
+    """In ``ask_many``, a request got no response, but a later one did. The model stops checking the object.
+
+    After any other error, the model assumes that the requests without a response take effect in order, without a gap.
+    """
+
+
 @dataclass(frozen=True, slots=True)
 class RequestKind:
     """A kind of request.

@@ -2,6 +2,28 @@
 
 from __future__ import annotations
 
-from raftmon.adapters.api import ANY, Api, ApiClient, ApiObject, Call, NotDone, Observer, RequestKind, waits_until
+from raftmon.adapters.api import (
+    ANY,
+    Api,
+    ApiClient,
+    ApiObject,
+    Call,
+    NotDone,
+    Observer,
+    Overtaken,
+    RequestKind,
+    waits_until,
+)
 
-__all__ = ["ANY", "Api", "ApiClient", "ApiObject", "Call", "NotDone", "Observer", "RequestKind", "waits_until"]
+__all__ = [
+    "ANY",
+    "Api",
+    "ApiClient",
+    "ApiObject",
+    "Call",
+    "NotDone",
+    "Observer",
+    "Overtaken",
+    "RequestKind",
+    "waits_until",
+]

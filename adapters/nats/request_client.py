@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from raftmon.search import Call, NotDone
+from raftmon.search import Call, NotDone, Overtaken
 from raftmon.setup.topology import Host
 
 CLIENT_PORT = 4222
@@ -61,6 +61,7 @@ class NatsConnection:
         self.socket = socket.create_connection((host.address, CLIENT_PORT), _CONNECT_S)
         self.socket.settimeout(timeout_s)
         self._timeout_s, self._count = timeout_s, 0
+        self.early: dict[int, NatsMessage] = {}
         self._file = self.socket.makefile("rb")
         self._inbox = f"_INBOX.{time.monotonic_ns()}{id(self)}"
         try:
@@ -123,8 +124,9 @@ class NatsConnection:
                 return NatsMessage(int(last) if last.isdigit() else 0, reply, data[:cut].decode(), data[cut:])
 
     def responses(self, numbers: Sequence[int], timeout_s: float | None = None) -> Iterator[NatsMessage]:
-        """Yield the responses to requests in the order of the numbers."""
-        until, there = time.monotonic() + (timeout_s or self._timeout_s), dict[int, NatsMessage]()
+        """Yield the responses to requests in the order of the numbers. ``early`` has those that wait for their turn."""
+        until = time.monotonic() + (timeout_s or self._timeout_s)
+        there = self.early = {}
         for number in numbers:
             while number not in there:
                 message = self.next(until)
@@ -199,14 +201,19 @@ class NatsRequests:
             for call in calls:
                 yield from self.ask_many([call])
         else:
-            numbers = [self._send(arguments) for _, arguments in calls]
+            yield from self._published([self._send(arguments) for _, arguments in calls])
+
+    def _published(self, numbers: Sequence[int]) -> Iterator[Any]:
+        """Yield the responses to messages. During an election, a stream may drop one and store those that follow."""
+        try:
             for message in self.wire.responses(numbers):
-                if message.untaken:
-                    if len(calls) == 1:
-                        raise NotDone("no server takes messages of the stream")
-                    yield ["no", 503]
-                else:
-                    yield _result(orjson.loads(message.body), "seq")
+                if message.untaken and len(numbers) == 1:
+                    raise NotDone("no server takes messages of the stream")
+                yield ["no", 503] if message.untaken else _result(orjson.loads(message.body), "seq")
+        except OSError as error:
+            if self.wire.early.keys() & numbers:
+                raise Overtaken(f"only later messages got a response: {error}") from error
+            raise
 
     def _send(self, a: Mapping[str, Any]) -> int:
         headers: dict[str, Any] = {EXPECTED: a["expect"]} if "expect" in a else {}

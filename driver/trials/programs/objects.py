@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
-from raftmon.adapters.api import RECREATE, ApiClient, ApiObject, Call, NotDone
+from raftmon.adapters.api import RECREATE, ApiClient, ApiObject, Call, NotDone, Overtaken
 from raftmon.adapters.base import Definite
 from raftmon.driver.trials.programs.findings import FindingKind, short
 from raftmon.driver.trials.programs.nodes import Nodes
@@ -154,7 +154,7 @@ class ProgramObject:
             return
         began_s, calls = time.time(), self._calls(step)
         responses: list[Any] = []
-        result, sent = "not done", 0
+        result, sent, overtaken = "not done", 0, False
         for attempt in range(_TRIES):
             try:
                 client = self.connected()
@@ -173,9 +173,12 @@ class ProgramObject:
             except Exception as error:
                 result = f"unknown after {len(responses)}: {type(error).__name__}: {short(error)}"
                 sent = len(calls) if _asks_many(client) else len(responses) + 1
+                overtaken = isinstance(error, Overtaken)
                 self.leave()
                 break
         self._judge(step, calls, responses, began_s)
+        if overtaken:
+            self.states.judged = False
         if result.startswith("unknown"):
             self._without_response(step, calls[len(responses) : sent])
         asked = f"{step.request} {short(dict(calls[0][1]))}{f' x {step.times}' if step.times > 1 else ''}"

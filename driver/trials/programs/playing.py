@@ -16,6 +16,7 @@ from itertools import groupby
 from typing import Any
 
 from raftmon.adapters.api import ApiObject, Cells, Observer, waits_until
+from raftmon.driver.quantities import counted
 from raftmon.driver.trials.programs.findings import FindingKind, Sign, Wrong, differences, short
 from raftmon.driver.trials.programs.nodes import ENDS_WELL, FAULTS, Nodes, apply_fault
 from raftmon.driver.trials.programs.objects import ProgramObject
@@ -95,10 +96,11 @@ def _difference(first: str, one: Cells, second: str, other: Cells) -> str:
     lacking = {name: [cell for cell in cells if cell not in held] for name, held in ((first, one), (second, other))}
     for name, missing in lacking.items():
         if missing:
-            return f"{name} lacks {len(missing)} cells that another node has: {short(missing, 120)}"
+            return f"{name} lacks {counted(len(missing), 'cell')} that another node has: {short(missing, 120)}"
     plain = [cell for cell in cells if one[cell][0] != other[cell][0]]
     parts = [part for cell in (plain or cells)[:3] for part in differences(one[cell], other[cell], cell)]
-    return f"{len(cells)} cells differ on {first} and {second}: {short('; '.join(parts), 400)}"
+    differ = "1 cell differs" if len(cells) == 1 else f"{len(cells)} cells differ"
+    return f"{differ} on {first} and {second}: {short('; '.join(parts), 400)}"
 
 
 SERVES_S = 60.0

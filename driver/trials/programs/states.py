@@ -15,6 +15,7 @@ from typing import Any
 import orjson
 
 from raftmon.adapters.api import Api, Call, State
+from raftmon.driver.quantities import counted
 from raftmon.driver.trials.programs.findings import FindingKind, fits, short
 
 MOST_STATES = 400
@@ -110,9 +111,10 @@ class PossibleStates:
             return FindingKind.LOST, f"{len(lost)} of {len(must)} cells that must be there are missing: {short(values)}"
         if back := sorted(cell for cell in cells if all(cell not in expected for expected, _ in found)):
             values = [(cell, cells[cell]) for cell in back]
-            return FindingKind.BACK, f"{len(back)} cells that were removed are there: {short(values)}"
+            return FindingKind.BACK, f"{counted(len(back), 'removed cell')} came back: {short(values)}"
         odd = [cell for cell, value in cells.items() if not any(fits(one.get(cell), value) for one, _ in found)]
-        rows = [f"{cell} is {short(cells[cell], 80)}, not {short(found[0][0].get(cell), 80)}" for cell in odd[:3]]
+        wanted = {cell: next(one[cell] for one, _ in found if cell in one) for cell in odd[:3]}
+        rows = [f"{cell} is {short(cells[cell], 80)}, not {short(value, 80)}" for cell, value in wanted.items()]
         return FindingKind.OTHER, "; ".join(rows) or f"no possible state has these cells together: {short(dict(cells))}"
 
     def _modelled(self, state: State, call: Call, response: Any) -> Any:

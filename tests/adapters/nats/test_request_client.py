@@ -8,9 +8,9 @@ from typing import Any
 import orjson
 import pytest
 
-from raftmon.adapters.api import NotDone
+from raftmon.adapters.api import NotDone, Overtaken
 from raftmon.adapters.nats import request_client
-from raftmon.adapters.nats.request_client import NatsMessage, NatsRequests
+from raftmon.adapters.nats.request_client import NatsConnection, NatsMessage, NatsRequests
 
 SHAPE = {"replicas": 3, "max_msgs": -1, "max_msgs_per_subject": -1, "discard": "old"}
 
@@ -76,3 +76,21 @@ def test_a_stream_is_created_once_the_old_one_is_gone(monkeypatch: pytest.Monkey
     assert answers == {"STREAM.CREATE.s": []}
     with pytest.raises(RuntimeError, match="already in use"):
         client({"STREAM.CREATE.s": [there] * 20}).create(SHAPE)
+
+
+@pytest.mark.parametrize(("answered", "error"), [((1,), TimeoutError), ((1, 99), TimeoutError), ((1, 3), Overtaken)])
+def test_a_response_behind_a_missing_one_shows_a_gap(answered: tuple[int, ...], error: type[Exception]) -> None:
+    waiting, numbers = [NatsMessage(one, None, "", b'{"seq": 7}') for one in answered], iter(range(1, 4))
+
+    def arrives(_until: float) -> NatsMessage:
+        if not waiting:
+            raise TimeoutError
+        return waiting.pop(0)
+
+    made = client({})
+    made.wire = object.__new__(NatsConnection)
+    vars(made.wire).update(_timeout_s=1.0, next=arrives, send=lambda *_: next(numbers))
+    responses = made.ask_many([("publish", {"subject": "a", "value": "1.", "size": 0})] * 3)
+    assert next(responses) == 7
+    with pytest.raises(error):
+        next(responses)

@@ -110,7 +110,7 @@ def test_another_wrong_response_is_another_finding() -> None:
     assert old.sign.fits(older)
     assert not old.sign.fits(lease)
     assert Sign(FindingKind.RESPONSE).fits(lease)
-    one, lost = Wrong(FindingKind.DIFFER, "1 cells differ on n1 and n2"), Wrong(FindingKind.LOST, "1 of 2 cells")
+    one, lost = Wrong(FindingKind.DIFFER, "1 cell differs on n1 and n2"), Wrong(FindingKind.LOST, "1 of 2 cells")
     several = Wrong(FindingKind.DIFFER, "3 cells differ on n1 and n2")
     assert (several.sign.fits(lost), several.sign.fits(one)) == (True, True)
     assert (one.sign.fits(lost), one.sign.fits(several)) == (False, False)

@@ -14,6 +14,7 @@ from raftmon.driver.trials.programs.findings import FindingKind, Sign
 from raftmon.driver.trials.programs.nodes import Nodes
 from raftmon.driver.trials.programs.playing import PlayedProgram, ProgramRun
 from raftmon.driver.trials.programs.program import FaultStep, program_of
+from raftmon.search import Overtaken
 from raftmon.setup.errors import InputError
 from tests.driver.trials.programs.lossy import LossyApi, LossyClient, LossyCluster
 
@@ -56,7 +57,7 @@ def test_an_alarm_ends_the_wait_for_a_node_and_the_program(tmp_path, monkeypatch
     ("fault", "kind", "text"),
     [
         ("forget", FindingKind.LOST, "1 of 1 cells that must be there are missing"),
-        ("lag", FindingKind.DIFFER, "n2 lacks 1 cells that another node has: ['a']"),
+        ("lag", FindingKind.DIFFER, "n2 lacks 1 cell that another node has: ['a']"),
         ("end", FindingKind.ENDED, "n2 ended by itself"),
     ],
 )
@@ -270,3 +271,26 @@ def test_the_rest_is_restarted_without_the_node_that_is_away(tmp_path: Path) -> 
     found.cut("n2")
     nodes.apply_fault(FaultStep("restart-rest"), found)
     assert (dict(found.stops), found.away, cluster.down) == ({"n1": 1, "n3": 1}, set(), set())
+
+
+@pytest.mark.parametrize(("error", "kinds", "judged"), [(Overtaken, [], 0), (TimeoutError, [FindingKind.OTHER], 1)])
+def test_requests_may_have_a_gap_only_if_the_client_says_so(tmp_path, monkeypatch, error, kinds, judged) -> None:
+    def all_but_the_first(self, calls):
+        for call in calls[1:]:
+            self.ask(*call)
+        raise error
+
+    def by_turns(_self, _state, _request, _arguments, number):
+        return {"key": "ab"[number % 2], "value": str(number)}
+
+    monkeypatch.setattr(LossyClient, "ask_many", all_but_the_first, raising=False)
+    monkeypatch.setattr(LossyApi, "fill", by_turns)
+    found = played(LossyCluster(tmp_path), {**PUT, "times": 2})
+    assert ([one.kind for one in found.wrong], found.judged) == (kinds, judged)
+
+
+def test_a_wrong_value_is_compared_with_one_that_the_model_allows(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(LossyApi, "contents", lambda _self, _host, names: {one: {"a": ("x", None)} for one in names})
+    cluster = LossyCluster(tmp_path)
+    cluster.silent_s = 1
+    assert played(cluster, PUT).wrong[0].text.startswith("a is x, not 1")
