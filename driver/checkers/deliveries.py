@@ -1,6 +1,7 @@
 """Checks of message brokers: ``Deliveries`` (no value is lost or invented) and ``DeliveryOrder`` (FIFO).
 
-Both check ``enqueue``, ``dequeue`` and ``drain`` with unique values, in O(n log n). Each key is a queue.
+Both check ``enqueue``, ``dequeue`` and ``drain`` with unique values, in O(n log n). Each key is a queue. The order
+is checked once more for each late value that a lost response explains, at most.
 
 - *lost*: an acknowledged value was never delivered, although a complete drain after every enqueue found the queue
   empty. A dequeue of unknown outcome may have taken such a value, so each of them accounts for one missing value.
@@ -20,7 +21,7 @@ from typing import Any
 
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.checkers.queues import by_value, expand_drains
+from raftmon.driver.checkers.queues import by_value, expand_drains, left_values
 from raftmon.driver.checkers.sweep import with_highest_before
 from raftmon.driver.histories.model import History
 from raftmon.driver.histories.operation import Operation
@@ -91,7 +92,7 @@ def _missing(
     last_ns = max(one.end_ns for one in missing)
     takes = [one for one in operations if one.f in ("dequeue", "drain")]
     drains = [one for one in takes if one.f == "drain" and one.ok and one.call_ns >= last_ns]
-    drained = [one for one in drains if (one.extra or {}).get("whole", True)]  # Jepsen's are always complete
+    drained = [one for one in drains if not left_values(one)]
     if not drained:
         return f"{len(missing)} acknowledged values of {key} were not delivered, and no whole drain came after them"
     if any(_told(one, "at_most_once") for one in takes):
@@ -156,8 +157,8 @@ def _unexplained(rows: list[_Row], operations: list[Operation]) -> list[tuple[_R
 
 
 def _lost_response(one: Operation) -> bool:
-    """Whether the broker may have sent a value that the client did not get. An error ends an incomplete drain."""
-    return one.f in ("dequeue", "drain") and (one.indefinite or not (one.extra or {}).get("whole", True))
+    """Whether the broker may have sent a value that the client did not get. An error may have ended a drain."""
+    return one.f in ("dequeue", "drain") and (one.indefinite or left_values(one))
 
 
 def _overtaking(rows: list[_Row], suspects: list[_Row]) -> list[tuple[_Row, _Row]]:

@@ -51,6 +51,11 @@ def expand_drains(operations: Iterable[Operation]) -> list[Operation]:
     return found
 
 
+def left_values(drain: Operation) -> bool:
+    """Whether a drain says that it ended before the queue was empty. Jepsen's drains are always complete."""
+    return not (drain.extra or {}).get("whole", True)
+
+
 def fetched_in_parts(history: History) -> History:
     """Return publishes and fetches as enqueues and drains (Jepsen's test of nats). Only an empty fetch is complete."""
     if "fetch" not in history.functions():
@@ -147,7 +152,7 @@ def drained(operations: Iterable[Operation]) -> str | None:
         return f"unknown: {unended} dequeues never ended"
     for one in takes:
         if one.f == "drain":
-            whole = one.ok and (one.extra or {}).get("whole", True)
+            whole = one.ok and not left_values(one)
         else:
             whole = one.value is None if one.ok else _says_empty(one.error)
         if whole and one.call_ns > last_put:
