@@ -126,15 +126,15 @@ class NatsClient:
         self._publish(queue, value, "workqueue")
 
     def dequeue(self, queue: str, at_most_once: bool = False) -> Taken | None:
-        """See ``Queues``. Raises Indefinite without a response: a message may be on its way, and then returns late."""
+        """See ``Queues``. Raises Definite if no message is free in time, and Indefinite if a pull gets no response."""
         if at_most_once:
             raise Definite("a work queue of JetStream needs acknowledgements: leave out --workload-option ack=auto")
         self._declare(queue, "workqueue")
         deadline = time.monotonic() + self._timeout_s
-        while True:
+        while time.monotonic() < deadline:
             wire = self._connected()
             try:
-                message = next(wire.pull(queue, _CONSUMER, 1, deadline), None)
+                message = next(wire.pull(queue, _CONSUMER, 1, time.monotonic() + self._timeout_s), None)
             except (OSError, ValueError) as error:
                 self.close()
                 raise Indefinite(f"{type(error).__name__}: {error}") from error
@@ -147,6 +147,7 @@ class NatsClient:
             if self.api(f"STREAM.INFO.{queue}")["state"]["messages"] == 0:
                 return None
             time.sleep(_LOOK_AGAIN_S)  # another client has not acknowledged the last ones
+        raise Definite(f"no message of {queue} became free in time")
 
     def send(self, log: str, value: Any) -> int:
         self._own[log] = self._publish(log, value, "limits")

@@ -60,7 +60,7 @@ def test_a_message_that_nobody_acknowledged_comes_again_and_is_no_empty_queue(cl
     dies.enqueue("q0", 1)
     dies._connected().send("$JS.API.CONSUMER.MSG.NEXT.q0.takers", b"1")
     assert dies._connected().next(time.monotonic() + 5.0).body == b"1"
-    with pytest.raises((Definite, Indefinite)):
+    with pytest.raises(Definite):
         clients(0.5).dequeue("q0")
     assert other.dequeue("q0") == Taken(1, True)
 
