@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
 from raftmon.setup.errors import InputError
-from raftmon.setup.server_names import by_name
+from raftmon.setup.plugins.names import by_name
 from raftmon.setup.topology import Host, Topology
 
 _PROGRAM = re.compile(r"[\w-]+", re.ASCII)

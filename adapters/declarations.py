@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftmon.setup.server_names import by_name
+from raftmon.setup.plugins.names import by_name
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,14 +32,14 @@ class SearchedSystem:
     """How ``raftmon search`` delivers the messages of a system one by one.
 
     ``network`` is the class that controls them (``ControlledNetwork``), and ``program`` the function that draws the
-    clients' operations (``driver/search/priorities.py``). Both may be given as ``module:name``. ``options`` are the
-    adapter's. ``never`` are the kinds of messages that must not be copied. ``timers`` and ``crashes`` are those of a
-    ``Draw``. With ``in_order``, connections rely on every message, so none may be copied or lost. ``again`` is how
+    clients' operations (``driver/search/messages/generator.py``). Both may be given as ``module:name``. ``options`` are
+    the adapter's. ``never`` are the kinds of messages that must not be copied. ``timers`` and ``crashes`` are those of
+    a ``Draw``. With ``in_order``, connections rely on every message, so none may be copied or lost. ``again`` is how
     often a schedule with a finding is repeated.
     """
 
-    network: Callable[..., Any] | str = "raftmon.driver.search.spliced_network:SplicedNetwork"
-    program: Callable[..., Any] | str = "raftmon.driver.search.priorities:drawn_operations"
+    network: Callable[..., Any] | str = "raftmon.driver.search.messages.spliced_network:SplicedNetwork"
+    program: Callable[..., Any] | str = "raftmon.driver.search.messages.generator:drawn_operations"
     options: Mapping[str, Any] = field(default_factory=dict)
     never: Collection[str] = ()
     timers: bool = True

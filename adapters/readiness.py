@@ -8,13 +8,13 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, wait
 
-from raftmon.adapters.asking import ask_until, why_not_yet
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.capabilities import Joinable
-from raftmon.setup.limits import START_S
+from raftmon.adapters.polling import ask_until, why_not_yet
+from raftmon.setup.plugins.user_code import with_place
+from raftmon.setup.process.limits import START_S
 from raftmon.setup.topology import Host, Topology
-from raftmon.setup.user_code import with_place
-from raftmon.setup.waiting import attempt
+from raftmon.setup.util.waiting import attempt
 
 _LOOK_S = 0.1
 _HANGS = "ready does not return: give its client a time-out, timeout_s"

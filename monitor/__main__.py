@@ -17,7 +17,7 @@ from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.fidelity import Heartbeats
 from raftmon.monitor.recorder.process import RecorderProcess
 from raftmon.setup.errors import EXIT_INTERNAL, InputError, RaftmonError
-from raftmon.setup.limits import uncollected
+from raftmon.setup.process.limits import uncollected
 
 
 def main(argv: Sequence[str]) -> int:

@@ -12,7 +12,7 @@ from typing import Any
 import orjson
 
 from raftmon.setup.errors import InputError
-from raftmon.setup.limits import free_memory
+from raftmon.setup.process.limits import free_memory
 from raftmon.setup.topology import Link, Topology
 
 MODES = ("presented", "transparent", "attach")

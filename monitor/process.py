@@ -36,10 +36,10 @@ from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.rules.rule import RuleSet, named_roles
 from raftmon.monitor.rules.scripts import Scripts, Watchdog
 from raftmon.monitor.rules.verdict import Task
-from raftmon.setup import twins
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.eventlog import open_event_log
+from raftmon.setup.speedups import loader
 from raftmon.setup.topology import CLIENT_NET
+from raftmon.setup.util.eventlog import open_event_log
 
 _MOST_ACTS = 50  # that monitor.json names
 
@@ -209,7 +209,7 @@ class Monitor:
             **self._queue_counters.as_dict(),
             **self._stalls(),
             "record": self._config.record,
-            "compiled": twins.is_built(twins.TWINS[0]),
+            "compiled": loader.is_built(loader.TWINS[0]),
             "links": {str(link): self.handler.link_packets[number] for number, link in enumerate(self._book.links)},
             "rules": self.engine.stats(),
             "messages": {**self.messages.stats(), **self.engine.codec_failures},

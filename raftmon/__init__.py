@@ -38,6 +38,6 @@ def load(run: Any = None, store: Any = "store") -> Any:
     ``run`` is a run's folder or a part of its name, the newest of ``store`` where nothing is given. Raises InputError
     where there is none, or pandas is missing.
     """
-    from raftmon.driver.exports.rows import load as load_run  # the package itself imports nothing
+    from raftmon.driver.analysis.exports.tables import load as load_run  # the package itself imports nothing
 
     return load_run(run, store)

@@ -11,19 +11,19 @@ own has ``initial()`` and ``step(state, operation)``, and ``Linearizable(model)`
 
 from __future__ import annotations
 
-from raftmon.driver.checkers.asked_for import checkers_for, checkers_for_history
 from raftmon.driver.checkers.assumptions import Assumptions
 from raftmon.driver.checkers.base import Checker, Counterexample, Result, Valid, combine
-from raftmon.driver.checkers.checkers import CHECKERS, CheckerKind, checker
+from raftmon.driver.checkers.linearizability.linearizable import Linearizable
+from raftmon.driver.checkers.linearizability.model import ILLEGAL, Model, NondeterministicModel
+from raftmon.driver.checkers.linearizability.models import MODELS, Counter, FifoQueue, KeyValue, Lock, SetModel
+from raftmon.driver.checkers.linearizability.register_models import CasRegister, MultiRegister, Register
 from raftmon.driver.checkers.register import RegisterChecker
-from raftmon.driver.checkers.safe import check_safely
-from raftmon.driver.checkers.search.linearizable import Linearizable
-from raftmon.driver.checkers.search.model import ILLEGAL, Model, NondeterministicModel
-from raftmon.driver.checkers.search.models import MODELS, Counter, FifoQueue, KeyValue, Lock, SetModel
-from raftmon.driver.checkers.search.register_models import CasRegister, MultiRegister, Register
-from raftmon.driver.histories.formats import read_history
-from raftmon.driver.histories.model import History
+from raftmon.driver.checkers.registry import CHECKERS, CheckerKind, checker
+from raftmon.driver.checkers.runner import check_safely
+from raftmon.driver.checkers.selection import checkers_for, checkers_for_history
+from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.histories.writers import write_history
 
 __all__ = [

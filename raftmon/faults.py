@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from raftmon.driver.faults.base import Effect, Fault, FaultKind, FaultOption, Receipt, Target, Unavailable
+from raftmon.driver.run.faults.base import Effect, Fault, FaultKind, FaultOption, Receipt, Target, Unavailable
 
 __all__ = ["Effect", "Fault", "FaultKind", "FaultOption", "Receipt", "Target", "Unavailable"]

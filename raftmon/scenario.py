@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from raftmon.driver.reproduce.scenario import CouldNotSetUp, Scenario
-from raftmon.driver.reproduce.stage import Stage
-from raftmon.driver.search.played_scenario import play_steps
-from raftmon.driver.trials.programs.played_scenario import play_program, without
+from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
+from raftmon.driver.scenarios.stage import Stage
+from raftmon.driver.search.api.scenario_entry import play_program, without
+from raftmon.driver.search.messages.scenario_entry import play_steps
 
 __all__ = ["CouldNotSetUp", "Scenario", "Stage", "play_program", "play_steps", "without"]

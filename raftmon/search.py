@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftmon.adapters.api import (
+from raftmon.adapters.api_spec import (
     ANY,
     Api,
     ApiClient,

@@ -7,15 +7,15 @@ else a system can do is a capability: a small Protocol that the client or the ad
 from __future__ import annotations
 
 from raftmon.adapters import capabilities
-from raftmon.adapters.asking import ask_until
 from raftmon.adapters.base import Adapter, Client, Definite, Indefinite, NodeCommand
 from raftmon.adapters.capabilities import *  # noqa: F403
-from raftmon.adapters.command_line import CommandFailed, CommandLine
-from raftmon.adapters.http_client import HttpClient
-from raftmon.adapters.line_adapter import LineAdapter
-from raftmon.adapters.line_client import LineClient
+from raftmon.adapters.clients.command_line import CommandFailed, CommandLine
+from raftmon.adapters.clients.http_client import HttpClient
+from raftmon.adapters.clients.line_adapter import LineAdapter
+from raftmon.adapters.clients.line_client import LineClient
 from raftmon.adapters.options import Options
 from raftmon.adapters.outcomes import Row, judge, raise_outcome
+from raftmon.adapters.polling import ask_until
 from raftmon.setup.topology import Host, Topology
 
 __all__ = [

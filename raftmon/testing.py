@@ -12,7 +12,7 @@ from typing import TypeVar
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
-from raftmon.setup import waiting
+from raftmon.setup.util import waiting
 
 __all__ = ["Definite", "Indefinite", "TestClients", "TestCluster", "TestHistory", "TestMonitor", "eventually"]
 T = TypeVar("T")

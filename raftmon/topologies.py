@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftmon.driver.topologies.topologies import PERFECT, Placement, Quality, TopologyKind, all_links, link_rules
+from raftmon.driver.run.topologies.registry import PERFECT, Placement, Quality, TopologyKind, all_links, link_rules
 from raftmon.setup.topology import Link, Topology
 
 __all__ = ["PERFECT", "Link", "Placement", "Quality", "Topology", "TopologyKind", "all_links", "link_rules"]

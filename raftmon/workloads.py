@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.workloads.base import Call, OperationResult, ThreadPlan, Workload
-from raftmon.driver.workloads.workloads import WorkloadKind
+from raftmon.driver.workloads.registry import WorkloadKind
 from raftmon.setup.old_names import renamed
 
 __all__ = ["Call", "OperationResult", "Outcome", "ThreadPlan", "Workload", "WorkloadKind"]

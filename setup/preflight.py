@@ -21,13 +21,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
-from raftmon.setup import sandbox_init, servers
+from raftmon.setup.binaries import servers
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.firewall import Firewall
-from raftmon.setup.namespaces import Network, in_namespace
-from raftmon.setup.nftables import PassingLinks, kernel_can
-from raftmon.setup.packet_queue import NetfilterQueue, ResentPacket, content_can_be_replaced
-from raftmon.setup.sandbox_init import CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWUSER
+from raftmon.setup.network.firewall import Firewall
+from raftmon.setup.network.namespaces import Network, in_namespace
+from raftmon.setup.network.nfqueue import NetfilterQueue, ResentPacket, content_can_be_replaced
+from raftmon.setup.network.nftables import PassingLinks, kernel_can
+from raftmon.setup.process import sandbox_init
+from raftmon.setup.process.sandbox_init import CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWUSER
 from raftmon.setup.topology import Topology
 
 _LONGEST_PROBE_S = 30.0

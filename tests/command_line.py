@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from typing import Any
 
-from raftmon.setup.python import module_command
+from raftmon.setup.process.python_child import module_command
 
 
 def command_line(*words: object) -> list[str]:

@@ -18,13 +18,13 @@ from pathlib import Path
 import orjson
 import pytest
 
-from raftmon.adapters.systems import system
+from raftmon.adapters.registry import system
 from raftmon.driver.cli import main
 from raftmon.driver.cli.commands import command_module
 from raftmon.driver.cli.run import config_of
 from raftmon.driver.run.plan import make_plan
-from raftmon.setup.servers import resolve
-from raftmon.setup.waiting import eventually
+from raftmon.setup.binaries.servers import resolve
+from raftmon.setup.util.waiting import eventually
 from tests.command_line import command_line
 
 pytestmark = pytest.mark.servers
@@ -144,7 +144,7 @@ def test_what_is_not_run_is_understood(command: str, folder: Path, monkeypatch: 
     parser = import_module(command_module(words[0])).parser()
     arguments = (parser.parse_intermixed_args if parser.intermixed else parser.parse_args)(words[1:])
     if words[0] == "run":
-        monkeypatch.setattr("raftmon.adapters.systems.resolve", lambda spec: resolve(spec.partition("@")[0]))
+        monkeypatch.setattr("raftmon.adapters.registry.resolve", lambda spec: resolve(spec.partition("@")[0]))
         config = config_of(arguments)  # on the default release, as others would have to be built
         make_plan(config, system(config.system, config.adapter_options()))
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.setup.server_names import by_name
+from raftmon.setup.plugins.names import by_name
 
 ROOT = Path(__file__).parents[1]
 ROOMS = ("adapters", "driver", "monitor", "setup")

@@ -9,12 +9,12 @@ from typing import Any
 
 import orjson
 
-from raftmon.adapters.asking import ask_client, serves
 from raftmon.adapters.base import Client, Definite, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
-from raftmon.adapters.http_client import HttpClient
+from raftmon.adapters.clients.http_client import HttpClient
 from raftmon.adapters.options import Options, program
 from raftmon.adapters.outcomes import Row
+from raftmon.adapters.polling import ask_client, serves
 from raftmon.setup.topology import Host, Topology
 
 PORT = 2379

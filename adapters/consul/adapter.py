@@ -11,12 +11,12 @@ from urllib.parse import quote, urlencode
 
 import orjson
 
-from raftmon.adapters.asking import ask_client, serves
 from raftmon.adapters.base import Client, Definite, Indefinite, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
-from raftmon.adapters.http_client import HttpClient
+from raftmon.adapters.clients.http_client import HttpClient
 from raftmon.adapters.options import Options, configured, program
 from raftmon.adapters.outcomes import Row
+from raftmon.adapters.polling import ask_client, serves
 from raftmon.setup.topology import Host, Topology
 
 HTTP_PORT = 8500

@@ -11,7 +11,7 @@ from typing import Any
 from raftmon.monitor.raft.codecs.framings import load
 from raftmon.monitor.raft.codecs.own_entries import with_entries
 from raftmon.monitor.raft.message import LoggedOperation
-from raftmon.setup.server_names import by_name
+from raftmon.setup.plugins.names import by_name
 
 _COMMAND = 0  # any other entry is hashicorp/raft's own
 _TYPE = 0x7F

@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 from raftmon.adapters.consul.adapter import OUTCOMES
 from raftmon.adapters.outcomes import Row as ErrorRow
 from raftmon.adapters.outcomes import judge
-from raftmon.driver.traffic.http import Exchange, HttpConversation
-from raftmon.driver.traffic.observed import CAS, DELETE, FAIL, INFO, OK, READ, WRITE, ObservedEffect, text
+from raftmon.driver.analysis.captures.http import Exchange, HttpConversation
+from raftmon.driver.analysis.captures.operations import CAS, DELETE, FAIL, INFO, OK, READ, WRITE, ObservedEffect, text
 
 _START = re.compile(
     rb"(?:GET|PUT|POST|DELETE|HEAD) /v1/(?:kv|txn|session|agent|catalog|health|status|event|operator|snapshot)[/? ]"

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.contract import Context, ContractCluster, run_contract
-from raftmon.adapters.systems import system
+from raftmon.adapters.registry import system
 from raftmon.setup.errors import EXIT_INVALID, EXIT_VALID, RaftmonError
-from raftmon.setup.limits import START_S
-from raftmon.setup.sandbox import enter
+from raftmon.setup.process.limits import START_S
+from raftmon.setup.process.sandbox import enter
 
 
 def main() -> int:

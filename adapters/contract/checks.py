@@ -24,8 +24,8 @@ from raftmon.adapters.contract.operations import (
 )
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.outcomes import must_be_done
+from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.topology import Host, Topology
-from raftmon.setup.user_code import with_place
 
 Address = tuple[str, int] | str
 _CHUNK = 1 << 16

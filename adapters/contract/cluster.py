@@ -19,12 +19,12 @@ from raftmon.adapters.base import Adapter, Client, Definite
 from raftmon.adapters.hooks import nodes_needed
 from raftmon.adapters.readiness import Readiness, start_in_turn
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.limits import START_S
-from raftmon.setup.namespaces import Network
-from raftmon.setup.nodes import NodeProcess
-from raftmon.setup.sandbox import inside
+from raftmon.setup.network.namespaces import Network
+from raftmon.setup.plugins.user_code import compatible_call
+from raftmon.setup.process.limits import START_S
+from raftmon.setup.process.node import NodeProcess
+from raftmon.setup.process.sandbox import inside
 from raftmon.setup.topology import Host, Link, Topology
-from raftmon.setup.user_code import compatible_call
 
 RELAY = Host("relay", 0, "10.80")  # where a relay may listen, for a client that takes it for a node
 
@@ -34,7 +34,9 @@ class ContractCluster:
 
     def __init__(self, adapter: Adapter, nodes: int, folder: Path, start_timeout_s: float = START_S) -> None:
         if not inside():
-            raise RaftmonError("this cluster may be started inside the sandbox only (raftmon.setup.sandbox.enter)")
+            raise RaftmonError(
+                "this cluster may be started inside the sandbox only (raftmon.setup.process.sandbox.enter)"
+            )
         self.adapter = adapter
         self.topology = Topology.star(nodes, transparent=True)
         self._folder = folder

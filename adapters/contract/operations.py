@@ -22,7 +22,7 @@ from raftmon.adapters.contract.cluster import SERVES_S, Broken, Context, Skipped
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.readiness import Readiness
 from raftmon.setup.topology import Host
-from raftmon.setup.waiting import NotInTime, eventually, until
+from raftmon.setup.util.waiting import NotInTime, eventually, until
 
 _CALL_S = 10.0
 _ELECTION_S = 15.0

@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from raftmon.adapters.asking import ask_client, ask_until, await_member, http_date, serves
 from raftmon.adapters.base import Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.dqlite import client as dqlite
 from raftmon.adapters.dqlite.client import DqliteClient
 from raftmon.adapters.options import Options, program
+from raftmon.adapters.polling import ask_client, ask_until, await_member, http_date, serves
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Host, Topology, node_at
 

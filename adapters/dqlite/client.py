@@ -13,7 +13,7 @@ from typing import Any
 import orjson
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.adapters.connection import connected, received
+from raftmon.adapters.clients.tcp import connected, received
 from raftmon.adapters.outcomes import Row, raise_outcome
 from raftmon.setup.errors import RaftmonError
 

@@ -9,13 +9,13 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from raftmon.adapters.api import ApiObject, RequestKind
+from raftmon.adapters.api_spec import ApiObject, RequestKind
 from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.clients.sql_tables import SqlTables
 from raftmon.adapters.dqlite.adapter import PEER_PORT
 from raftmon.adapters.dqlite.client import DATABASE, DqliteClient, dump
-from raftmon.adapters.sql_tables import SqlTables
-from raftmon.setup.temporary_folder import temporary_folder
 from raftmon.setup.topology import Host
+from raftmon.setup.util.temporary_folder import temporary_folder
 
 _ASK_S = 4.0
 _EXISTS = "1555"  # SQLITE_CONSTRAINT_PRIMARYKEY

@@ -12,7 +12,7 @@ _PROMISED = Documented(
 )
 _SEARCHED = SearchedSystem(
     "raftmon.adapters.etcd.network:EtcdNetwork",
-    "raftmon.driver.search.priorities:drawn_program",
+    "raftmon.driver.search.messages.generator:drawn_program",
     # Nothing happens by itself during a schedule. Members change immediately: the check would refuse that for 5 s after
     # a node's start.
     options={"heartbeat_ms": 1000, "election_ms": 10_000, "server_flags": ["--strict-reconfig-check=false"]},

@@ -16,13 +16,13 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
-from raftmon.adapters.asking import ask_until, http_date, http_json
 from raftmon.adapters.base import Client, Definite, Indefinite, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
-from raftmon.adapters.command_line import CommandLine, program_beside
+from raftmon.adapters.clients.command_line import CommandLine, program_beside
 from raftmon.adapters.etcd.http import EtcdLogin
 from raftmon.adapters.options import Options, program
-from raftmon.setup.servers import resolve
+from raftmon.adapters.polling import ask_until, http_date, http_json
+from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.topology import Host, Topology
 
 _OLD = "--experimental-"

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused
-from raftmon.driver.reproduce.scenario import CouldNotSetUp
-from raftmon.driver.reproduce.stage import Stage
+from raftmon.driver.scenarios.scenario import CouldNotSetUp
+from raftmon.driver.scenarios.stage import Stage
 
 _SNAPSHOT = "SELECT id FROM messages WHERE kind = 'MsgSnap' AND target = ?1 AND coalesce(delivered, 1) LIMIT 1"
 

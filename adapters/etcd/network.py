@@ -13,19 +13,19 @@ from collections.abc import Iterable
 
 import orjson
 
-from raftmon.adapters.asking import http_date
 from raftmon.adapters.etcd.adapter import CLIENT_PORT
 from raftmon.adapters.etcd.codec.raftpb import read_message
 from raftmon.adapters.etcd.codec.requests import published_name
 from raftmon.adapters.etcd.editing.agent import ETCD_PEER_PORT, EtcdPeers, encode_message
-from raftmon.driver.cluster.cluster import Cluster
+from raftmon.adapters.polling import http_date
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.search.controlled_network import Asked, ControlledNetwork, SentAsked, Start
-from raftmon.driver.search.steps import ADD, REMOVE
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.search.messages.controlled_network import Asked, ControlledNetwork, SentAsked, Start
+from raftmon.driver.search.messages.steps import ADD, REMOVE
 from raftmon.monitor.control.client import TakenMessage, TakenMessages
 from raftmon.monitor.raft.message import KINDS
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.waiting import eventually
+from raftmon.setup.util.waiting import eventually
 
 HELD = "held"
 """The request for a read of the node's own data, without contacting the others."""

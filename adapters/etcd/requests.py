@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from random import Random
 from typing import Any
 
-from raftmon.adapters.api import ApiScript
+from raftmon.adapters.api_spec import ApiScript
 from raftmon.adapters.etcd.observer import ASK_S, EtcdObserver, member_api
 from raftmon.adapters.etcd.request_client import EtcdRequests
 from raftmon.adapters.etcd.semantics import MOST_EVENTS, ORDERS, TO_THE_END, changed, end_lease

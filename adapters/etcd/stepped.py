@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from raftmon.adapters.etcd.network import EtcdNetwork
-from raftmon.driver.cluster.cluster import Cluster
-from raftmon.driver.step.debugging import SteppedNetwork
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.search.debugger.target import SteppedNetwork
 from raftmon.monitor.control.client import TakenMessage
 
 

@@ -17,10 +17,10 @@ from typing import Any
 
 from raftmon.adapters.etcd.outcomes import ETCD, code_name
 from raftmon.adapters.outcomes import judge
-from raftmon.driver.traffic.captures import Traffic
-from raftmon.driver.traffic.conversation import Conversation, TappedConversation
-from raftmon.driver.traffic.http import Exchange, HttpConversation
-from raftmon.driver.traffic.observed import CAS, DELETE, FAIL, INFO, OK, READ, WRITE, ObservedEffect, text
+from raftmon.driver.analysis.captures.conversation import Conversation, TappedConversation
+from raftmon.driver.analysis.captures.http import Exchange, HttpConversation
+from raftmon.driver.analysis.captures.operations import CAS, DELETE, FAIL, INFO, OK, READ, WRITE, ObservedEffect, text
+from raftmon.driver.analysis.captures.reader import Traffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.http2 import PREFACE, Http2Tap
 from raftmon.monitor.raft.codecs.protobuf import Malformed

@@ -16,12 +16,12 @@ from typing import Any
 
 import pymysql
 
-from raftmon.adapters.asking import ask_until
 from raftmon.adapters.base import Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.galera.client import CLIENT_PORT, GaleraClient, connected, make_table, rows
 from raftmon.adapters.hooks import CRASH
 from raftmon.adapters.options import Options
+from raftmon.adapters.polling import ask_until
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Host, Topology
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import pymysql
 
-from raftmon.adapters.api import ApiScript
+from raftmon.adapters.api_spec import ApiScript
+from raftmon.adapters.clients.sql_tables import SqlTables
 from raftmon.adapters.galera.client import connected
-from raftmon.adapters.sql_tables import SqlTables
 from raftmon.search import ANY, ApiObject, NotDone, RequestKind
 from raftmon.setup.topology import Host
 

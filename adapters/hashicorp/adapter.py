@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.base import NodeCommand
-from raftmon.adapters.line_adapter import LineAdapter
+from raftmon.adapters.clients.line_adapter import LineAdapter
 from raftmon.adapters.options import Options, configured, program
 from raftmon.adapters.outcomes import Row
 from raftmon.setup.errors import RaftmonError

@@ -13,7 +13,6 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from raftmon.adapters.asking import ask_until
 from raftmon.adapters.base import Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST
@@ -21,6 +20,7 @@ from raftmon.adapters.kafka.client import REGISTERS, KafkaClient, imported
 from raftmon.adapters.kafka.codec_layouts import METADATA, Reader
 from raftmon.adapters.kafka.server import CLUSTER, FIRST_METADATA, LIBRARIES
 from raftmon.adapters.options import Options, program
+from raftmon.adapters.polling import ask_until
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Host, Topology
 

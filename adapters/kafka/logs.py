@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from raftmon.adapters.kafka.adapter import CLIENT_PORT, FIRST_LOG, LogState, log_state
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.reproduce.scenario import CouldNotSetUp
-from raftmon.driver.reproduce.stage import Stage
+from raftmon.driver.scenarios.scenario import CouldNotSetUp
+from raftmon.driver.scenarios.stage import Stage
 
 LOST = ("lost-write", "inconsistent-offsets")
 """What a lost end of a log is called: nothing is where it was acknowledged, or something else."""

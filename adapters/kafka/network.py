@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 import time
 
-from raftmon.driver.cluster.cluster import Cluster
-from raftmon.driver.search.spliced_network import EVEN_S, MARK, InOrderNetwork
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.search.messages.spliced_network import EVEN_S, MARK, InOrderNetwork
 from raftmon.monitor.control.client import TakenMessage, TakenMessages
 from raftmon.setup.errors import RaftmonError
 

@@ -11,12 +11,12 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from raftmon.adapters.api import RECREATE, ApiScript
+from raftmon.adapters.api_spec import RECREATE, ApiScript
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.kafka.replicas import Broker
 from raftmon.search import ANY, Api, ApiObject, Call, NotDone, RequestKind, waits_until
 from raftmon.setup.topology import Host, Topology
-from raftmon.setup.waiting import attempt, eventually
+from raftmon.setup.util.waiting import attempt, eventually
 
 _SEND_S, _CHANGE_S, _CREATE_S, _READ_S, _MOVE_S = 15.0, 10.0, 15.0, 8.0, 1.0
 _NEVER_MS = 60_000

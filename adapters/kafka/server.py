@@ -15,11 +15,11 @@ import subprocess
 import time
 from pathlib import Path
 
+from raftmon.setup.binaries.unpack import wheel
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.notices import announce
-from raftmon.setup.steps import step
-from raftmon.setup.temporary_folder import temporary_folder
-from raftmon.setup.unpack import wheel
+from raftmon.setup.process.commands import step
+from raftmon.setup.util.notices import announce
+from raftmon.setup.util.temporary_folder import temporary_folder
 
 CLUSTER = "cmFmdG1vbi1yYWZ0bW9uLQ"
 """The cluster's id, as Kafka writes ids: 16 bytes in base64."""

@@ -23,10 +23,10 @@ from raftmon.adapters.kafka.codec_layouts import (
     begins_request,
     records_in,
 )  # fmt: skip
-from raftmon.driver.traffic.captures import Traffic
-from raftmon.driver.traffic.conversation import CLIENT, SizedConversation
-from raftmon.driver.traffic.logs import ObservedLogs, Record
-from raftmon.driver.traffic.observed import text
+from raftmon.driver.analysis.captures.conversation import CLIENT, SizedConversation
+from raftmon.driver.analysis.captures.logs import ObservedLogs, Record
+from raftmon.driver.analysis.captures.operations import text
+from raftmon.driver.analysis.captures.reader import Traffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 

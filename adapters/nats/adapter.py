@@ -13,16 +13,16 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, TypeVar
 
-from raftmon.adapters.asking import ask_until, http_json
 from raftmon.adapters.base import Client, Definite, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, SURVIVES
 from raftmon.adapters.nats.client import STREAM, NatsClient, native
 from raftmon.adapters.nats.request_client import CLIENT_PORT
 from raftmon.adapters.options import Options, configured, program
+from raftmon.adapters.polling import ask_until, http_json
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Host, Topology
-from raftmon.setup.waiting import attempt, until
+from raftmon.setup.util.waiting import attempt, until
 
 _T = TypeVar("_T")
 PEER_PORT = 6222

@@ -6,7 +6,7 @@ import contextlib
 import threading
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.driver.reproduce.stage import Stage
+from raftmon.driver.scenarios.stage import Stage
 
 _GROUP = "SELECT grp FROM messages WHERE grp LIKE 'S-%' AND kind = 'MsgApp' ORDER BY id LIMIT 1"
 _LEADER = """SELECT source FROM messages

@@ -11,8 +11,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from raftmon.adapters.api import ApiScript
-from raftmon.adapters.asking import http_json
+from raftmon.adapters.api_spec import ApiScript
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.nats.adapter import MONITOR_PORT
 from raftmon.adapters.nats.request_client import (
@@ -26,6 +25,7 @@ from raftmon.adapters.nats.request_client import (
     header_of,
     stored_messages,
 )
+from raftmon.adapters.polling import http_json
 from raftmon.search import ANY, Api, ApiObject, RequestKind, waits_until
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Host, Topology

@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from raftmon.driver.traffic.captures import Traffic
-from raftmon.driver.traffic.conversation import CLIENT, SERVER, Conversation, Incomplete
-from raftmon.driver.traffic.observed import DELETE, FAIL, INFO, OK, READ, WRITE, ObservedEffect, text
+from raftmon.driver.analysis.captures.conversation import CLIENT, SERVER, Conversation, Incomplete
+from raftmon.driver.analysis.captures.operations import DELETE, FAIL, INFO, OK, READ, WRITE, ObservedEffect, text
+from raftmon.driver.analysis.captures.reader import Traffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 

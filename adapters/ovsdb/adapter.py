@@ -22,12 +22,12 @@ from typing import Any
 
 import orjson
 
-from raftmon.adapters.asking import ask_client, ask_until, await_member, serves
 from raftmon.adapters.base import Client, Definite, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
-from raftmon.adapters.connection import RequestClient
+from raftmon.adapters.clients.tcp import RequestClient
 from raftmon.adapters.options import Options, program
 from raftmon.adapters.outcomes import Row, raise_outcome
+from raftmon.adapters.polling import ask_client, ask_until, await_member, serves
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Host, Topology, node_at
 

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from raftmon.adapters.api import Api, ApiObject, ApiScript, NotDone, RequestKind
+from raftmon.adapters.api_spec import Api, ApiObject, ApiScript, NotDone, RequestKind
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.ovsdb.adapter import CLIENT_PORT, DATABASE, FENCE, OvsdbClient
 from raftmon.setup.topology import Host

@@ -6,14 +6,14 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from raftmon.adapters.asking import ask_until
 from raftmon.adapters.base import NodeCommand
+from raftmon.adapters.clients.line_adapter import LineAdapter
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST
-from raftmon.adapters.line_adapter import LineAdapter
 from raftmon.adapters.options import Options, configured
 from raftmon.adapters.outcomes import Row
+from raftmon.adapters.polling import ask_until
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.python import module_command
+from raftmon.setup.process.python_child import module_command
 from raftmon.setup.topology import Host, Topology, node_at
 
 CLIENT_PORT = 4322

@@ -1,4 +1,4 @@
-"""One node of a register replicated by PySyncObj. It serves clients with lines of JSON (see adapters/line_client.py).
+"""One node of a register replicated by PySyncObj. It serves clients with JSON lines (adapters/clients/line_client.py).
 
 Usage: ``python -m raftmon.adapters.pysyncobj.node CONFIG.json``. The file has ``self`` (the address by which peers know
 the node), ``bind`` (the address on which it listens for them), ``partners``, ``serve`` (the address for clients; all

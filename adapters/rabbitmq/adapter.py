@@ -12,11 +12,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from raftmon.adapters.asking import ask_until, http_json
 from raftmon.adapters.base import Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST
 from raftmon.adapters.options import Options, program
+from raftmon.adapters.polling import ask_until, http_json
 from raftmon.adapters.rabbitmq.client import PROBE, RabbitMqClient, connected, serves
 from raftmon.setup.topology import Host, Topology
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import amqp
 
-from raftmon.adapters.api import ApiScript
-from raftmon.adapters.http_client import HttpClient
+from raftmon.adapters.api_spec import ApiScript
+from raftmon.adapters.clients.http_client import HttpClient
 from raftmon.adapters.rabbitmq.adapter import GUEST, MANAGEMENT_PORT
 from raftmon.adapters.rabbitmq.client import connected, drop
 from raftmon.search import Api, ApiObject, RequestKind

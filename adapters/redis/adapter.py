@@ -16,11 +16,11 @@ from typing import Any
 import orjson
 from redis.exceptions import RedisError
 
-from raftmon.adapters.asking import ask_until
 from raftmon.adapters.base import Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.hooks import CRASH
 from raftmon.adapters.options import Options, program
+from raftmon.adapters.polling import ask_until
 from raftmon.adapters.redis.client import CHANGED, CLIENT_PORT, GROUP, SENTINEL_PORT, RedisClient, ask_once, pairs
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host, Topology, node_at

@@ -13,10 +13,10 @@ from typing import Any, NamedTuple
 
 from redis.crc import REDIS_CLUSTER_HASH_SLOTS, key_slot
 
-from raftmon.adapters.asking import ask_until, why_not_yet
 from raftmon.adapters.base import Adapter, Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.options import Options, program
+from raftmon.adapters.polling import ask_until, why_not_yet
 from raftmon.adapters.redis.adapter import ASK_AGAIN_S, FAILURES, RedisAdapter, RedisServers, role_of, written_once
 from raftmon.adapters.redis.client import CLIENT_PORT, ClusterClient, ask_once
 from raftmon.setup.errors import InputError, RaftmonError

@@ -12,7 +12,7 @@ from typing import Any
 
 from redis.exceptions import BusyLoadingError, ResponseError
 
-from raftmon.adapters.api import ApiScript
+from raftmon.adapters.api_spec import ApiScript
 from raftmon.adapters.outcomes import judge
 from raftmon.adapters.redis.client import CLIENT_PORT, REFUSALS, connected
 from raftmon.search import ANY, Api, ApiObject, Call, NotDone, RequestKind

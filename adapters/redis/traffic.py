@@ -21,9 +21,9 @@ from raftmon.adapters.redis.traffic_commands import (
     keys_with_unknown_effect,
     was_refused,
 )
-from raftmon.driver.traffic.captures import Traffic
-from raftmon.driver.traffic.conversation import CLIENT, Conversation, Incomplete
-from raftmon.driver.traffic.observed import FAIL, INFO, OK, WRITE
+from raftmon.driver.analysis.captures.conversation import CLIENT, Conversation, Incomplete
+from raftmon.driver.analysis.captures.operations import FAIL, INFO, OK, WRITE
+from raftmon.driver.analysis.captures.reader import Traffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 

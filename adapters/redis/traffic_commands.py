@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from raftmon.driver.traffic.observed import CAS, DELETE, EXISTS, READ, WRITE, ObservedEffect, text
+from raftmon.driver.analysis.captures.operations import CAS, DELETE, EXISTS, READ, WRITE, ObservedEffect, text
 
 LOST: Any = object()
 """The response of a request that has none in the capture."""

@@ -10,10 +10,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from raftmon.adapters.asking import ask_until
 from raftmon.adapters.base import Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.options import Options, program
+from raftmon.adapters.polling import ask_until
 from raftmon.adapters.zookeeper.client import ZooKeeperClient, new_session, started_session
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host, Topology

@@ -10,7 +10,7 @@ from kazoo import exceptions as failures
 from kazoo.protocol.serialization import Close
 from kazoo.protocol.states import ZnodeStat
 
-from raftmon.adapters.api import ApiScript
+from raftmon.adapters.api_spec import ApiScript
 from raftmon.adapters.zookeeper.adapter import CLIENT_PORT
 from raftmon.adapters.zookeeper.client import close_in_background, started_session
 from raftmon.search import Api, ApiObject, NotDone, RequestKind

@@ -9,9 +9,20 @@ import re
 import struct
 from typing import Any, NamedTuple
 
-from raftmon.driver.traffic.captures import Traffic
-from raftmon.driver.traffic.conversation import CLIENT, SizedConversation
-from raftmon.driver.traffic.observed import CAS, DELETE, EXISTS, FAIL, INFO, OK, READ, WRITE, ObservedEffect, text
+from raftmon.driver.analysis.captures.conversation import CLIENT, SizedConversation
+from raftmon.driver.analysis.captures.operations import (
+    CAS,
+    DELETE,
+    EXISTS,
+    FAIL,
+    INFO,
+    OK,
+    READ,
+    WRITE,
+    ObservedEffect,
+    text,
+)
+from raftmon.driver.analysis.captures.reader import Traffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 

@@ -19,7 +19,16 @@ import orjson
 from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, FINDINGS_STAND, SAID, Result, Valid
 from raftmon.driver.checkers.peers import APART_ADVICE, apart, apart_sentence
 from raftmon.driver.checkers.zones.observations import CAS, FUNCTIONS, READ, WRITE, observe
-from raftmon.driver.histories.model import MONOTONIC, ONE_IN_FLIGHT, OUTCOMES, READABLE, TOLD, History, freeze, is_pair
+from raftmon.driver.histories.history import (
+    MONOTONIC,
+    ONE_IN_FLIGHT,
+    OUTCOMES,
+    READABLE,
+    TOLD,
+    History,
+    freeze,
+    is_pair,
+)
 from raftmon.driver.histories.operation import NEVER, Outcome
 from raftmon.monitor.fidelity import Disturbance, Spoils, find_disturbances
 

@@ -17,7 +17,7 @@ from typing import Any
 
 from raftmon.driver.checkers.base import ONLY_IF, Result
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.histories.model import History, is_number
+from raftmon.driver.histories.history import History, is_number
 from raftmon.driver.histories.operation import Operation
 
 

@@ -16,7 +16,7 @@ from raftmon.driver.histories.operation import NamedProcess, Operation
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID
 
 if TYPE_CHECKING:  # it imports numpy, which a run does not need while its clients work
-    from raftmon.driver.histories.model import History
+    from raftmon.driver.histories.history import History
 
 ASSUMPTIONS_NAME = "assumptions"
 """The checker whose *unknown* overrides every *invalid*, unless findings stand (see ``assumptions.py``)."""

@@ -17,8 +17,8 @@ import numpy as np
 
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.checkers.words import value_text
-from raftmon.driver.histories.model import History, is_number
+from raftmon.driver.checkers.formatting import value_text
+from raftmon.driver.histories.history import History, is_number
 from raftmon.driver.histories.operation import Operation
 from raftmon.setup.errors import InputError
 

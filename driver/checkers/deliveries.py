@@ -22,8 +22,8 @@ from typing import Any
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
 from raftmon.driver.checkers.queues import by_value, expand_drains, left_values
-from raftmon.driver.checkers.sweep import with_highest_before
-from raftmon.driver.histories.model import History
+from raftmon.driver.checkers.sweep_line import with_highest_before
+from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation
 
 _Row = tuple[Operation, Operation]  # the enqueue of a value, and its first delivery

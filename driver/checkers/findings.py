@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
-from raftmon.driver.histories.bars import draw_timeline
 from raftmon.driver.histories.operation import Operation
+from raftmon.driver.histories.text_timeline import draw_timeline
 
 T = TypeVar("T")
 

@@ -33,8 +33,8 @@ from typing import Any
 
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.checkers.words import value_text
-from raftmon.driver.histories.model import History, freeze, is_pair
+from raftmon.driver.checkers.formatting import value_text
+from raftmon.driver.histories.history import History, freeze, is_pair
 from raftmon.driver.histories.operation import Operation
 from raftmon.setup.errors import InputError
 

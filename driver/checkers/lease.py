@@ -22,7 +22,7 @@ from typing import Any
 
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings, milliseconds
-from raftmon.driver.histories.model import NEVER, History, freeze, is_number
+from raftmon.driver.histories.history import NEVER, History, freeze, is_number
 from raftmon.driver.histories.operation import Operation
 
 SECOND_NS = 1_000_000_000

@@ -21,8 +21,8 @@ from typing import Any
 
 from raftmon.driver.checkers.base import ONLY_IF, Result, Valid
 from raftmon.driver.checkers.findings import Findings, milliseconds
-from raftmon.driver.checkers.sweep import with_highest_before
-from raftmon.driver.histories.model import NEVER, History, freeze
+from raftmon.driver.checkers.sweep_line import with_highest_before
+from raftmon.driver.histories.history import NEVER, History, freeze
 from raftmon.driver.histories.operation import Operation
 from raftmon.setup.errors import InputError
 

@@ -21,10 +21,10 @@ from typing import Any
 
 from raftmon.driver.checkers.base import ONLY_IF, Result, Valid
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.checkers.search.linearizable import AroundSearch, Linearizable
-from raftmon.driver.checkers.search.models import FifoQueue
-from raftmon.driver.checkers.sweep import with_highest_before
-from raftmon.driver.histories.model import NEVER, History, freeze
+from raftmon.driver.checkers.linearizability.linearizable import AroundSearch, Linearizable
+from raftmon.driver.checkers.linearizability.models import FifoQueue
+from raftmon.driver.checkers.sweep_line import with_highest_before
+from raftmon.driver.histories.history import NEVER, History, freeze
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.setup.errors import InputError
 

@@ -17,11 +17,11 @@ from typing import Any, ClassVar
 import numpy as np
 
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
-from raftmon.driver.checkers.search.explain import EXPLAIN_S, Budgeted, describe_violation, shrink
-from raftmon.driver.checkers.search.linearizable import AroundSearch, Linearizable, scale_of
-from raftmon.driver.checkers.search.register_models import CasRegister
+from raftmon.driver.checkers.formatting import timeline, value_text
+from raftmon.driver.checkers.linearizability.explain import EXPLAIN_S, Budgeted, describe_violation, shrink
+from raftmon.driver.checkers.linearizability.linearizable import AroundSearch, Linearizable, scale_of
+from raftmon.driver.checkers.linearizability.register_models import CasRegister
 from raftmon.driver.checkers.unique_values import originals
-from raftmon.driver.checkers.words import timeline, value_text
 from raftmon.driver.checkers.zones.observations import (
     CAS,
     FUNCTIONS,
@@ -34,7 +34,7 @@ from raftmon.driver.checkers.zones.observations import (
     observe,
 )
 from raftmon.driver.checkers.zones.zones import Conflict, ZoneConflict, binding_mismatches, find_violations
-from raftmon.driver.histories.model import History, Integers, freeze, is_pair
+from raftmon.driver.histories.history import History, Integers, freeze, is_pair
 from raftmon.driver.histories.operation import Operation
 
 

@@ -14,8 +14,8 @@ from operator import attrgetter
 from typing import Any
 
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.checkers.sweep import with_highest_before
-from raftmon.driver.histories.model import freeze
+from raftmon.driver.checkers.sweep_line import with_highest_before
+from raftmon.driver.histories.history import freeze
 from raftmon.driver.histories.operation import Operation
 
 SENTENCES = {

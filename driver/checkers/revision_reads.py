@@ -12,7 +12,7 @@ from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
 from raftmon.driver.checkers.revision_log import Change, RevisionLog, never_back, never_twice, not_written, revision_of
 from raftmon.driver.checkers.wire.checker import Committed, same_text
-from raftmon.driver.histories.model import History, freeze
+from raftmon.driver.histories.history import History, freeze
 from raftmon.driver.histories.operation import Operation
 
 

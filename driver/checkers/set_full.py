@@ -14,7 +14,7 @@ import numpy as np
 
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.findings import Findings, milliseconds
-from raftmon.driver.histories.model import NEVER, History, freeze
+from raftmon.driver.histories.history import NEVER, History, freeze
 from raftmon.driver.histories.operation import Operation
 
 _QUANTILES = (0.0, 0.5, 0.95, 0.99, 1.0)

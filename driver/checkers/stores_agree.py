@@ -21,7 +21,7 @@ from raftmon.driver.checkers.findings import Findings
 from raftmon.driver.histories.operation import Operation
 
 if TYPE_CHECKING:  # see base.py
-    from raftmon.driver.histories.model import History
+    from raftmon.driver.histories.history import History
 
 _DOUBTFUL = ("no-answer", "behind", "compacted-apart")
 _SHOWN_KEYS = 3

@@ -35,11 +35,11 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
+from raftmon.driver.checkers.linearizability.explain import explain
+from raftmon.driver.checkers.linearizability.linearizable import AroundSearch, scale_of
+from raftmon.driver.checkers.linearizability.models import FifoQueue, PriorityQueue, Stack
 from raftmon.driver.checkers.queues import Blocked, Pair, has_repeated_values, judged_as_bag, overtaken, pairs_of
-from raftmon.driver.checkers.search.explain import explain
-from raftmon.driver.checkers.search.linearizable import AroundSearch, scale_of
-from raftmon.driver.checkers.search.models import FifoQueue, PriorityQueue, Stack
-from raftmon.driver.histories.model import NEVER, History
+from raftmon.driver.histories.history import NEVER, History
 from raftmon.driver.histories.operation import Operation, Outcome
 
 

@@ -22,7 +22,7 @@ from typing import Any, Final
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
 from raftmon.driver.checkers.revision_log import Change, RevisionLog, broken, never_back, never_twice, revision_of
-from raftmon.driver.histories.model import NEVER, History, freeze, is_pair
+from raftmon.driver.histories.history import NEVER, History, freeze, is_pair
 from raftmon.driver.histories.operation import Operation
 
 UNTOLD: Final[Any] = object()

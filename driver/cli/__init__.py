@@ -15,14 +15,14 @@ from collections.abc import Sequence
 
 from raftmon.driver.cli.arguments import CommandParser
 from raftmon.driver.cli.commands import COMMANDS, GROUPS, LASTING, command_module
+from raftmon.driver.cli.environment import discard_streams, ending_in_time, ready_streams, why_failed
 from raftmon.driver.cli.output import neutral_output
-from raftmon.driver.cli.surroundings import discard_streams, ending_in_time, ready_streams, why_failed
 from raftmon.driver.run.interruption import EXIT_INTERRUPTED
-from raftmon.setup import twins
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, NO_ROOM, InputError, RaftmonError
-from raftmon.setup.kinds import unknown
-from raftmon.setup.limits import uncollected
-from raftmon.setup.user_code import place_in_user_code, with_place
+from raftmon.setup.plugins.registry import unknown
+from raftmon.setup.plugins.user_code import place_in_user_code, with_place
+from raftmon.setup.process.limits import uncollected
+from raftmon.setup.speedups import loader
 
 __all__ = ["CommandParser", "main"]
 
@@ -81,8 +81,8 @@ def _run(argv: Sequence[str] | None) -> int:
         parser = module.parser()
         parse = parser.parse_intermixed_args if parser.intermixed else parser.parse_args
         arguments = parse(rest)
-        if name in LASTING and twins.wanted() and (twins.missing() or twins.sources_left()):
-            importlib.import_module("raftmon.setup.compiling").compile_behind()
+        if name in LASTING and loader.wanted() and (loader.missing() or loader.sources_left()):
+            importlib.import_module("raftmon.setup.speedups.compiler").compile_behind()
         with ending_in_time(name) if argv is None else contextlib.nullcontext():
             status = int(module.main(arguments))
         sys.stdout.flush()

@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 
 from raftmon.driver.quantities import duration_s
 from raftmon.setup.errors import EXIT_USAGE, InputError, suggestion
-from raftmon.setup.limits import START_S, check_start_timeout
+from raftmon.setup.process.limits import START_S, check_start_timeout
 
 _SHARED: Mapping[str, tuple[str, str, Callable[[str], Any] | None]] = {
     "dask": ("--dask ADDRESS", "run on Dask: tcp://HOST:PORT, or local:N for N workers here", None),

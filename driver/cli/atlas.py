@@ -25,28 +25,28 @@ import orjson
 
 from raftmon.adapters.declarations import Documented
 from raftmon.adapters.options import system_option
-from raftmon.adapters.systems import SYSTEMS
-from raftmon.adapters.systems import system as system_of
-from raftmon.driver.campaign.matrix import Matrix, asked_system, split_list
-from raftmon.driver.campaign.sweep import open_sweep
-from raftmon.driver.campaign.workers import Workers, workers
+from raftmon.adapters.registry import SYSTEMS
+from raftmon.adapters.registry import system as system_of
 from raftmon.driver.checkers.availability.checker import Label
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import machine, print_json, say
-from raftmon.driver.cli.room import until_full
+from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.cli.sweep import check_matrix
-from raftmon.driver.exports.whole import refuse_foreign, written_whole
 from raftmon.driver.quantities import duration_s
-from raftmon.driver.releases.answers import ScenarioAnswers
 from raftmon.driver.releases.atlas_page import html, markdown
+from raftmon.driver.releases.bisect import ScenarioAnswers
 from raftmon.driver.releases.tables import BAD, GOOD, OPEN, AtlasCell, AtlasRow, AtlasTable, in_order, joined
-from raftmon.driver.reproduce.loading import AttemptOutcome, Loaded, by_any_name, load_scenario, scenarios
-from raftmon.driver.reproduce.rounds import Side, to_reproduce
-from raftmon.driver.run_folder import RESULTS, RunFolder, check_store
+from raftmon.driver.scenarios.loader import AttemptOutcome, Loaded, by_any_name, load_scenario, scenarios
+from raftmon.driver.scenarios.runner import Side, to_reproduce
+from raftmon.driver.storage.atomic_write import refuse_foreign, written_whole
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder, check_store
+from raftmon.driver.trials.matrix import Matrix, asked_system, split_list
+from raftmon.driver.trials.pools import Workers, workers
+from raftmon.driver.trials.sweep import open_sweep
+from raftmon.setup.binaries.releases import ordered
+from raftmon.setup.binaries.servers import cache_folder, resolve
 from raftmon.setup.errors import InputError
-from raftmon.setup.releases import ordered
-from raftmon.setup.servers import cache_folder, resolve
 
 _BEGINNING = b"<!doctype html>"
 

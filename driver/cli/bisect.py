@@ -35,9 +35,9 @@ from pathlib import Path
 
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
-from raftmon.driver.cli.room import until_full
-from raftmon.driver.foreign_code import check_code
-from raftmon.driver.releases.answers import (
+from raftmon.driver.cli.disk_full import until_full
+from raftmon.driver.releases.bayesian_search import MOST, MOST_OF_RARE, RowVerdict
+from raftmon.driver.releases.bisect import (
     BisectResult,
     ScenarioAnswers,
     bisect_row,
@@ -46,17 +46,17 @@ from raftmon.driver.releases.answers import (
     sentences,
     to_json,
 )
-from raftmon.driver.releases.chances import MOST, MOST_OF_RARE, RowVerdict
 from raftmon.driver.releases.tables import between, known_releases, line_of, named_by, rows
-from raftmon.driver.reproduce.loading import Loaded, load_scenario
-from raftmon.driver.run.replayed import replayed
-from raftmon.driver.run_folder import CONFIG, check_store, find_run
-from raftmon.driver.shrink.shrink import shrink
+from raftmon.driver.run.replay import replayed
+from raftmon.driver.scenarios.loader import Loaded, load_scenario
+from raftmon.driver.search.faults.shrinker import shrink
+from raftmon.driver.storage.run_folder import CONFIG, check_store, find_run
+from raftmon.driver.storage.trust import check_code
 from raftmon.driver.trials.oracle import Oracle
-from raftmon.setup.cache_home import cache_home, make_room, most_bytes, used
 from raftmon.setup.errors import EXIT_UNKNOWN, InputError, RaftmonError
-from raftmon.setup.kinds import is_file
-from raftmon.setup.python import end_with_parent
+from raftmon.setup.plugins.registry import is_file
+from raftmon.setup.process.python_child import end_with_parent
+from raftmon.setup.util.cache import cache_home, make_room, most_bytes, used
 
 STOP_GIT = 128
 """The exit status that ends ``git bisect run``: it would take 64 and 70 for *bad*."""

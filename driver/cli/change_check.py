@@ -21,20 +21,20 @@ from typing import Any
 
 from rich.table import Table
 
-from raftmon.adapters.systems import with_server
-from raftmon.driver.campaign.matrix import Cell, split_list
-from raftmon.driver.campaign.sweep import junit
-from raftmon.driver.campaign.workers import LocalWorkers
+from raftmon.adapters.registry import with_server
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say, show
-from raftmon.driver.cli.room import StoreRoom
+from raftmon.driver.cli.disk_full import StoreRoom
 from raftmon.driver.cli.sweep import check_cells
-from raftmon.driver.plain_text import markdown_code, markdown_table, markdown_text
+from raftmon.driver.escaping import markdown_code, markdown_table, markdown_text
 from raftmon.driver.quantities import duration_s
-from raftmon.driver.run_folder import check_store
+from raftmon.driver.storage.run_folder import check_store
+from raftmon.driver.trials.matrix import Cell, split_list
+from raftmon.driver.trials.pools import LocalWorkers
+from raftmon.driver.trials.sweep import junit
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
-from raftmon.setup.kinds import is_file
-from raftmon.setup.server_names import plain_spec
+from raftmon.setup.plugins.names import plain_spec
+from raftmon.setup.plugins.registry import is_file
 
 FEWEST_RUNS = 5
 """With fewer runs of each server no difference of their outages is sure enough."""

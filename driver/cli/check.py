@@ -24,25 +24,25 @@ from typing import Any
 
 import orjson
 
-from raftmon.driver.checkers.asked_for import checkers_for, chosen_checkers
+from raftmon.driver.analysis.exports.archive import is_packed_run, unpack
+from raftmon.driver.analysis.results.recovery import kept_last_reads, kept_of_nodes
+from raftmon.driver.analysis.results.verdict import stores_result
+from raftmon.driver.analysis.results.wire import wire_results
 from raftmon.driver.checkers.assumptions import Assumptions
 from raftmon.driver.checkers.base import Result, Valid, combine, what_to_do
-from raftmon.driver.checkers.checkers import checker
-from raftmon.driver.checkers.safe import MEMORY_MB, TIMEOUT_S, check_safely
-from raftmon.driver.checkers.search.models import MODELS
-from raftmon.driver.checkers.understanding import PerKey, explaining
+from raftmon.driver.checkers.linearizability.models import MODELS
+from raftmon.driver.checkers.registry import checker
+from raftmon.driver.checkers.runner import MEMORY_MB, TIMEOUT_S, check_safely
+from raftmon.driver.checkers.selection import checkers_for, chosen_checkers
+from raftmon.driver.checkers.supported_operations import PerKey, explaining
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.listing import checker_lines
 from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress, spooled_input
-from raftmon.driver.exports.packed import is_packed_run, unpack
-from raftmon.driver.exports.whole import refuse_foreign, refuse_source
-from raftmon.driver.histories.correction import BESIDE
-from raftmon.driver.histories.formats import FORMATS, Reading, histories_below, is_history_folder, read_history
-from raftmon.driver.histories.model import History
-from raftmon.driver.results.recovery import kept_last_reads, kept_of_nodes
-from raftmon.driver.results.verdict import stores_result
-from raftmon.driver.results.wire import wire_results
-from raftmon.driver.run_folder import RunFolder, find_run
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.readers.field_overrides import BESIDE
+from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories_below, is_history_folder, read_history
+from raftmon.driver.storage.atomic_write import refuse_foreign, refuse_source
+from raftmon.driver.storage.run_folder import RunFolder, find_run
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import EXIT_USAGE, InputError
 
@@ -149,7 +149,9 @@ def _read(path: Path, arguments: argparse.Namespace) -> History:
 def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: str) -> int:
     if arguments.read is not None:
         raise InputError(f"--read names the fields of a history, and {name} is a capture: leave it out")
-    from raftmon.driver.traffic.verdict import check_captures  # most files are histories, which need none of it
+    from raftmon.driver.analysis.captures.verdict import (
+        check_captures,  # most files are histories, which need none of it
+    )
 
     for path in paths:
         if not is_capture(path):
@@ -186,7 +188,9 @@ def _report_of(
     if arguments.html is not None:
         refuse_source(arguments.html, history.meta.source)
         refuse_foreign(arguments.html, b"<!doctype html>", "page")
-        from raftmon.driver.report.page import write_page  # with what it draws, only where it is asked for
+        from raftmon.driver.analysis.report.linearization import (
+            write_page,  # with what it draws, only where it is asked for
+        )
 
         write_page(history, results, arguments.html)
     if not arguments.json:

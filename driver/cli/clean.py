@@ -13,7 +13,7 @@ import sys
 
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.quantities import counted
-from raftmon.driver.run_folder import list_runs
+from raftmon.driver.storage.run_folder import list_runs
 from raftmon.setup.errors import InputError
 
 

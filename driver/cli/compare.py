@@ -25,14 +25,12 @@ from pathlib import Path
 
 from rich.table import Table
 
-from raftmon.adapters.systems import system_kind
-from raftmon.driver.campaign.matrix import Cell, Matrix
-from raftmon.driver.campaign.sweep import open_sweep
-from raftmon.driver.campaign.workers import LocalWorkers, Row, judged
+from raftmon.adapters.registry import system_kind
+from raftmon.driver.analysis.results.statistics import Observation, observe
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, machine, print_json, say, show
 from raftmon.driver.cli.sweep import check_matrix
-from raftmon.driver.experiments.published import (
+from raftmon.driver.scenarios.experiments.published import (
     EXPERIMENTS,
     Contender,
     Experiment,
@@ -42,9 +40,11 @@ from raftmon.driver.experiments.published import (
     play_all,
     why_not,
 )
-from raftmon.driver.experiments.tables import by_cell, cell, in_page, markdown, picture, read_csv, write_csv
-from raftmon.driver.results.statistics import Observation, observe
-from raftmon.driver.run_folder import RunFolder, check_store
+from raftmon.driver.scenarios.experiments.tables import by_cell, cell, in_page, markdown, picture, read_csv, write_csv
+from raftmon.driver.storage.run_folder import RunFolder, check_store
+from raftmon.driver.trials.matrix import Cell, Matrix
+from raftmon.driver.trials.pools import LocalWorkers, Row, judged
+from raftmon.driver.trials.sweep import open_sweep
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, InputError
 
 DEFAULT_SYSTEMS = "etcd@3.4.23,etcd@3.5.30,nats@2.9.10,pysyncobj@0.3.17,zookeeper,ovsdb,dqlite,hashicorp-raft"

@@ -13,10 +13,10 @@ from pathlib import Path
 
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.standard_input import name_of_input, progress, spooled_input
-from raftmon.driver.exports.whole import refuse_source
-from raftmon.driver.histories.formats import FORMATS, Reading, read_history
-from raftmon.driver.histories.model import History
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.readers.formats import FORMATS, Reading, read_history
 from raftmon.driver.histories.writers import WRITERS, keys_in_values, write_history
+from raftmon.driver.storage.atomic_write import refuse_source
 
 
 @command(__doc__)

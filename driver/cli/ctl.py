@@ -24,7 +24,7 @@ import orjson
 
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.quantities import counted
-from raftmon.driver.run_folder import find_run, live_socket
+from raftmon.driver.storage.run_folder import find_run, live_socket
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.message_rules.triggers import split_waiting, triggers_help
 from raftmon.monitor.rules.language import vocabulary_help

@@ -15,10 +15,10 @@ import dataclasses
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
 from raftmon.monitor.attach.chains import find_stale
-from raftmon.setup import twins
-from raftmon.setup.compiling import last_failure
 from raftmon.setup.errors import EXIT_INTERNAL
 from raftmon.setup.preflight import ProbeReport, examine, fit
+from raftmon.setup.speedups import loader
+from raftmon.setup.speedups.compiler import last_failure
 
 _MARKS = {"ok": "ok", "warning": "WARN", "failed": "FAIL", "skipped": "-"}
 
@@ -47,13 +47,13 @@ def main(arguments: argparse.Namespace) -> int:
 
 def _compiled() -> ProbeReport:
     name, slower = "compiled parts", "everything works, but decoding and long histories take 3 to 6 times as long"
-    if not twins.wanted():
+    if not loader.wanted():
         return ProbeReport(name, "warning", f"RAFTMON_INTERPRETED is set: {slower}")
-    if not (left := twins.missing()) and not twins.sources_left():
+    if not (left := loader.missing()) and not loader.sources_left():
         return ProbeReport(name, "ok", "decoding, reading histories and searching are compiled")
     if why := last_failure():
         return ProbeReport(
             name, "warning", f"could not be compiled: {slower}", f"{why}; it is tried again behind each run"
         )
-    missing = f"{len(left)} of {len(twins.TWINS)}" if left else "the packet queue"
+    missing = f"{len(left)} of {len(loader.TWINS)}" if left else "the packet queue"
     return ProbeReport(name, "warning", f"not compiled yet ({missing}): {slower}", "it is done behind the next run")

@@ -14,7 +14,7 @@ from pathlib import Path
 import psutil
 
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.run_folder import CONFIG, LIVE, RunFolder, find_run
+from raftmon.driver.storage.run_folder import CONFIG, LIVE, RunFolder, find_run
 from raftmon.setup.errors import InputError
 
 

@@ -17,17 +17,17 @@ from rich.panel import Panel
 from rich.table import Table
 from rich.text import Text
 
-from raftmon.driver.blame.explain import Explanation
-from raftmon.driver.checkers.extent import judged_words
+from raftmon.driver.analysis.diagnosis.explain import Explanation
+from raftmon.driver.analysis.report.report import outage_sentences
+from raftmon.driver.analysis.report.timeline import build_story
+from raftmon.driver.analysis.results.verdict import explain_run
+from raftmon.driver.checkers.coverage import judged_words
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, print_json
-from raftmon.driver.report.report import outage_sentences
-from raftmon.driver.report.story import build_story
-from raftmon.driver.reproduce.loading import AFFECTED, AttemptOutcome
-from raftmon.driver.reproduce.rounds import made_by
-from raftmon.driver.results.verdict import explain_run
-from raftmon.driver.run_folder import CONFIG, RESULTS, find_run
-from raftmon.driver.run_list import attempt_words
+from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome
+from raftmon.driver.scenarios.runner import made_by
+from raftmon.driver.storage.index import attempt_words
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, find_run
 from raftmon.setup.errors import InputError
 
 _NOTHING = "nothing to explain: no checker says invalid"

@@ -16,20 +16,18 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
-from raftmon.driver.campaign.matrix import split_list
-from raftmon.driver.campaign.workers import dask_workers
+from raftmon.driver.analysis.results.verdict import explain_run
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
+from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.cli.findings import SearchReport, headline, print_finding, verdict_of
-from raftmon.driver.cli.room import until_full
 from raftmon.driver.cli.run import add_run_options, config_of
-from raftmon.driver.faults.schedule import PlannedFault, schedule_text
-from raftmon.driver.results.verdict import explain_run
 from raftmon.driver.run.config import RunConfig
+from raftmon.driver.run.faults.schedule import PlannedFault, schedule_text
 from raftmon.driver.run.plan import make_plan, provide
-from raftmon.driver.run_folder import RunFolder, check_store
 from raftmon.driver.search.corpus import Corpus
-from raftmon.driver.search.faults.explore import (
+from raftmon.driver.search.faults.generator import FaultDrawer, Schedule, keeps_warm
+from raftmon.driver.search.faults.search import (
     CONFIRM,
     Explored,
     Explorer,
@@ -38,7 +36,9 @@ from raftmon.driver.search.faults.explore import (
     possible_triggers,
     trials_far_away,
 )
-from raftmon.driver.search.faults.schedules import FaultDrawer, Schedule, keeps_warm
+from raftmon.driver.storage.run_folder import RunFolder, check_store
+from raftmon.driver.trials.matrix import split_list
+from raftmon.driver.trials.pools import dask_workers
 from raftmon.setup.errors import EXIT_INVALID, EXIT_VALID, InputError
 
 

@@ -16,12 +16,12 @@ import sqlite3
 from importlib.resources import files
 from pathlib import Path
 
+from raftmon.driver.analysis.exports.archive import pack
+from raftmon.driver.analysis.exports.tables import RunRows, write_tables
+from raftmon.driver.analysis.exports.traces import jaeger, otlp, write_perfetto, write_spans
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.message_source import add_message_source, message_source
-from raftmon.driver.exports.packed import pack
-from raftmon.driver.exports.rows import RunRows, write_tables
-from raftmon.driver.exports.traces import jaeger, otlp, write_perfetto, write_spans
-from raftmon.driver.run_folder import find_run
+from raftmon.driver.storage.run_folder import find_run
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.setup.errors import InputError
@@ -60,7 +60,7 @@ def main(arguments: argparse.Namespace) -> int:
         if form in asked and getattr(arguments, form).exists():
             raise InputError(f"{getattr(arguments, form)} exists: name another file")
     if arguments.lua is not None:
-        arguments.lua.write_bytes(files("raftmon.driver.exports").joinpath("raft_comments.lua").read_bytes())
+        arguments.lua.write_bytes(files("raftmon.driver.analysis.exports").joinpath("raft_comments.lua").read_bytes())
         advice = f"put it into Wireshark's plugin folder, or give tshark -X lua_script:{arguments.lua}"
         print(f"{arguments.lua}: {advice}")
     if arguments.pcapng is not None:

@@ -11,21 +11,21 @@ import argparse
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from raftmon.adapters.systems import system_kinds
-from raftmon.driver.checkers.checkers import checker_kinds
+from raftmon.adapters.registry import system_kinds
+from raftmon.driver.checkers.registry import checker_kinds
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.faults.base import SELECTORS, FaultKind
-from raftmon.driver.faults.faults import fault_kinds
-from raftmon.driver.faults.makers import node_kinds
-from raftmon.driver.topologies.topologies import topology_kinds
-from raftmon.driver.workloads.workloads import workload_kinds
+from raftmon.driver.run.faults.base import SELECTORS, FaultKind
+from raftmon.driver.run.faults.builtin import node_kinds
+from raftmon.driver.run.faults.registry import fault_kinds
+from raftmon.driver.run.topologies.registry import topology_kinds
+from raftmon.driver.workloads.registry import workload_kinds
 from raftmon.monitor.message_rules.triggers import TRIGGERS
 from raftmon.monitor.raft.codecs.table import all_codecs
 from raftmon.monitor.rules.language.action_words import PACKET_ACTIONS
 from raftmon.monitor.rules.language.condition_words import PACKET_CONDITIONS
 from raftmon.monitor.rules.language.cursor import Word
 from raftmon.monitor.rules.language.message_words import MESSAGE_ACTIONS, MESSAGE_CONDITIONS
-from raftmon.setup.kinds import unknown
+from raftmon.setup.plugins.registry import unknown
 
 _WIDTH = 28
 _FORM_WIDTH = 54  # words of rules come with their parameters

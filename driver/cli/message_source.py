@@ -14,7 +14,7 @@ from typing import Any
 
 from raftmon.driver.cli.arguments import CommandParser
 from raftmon.driver.cli.standard_input import spooled_input
-from raftmon.driver.run_folder import CONFIG, RunFolder, find_run, json_lines, json_object
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run, json_lines, json_object
 from raftmon.monitor.config import MonitoredHost, names_by_address
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.monitor.raft.codecs.base import Codec, asked_first

@@ -28,8 +28,8 @@ from raftmon.monitor.config import MonitorConfig, MonitoredHost
 from raftmon.monitor.process import Monitor
 from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
 from raftmon.setup.errors import InputError
-from raftmon.setup.kinds import whole_path
-from raftmon.setup.temporary_folder import temporary_folder
+from raftmon.setup.plugins.registry import whole_path
+from raftmon.setup.util.temporary_folder import temporary_folder
 
 _CAPTURE = "clients.pcapng"
 _RECORDED = (_CAPTURE, "packets.pcapng", "messages.sqlite", "monitor.json")
@@ -81,7 +81,9 @@ def main(arguments: argparse.Namespace) -> int:
 
 
 def _watch_clients(arguments: argparse.Namespace) -> int:
-    from raftmon.driver.traffic.live import ClientWatch  # with the checkers, which a monitor of nodes does not need
+    from raftmon.driver.analysis.captures.live import (
+        ClientWatch,  # with the checkers, which a monitor of nodes does not need
+    )
 
     if arguments.queue is not None or arguments.node or arguments.rule or arguments.rules or arguments.install:
         raise InputError("--clients copies packets and needs no queue: leave --queue, --node, --rule and --install out")

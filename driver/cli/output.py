@@ -1,6 +1,6 @@
 r"""Everything the command prints passes here: what could steer a terminal is shown instead of obeyed.
 
-File names, errors of servers and values of histories come from outside. See ``raftmon.driver.plain_text``. Characters
+File names, errors of servers and values of histories come from outside. See ``raftmon.driver.escaping``. Characters
 that the stream's encoding does not have (a terminal that is not UTF-8) are written as ``\uXXXX``, too.
 """
 
@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, TextIO
 
-from raftmon.driver.plain_text import neutral
+from raftmon.driver.escaping import neutral
 
 __all__ = ["NeutralStream", "neutral", "neutral_output"]
 

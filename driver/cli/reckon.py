@@ -14,12 +14,12 @@ from typing import Any
 
 import orjson
 
-from raftmon.adapters.systems import system_kind, with_server
+from raftmon.adapters.registry import system_kind, with_server
+from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.run import carry_out, draw_seed, shell
-from raftmon.driver.results.box import box
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.run_folder import CONFIG, RunFolder
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.setup.errors import InputError
 
 FAILURES = {

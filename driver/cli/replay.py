@@ -15,18 +15,18 @@ import argparse
 import dataclasses
 from pathlib import Path
 
-from raftmon.driver.campaign.workers import judged
+from raftmon.driver.analysis.run_diff import differences
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
-from raftmon.driver.faults.schedule import schedule_text
 from raftmon.driver.run.config import RunConfig
+from raftmon.driver.run.faults.schedule import schedule_text
 from raftmon.driver.run.plan import make_plan
-from raftmon.driver.run.replayed import options_of, replayed
-from raftmon.driver.run_folder import RESULTS, RunFolder, check_store, find_run
-from raftmon.driver.search.again import steps_again
-from raftmon.driver.shrink.differences import differences
-from raftmon.driver.shrink.shrink import counted, recorded_faults
+from raftmon.driver.run.replay import options_of, replayed
+from raftmon.driver.search.faults.shrinker import counted, recorded_faults
+from raftmon.driver.search.messages.replay import steps_again
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder, check_store, find_run
 from raftmon.driver.trials.oracle import SPARE_S
+from raftmon.driver.trials.pools import judged
 from raftmon.setup.errors import EXIT_INVALID, InputError
 
 

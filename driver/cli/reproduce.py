@@ -23,12 +23,11 @@ import psutil
 
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, machine, print_json, say
-from raftmon.driver.cli.room import until_full
-from raftmon.driver.plain_text import neutral
+from raftmon.driver.cli.disk_full import until_full
+from raftmon.driver.escaping import neutral
 from raftmon.driver.quantities import counted
-from raftmon.driver.reproduce.loading import AFFECTED, CONTROL, AttemptOutcome, Loaded, load_scenario, scenarios
-from raftmon.driver.reproduce.page import described, listed, page, results, time_taken
-from raftmon.driver.reproduce.rounds import (
+from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, Loaded, load_scenario, scenarios
+from raftmon.driver.scenarios.runner import (
     Attempt,
     Reproduced,
     Side,
@@ -43,8 +42,9 @@ from raftmon.driver.reproduce.rounds import (
     recorded,
     to_reproduce,
 )
-from raftmon.driver.run_folder import RunFolder, check_store
-from raftmon.driver.trials.programs.report import check_scenario_report, report_scenario
+from raftmon.driver.scenarios.tables import described, listed, page, results, time_taken
+from raftmon.driver.search.api.report import check_scenario_report, report_scenario
+from raftmon.driver.storage.run_folder import RunFolder, check_store
 from raftmon.setup.errors import EXIT_INVALID, InputError, RaftmonError
 
 _PIPED_WIDTH = 1000  # one line per scenario, for grep

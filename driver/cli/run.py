@@ -22,25 +22,25 @@ import orjson
 
 from raftmon.adapters.hooks import nodes_needed
 from raftmon.adapters.options import system_option
-from raftmon.adapters.systems import node_servers, system, system_meant, system_names, with_server
+from raftmon.adapters.registry import node_servers, system, system_meant, system_names, with_server
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole
-from raftmon.driver.faults.schedule import with_whole_paths
 from raftmon.driver.quantities import duration_s, latency_ms, loss_percent
 from raftmon.driver.run.config import DEFAULT_FAULTS, RunConfig
+from raftmon.driver.run.faults.schedule import with_whole_paths
 from raftmon.driver.run.interruption import end_as_by_ctrl_c
 from raftmon.driver.run.plan import make_plan, provide
-from raftmon.driver.run_folder import RunFolder, check_store, enter_sandbox, find_run
-from raftmon.driver.workloads.workloads import workload_names
+from raftmon.driver.storage.run_folder import RunFolder, check_store, enter_sandbox, find_run
+from raftmon.driver.workloads.registry import workload_names
 from raftmon.setup.errors import InputError
-from raftmon.setup.kinds import whole_path
-from raftmon.setup.limits import check_processes, process_limit
-from raftmon.setup.python import module_command
-from raftmon.setup.sandbox import inside
-from raftmon.setup.server_names import servers_of
+from raftmon.setup.plugins.names import servers_of
+from raftmon.setup.plugins.registry import whole_path
+from raftmon.setup.process.limits import check_processes, process_limit
+from raftmon.setup.process.python_child import module_command
+from raftmon.setup.process.sandbox import inside
 
 if TYPE_CHECKING:
-    from raftmon.driver.results.results import Results
+    from raftmon.driver.analysis.results.results import Results
 
 LOG_WIDTH = 120
 """Columns of the output where it goes to a file or a pipe."""
@@ -191,7 +191,7 @@ def carry_out(
     if nodes_needed(adapter):
         enter_sandbox()
     # What only the command inside needs is imported there: the outer process waits, and a refused run needs none of it.
-    from raftmon.driver.run.phases import run
+    from raftmon.driver.run.runner import run
     from raftmon.driver.run.screen import RunScreen
 
     end_as_by_ctrl_c()
@@ -228,7 +228,7 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.replay is None:
         config = config_of(arguments)
     else:
-        from raftmon.driver.run.replayed import replayed
+        from raftmon.driver.run.replay import replayed
 
         config = replayed(find_run(arguments.replay, arguments.store), trusted=arguments.trust)
     interact: Callable[[Any, Any], Any] | None = None
@@ -236,7 +236,7 @@ def main(arguments: argparse.Namespace) -> int:
         config = replace(config, faults="none")
         interact = shell(config)
     if arguments.client is not None:
-        from raftmon.driver.run.own_program import OwnProgram
+        from raftmon.driver.run.external_client import OwnProgram
 
         interact = OwnProgram(arguments.client)
     folder, results, console = carry_out(config, arguments.store, interact, quiet=arguments.json, serve=arguments.serve)
@@ -244,7 +244,7 @@ def main(arguments: argparse.Namespace) -> int:
         found = {"path": str(folder.path), **results.to_json()}
         sys.stdout.write(orjson.dumps(found, default=str).decode() + "\n")
     else:
-        from raftmon.driver.results.box import box
+        from raftmon.driver.analysis.results.summary import box
 
         console.print(box(results, str(folder.path), verbose=arguments.verbose))
     return results.valid.exit_status

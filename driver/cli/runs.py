@@ -11,7 +11,7 @@ import argparse
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
 from raftmon.driver.quantities import counted
-from raftmon.driver.run_list import FIELDS, select_runs
+from raftmon.driver.storage.index import FIELDS, select_runs
 
 
 @command(__doc__)

@@ -18,15 +18,15 @@ from typing import Any
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.capabilities import Members
 from raftmon.adapters.hooks import hooks
-from raftmon.adapters.systems import system as make_system
-from raftmon.adapters.systems import system_kind
+from raftmon.adapters.registry import system as make_system
+from raftmon.adapters.registry import system_kind
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.reproduce.scenario import as_name, scenario_source
-from raftmon.driver.workloads.workloads import check_needs, workload
+from raftmon.driver.scenarios.scenario import as_name, scenario_source
+from raftmon.driver.workloads.registry import check_needs, workload
+from raftmon.setup.binaries.releases import ordered
+from raftmon.setup.binaries.servers import own_versions
 from raftmon.setup.errors import InputError
-from raftmon.setup.kinds import is_file
-from raftmon.setup.releases import ordered
-from raftmon.setup.servers import own_versions
+from raftmon.setup.plugins.registry import is_file
 
 WITHOUT_REGISTERS = ("rabbitmq",)
 """Systems whose clients have no keys."""

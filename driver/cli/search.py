@@ -23,22 +23,22 @@ from typing import Any
 import psutil
 
 from raftmon.adapters.options import system_option
-from raftmon.driver.campaign.workers import dask_workers
 from raftmon.driver.cli import explore
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
+from raftmon.driver.cli.disk_full import StoreRoom, written_if_room
 from raftmon.driver.cli.findings import NOT_REPEATABLE, SearchReport, headline, print_finding, verdict_of
-from raftmon.driver.cli.room import StoreRoom, written_if_room
 from raftmon.driver.cli.search_programs import search_programs
-from raftmon.driver.reproduce.scenario import BEYOND_TCP
 from raftmon.driver.run.interruption import end_as_by_ctrl_c
-from raftmon.driver.run_folder import check_store
-from raftmon.driver.search.apart import INTERRUPTED, search_beside, search_far
+from raftmon.driver.scenarios.scenario import BEYOND_TCP
+from raftmon.driver.search.api.spec_loader import plays_programs
 from raftmon.driver.search.corpus import Corpus
-from raftmon.driver.search.priorities import Drawn
-from raftmon.driver.search.scenario_file import check_scenario_file, keep_schedule, known_as
-from raftmon.driver.search.searched import SEARCHED, Subject, searched_system
-from raftmon.driver.trials.programs.declared import plays_programs
+from raftmon.driver.search.messages.generator import Drawn
+from raftmon.driver.search.messages.pool import INTERRUPTED, search_beside, search_far
+from raftmon.driver.search.messages.scenario_file import check_scenario_file, keep_schedule, known_as
+from raftmon.driver.search.messages.systems import SEARCHED, Subject, searched_system
+from raftmon.driver.storage.run_folder import check_store
+from raftmon.driver.trials.pools import dask_workers
 from raftmon.driver.trials.repeats import shows_again
 from raftmon.monitor.raft.message import KINDS
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError

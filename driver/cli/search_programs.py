@@ -15,32 +15,32 @@ from typing import Any
 
 import psutil
 
-from raftmon.adapters.api import Api
+from raftmon.adapters.api_spec import Api
 from raftmon.adapters.options import system_option
-from raftmon.adapters.systems import with_server
-from raftmon.driver.campaign.workers import DaskWorkers, dask_workers
+from raftmon.adapters.registry import with_server
 from raftmon.driver.cli.console import print_json, say
+from raftmon.driver.cli.disk_full import written_if_room
 from raftmon.driver.cli.findings import SearchReport, print_finding, verdict_of
-from raftmon.driver.cli.room import written_if_room
-from raftmon.driver.cluster.in_memory import nodes_in_memory
 from raftmon.driver.releases.tables import said_mended
-from raftmon.driver.reproduce.loading import Loaded, load_scenario, scenarios
+from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
 from raftmon.driver.run.interruption import SIGNALS, end_as_by_ctrl_c
-from raftmon.driver.run_folder import RunFolder, check_store
-from raftmon.driver.search.scenario_file import check_scenario_file
-from raftmon.driver.search.searched import Subject
-from raftmon.driver.trials.programs.causes import KnownFault, earlier_faults, known_faults, remember
-from raftmon.driver.trials.programs.confirming import FoundProgram
-from raftmon.driver.trials.programs.declared import declared_api
-from raftmon.driver.trials.programs.far import FarPlayers
-from raftmon.driver.trials.programs.findings import FindingKind, Wrong
-from raftmon.driver.trials.programs.players import Players
-from raftmon.driver.trials.programs.program import Program, program_of
-from raftmon.driver.trials.programs.report import write_report, write_scenario
-from raftmon.driver.trials.programs.searching import ProgramSearcher, SearchedPrograms
+from raftmon.driver.scenarios.loader import Loaded, load_scenario, scenarios
+from raftmon.driver.search.api.causes import KnownFault, earlier_faults, known_faults, remember
+from raftmon.driver.search.api.dask_pool import FarPlayers
+from raftmon.driver.search.api.findings import FindingKind, Wrong
+from raftmon.driver.search.api.pool import Players
+from raftmon.driver.search.api.program import Program, program_of
+from raftmon.driver.search.api.report import write_report, write_scenario
+from raftmon.driver.search.api.search import ProgramSearcher, SearchedPrograms
+from raftmon.driver.search.api.spec_loader import declared_api
+from raftmon.driver.search.api.triage import FoundProgram
+from raftmon.driver.search.messages.scenario_file import check_scenario_file
+from raftmon.driver.search.messages.systems import Subject
+from raftmon.driver.storage.run_folder import RunFolder, check_store
+from raftmon.driver.trials.pools import DaskWorkers, dask_workers
+from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
-from raftmon.setup.kinds import seen_from, whole_path
-from raftmon.setup.servers import resolve
+from raftmon.setup.plugins.registry import seen_from, whole_path
 
 _MOST_CLUSTERS = 16
 _SHRINK_MINUTES = 3.0

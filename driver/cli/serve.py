@@ -23,7 +23,7 @@ import psutil
 import uvicorn
 
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.cli.surroundings import discard_streams
+from raftmon.driver.cli.environment import discard_streams
 from raftmon.driver.serve.app import application
 from raftmon.setup.errors import InputError
 

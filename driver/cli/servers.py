@@ -14,9 +14,9 @@ import json
 
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
-from raftmon.setup import servers
+from raftmon.setup.binaries import servers
+from raftmon.setup.binaries.releases import RELEASES
 from raftmon.setup.errors import InputError
-from raftmon.setup.releases import RELEASES
 
 
 @command(__doc__)

@@ -13,17 +13,17 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from raftmon.driver.campaign.workers import dask_workers
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.search_programs import shrink_program
-from raftmon.driver.reproduce.loading import load_scenario
-from raftmon.driver.run.replayed import replayed
-from raftmon.driver.run_folder import check_store, find_run
-from raftmon.driver.search.again import steps_again
-from raftmon.driver.search.scenario_file import check_scenario_file, keep_schedule
-from raftmon.driver.shrink.shrink import shrink
+from raftmon.driver.run.replay import replayed
+from raftmon.driver.scenarios.loader import load_scenario
+from raftmon.driver.search.faults.shrinker import shrink
+from raftmon.driver.search.messages.replay import steps_again
+from raftmon.driver.search.messages.scenario_file import check_scenario_file, keep_schedule
+from raftmon.driver.storage.run_folder import check_store, find_run
 from raftmon.driver.trials.oracle import Oracle
+from raftmon.driver.trials.pools import dask_workers
 from raftmon.driver.trials.repeats import shows_again
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, InputError
 

@@ -22,32 +22,32 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.options import system_option
-from raftmon.adapters.systems import with_server
+from raftmon.adapters.registry import with_server
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.run import carry_out as execute
-from raftmon.driver.cluster.cluster import Cluster
-from raftmon.driver.faults.faults import fault_kind, random_faults
-from raftmon.driver.faults.schedule import PlannedFault, check_triggers, plan_faults
 from raftmon.driver.histories.event_writer import EventWriter
-from raftmon.driver.results.box import box
-from raftmon.driver.results.results import RunFacts
+from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.run_folder import RunFolder
-from raftmon.driver.search.again import steps_of
-from raftmon.driver.search.played_scenario import write_played
-from raftmon.driver.search.player import Player
-from raftmon.driver.search.steps import checked
-from raftmon.driver.step.commands import REGISTER, carry_out, commands_help
-from raftmon.driver.step.debugging import LiveWorld, SteppedSystem
-from raftmon.driver.step.desk import Desk, PageDesk, Script, Terminal
-from raftmon.driver.step.own_faults import OwnFaults, check_faults, leave_out, moved, own_time
-from raftmon.driver.step.session import FAULT, StepSession
+from raftmon.driver.run.faults.registry import fault_kind, random_faults
+from raftmon.driver.run.faults.schedule import PlannedFault, check_triggers, plan_faults
+from raftmon.driver.search.debugger.commands import REGISTER, carry_out, commands_help
+from raftmon.driver.search.debugger.console import Desk, PageDesk, Script, Terminal
+from raftmon.driver.search.debugger.faults import OwnFaults, check_faults, leave_out, moved, own_time
+from raftmon.driver.search.debugger.session import FAULT, StepSession
+from raftmon.driver.search.debugger.target import LiveWorld, SteppedSystem
+from raftmon.driver.search.messages.executor import Player
+from raftmon.driver.search.messages.replay import steps_of
+from raftmon.driver.search.messages.scenario_entry import write_played
+from raftmon.driver.search.messages.steps import checked
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.message_rules.triggers import parse_trigger
-from raftmon.setup.clocks import why_not_clocks
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.freezer.freezer import Freezer
-from raftmon.setup.kinds import is_file
-from raftmon.setup.server_names import by_name
+from raftmon.setup.plugins.names import by_name
+from raftmon.setup.plugins.registry import is_file
+from raftmon.setup.process.clocks import why_not_clocks
+from raftmon.setup.process.freezer.freezer import Freezer
 from raftmon.setup.topology import Topology
 
 _SYSTEMS = ("etcd", "nats", "pysyncobj", "zookeeper", "ovsdb", "dqlite", "hashicorp-raft")

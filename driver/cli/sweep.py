@@ -17,17 +17,17 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from raftmon.driver.campaign.matrix import LISTS, Cell, Matrix, split_list
-from raftmon.driver.campaign.sweep import KEEP, csv_text, exit_status, junit, open_sweep, summary_table, write_parquet
-from raftmon.driver.campaign.workers import Row, workers
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say, show
-from raftmon.driver.cli.room import until_full
+from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.cli.run import config_of
 from raftmon.driver.cli.run import parser as run_parser
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.run.plan import make_plan, provide
-from raftmon.driver.run_folder import check_store
+from raftmon.driver.storage.run_folder import check_store
+from raftmon.driver.trials.matrix import LISTS, Cell, Matrix, split_list
+from raftmon.driver.trials.pools import Row, workers
+from raftmon.driver.trials.sweep import KEEP, csv_text, exit_status, junit, open_sweep, summary_table, write_parquet
 from raftmon.setup.errors import InputError
 
 

@@ -15,13 +15,13 @@ from pathlib import Path
 import orjson
 
 from raftmon.adapters.options import system_option
-from raftmon.adapters.systems import with_server
+from raftmon.adapters.registry import with_server
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.testing import scripts
 from raftmon.monitor.raft.codec_contract import entry_effects, said_of_entries, said_of_rules, test_codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN, codec_from
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_USAGE, InputError
-from raftmon.setup.python import end_with_parent, module_command
+from raftmon.setup.process.python_child import end_with_parent, module_command
 
 _SCRIPTS = Path(scripts.__file__).parent
 SCRIPTS = {
@@ -88,7 +88,10 @@ def main(arguments: argparse.Namespace) -> int:
         raise InputError(f"raftmon test {arguments.script} takes no {str(arguments.capture)!r}")
     if arguments.script == "adapter":
         contract = _contract(arguments)
-        behind = [*module_command("raftmon.driver.testing.presented"), *contract[contract.index(arguments.path) :]]
+        behind = [
+            *module_command("raftmon.driver.testing.monitored_contract"),
+            *contract[contract.index(arguments.path) :],
+        ]
         return _rounds(contract, arguments.repeat, None) or _rounds(behind, 1, None)
     if arguments.path is not None:
         raise InputError(f"raftmon test {arguments.script} takes no {arguments.path!r}; use --system {arguments.path}")

@@ -17,14 +17,14 @@ from typing import Any
 import numpy as np
 import orjson
 
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.statistics import OUTAGE_MS, client_outages
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.message_source import MessageSource, add_message_source, message_source, print_zero, timed_lines
-from raftmon.driver.histories.formats import read_history
-from raftmon.driver.histories.model import NEVER
-from raftmon.driver.results.results import RunFacts
-from raftmon.driver.results.statistics import OUTAGE_MS, client_outages
-from raftmon.driver.run_folder import CONFIG, NODE_ENDS, RESULTS, RunFolder
+from raftmon.driver.histories.history import NEVER
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.storage.run_folder import CONFIG, NODE_ENDS, RESULTS, RunFolder
 from raftmon.monitor.fidelity import standstills
 from raftmon.monitor.raft.tracker import PRE_CANDIDATE, SUPERSEDED
 from raftmon.setup.errors import InputError

@@ -23,7 +23,7 @@ from rich.text import Text
 
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole
-from raftmon.driver.run_folder import RunFolder, find_run, live_socket
+from raftmon.driver.storage.run_folder import RunFolder, find_run, live_socket
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.raft.database.query import cluster_now
 from raftmon.monitor.raft.database.store import open_store

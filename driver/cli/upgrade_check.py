@@ -21,21 +21,21 @@ from rich.table import Table
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.capabilities import Authentication, Compact, Defragment, Downgrade, Learners, Lease
 from raftmon.adapters.hooks import hooks
-from raftmon.adapters.systems import system
-from raftmon.driver.campaign.matrix import Cell
-from raftmon.driver.campaign.workers import LocalWorkers
+from raftmon.adapters.registry import system
 from raftmon.driver.cli import search
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.change_check import add_servers, system_of
 from raftmon.driver.cli.console import print_json, say, show
-from raftmon.driver.cli.room import StoreRoom
+from raftmon.driver.cli.disk_full import StoreRoom
 from raftmon.driver.cli.search_programs import search_programs
 from raftmon.driver.cli.sweep import check_cells
 from raftmon.driver.releases.tables import line_of
-from raftmon.driver.trials.programs.declared import plays_programs
-from raftmon.driver.workloads.workloads import members_of
+from raftmon.driver.search.api.spec_loader import plays_programs
+from raftmon.driver.trials.matrix import Cell
+from raftmon.driver.trials.pools import LocalWorkers
+from raftmon.driver.workloads.registry import members_of
+from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
-from raftmon.setup.servers import resolve
 
 
 class UpgradeVerdict(enum.StrEnum):

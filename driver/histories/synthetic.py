@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from raftmon.driver.histories.model import History
+from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 
 

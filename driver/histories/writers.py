@@ -16,11 +16,11 @@ from typing import Any, BinaryIO
 import numpy as np
 import orjson
 
-from raftmon.driver.histories.events import INHERITED
 from raftmon.driver.histories.functions import READING
-from raftmon.driver.histories.model import NEVER, OUTCOMES, Columns, History
-from raftmon.driver.histories.odd_pairs import one_at_a_time
+from raftmon.driver.histories.history import NEVER, OUTCOMES, Columns, History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.histories.readers.events import INHERITED
+from raftmon.driver.histories.readers.irregular_events import one_at_a_time
 from raftmon.setup.errors import InputError
 
 Event = dict[str, Any]

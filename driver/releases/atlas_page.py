@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
-from raftmon.driver.plain_text import is_web_address, markdown_code, markdown_link, markdown_table, markdown_text
+from raftmon.driver.analysis.report.templates import render
+from raftmon.driver.escaping import is_web_address, markdown_code, markdown_link, markdown_table, markdown_text
 from raftmon.driver.quantities import counted
 from raftmon.driver.releases.tables import BAD, AtlasCell, AtlasRow, AtlasTable
-from raftmon.driver.report.offline import render
-from raftmon.driver.reproduce.page import linked_fix
-from raftmon.driver.reproduce.scenario import fix_in_words
+from raftmon.driver.scenarios.scenario import fix_in_words
+from raftmon.driver.scenarios.tables import linked_fix
 
 _SINCE = ("first with it", "first without it")
 _FACTS = ("needs", "control", *_SINCE, "fixed in")

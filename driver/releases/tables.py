@@ -10,11 +10,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
-from raftmon.driver.reproduce.scenario import Scenario
+from raftmon.driver.scenarios.scenario import Scenario
+from raftmon.setup.binaries.recipes import NEWEST
+from raftmon.setup.binaries.releases import RELEASES, ordered
+from raftmon.setup.binaries.servers import available, own_versions, releases
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.recipes import NEWEST
-from raftmon.setup.releases import RELEASES, ordered
-from raftmon.setup.servers import available, own_versions, releases
 
 _FINAL = re.compile(r"\d+(\.\d+)+")
 

@@ -7,10 +7,10 @@ import re
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftmon.driver.clients.plan import ARRIVALS, ClientPlan, connect_timeout_s
-from raftmon.driver.run_folder import check_name
+from raftmon.driver.run.clients.plan import ARRIVALS, ClientPlan, connect_timeout_s
+from raftmon.driver.storage.run_folder import check_name
 from raftmon.setup.errors import InputError
-from raftmon.setup.limits import START_S, check_start_timeout
+from raftmon.setup.process.limits import START_S, check_start_timeout
 
 DEFAULT_FAULTS = "partial-partition@33%..50%,kill-leader@80%..90%"
 
@@ -127,7 +127,7 @@ class RunConfig:
 
     def workload_parameters(self) -> dict[str, Any]:
         """Return the parameters of the workload. Raises InputError."""
-        from raftmon.driver.workloads.workloads import parameters_of
+        from raftmon.driver.workloads.registry import parameters_of
 
         return parameters_of(self.workload, self.workload_options, keys=self.keys)
 

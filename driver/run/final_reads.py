@@ -21,19 +21,19 @@ from typing import Any
 import orjson
 
 from raftmon.adapters.capabilities import Hash, Inspect, capability
+from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.checkers.stores_agree import differing_keys
-from raftmon.driver.clients.worker import Session
-from raftmon.driver.cluster.cluster import Cluster
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.operation import LAST_READS, Outcome
-from raftmon.driver.results.results import FinalReads
+from raftmon.driver.run.clients.worker import Session
+from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.progress import progress_line
-from raftmon.driver.run_folder import STORES, RunFolder
+from raftmon.driver.storage.run_folder import STORES, RunFolder
 from raftmon.driver.workloads.base import Call, Workload, hooks
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Host
-from raftmon.setup.user_code import compatible_call
-from raftmon.setup.waiting import attempt, until
+from raftmon.setup.util.waiting import attempt, until
 
 MOST_S = 15.0
 """How long the last reads take at most; past that the keys not yet read stay unread, and the results say so."""

@@ -18,19 +18,19 @@ import orjson
 
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.hooks import hooks
-from raftmon.adapters.systems import system, with_server
-from raftmon.driver.cluster.options import ClusterOptions, first_rules, spoken_codec
-from raftmon.driver.faults.base import FaultKind, PlannedCluster
-from raftmon.driver.faults.faults import fault_kind, random_faults
-from raftmon.driver.faults.schedule import PlannedFault, check_triggers, plan_faults
+from raftmon.adapters.registry import system, with_server
+from raftmon.driver.run.cluster.options import ClusterOptions, first_rules, spoken_codec
 from raftmon.driver.run.config import DEFAULT_FAULTS, RunConfig
-from raftmon.driver.topologies import Placement, Quality, place
+from raftmon.driver.run.faults.base import FaultKind, PlannedCluster
+from raftmon.driver.run.faults.registry import fault_kind, random_faults
+from raftmon.driver.run.faults.schedule import PlannedFault, check_triggers, plan_faults
+from raftmon.driver.run.topologies import Placement, Quality, place
 from raftmon.driver.workloads.base import Workload, slot_random
-from raftmon.driver.workloads.workloads import check_needs, workload
+from raftmon.driver.workloads.registry import check_needs, workload
 from raftmon.monitor.rules.scripts import script_code
 from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.user_code import added
 from raftmon.setup.topology import Topology
-from raftmon.setup.user_code import added
 
 __all__ = ["DIGESTED_CALLS", "RunPlan", "calls_digest", "make_plan", "provide"]
 
@@ -134,7 +134,7 @@ def provide(plan: RunPlan) -> None:
     Raises InputError if a server is not available, or a checker cannot be loaded.
     """
     if added("raftmon.checkers"):  # without any, a run imports no checker before it has something to judge
-        from raftmon.driver.checkers.checkers import installed_checkers
+        from raftmon.driver.checkers.registry import installed_checkers
 
         installed_checkers()
     for fault in plan.faults:

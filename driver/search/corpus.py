@@ -19,7 +19,7 @@ from typing import Any, Generic, Protocol, TypeVar
 import orjson
 
 from raftmon.setup.errors import InputError
-from raftmon.setup.formats import check_format
+from raftmon.setup.util.format_versions import check_format
 
 CORPUS_FORMAT = 1
 """The version of the corpus format. A corpus without a file ``format`` has version 1."""

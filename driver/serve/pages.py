@@ -12,10 +12,10 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from raftmon.driver.plain_text import is_web_address
-from raftmon.driver.report.offline import render
-from raftmon.driver.run_list import attempt_words, verdict_of
+from raftmon.driver.analysis.report.templates import render
+from raftmon.driver.escaping import is_web_address
 from raftmon.driver.serve.query import Campaign, QueryResult, Trial
+from raftmon.driver.storage.index import attempt_words, verdict_of
 
 _WIDTH, _HEIGHT, _LEFT, _BOTTOM, _TOP = 900, 260, 62, 34, 14
 _LINES = (("——", ""), ("– –", "7 4"), ("···", "2 3"), ("–·–", "10 3 2 3"))

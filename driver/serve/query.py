@@ -17,12 +17,12 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from raftmon.driver.exports.rows import OPERATION_COLUMNS, RunRows
-from raftmon.driver.run_folder import RunFolder
+from raftmon.driver.analysis.exports.tables import OPERATION_COLUMNS, RunRows
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.limits import limit_memory
-from raftmon.setup.python import end_with_parent, module_command
+from raftmon.setup.process.limits import limit_memory
+from raftmon.setup.process.python_child import end_with_parent, module_command
 
 MOST_CAMPAIGNS, MOST_TRIALS = 500, 20_000
 Trial = tuple[int, float, int, int, str, str]

@@ -8,18 +8,18 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+from raftmon.driver.analysis.results.recovery import last_reads_result
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.verdict import check_history, stores_result
 from raftmon.driver.checkers.base import Result, Valid, combine
-from raftmon.driver.clients.fleet import ClientFleet, FleetStats
-from raftmon.driver.clients.plan import ClientPlan, connect_timeout_s
-from raftmon.driver.histories.formats import read_history
-from raftmon.driver.results.recovery import last_reads_result
-from raftmon.driver.results.results import RunFacts
-from raftmon.driver.results.verdict import check_history, stores_result
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.run.clients.fleet import ClientFleet, FleetStats
+from raftmon.driver.run.clients.plan import ClientPlan, connect_timeout_s
 from raftmon.driver.run.final_reads import ask_stores, read_back
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.workloads.workloads import workload
+from raftmon.driver.workloads.registry import workload
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.waiting import eventually
+from raftmon.setup.util.waiting import eventually
 
 
 @dataclass(slots=True)

@@ -15,19 +15,19 @@ from typing import Any
 
 from raftmon.adapters.base import Client, Definite, Indefinite
 from raftmon.adapters.capabilities import Lock
-from raftmon.driver.cluster.cluster import Cluster
-from raftmon.driver.cluster.health import nodes_answering
-from raftmon.driver.faults.base import Effect, started
-from raftmon.driver.faults.faults import fault_kind, make_fault
-from raftmon.driver.faults.grudges import between, isolate
-from raftmon.driver.faults.schedule import fault_and_options
+from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.histories.event_writer import EventWriter, why_not_recordable
-from raftmon.driver.results.results import FinalReads
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.cluster.health import nodes_answering
+from raftmon.driver.run.faults.base import Effect, started
+from raftmon.driver.run.faults.grudges import between, isolate
+from raftmon.driver.run.faults.registry import fault_kind, make_fault
+from raftmon.driver.run.faults.schedule import fault_and_options
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Link
-from raftmon.setup.user_code import compatible_call
-from raftmon.setup.waiting import eventually
+from raftmon.setup.util.waiting import eventually
 
 
 class TestCluster:

@@ -32,15 +32,19 @@ import pytest
 from _pytest.runner import runtestprotocol
 
 import raftmon.setup.old_names  # noqa: F401 (test files may import by them)
-from raftmon.setup import sandbox, sandbox_init
 from raftmon.setup.errors import InputError
-from raftmon.setup.limits import START_S
-from raftmon.setup.python import end_with_parent
+from raftmon.setup.process import sandbox, sandbox_init
+from raftmon.setup.process.limits import START_S
+from raftmon.setup.process.python_child import end_with_parent
 
 __all__ = ["clients", "cluster", "history", "monitor"]
 
 _FAILED = pytest.StashKey[bool]()
-_USED = ("raftmon.setup.namespaces", "raftmon.driver.testing.cluster_fixture", "raftmon.driver.testing.clients_fixture")
+_USED = (
+    "raftmon.setup.network.namespaces",
+    "raftmon.driver.testing.cluster_fixture",
+    "raftmon.driver.testing.clients_fixture",
+)
 """Modules for tests with a cluster. They are imported once here, instead of in the process of each test."""
 _WHY_NOT = pytest.StashKey[str]()
 """The reason why a test's server is not available."""
@@ -114,7 +118,7 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
 
 def _options(item: pytest.Item | pytest.Module) -> dict[str, Any]:
     from raftmon.adapters.options import system_option
-    from raftmon.adapters.systems import system_meant
+    from raftmon.adapters.registry import system_meant
 
     names = ("system", "server", "nodes", "client_hosts", "rules", "seed", "store", "start_timeout")
     options = {name: item.config.getoption(name) for name in names}

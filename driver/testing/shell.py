@@ -8,9 +8,9 @@ import importlib
 from random import randrange
 from typing import Any
 
-from raftmon.driver.cluster.cluster import Cluster
-from raftmon.driver.faults.base import Effect
-from raftmon.driver.faults.faults import catalogue
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.faults.base import Effect
+from raftmon.driver.run.faults.registry import catalogue
 from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 

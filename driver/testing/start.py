@@ -12,17 +12,17 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.hooks import hooks
-from raftmon.adapters.systems import system, with_server
+from raftmon.adapters.registry import system, with_server
+from raftmon.driver.analysis.results.results import FinalReads, RunFacts
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.cluster.cluster import Cluster, ClusterOptions
-from raftmon.driver.cluster.options import spoken_codec
 from raftmon.driver.quantities import duration_s
-from raftmon.driver.results.results import FinalReads, RunFacts
-from raftmon.driver.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
+from raftmon.driver.run.cluster.options import spoken_codec
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.monitor.control.possible_rules import check_rules
 from raftmon.monitor.rules.scripts import script_code
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.limits import START_S, check_start_timeout
+from raftmon.setup.process.limits import START_S, check_start_timeout
 from raftmon.setup.topology import Topology
 
 _KNOWN = (
@@ -46,10 +46,10 @@ def keep_failed(folder: RunFolder, test: str, final_reads: FinalReads) -> None:
 
     It is *invalid* if a checker finds an anomaly, otherwise *unknown*.
     """
+    from raftmon.driver.analysis.report.report import write_report
+    from raftmon.driver.analysis.results.verdict import judge_run
     from raftmon.driver.checkers.availability.checker import Availability
-    from raftmon.driver.report.report import write_report
-    from raftmon.driver.results.verdict import judge_run
-    from raftmon.driver.run.conclusion import tidy
+    from raftmon.driver.run.finish import tidy
 
     failed = f"the test {test} failed"
     results: dict[str, Any] = {"valid": Valid.UNKNOWN.value, "sentences": [failed]}

@@ -9,10 +9,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from raftmon.driver.campaign.workers import run_once
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.run.replayed import options_of
-from raftmon.driver.run_folder import RunFolder
+from raftmon.driver.run.replay import options_of
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.trials.pools import run_once
 from raftmon.driver.trials.repeats import Repeats
 
 SPARE_S = 120.0

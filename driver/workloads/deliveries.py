@@ -25,7 +25,7 @@ from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.workloads.base import SOME, Call, OperationResult, Plan, WithParameters, key_chooser
 from raftmon.driver.workloads.values import AppendWorkload, RegisterWorkload
 from raftmon.setup.errors import InputError
-from raftmon.setup.user_code import compatible_call
+from raftmon.setup.plugins.user_code import compatible_call
 
 _DRAIN_MOST = 20_000  # values per drain; further drains follow
 _DRAINS = 3  # through each node: values held by a dead consumer return a moment later

@@ -14,7 +14,7 @@ from pyroute2.netlink.exceptions import NetlinkError
 
 from raftmon.monitor.config import INJECT_MARK, MonitoredHost
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.steps import tried
+from raftmon.setup.process.commands import tried
 
 _HOST = re.compile(r"(?P<name>[^=\s]+)=(?:\[(?P<bracketed>[^]]+)\]|(?P<plain>[^:]+|[^:]*:[^:]*:.*))(?::(?P<port>\d+))?")
 

@@ -18,7 +18,7 @@ import orjson
 
 from raftmon.monitor.attach.chains import IptablesPlan
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.python import module_command
+from raftmon.setup.process.python_child import module_command
 
 _COMMAND_S = 30.0
 _GUARDIANS = 2

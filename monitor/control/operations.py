@@ -24,7 +24,7 @@ from raftmon.monitor.rules.language import rule_from_item, ruleset_to_items, wit
 from raftmon.monitor.rules.rule import Rule, RuleSet, named_roles, with_roles
 from raftmon.monitor.rules.scripts import Scripts
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.eventlog import EventLog
+from raftmon.setup.util.eventlog import EventLog
 
 if TYPE_CHECKING:
     from raftmon.monitor.process import Monitor

@@ -33,7 +33,7 @@ from raftmon.monitor.rules.actions.effects import draw_delay_ns
 from raftmon.monitor.rules.actions.kinds import Accept, Action, Delay, Duplicate, Forge, Hold
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.setup.errors import InputError
-from raftmon.setup.server_names import by_name
+from raftmon.setup.plugins.names import by_name
 from raftmon.setup.topology import Link
 
 if TYPE_CHECKING:

@@ -26,7 +26,7 @@ from raftmon.monitor.packets.link_layer import (
     ip_packet,
 )
 from raftmon.setup.errors import InputError
-from raftmon.setup.twins import fastest
+from raftmon.setup.speedups.loader import fastest
 
 _records, _plain_blocks = fastest(capture_records.pcap), fastest(capture_records.pcapng)
 _SECTION, _SECRETS, _TLS_KEY_LOG = 0x0A0D0D0A, 10, 0x544C534B

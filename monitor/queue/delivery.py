@@ -21,7 +21,7 @@ from raftmon.monitor.packets.addresses import Route, readdress
 from raftmon.monitor.recorder.pipe import PipeFrame
 from raftmon.monitor.rules.verdict import Task, Verdict
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.packet_queue import QueuedPacket
+from raftmon.setup.network.nfqueue import QueuedPacket
 
 _WORKERS = 4
 _MOST_WAITING = 64

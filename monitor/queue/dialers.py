@@ -17,7 +17,7 @@ from typing import Any
 
 from raftmon.monitor import cpu
 from raftmon.monitor.packets.addresses import AddressBook, Dialled
-from raftmon.setup.packet_queue import QueuedPacket
+from raftmon.setup.network.nfqueue import QueuedPacket
 
 _MOST_WAITING = 4096  # packets; one more is treated as traffic of no node
 Held = tuple[QueuedPacket, bytes]

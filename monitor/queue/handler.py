@@ -22,8 +22,8 @@ from raftmon.monitor.rules.engine import Chain, Engine
 from raftmon.monitor.rules.scripts import UserCodeError
 from raftmon.monitor.rules.verdict import ACCEPT
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.eventlog import EventLog
-from raftmon.setup.packet_queue import QueuedPacket
+from raftmon.setup.network.nfqueue import QueuedPacket
+from raftmon.setup.util.eventlog import EventLog
 
 _OWN_TIME_SHIFT = 8  # time is counted in steps of 256 ns; Histogram takes over once a second
 _OWN_TIME_STEPS = 4096

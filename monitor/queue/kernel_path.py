@@ -1,7 +1,7 @@
 """Packets of links without rules: the kernel forwards them, and the monitor gets a copy of each for the recording.
 
 A packet that goes through the queue costs two process switches, which takes a fifth of a busy cluster's speed. So links
-without rules are left to the kernel (``raftmon.setup.nftables``) until a rule names them. From then on their
+without rules are left to the kernel (``raftmon.setup.network.nftables``) until a rule names them. From then on their
 packets come to the queue. Every packet of a link is either queued or copied. When the monitor ends, no packet passes.
 
 Copies come from the packet log (NFLOG, linux/netfilter/nfnetlink_log.h), stamped with the wall clock. Everything else
@@ -30,11 +30,11 @@ from raftmon.monitor.recorder.pipe import FRAME_HEAD, Batch, PlainFrame
 from raftmon.monitor.rules.conditions import Address, Dialled, Links, Match, leaves
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.setup.errors import InputError
-from raftmon.setup.firewall import WANTED_MARK
-from raftmon.setup.nftables import FORWARD, LinkTable, PassingLinks, in_links, kernel_can, set_mark
-from raftmon.setup.packet_queue import ACK, REQUEST, attribute, make_room, message, netfilter
+from raftmon.setup.network.firewall import WANTED_MARK
+from raftmon.setup.network.nfqueue import ACK, REQUEST, attribute, make_room, message, netfilter
+from raftmon.setup.network.nftables import FORWARD, LinkTable, PassingLinks, in_links, kernel_can, set_mark
+from raftmon.setup.speedups.loader import twin
 from raftmon.setup.topology import CLIENT_NET, NODE_NET
-from raftmon.setup.twins import twin
 
 _MESSAGE, _ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=HH")  # nlmsghdr and nlattr
 _LOGGED_PACKET = 4 << 8  # NFNL_SUBSYS_ULOG, NFULNL_MSG_PACKET

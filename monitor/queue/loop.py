@@ -22,7 +22,7 @@ from raftmon.monitor.queue.delivery import Delivery
 from raftmon.monitor.queue.handler import PacketHandler
 from raftmon.monitor.recorder.pipe import BATCH_NS, Backlog
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.packet_queue import COPY_PACKET, NetfilterQueue, ResentPacket, content_can_be_replaced
+from raftmon.setup.network.nfqueue import COPY_PACKET, NetfilterQueue, ResentPacket, content_can_be_replaced
 
 _SECOND_NS = 1_000_000_000
 _HEARTBEAT_NS = 100_000_000  # how long the loop waits at most: what is stopped for longer was stopped or starved

@@ -14,7 +14,7 @@ from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.raft.steady import Steady
 from raftmon.monitor.raft.tracker import ClusterChange, Tracker
 from raftmon.monitor.raft.violations import LIMITS, Violation
-from raftmon.setup.twins import fastest
+from raftmon.setup.speedups.loader import fastest
 
 _SOME_S = 0.1
 

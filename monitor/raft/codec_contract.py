@@ -19,7 +19,7 @@ from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import CONDITIONAL, EFFECTS, WRITE, RaftMessage, effect_of, noted
 from raftmon.setup.errors import InputError
-from raftmon.setup.user_code import with_place
+from raftmon.setup.plugins.user_code import with_place
 
 _LARGEST = 8 << 20  # of a stream that is cut into units
 

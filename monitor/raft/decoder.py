@@ -13,8 +13,8 @@ from raftmon.monitor.raft.codecs.own_entries import OwnEntries
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.directory import Directory
 from raftmon.monitor.raft.message import Channel, RaftMessage
-from raftmon.setup.twins import twin
-from raftmon.setup.user_code import short_place
+from raftmon.setup.plugins.user_code import short_place
+from raftmon.setup.speedups.loader import twin
 
 __all__ = ["Decoder", "WireEvent"]
 

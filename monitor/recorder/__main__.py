@@ -26,7 +26,7 @@ from raftmon.monitor.recorder.leader_board import BoardWriter
 from raftmon.monitor.recorder.pipe import GO
 from raftmon.monitor.recorder.recorder import PcapngFile, Recorder, default_sink
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, InputError, RaftmonError
-from raftmon.setup.server_names import by_name
+from raftmon.setup.plugins.names import by_name
 
 _WORK_BYTES = 1 << 16  # what is decoded at a time where nothing else waits: some 5 ms
 _WANTED_S = 2.0  # how long messages are decoded immediately after a request

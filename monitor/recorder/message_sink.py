@@ -30,9 +30,9 @@ from raftmon.monitor.raft.database.unsent import continuous, unsent
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.setup.errors import InputError
-from raftmon.setup.eventlog import OTHER_DATA
-from raftmon.setup.limits import uncollected
-from raftmon.setup.twins import fastest
+from raftmon.setup.process.limits import uncollected
+from raftmon.setup.speedups.loader import fastest
+from raftmon.setup.util.eventlog import OTHER_DATA
 
 if TYPE_CHECKING:
     from raftmon.monitor.recorder.pipe import RecordedPacket

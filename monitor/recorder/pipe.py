@@ -25,8 +25,8 @@ from typing import NamedTuple
 from raftmon.monitor.packets.addresses import AddressBook
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.speedups.loader import twin
 from raftmon.setup.topology import Link
-from raftmon.setup.twins import twin
 
 NO_LINK = 0xFFFF
 BATCH_PACKETS, BATCH_NS = 256, 20_000_000

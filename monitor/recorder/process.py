@@ -16,7 +16,7 @@ from raftmon.monitor import cpu
 from raftmon.monitor.fidelity import RECORDER, Heartbeats
 from raftmon.monitor.recorder.pipe import GO, Backlog, open_pipe
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.python import module_command, wait_until_ended
+from raftmon.setup.process.python_child import module_command, wait_until_ended
 
 _START_S = 30.0
 _DRAIN_S = 20.0

@@ -22,7 +22,7 @@ from raftmon.monitor.recorder.leader_board import BoardWriter, HeadScan
 from raftmon.monitor.recorder.message_sink import MessageSink
 from raftmon.monitor.recorder.pipe import BATCH_NS, NOBODY, RecordedPacket, RecordPath
 from raftmon.setup.errors import InputError
-from raftmon.setup.user_code import short_place
+from raftmon.setup.plugins.user_code import short_place
 
 _WRITE_BYTES = 1 << 18
 _BOARD_NS = 10_000_000  # half of the pipe's batch: each batch is published immediately

@@ -26,8 +26,8 @@ from raftmon.monitor.rules.rule import Rule, RuleCounters, RuleGate, RuleSet, Ru
 from raftmon.monitor.rules.scripts import UserCodeError, UserCodeHung, Watchdog, trimmed_traceback
 from raftmon.monitor.rules.verdict import ACCEPT, Copy, Verdict
 from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.user_code import short_place
 from raftmon.setup.topology import Link
-from raftmon.setup.user_code import short_place
 
 if TYPE_CHECKING:
     from raftmon.monitor.control.node_signals import NodeSignals

@@ -34,8 +34,8 @@ from raftmon.monitor.rules.language import parse_match, parse_rule
 from raftmon.monitor.rules.rule import Rule, RuleSet
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.old_names import import_advice
+from raftmon.setup.plugins.loader import known_module
 from raftmon.setup.topology import Link
-from raftmon.setup.user_files import known_module
 
 _OWN = str(Path(__file__).parent)
 

@@ -24,7 +24,7 @@ import orjson
 
 from raftmon.setup.disks.pages import GRAVEYARD, CutShare
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.python import module_command
+from raftmon.setup.process.python_child import module_command
 
 OPERATIONS = ("read", "write", "fsync")
 

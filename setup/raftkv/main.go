@@ -1,6 +1,6 @@
 // raftkv: a small replicated key-value server on hashicorp/raft, for raftmon's runs.
 //
-// Clients speak lines of JSON (adapters/line_client.py). A follower passes a request on to the leader, once. Every
+// Clients speak lines of JSON (adapters/clients/line_client.py). A follower passes a request on to the leader, once. Every
 // operation, reads too, goes through the log, so all are linearizable. Nothing is ever tried again.
 package main
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from raftmon.adapters.systems import with_server
-from raftmon.driver.trials.programs.bench import Bench
-from raftmon.driver.trials.programs.declared import declared_api
-from raftmon.driver.trials.programs.playing import PlayedProgram
-from raftmon.driver.trials.programs.program import program_of
+from raftmon.adapters.registry import with_server
+from raftmon.driver.search.api.executor import PlayedProgram
+from raftmon.driver.search.api.program import program_of
+from raftmon.driver.search.api.spec_loader import declared_api
+from raftmon.driver.search.api.worker import Bench
 
 
 def played(folder: Path, system: str, server: str | None, *steps: dict, **more: object) -> PlayedProgram:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftmon.adapters.systems import system
+from raftmon.adapters.registry import system
 
 LAYOUTS = {
     "nats": (

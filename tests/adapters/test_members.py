@@ -10,7 +10,7 @@ import pytest
 from raftmon.adapters.capabilities import Members
 from raftmon.adapters.dqlite import client as dqlite_client
 from raftmon.adapters.ovsdb.adapter import servers_in
-from raftmon.adapters.systems import system
+from raftmon.adapters.registry import system
 from raftmon.adapters.zookeeper import adapter as zookeeper
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Topology
@@ -89,7 +89,7 @@ def test_an_old_server_on_hashicorp_raft_is_said_to_be_old(monkeypatch):
     def refuse(*_):
         raise RaftmonError("n1: UNKNOWN_OPERATION: members")
 
-    monkeypatch.setattr("raftmon.adapters.line_adapter.ask_node", refuse)
+    monkeypatch.setattr("raftmon.adapters.clients.line_adapter.ask_node", refuse)
     with pytest.raises(RaftmonError, match="too old for members: build it again"):
         system("hashicorp-raft").members(SimpleNamespace(name="n1"), 1.0)
 

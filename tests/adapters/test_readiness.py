@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftmon.adapters.asking import ask_until
+from raftmon.adapters.polling import ask_until
 from raftmon.adapters.readiness import Readiness
 from raftmon.setup.topology import Topology
 

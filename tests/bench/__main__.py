@@ -17,9 +17,10 @@ from typing import Any
 
 import orjson
 
-from raftmon.setup import sandbox, twins
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.namespaces import Network
+from raftmon.setup.network.namespaces import Network
+from raftmon.setup.process import sandbox
+from raftmon.setup.speedups import loader
 from tests.bench import cost, measure, summary
 from tests.bench.variants import PRESENTED, VARIANTS, Variant, between
 
@@ -108,7 +109,7 @@ def main() -> int:
             "python": platform.python_version(),
             "load_average_before": round(load, 2),
             "disk_sync_ms": disk,
-            "compiled": not twins.missing() and twins.wanted(),
+            "compiled": not loader.missing() and loader.wanted(),
         },
         "rounds": options.rounds,
         "variants": {key: summary.medians(found) for key, found in rounds.items()},

@@ -14,12 +14,12 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from raftmon.driver.checkers.asked_for import chosen_checkers
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.checkers.safe import check_safely
-from raftmon.driver.checkers.understanding import explaining
-from raftmon.driver.histories.formats import read_history
-from raftmon.driver.histories.model import History
+from raftmon.driver.checkers.runner import check_safely
+from raftmon.driver.checkers.selection import chosen_checkers
+from raftmon.driver.checkers.supported_operations import explaining
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.readers.formats import read_history
 from tests.bench.for_porcupine import built, judged_by_porcupine, porcupine_files, write_for_porcupine
 from tests.bench.kinds import KINDS, made
 

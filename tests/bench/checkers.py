@@ -27,10 +27,10 @@ from raftmon.checkers import (
     checkers_for_history,
     combine,
 )
-from raftmon.driver.checkers.checkers import checker
-from raftmon.driver.checkers.search.search import search
-from raftmon.driver.histories.formats import read_history
-from raftmon.driver.histories.model import Columns, History
+from raftmon.driver.checkers.linearizability.search import search
+from raftmon.driver.checkers.registry import checker
+from raftmon.driver.histories.history import Columns, History
+from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.histories.synthetic import Deed, register_deeds, simulate
 from raftmon.driver.histories.writers import write_history
 from tests import shared

@@ -20,14 +20,14 @@ from pathlib import Path
 import orjson
 
 from raftmon.adapters.base import Definite
-from raftmon.adapters.systems import system
-from raftmon.driver.clients.fleet import ClientFleet
-from raftmon.driver.clients.plan import ClientPlan
+from raftmon.adapters.registry import system
 from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.run.clients.fleet import ClientFleet
+from raftmon.driver.run.clients.plan import ClientPlan
 from raftmon.driver.workloads.base import slot_random
 from raftmon.driver.workloads.values import RegisterWorkload
-from raftmon.setup import sandbox
-from raftmon.setup.namespaces import Network
+from raftmon.setup.network.namespaces import Network
+from raftmon.setup.process import sandbox
 from raftmon.setup.topology import Topology
 from tests.bench import measure
 

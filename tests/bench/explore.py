@@ -15,7 +15,7 @@ from statistics import median
 
 import orjson
 
-from raftmon.setup.python import module_command
+from raftmon.setup.process.python_child import module_command
 
 
 def once(arguments: argparse.Namespace, seed: int, *, blind: bool) -> tuple[float, int, int, bool]:

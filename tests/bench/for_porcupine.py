@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.driver.checkers.zones.observations import is_mismatch
-from raftmon.driver.histories.model import History, freeze
+from raftmon.driver.histories.history import History, freeze
 from raftmon.driver.histories.operation import Operation, Outcome
 
 SOURCE = Path(__file__).with_name("porcupine_go")

@@ -17,10 +17,10 @@ import numpy as np
 
 from raftmon.adapters.etcd.adapter import CLIENT_PORT, EtcdAdapter
 from raftmon.adapters.readiness import start_in_turn
+from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.disks.disk import NodeDisk
-from raftmon.setup.namespaces import Network
-from raftmon.setup.nodes import NodeProcess
-from raftmon.setup.servers import resolve
+from raftmon.setup.network.namespaces import Network
+from raftmon.setup.process.node import NodeProcess
 from raftmon.setup.topology import Host, Topology
 
 PORT = 5000

@@ -3,7 +3,7 @@
 A program counts if one object has the steps of the bug's own program in this order, with each argument whose value is
 not the simplest one, and if the servers have the same settings, of any value. How often a request is repeated does not
 count, nor which node a fault hits. So a bug may show in fewer programs, or in others. A bug that hardly any program can
-show needs other weights, or requests that are declared ``together`` (adapters/api.py).
+show needs other weights, or requests that are declared ``together`` (adapters/api_spec.py).
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ import argparse
 from collections.abc import Iterator, Mapping, Sequence
 from random import Random
 
-from raftmon.adapters.api import Api
-from raftmon.driver.trials.programs.causes import KnownFault, known_faults, simplest
-from raftmon.driver.trials.programs.declared import declared_api
-from raftmon.driver.trials.programs.drawing import ProgramDrawer
-from raftmon.driver.trials.programs.program import PAUSES, FaultStep, Program, Step
+from raftmon.adapters.api_spec import Api
+from raftmon.driver.search.api.causes import KnownFault, known_faults, simplest
+from raftmon.driver.search.api.generator import ProgramDrawer
+from raftmon.driver.search.api.program import PAUSES, FaultStep, Program, Step
+from raftmon.driver.search.api.spec_loader import declared_api
 
 SYSTEMS = ("etcd", "nats", "kafka", "redis", "rabbitmq")
 

@@ -15,9 +15,9 @@ from typing import Any
 
 import psutil
 
-from raftmon.driver.search.apart import search_beside
-from raftmon.driver.search.searched import Subject
-from raftmon.driver.search.searching import shows_again
+from raftmon.driver.search.messages.pool import search_beside
+from raftmon.driver.search.messages.search import shows_again
+from raftmon.driver.search.messages.systems import Subject
 
 
 def ordered(server: str, seed: int, minutes: float, copies: float) -> dict[str, Any]:

@@ -26,8 +26,8 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from raftmon.driver.trials.programs.findings import FindingKind
-from raftmon.driver.trials.programs.shrinking import SHORT
+from raftmon.driver.search.api.findings import FindingKind
+from raftmon.driver.search.api.shrinker import SHORT
 
 KEPT = Path(__file__).with_name("searched_programs.jsonl")
 

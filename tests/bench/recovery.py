@@ -18,8 +18,8 @@ from pathlib import Path
 import numpy as np
 import orjson
 
-from raftmon.driver.histories.formats import read_history
-from raftmon.driver.run_folder import RESULTS, find_run
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.storage.run_folder import RESULTS, find_run
 
 FAULTS = (
     "none", "kill-leader", "kill-majority", "pause-leader", "restart-all", "full-partition", "partial-partition",

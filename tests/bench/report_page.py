@@ -16,7 +16,7 @@ from typing import Any
 
 import orjson
 
-from raftmon.driver.report.report import write_report
+from raftmon.driver.analysis.report.report import write_report
 from raftmon.monitor.raft.database.store import MessageStore
 from tests.monitor.raft.wire import message
 from tests.tools.browsers import browser as browser_path

@@ -16,8 +16,8 @@ from pathlib import Path
 import psutil
 
 from raftmon.monitor.control.client import MonitorClient
-from raftmon.setup import sandbox
-from raftmon.setup.namespaces import Network
+from raftmon.setup.network.namespaces import Network
+from raftmon.setup.process import sandbox
 from tests.bench import measure
 from tests.bench.__main__ import build
 from tests.bench.variants import PRESENTED, VARIANTS, between

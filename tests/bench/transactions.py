@@ -11,7 +11,7 @@ import resource
 import time
 
 from raftmon.driver.checkers.elle import ListAppend, RwRegister
-from raftmon.driver.histories.model import History
+from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 
 TRANSACTIONS = 100_000

@@ -14,7 +14,7 @@ import orjson
 
 from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.control.client import wait_until_ready
-from raftmon.setup.firewall import Firewall
+from raftmon.setup.network.firewall import Firewall
 from raftmon.setup.topology import Topology
 
 QUEUE = 0

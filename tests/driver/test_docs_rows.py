@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from raftmon.adapters.systems import SYSTEMS
-from raftmon.driver.checkers.checkers import CHECKERS
-from raftmon.driver.faults.base import SELECTORS
-from raftmon.driver.faults.faults import catalogue
-from raftmon.driver.topologies.topologies import TOPOLOGIES
-from raftmon.driver.workloads.workloads import WORKLOADS
+from raftmon.adapters.registry import SYSTEMS
+from raftmon.driver.checkers.registry import CHECKERS
+from raftmon.driver.run.faults.base import SELECTORS
+from raftmon.driver.run.faults.registry import catalogue
+from raftmon.driver.run.topologies.registry import TOPOLOGIES
+from raftmon.driver.workloads.registry import WORKLOADS
 
 DOCS = Path(__file__).parents[2] / "docs"
 

@@ -195,7 +195,7 @@ broken = brokenness:Thing
 broken = brokenness:Thing
 """
 UNMADE = """
-from raftmon.driver.checkers.checkers import CheckerKind
+from raftmon.driver.checkers.registry import CheckerKind
 
 def make():
     raise OSError("no licence")

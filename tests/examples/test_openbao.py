@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from raftmon.setup.user_files import load_module
+from raftmon.setup.plugins.loader import load_module
 from raftmon.systems import Definite
 
 SYSTEM = Path(__file__).parents[2] / "examples" / "systems" / "openbao.py"

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from raftmon.adapters.contract import CHECKS, Context, run_contract
-from raftmon.adapters.systems import system, with_server
+from raftmon.adapters.registry import system, with_server
 from raftmon.monitor.raft.codecs.table import codec_from
 from raftmon.setup.topology import Host, Topology
 from tests.command_line import raftmon

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.setup.servers import resolve
+from raftmon.setup.binaries.servers import resolve
 from tests.command_line import raftmon
 
 SYSTEM = Path(__file__).parents[2] / "examples" / "systems" / "speaks_raft.py"

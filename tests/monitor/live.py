@@ -13,8 +13,8 @@ import orjson
 
 from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.control.client import wait_until_ready
-from raftmon.setup.firewall import Firewall
-from raftmon.setup.namespaces import Network, in_namespace
+from raftmon.setup.network.firewall import Firewall
+from raftmon.setup.network.namespaces import Network, in_namespace
 from raftmon.setup.topology import Topology
 
 PORT = 2380

@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from raftmon.setup.nftables import kernel_can
+from raftmon.setup.network.nftables import kernel_can
 from tests.monitor.live import Live, echo, exchange, retransmitted, until
 
 pytestmark = [pytest.mark.net, pytest.mark.skipif(not kernel_can(), reason="this Linux lets no links pass by itself")]

@@ -12,7 +12,7 @@ import pytest
 
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.namespaces import in_namespace
+from raftmon.setup.network.namespaces import in_namespace
 from tests.monitor.live import PORT, Live, echo, exchange, retransmitted, tshark, until
 
 pytestmark = pytest.mark.net

@@ -10,7 +10,7 @@ from pathlib import Path
 import orjson
 import pytest
 
-from raftmon.setup import sandbox
+from raftmon.setup.process import sandbox
 
 ROOT = Path(__file__).parents[2]
 NOBODY = 65_534

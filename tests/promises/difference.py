@@ -15,7 +15,7 @@ def gone(old: Any, new: Any, where: str = "", theirs: bool = False) -> Iterator[
     """One line a break, beginning with its place.
 
     ``theirs``: within a Protocol, which users' classes implement as it was. There every new member and parameter is a
-    break too, unless the method is called with what it takes (setup/user_code.py).
+    break too, unless the method is called with what it takes (setup/plugins/user_code.py).
     """
     if isinstance(old, Mapping) and isinstance(new, Mapping):
         theirs = theirs or bool(old.get(_USERS))

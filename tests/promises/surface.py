@@ -176,11 +176,11 @@ def fixtures(plugin: Any) -> dict[str, list[str]]:
 
 def words() -> dict[str, Any]:
     """What can be named on the command line, with the options of each and their defaults."""
-    from raftmon.adapters.systems import SYSTEMS
-    from raftmon.driver.checkers.checkers import CHECKERS
-    from raftmon.driver.faults.faults import catalogue
-    from raftmon.driver.topologies.topologies import TOPOLOGIES
-    from raftmon.driver.workloads.workloads import WORKLOADS
+    from raftmon.adapters.registry import SYSTEMS
+    from raftmon.driver.checkers.registry import CHECKERS
+    from raftmon.driver.run.faults.registry import catalogue
+    from raftmon.driver.run.topologies.registry import TOPOLOGIES
+    from raftmon.driver.workloads.registry import WORKLOADS
     from raftmon.monitor.raft.codecs.table import BUILT_IN
 
     return {
@@ -217,7 +217,7 @@ def control_operations() -> dict[str, Any]:
 def calls() -> dict[str, Any]:
     """What each workload asks with its defaults: its parameters, and the digest of its first calls."""
     from raftmon.driver.run.plan import calls_digest
-    from raftmon.driver.workloads.workloads import WORKLOADS, workload
+    from raftmon.driver.workloads.registry import WORKLOADS, workload
 
     made = {name: workload(name) for name in WORKLOADS}
     return {name: {"parameters": one.parameters(), "sha256": calls_digest(one, "1", 5)} for name, one in made.items()}

@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli import main
-from raftmon.setup import sandbox
+from raftmon.setup.process import sandbox
 from tests.promises import fields
 from tests.promises.kept import RELEASES, reasons_missing, unpacked
 

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.setup import sandbox
-from raftmon.setup.servers import resolve
-from raftmon.setup.waiting import eventually
+from raftmon.setup.binaries.servers import resolve
+from raftmon.setup.process import sandbox
+from raftmon.setup.util.waiting import eventually
 from tests.command_line import command_line
 from tests.promises.kept import RELEASES, unpacked
 

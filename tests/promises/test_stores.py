@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from raftmon.driver.campaign.sweep import Ledger
 from raftmon.driver.cli import main
-from raftmon.driver.run_folder import find_run
-from raftmon.driver.run_list import select_runs
 from raftmon.driver.search.corpus import Corpus
-from raftmon.driver.search.faults.schedules import Schedule
+from raftmon.driver.search.faults.generator import Schedule
+from raftmon.driver.storage.index import select_runs
+from raftmon.driver.storage.run_folder import find_run
+from raftmon.driver.trials.sweep import Ledger
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from tests.promises import fields
 from tests.promises.kept import RELEASES, reasons_missing, unpacked

@@ -10,10 +10,10 @@ import pytest
 from raftmon.driver.cli.commands import COMMANDS
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import calls_digest
-from raftmon.driver.run.replayed import replayed
-from raftmon.driver.run_folder import CONFIG, RunFolder
+from raftmon.driver.run.replay import replayed
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.driver.testing import plugin
-from raftmon.driver.workloads.workloads import workload
+from raftmon.driver.workloads.registry import workload
 from raftmon.monitor.rules.language import parse_rule
 from tests.promises import surface
 from tests.promises.difference import gone

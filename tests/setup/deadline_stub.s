@@ -1,4 +1,4 @@
-# What stands behind the C library's text: its timed system calls come here (setup/freezer/freezer.py).
+# What stands behind the C library's text: its timed system calls come here (setup/process/freezer/freezer.py).
 # In: the registers of a system call. A time until which the kernel is to wait is given to it on its own clock: what
 # the process's clocks are ahead is taken off. The two numbers (wall, monotonic) lie where the address in `offsets`
 # points: it is written over in each process. All registers but rax, rcx and r11 are as they were, as after a call.

@@ -2,8 +2,8 @@ import os
 
 import pytest
 
-from raftmon.setup.cache_home import make_room, most_bytes, used
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.cache import make_room, most_bytes, used
 
 DAY = 86400.0
 

@@ -4,7 +4,7 @@ import functools
 
 import pytest
 
-from raftmon.setup.user_code import compatible_call
+from raftmon.setup.plugins.user_code import compatible_call
 
 
 class Older:

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.faults import nodes
-from raftmon.driver.faults.nodes import CpuGroup, CpuParent, cpu_parent
+from raftmon.driver.run.faults import nodes
+from raftmon.driver.run.faults.nodes import CpuGroup, CpuParent, cpu_parent
 
 V1 = ("5:memory:/a\n1:cpu,cpuacct:/b/c\n0::/\n", "cgroup /sys/fs/cgroup/cpu cgroup rw,cpuacct,cpu 0 0\n")
 

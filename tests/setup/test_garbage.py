@@ -6,7 +6,7 @@ import gc
 
 import pytest
 
-from raftmon.setup.limits import uncollected
+from raftmon.setup.process.limits import uncollected
 
 
 def fails() -> None:

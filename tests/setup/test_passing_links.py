@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from raftmon.setup.nftables import PassingLinks, kernel_can
+from raftmon.setup.network.nftables import PassingLinks, kernel_can
 
 pytestmark = [pytest.mark.net, pytest.mark.skipif(not kernel_can(), reason="this Linux lets no links pass by itself")]
 

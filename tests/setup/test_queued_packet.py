@@ -1,6 +1,6 @@
 """Changed packets leave by a raw socket where the kernel drops what is changed in the queue."""
 
-from raftmon.setup.packet_queue import ResentPacket
+from raftmon.setup.network.nfqueue import ResentPacket
 
 
 class _Queued:

@@ -4,9 +4,9 @@ import subprocess
 
 import pytest
 
-from raftmon.setup import unpack as suites
+from raftmon.setup.binaries import unpack as suites
+from raftmon.setup.binaries.unpack import Suite, debian_archive
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.unpack import Suite, debian_archive
 
 
 def test_the_archive_is_the_one_the_machine_uses_and_never_the_security_one():

@@ -10,7 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from raftmon.setup import sandbox
+from raftmon.setup.process import sandbox
 
 ROOT = Path(__file__).parents[2]
 USER = "raftmon-test"

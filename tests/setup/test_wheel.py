@@ -23,8 +23,8 @@ from xml.etree import ElementTree
 import pytest
 import yaml
 
-from raftmon.setup import sandbox
-from raftmon.setup.servers import resolve
+from raftmon.setup.binaries.servers import resolve
+from raftmon.setup.process import sandbox
 
 ROOT = Path(__file__).parents[2]
 ROOMS = ("monitor", "adapters", "driver", "setup", "examples")

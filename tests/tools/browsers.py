@@ -12,11 +12,11 @@ import shlex
 import shutil
 from pathlib import Path
 
-from raftmon.setup.cache_home import filled
+from raftmon.setup.binaries.servers import cache_folder
+from raftmon.setup.binaries.unpack import Suite, debian
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.servers import cache_folder
-from raftmon.setup.steps import step, tried
-from raftmon.setup.unpack import Suite, debian
+from raftmon.setup.process.commands import step, tried
+from raftmon.setup.util.cache import filled
 
 _NAMES = ("chromium", "chromium-browser", "google-chrome")
 _STATUS = Path("/var/lib/dpkg/status")

@@ -11,11 +11,11 @@ from pathlib import Path
 import orjson
 
 from raftmon.driver.cli.atlas import renewed as renewed_table
-from raftmon.driver.plain_text import markdown_code, markdown_link, markdown_text
+from raftmon.driver.escaping import markdown_code, markdown_link, markdown_text
 from raftmon.driver.releases.atlas_page import markdown
 from raftmon.driver.releases.tables import AtlasCell, AtlasTable
-from raftmon.driver.reproduce.loading import by_any_name
-from raftmon.driver.reproduce.page import renewed
+from raftmon.driver.scenarios.loader import by_any_name
+from raftmon.driver.scenarios.tables import renewed
 
 ATLAS = Path(__file__).parents[2] / "docs" / "atlas.json"
 IN_README = (

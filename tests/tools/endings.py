@@ -25,9 +25,9 @@ from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from raftmon.setup.python import module_command
-from raftmon.setup.sandbox import sandboxed
-from raftmon.setup.sandbox_init import CLONE_NEWNS, CLONE_NEWUSER, make_namespaces
+from raftmon.setup.process.python_child import module_command
+from raftmon.setup.process.sandbox import sandboxed
+from raftmon.setup.process.sandbox_init import CLONE_NEWNS, CLONE_NEWUSER, make_namespaces
 from tests.tools import leftovers
 
 BEGIN, END = "<!-- endings: begin -->", "<!-- endings: end -->"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftmon.driver.faults.faults import catalogue
+from raftmon.driver.run.faults.registry import catalogue
 
 SYSTEMS = ("etcd", "nats", "ovsdb", "dqlite", "hashicorp-raft", "zookeeper", "pysyncobj", "rabbitmq")
 EACH_S, GAP_S, FIRST_S = 1.5, 1.5, 1.0

@@ -23,7 +23,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from raftmon.setup.python import module_command
+from raftmon.setup.process.python_child import module_command
 from tests.tools import leftovers
 from tests.tools.faults_schedule import (
     DOWNGRADED,

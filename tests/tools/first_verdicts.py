@@ -16,8 +16,8 @@ import time
 from pathlib import Path
 
 from raftmon.driver.cli.console import machine
-from raftmon.setup.cache_home import cache_home
-from raftmon.setup.python import module_command
+from raftmon.setup.process.python_child import module_command
+from raftmon.setup.util.cache import cache_home
 
 SERVERS = (
     "etcd", "etcd@3.7.4", "nats", "zookeeper", "ovsdb", "dqlite", "hashicorp-raft@1.8.0", "pysyncobj", "rabbitmq",

@@ -13,9 +13,9 @@ import struct
 import tempfile
 from pathlib import Path
 
-from raftmon.driver.histories.formats import FORMATS, detect
-from raftmon.driver.histories.model import Meta
-from raftmon.driver.histories.pairing import pair
+from raftmon.driver.histories.history import Meta
+from raftmon.driver.histories.readers.formats import FORMATS, detect
+from raftmon.driver.histories.readers.pairing import pair
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CaptureNotes
 from raftmon.setup.errors import InputError

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.trials.programs.causes import known_faults
+from raftmon.driver.search.api.causes import known_faults
 from tests.adapters.request_programs import played
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]

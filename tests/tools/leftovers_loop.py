@@ -23,7 +23,7 @@ ROOT = Path(__file__).resolve().parents[2]
 UPGRADE = "etcd@3.5.30"
 sys.path.insert(0, str(ROOT))
 
-from raftmon.driver.faults.faults import catalogue  # noqa: E402
+from raftmon.driver.run.faults.registry import catalogue  # noqa: E402
 from tests.tools import leftovers  # noqa: E402  (a script: the path comes first)
 
 

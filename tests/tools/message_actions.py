@@ -16,7 +16,7 @@ import pytest
 
 from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
 from raftmon.monitor.raft.database.store import open_store
-from raftmon.setup.waiting import eventually
+from raftmon.setup.util.waiting import eventually
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 DELAY_MS = 70  # shorter than any heartbeat interval

@@ -19,7 +19,7 @@ import psutil
 _MODULES = {
     "raftmon.monitor": "monitor",
     "raftmon.monitor.recorder": "recorder",
-    "raftmon.driver.clients": "clients",
+    "raftmon.driver.run.clients": "clients",
     "raftmon.driver.cli": "driver",
 }
 _WATCHED = tuple(_MODULES.values())

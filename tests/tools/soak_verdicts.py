@@ -19,7 +19,7 @@ from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
-from raftmon.setup.python import end_with_parent, module_command
+from raftmon.setup.process.python_child import end_with_parent, module_command
 
 SYSTEMS = (
     "etcd", "pysyncobj", "nats", "ovsdb", "hashicorp-raft", "zookeeper", "dqlite", "kafka", "redis", "galera",

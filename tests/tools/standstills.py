@@ -17,7 +17,7 @@ from collections import Counter
 from pathlib import Path
 from typing import NamedTuple
 
-from raftmon.driver.step.desk import PROMPT
+from raftmon.driver.search.debugger.console import PROMPT
 
 _BREAKS = {"zookeeper": "MsgFollowerInfo"}
 _STEPS = 3

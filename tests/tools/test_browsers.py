@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
+from raftmon.setup.binaries.unpack import Suite
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.unpack import Suite
 from tests.tools import browsers
 from tests.tools.browsers import browser, launcher, would_install
 

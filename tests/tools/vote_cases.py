@@ -16,7 +16,7 @@ import pytest
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.view import RST, PacketView
 from raftmon.monitor.raft.database.store import open_store
-from raftmon.setup.waiting import eventually
+from raftmon.setup.util.waiting import eventually
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 ELECTIONS = 5

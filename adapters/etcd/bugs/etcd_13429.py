@@ -3,7 +3,7 @@
 Kubernetes deletes its objects in such transactions, so it cannot free any space.
 """
 
-from raftmon.adapters.command_line import CommandFailed
+from raftmon.adapters.clients.command_line import CommandFailed
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(

@@ -13,7 +13,7 @@ from __future__ import annotations
 from raftmon.monitor.raft.message import KINDS, LEADER_KINDS
 from raftmon.monitor.recorder.leader_board import LinkHeads
 from raftmon.monitor.recorder.pipe import FRAME_HEAD
-from raftmon.setup.twins import fastest
+from raftmon.setup.speedups.loader import fastest
 
 _FLOWS = 4096
 _SYN, _MASK, _HALF = 2, 0xFFFFFFFF, 0x80000000

@@ -3,7 +3,7 @@
 import contextlib
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.driver.cluster.leadership import log_statuses
+from raftmon.driver.run.cluster.leadership import log_statuses
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(

@@ -18,9 +18,9 @@ from typing import Any
 
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.functions import READS, WRITES
-from raftmon.driver.histories.model import History
+from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation
-from raftmon.driver.histories.silences import longest_silence_ms
+from raftmon.driver.histories.outages import longest_silence_ms
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,15 +29,15 @@ from raftmon.driver.checkers.elle.transactions import (
     parse_transactions,
     show,
 )
-from raftmon.driver.checkers.search.explain import EXPLAIN_S, explain
-from raftmon.driver.checkers.search.limits import Limits
-from raftmon.driver.checkers.search.linearizable import scale_of
-from raftmon.driver.checkers.search.model import ILLEGAL
-from raftmon.driver.checkers.search.register_models import MultiRegister
-from raftmon.driver.checkers.search.search import search
-from raftmon.driver.histories.bars import draw_timeline, name_operation
-from raftmon.driver.histories.model import History
+from raftmon.driver.checkers.linearizability.explain import EXPLAIN_S, explain
+from raftmon.driver.checkers.linearizability.limits import Limits
+from raftmon.driver.checkers.linearizability.linearizable import scale_of
+from raftmon.driver.checkers.linearizability.model import ILLEGAL
+from raftmon.driver.checkers.linearizability.register_models import MultiRegister
+from raftmon.driver.checkers.linearizability.search import search
+from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation
+from raftmon.driver.histories.text_timeline import draw_timeline, name_operation
 from raftmon.setup.errors import InputError
 
 

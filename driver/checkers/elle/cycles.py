@@ -19,7 +19,7 @@ from graphlib import TopologicalSorter
 import numpy as np
 
 from raftmon.driver.checkers.elle.graph import Frozen, Kind, components, strong_labels
-from raftmon.driver.histories.model import Integers
+from raftmon.driver.histories.history import Integers
 
 _WW, _WR, _RW = 1 << Kind.WW, 1 << Kind.WR, 1 << Kind.RW
 _EXTRA = (0, 1 << Kind.PROCESS, 1 << Kind.PROCESS | 1 << Kind.REALTIME)

@@ -16,7 +16,7 @@ import numpy as np
 from scipy.sparse import csr_array
 from scipy.sparse.csgraph import connected_components
 
-from raftmon.driver.histories.model import Integers
+from raftmon.driver.histories.history import Integers
 from raftmon.driver.histories.operation import Operation, Outcome
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from raftmon.driver.checkers.findings import Tally
-from raftmon.driver.histories.model import freeze
+from raftmon.driver.histories.history import freeze
 from raftmon.driver.histories.operation import Operation
 
 

@@ -22,7 +22,7 @@ from typing import Any
 
 from raftmon.driver.checkers.base import SAID, Result
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.histories.model import History, is_pair
+from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import Operation, Outcome
 
 _PARTS = 1 << 20

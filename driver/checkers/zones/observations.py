@@ -26,7 +26,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from raftmon.driver.histories.functions import VOCABULARY
-from raftmon.driver.histories.model import NEVER, Columns, Integers, Values, is_pair
+from raftmon.driver.histories.history import NEVER, Columns, Integers, Values, is_pair
 from raftmon.driver.histories.operation import Operation, was_there
 
 SKIP, READ, WRITE, CAS, DELETE, MISMATCH, EXISTS = range(7)

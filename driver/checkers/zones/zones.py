@@ -23,7 +23,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from raftmon.driver.checkers.zones.observations import CAS, MISMATCH, READ, WRITE, Observations
-from raftmon.driver.histories.model import NEVER, Integers
+from raftmon.driver.histories.history import NEVER, Integers
 
 Flags = NDArray[np.bool_]
 LONG_AGO = int(np.iinfo(np.int64).min)

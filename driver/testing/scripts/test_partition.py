@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.driver.faults.faults import catalogue
-from raftmon.driver.faults.links import PARTITIONS
+from raftmon.driver.run.faults.links import PARTITIONS
+from raftmon.driver.run.faults.registry import catalogue
 from raftmon.testing import eventually
 
 ANY_SIZE = [name for name in PARTITIONS if catalogue()[name].least_nodes <= 3 and name != "client-from-node"]

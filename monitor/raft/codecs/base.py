@@ -15,7 +15,7 @@ from raftmon.monitor.packets.tcp_table import Budget, Consumer, Flow
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.directory import Directory
 from raftmon.monitor.raft.message import Channel, RaftMessage
-from raftmon.setup.user_code import short_place
+from raftmon.setup.plugins.user_code import short_place
 
 MAX_SNIFFED = 4 << 10
 """The number of first bytes of a direction after which a codec must have accepted or rejected the connection."""

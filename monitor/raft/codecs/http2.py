@@ -16,7 +16,7 @@ from hpack.table import HeaderTable
 
 from raftmon.monitor.raft.codecs.base import Output
 from raftmon.monitor.raft.codecs.protobuf import Malformed
-from raftmon.setup.twins import fastest
+from raftmon.setup.speedups.loader import fastest
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 """The first bytes that the opener of a connection sends."""

@@ -9,7 +9,7 @@ from typing import Any
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
 from raftmon.monitor.raft.message import Channel, LoggedOperation, RaftMessage
-from raftmon.setup.kinds import unknown
+from raftmon.setup.plugins.registry import unknown
 
 ReadEntry = Callable[[int, bytes], Sequence[LoggedOperation] | None]
 

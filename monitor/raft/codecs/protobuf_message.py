@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from raftmon.monitor.raft.codecs.protobuf import Malformed, fields, read_varint
-from raftmon.setup.twins import fastest
+from raftmon.setup.speedups.loader import fastest
 
 
 def message_in_python(data: bytes) -> dict[int, list[Any]]:

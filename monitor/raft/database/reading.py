@@ -23,7 +23,7 @@ from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.setup.errors import InputError
-from raftmon.setup.formats import check_format
+from raftmon.setup.util.format_versions import check_format
 
 WANTED = "messages.wanted"
 """A file next to ``messages.sqlite`` during the run. Its modification time is that of the last request."""

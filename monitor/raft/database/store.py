@@ -25,7 +25,7 @@ from raftmon.monitor.raft.database.reading import (
 )
 from raftmon.monitor.raft.message import noted
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.twins import twin
+from raftmon.setup.speedups.loader import twin
 
 if TYPE_CHECKING:  # the compiled version has C types of some of these names
     from raftmon.monitor.raft.decoder import WireEvent

@@ -12,10 +12,10 @@ from raftmon.adapters.contract.operations import (
     dead_or_stopped_node_fails_in_time,
     member_leaves_and_joins,
 )
-from raftmon.adapters.systems import SYSTEMS, system
+from raftmon.adapters.registry import SYSTEMS, system
+from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.servers import resolve
-from raftmon.setup.waiting import until
+from raftmon.setup.util.waiting import until
 
 VERSIONS = {"etcd": ("etcd@3.4.23", "etcd@3.5.1"), "ovsdb": ("ovsdb@3.1.0",)}
 """The servers to test, of systems that are not tested on the default one."""

@@ -10,7 +10,7 @@ from raftmon.adapters.etcd.adapter import CLIENT_PORT, EtcdAdapter
 from raftmon.adapters.etcd.http import EtcdLogin
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Topology
-from raftmon.setup.waiting import eventually
+from raftmon.setup.util.waiting import eventually
 
 
 @pytest.mark.net

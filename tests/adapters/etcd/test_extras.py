@@ -23,7 +23,7 @@ from raftmon.adapters.capabilities import (
 from raftmon.adapters.etcd import client as etcd_client
 from raftmon.adapters.etcd.api import range_end
 from raftmon.adapters.etcd.client import EtcdClient
-from raftmon.driver.workloads.workloads import check_client, workload
+from raftmon.driver.workloads.registry import check_client, workload
 
 
 @pytest.fixture

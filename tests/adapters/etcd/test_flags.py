@@ -6,7 +6,7 @@ import pytest
 
 from raftmon.adapters.etcd import adapter as etcd
 from raftmon.adapters.etcd.adapter import EtcdAdapter, renamed, version_numbers
-from raftmon.adapters.systems import with_server
+from raftmon.adapters.registry import with_server
 from raftmon.setup.topology import Topology
 
 OLD = ["--experimental-compaction-batch-limit=1", "--backend-batch-interval=30s",

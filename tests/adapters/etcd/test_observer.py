@@ -10,7 +10,7 @@ from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
 
 from raftmon.adapters.etcd import observer
 from raftmon.adapters.etcd.observer import EtcdObserver, _MemberWatch
-from raftmon.setup.waiting import eventually
+from raftmon.setup.util.waiting import eventually
 
 N1, N2 = (SimpleNamespace(name=f"n{number}", address=f"127.0.0.{number}") for number in (1, 2))
 LAST = 7

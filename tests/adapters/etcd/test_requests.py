@@ -9,14 +9,14 @@ from random import Random
 import orjson
 import pytest
 
-from raftmon.adapters.systems import with_server
-from raftmon.driver.trials.programs.bench import Bench
-from raftmon.driver.trials.programs.causes import known_faults
-from raftmon.driver.trials.programs.declared import declared_api
-from raftmon.driver.trials.programs.drawing import drawn
-from raftmon.driver.trials.programs.findings import FindingKind
-from raftmon.driver.trials.programs.program import program_of
-from raftmon.driver.trials.programs.states import PossibleStates
+from raftmon.adapters.registry import with_server
+from raftmon.driver.search.api.causes import known_faults
+from raftmon.driver.search.api.findings import FindingKind
+from raftmon.driver.search.api.generator import drawn
+from raftmon.driver.search.api.model import PossibleStates
+from raftmon.driver.search.api.program import program_of
+from raftmon.driver.search.api.spec_loader import declared_api
+from raftmon.driver.search.api.worker import Bench
 from tests.adapters.request_programs import played
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from raftmon.adapters.etcd.network import EtcdNetwork
-from raftmon.driver.search.player import Player, Recorded, ScheduleResult
-from raftmon.driver.search.searched import SEARCHED
+from raftmon.driver.search.messages.executor import Player, Recorded, ScheduleResult
+from raftmon.driver.search.messages.systems import SEARCHED
 
 pytestmark = [pytest.mark.servers, pytest.mark.cluster(server="etcd@3.4.23", **SEARCHED["etcd"].options)]
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from raftmon.driver.search.player import Player, Situation
-from raftmon.driver.search.searched import SEARCHED
-from raftmon.driver.search.spliced_network import InOrderNetwork, SplicedNetwork
+from raftmon.driver.search.messages.executor import Player, Situation
+from raftmon.driver.search.messages.spliced_network import InOrderNetwork, SplicedNetwork
+from raftmon.driver.search.messages.systems import SEARCHED
 
 OPTIONS = SEARCHED["hashicorp-raft"].options
 pytestmark = [pytest.mark.net, pytest.mark.cluster(system="hashicorp-raft", **OPTIONS)]

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from raftmon.adapters.kafka.requests import API
-from raftmon.driver.trials.programs.findings import FindingKind
-from raftmon.driver.trials.programs.states import PossibleStates
+from raftmon.driver.search.api.findings import FindingKind
+from raftmon.driver.search.api.model import PossibleStates
 
 TOPIC = {"retention_ms": None}
 

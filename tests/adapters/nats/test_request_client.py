@@ -8,7 +8,7 @@ from typing import Any
 import orjson
 import pytest
 
-from raftmon.adapters.api import NotDone, Overtaken
+from raftmon.adapters.api_spec import NotDone, Overtaken
 from raftmon.adapters.nats import request_client
 from raftmon.adapters.nats.request_client import NatsConnection, NatsMessage, NatsRequests
 

@@ -9,9 +9,9 @@ import orjson
 import pytest
 
 from raftmon.adapters.nats.requests import API
-from raftmon.driver.trials.programs.drawing import drawn
-from raftmon.driver.trials.programs.findings import FindingKind
-from raftmon.driver.trials.programs.states import PossibleStates
+from raftmon.driver.search.api.findings import FindingKind
+from raftmon.driver.search.api.generator import drawn
+from raftmon.driver.search.api.model import PossibleStates
 
 STREAM = {"replicas": 3, "max_msgs": -1, "max_msgs_per_subject": -1, "discard": "old"}
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from raftmon.adapters.nats.network import NatsNetwork
-from raftmon.driver.search.player import Player, Recorded
+from raftmon.driver.search.messages.executor import Player, Recorded
 
 pytestmark = [pytest.mark.servers, pytest.mark.cluster(system="nats")]
 

@@ -13,9 +13,9 @@ from raftmon.adapters.capabilities import Taken
 from raftmon.adapters.nats.adapter import CLIENT_PORT
 from raftmon.adapters.nats.client import NatsClient
 from raftmon.adapters.nats.request_client import EXPECTED
-from raftmon.setup.servers import resolve
+from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.topology import Host
-from raftmon.setup.waiting import eventually
+from raftmon.setup.util.waiting import eventually
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.adapters.api import NotDone
+from raftmon.adapters.api_spec import NotDone
 from raftmon.adapters.base import Definite
 from raftmon.adapters.ovsdb.requests import OvsdbRequests
 from raftmon.setup.topology import Topology

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from raftmon.driver.search.player import Player, Recorded
-from raftmon.driver.search.searched import SEARCHED
-from raftmon.driver.search.spliced_network import SplicedNetwork
+from raftmon.driver.search.messages.executor import Player, Recorded
+from raftmon.driver.search.messages.spliced_network import SplicedNetwork
+from raftmon.driver.search.messages.systems import SEARCHED
 
 OPTIONS = SEARCHED["pysyncobj"].options
 pytestmark = [pytest.mark.net, pytest.mark.cluster(system="pysyncobj", **OPTIONS)]

@@ -17,11 +17,11 @@ from raftmon.adapters.contract import LoopbackCluster
 from raftmon.adapters.redis import client as redis_client
 from raftmon.adapters.redis.client import ClusterClient
 from raftmon.adapters.redis.cluster import ClusterServer, first_servers
-from raftmon.adapters.systems import system
+from raftmon.adapters.registry import system
+from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
-from raftmon.setup.servers import resolve
 from raftmon.setup.topology import Topology
-from raftmon.setup.waiting import eventually
+from raftmon.setup.util.waiting import eventually
 from tests.adapters.contract.test_systems import broken_promises, contract
 
 HERE, THERE = "127.0.0.3", "127.0.0.5"

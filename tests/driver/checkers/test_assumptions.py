@@ -6,15 +6,15 @@ import orjson
 import pytest
 from rich.console import Console
 
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.summary import box
+from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.checkers.assumptions import EMPTY, FIDELITY, NOT_EMPTY, SUCCEEDED, UNIQUE, Assumptions
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.checkers.register import RegisterChecker
-from raftmon.driver.histories.formats import read_history
-from raftmon.driver.histories.model import MONOTONIC, ONE_IN_FLIGHT, READABLE
-from raftmon.driver.results.box import box
-from raftmon.driver.results.results import RunFacts
-from raftmon.driver.results.verdict import judge_run
-from raftmon.driver.run_folder import RunFolder
+from raftmon.driver.histories.history import MONOTONIC, ONE_IN_FLIGHT, READABLE
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.storage.run_folder import RunFolder
 
 
 def event(process, kind, f, value, time_ns, **more):

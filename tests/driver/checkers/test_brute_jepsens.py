@@ -3,10 +3,10 @@
 import itertools
 import random
 
-from raftmon.driver.checkers.jepsens_tests import AdyaG2, CausalReverse, Monotonic, OneLeader
+from raftmon.driver.checkers.jepsen_tests import AdyaG2, CausalReverse, Monotonic, OneLeader
 from raftmon.driver.checkers.kafka import Kafka
-from raftmon.driver.checkers.search.linearizable import Linearizable
-from raftmon.driver.checkers.search.models import Counter
+from raftmon.driver.checkers.linearizability.linearizable import Linearizable
+from raftmon.driver.checkers.linearizability.models import Counter
 from tests.driver.checkers.every_order import explainable
 from tests.driver.checkers.judging import assert_agrees
 from tests.driver.checkers.making import FAIL, INFO, op

@@ -5,15 +5,15 @@ import random
 
 import pytest
 
-from raftmon.driver.checkers.asked_for import checkers_for_history
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.counter_bounds import CounterBounds
-from raftmon.driver.checkers.jepsens_tests import UniqueIds
+from raftmon.driver.checkers.jepsen_tests import UniqueIds
 from raftmon.driver.checkers.kafka import Kafka
+from raftmon.driver.checkers.linearizability.models import FifoQueue
+from raftmon.driver.checkers.linearizability.search import search
 from raftmon.driver.checkers.lock import Semaphore
 from raftmon.driver.checkers.queues import DrainedQueue, Queue, TotalQueue
-from raftmon.driver.checkers.search.models import FifoQueue
-from raftmon.driver.checkers.search.search import search
+from raftmon.driver.checkers.selection import checkers_for_history
 from raftmon.driver.checkers.set_full import SetFull
 from raftmon.driver.histories.operation import Outcome
 from tests.driver.checkers.every_order import explainable, two_permits

@@ -2,9 +2,9 @@
 
 import pytest
 
-from raftmon.driver.checkers.asked_for import checkers_for
 from raftmon.driver.checkers.base import Valid, combine
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.checkers.selection import checkers_for
+from raftmon.driver.histories.readers.formats import read_history
 
 RIGHT = [("write", 1, True), ("write", 9, False), ("read", 1, True), ("write", 2, True), ("read", 2, True)]
 WRONG = [*RIGHT[:4], ("read", 1, True)]

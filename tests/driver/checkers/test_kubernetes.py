@@ -4,7 +4,7 @@ import pytest
 
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.watch import Kubernetes
-from raftmon.driver.histories.model import History
+from raftmon.driver.histories.history import History
 from tests.driver.checkers.judging import assert_found
 from tests.driver.checkers.making import FAIL, INFO, op
 from tests.driver.checkers.planting import having, lacking, saying

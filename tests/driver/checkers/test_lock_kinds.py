@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.driver.checkers.asked_for import checkers_for, chosen_checkers
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.histories.model import History
+from raftmon.driver.checkers.selection import checkers_for, chosen_checkers
+from raftmon.driver.histories.history import History
 from tests.driver.checkers.making import story
 
 BOTH_HOLD = story((1, "acquire", None), (2, "acquire", None), (1, "release", None), (2, "release", None))

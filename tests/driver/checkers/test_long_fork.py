@@ -3,7 +3,7 @@
 import itertools
 import random
 
-from raftmon.driver.checkers.jepsens_tests import LongFork
+from raftmon.driver.checkers.jepsen_tests import LongFork
 from tests.driver.checkers.judging import assert_agrees
 from tests.driver.checkers.making import history, op
 

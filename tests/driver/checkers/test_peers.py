@@ -9,7 +9,7 @@ from scapy.layers.inet import ICMP, IP, TCP, UDP
 from raftmon.driver.checkers.assumptions import ONE_CLUSTER, Assumptions
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.checkers.peers import apart, apart_sentence
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.histories.readers.formats import read_history
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 
 LINKS = ("n1->n2", "n2->n1", "n2->n3", "n3->n1")

@@ -1,7 +1,7 @@
 """Keys judged one by one."""
 
-from raftmon.driver.checkers.jepsens_tests import UniqueIds
-from raftmon.driver.checkers.understanding import PerKey
+from raftmon.driver.checkers.jepsen_tests import UniqueIds
+from raftmon.driver.checkers.supported_operations import PerKey
 from tests.driver.checkers.making import history, op
 
 

@@ -2,12 +2,13 @@
 
 import pytest
 
-from raftmon.driver.checkers.asked_for import chosen_checkers
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.checkers.checkers import CHECKERS
-from raftmon.driver.checkers.safe import check_safely
-from raftmon.driver.histories.model import History
-from tests.driver.checkers import test_branches, test_kubernetes
+from raftmon.driver.checkers.registry import CHECKERS
+from raftmon.driver.checkers.runner import check_safely
+from raftmon.driver.checkers.selection import chosen_checkers
+from raftmon.driver.histories.history import History
+from tests.driver.checkers import test_conditional_txn as test_branches
+from tests.driver.checkers import test_kubernetes
 from tests.driver.checkers.making import FAIL, INFO, history, op, story
 from tests.driver.checkers.scenarios.stores import BANKS, LEASES, LOCKS, SETS
 from tests.driver.checkers.scenarios.streams import WATCHES

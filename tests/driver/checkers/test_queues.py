@@ -3,7 +3,7 @@
 import pytest
 
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.checkers.jepsens_tests import UniqueIds
+from raftmon.driver.checkers.jepsen_tests import UniqueIds
 from raftmon.driver.checkers.queues import Queue
 from raftmon.setup.errors import InputError
 from tests.driver.checkers.every_order import bag, explainable

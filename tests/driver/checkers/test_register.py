@@ -6,10 +6,10 @@ from dataclasses import replace
 import pytest
 
 from raftmon.driver.checkers.base import Valid
+from raftmon.driver.checkers.linearizability.models import CasRegister
+from raftmon.driver.checkers.linearizability.search import search
 from raftmon.driver.checkers.register import RegisterChecker
-from raftmon.driver.checkers.search.models import CasRegister
-from raftmon.driver.checkers.search.search import search
-from raftmon.driver.histories.model import History, Meta
+from raftmon.driver.histories.history import History, Meta
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.histories.synthetic import register_deeds, simulate
 from tests.driver.checkers.every_order import explainable, register

@@ -1,13 +1,13 @@
 """Transactions judged register by register first, and then together: the same verdicts as by trying every order."""
 
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.checkers.checkers import linearizable
-from raftmon.driver.checkers.search.models import MultiRegister
-from raftmon.driver.histories.model import History
+from raftmon.driver.checkers.linearizability.models import MultiRegister
+from raftmon.driver.checkers.registry import linearizable
+from raftmon.driver.histories.history import History
 from tests.driver.checkers.every_order import explainable, many_registers
 from tests.driver.checkers.judging import assert_agrees, cases
+from tests.driver.checkers.linearizability.test_search import many_deed, nearly
 from tests.driver.checkers.making import op
-from tests.driver.checkers.search.test_search import many_deed, nearly
 from tests.driver.checkers.thoroughness import TIMES
 
 TRIES = min(200 * TIMES, 10_000)

@@ -11,13 +11,13 @@ import pytest
 
 from raftmon.checkers import check_safely, checkers_for_history
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.histories.formats import read_history
-from raftmon.driver.histories.model import History
+from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation
+from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.histories.synthetic import Deed, simulate
 from raftmon.driver.histories.writers import write_history
+from tests.driver.checkers.linearizability import test_search as deeds
 from tests.driver.checkers.making import FAIL
-from tests.driver.checkers.search import test_search as deeds
 from tests.driver.checkers.thoroughness import TIMES
 
 SOME = min(12 * TIMES, 700)  # of each kind: files are written, read, and judged by several checkers

@@ -2,9 +2,9 @@
 
 import pytest
 
-from raftmon.driver.checkers.asked_for import checkers_for_history, chosen_checkers
 from raftmon.driver.checkers.base import Valid, combine
 from raftmon.driver.checkers.lock import Lock, Semaphore, token_of
+from raftmon.driver.checkers.selection import checkers_for_history, chosen_checkers
 from tests.driver.checkers.every_order import explainable
 from tests.driver.checkers.judging import assert_agrees, cases
 from tests.driver.checkers.making import found, history, op, unanswered

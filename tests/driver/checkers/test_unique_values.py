@@ -8,10 +8,10 @@ import random
 import pytest
 
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.checkers.checkers import checker
-from raftmon.driver.checkers.search.search import search
+from raftmon.driver.checkers.linearizability.search import search
+from raftmon.driver.checkers.registry import checker
 from raftmon.driver.checkers.unique_values import Inside, entangled
-from raftmon.driver.histories.model import NEVER
+from raftmon.driver.histories.history import NEVER
 from raftmon.driver.histories.operation import Outcome
 from tests.driver.checkers.making import FAIL, INFO, history, op
 from tests.driver.checkers.thoroughness import TIMES

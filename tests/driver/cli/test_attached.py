@@ -10,12 +10,12 @@ from contextlib import ExitStack, suppress
 import pytest
 
 from raftmon.adapters.base import Definite
-from raftmon.adapters.systems import system, with_server
-from raftmon.driver.cluster.cluster import Cluster
-from raftmon.driver.cluster.options import ClusterOptions
-from raftmon.driver.run_folder import RunFolder
+from raftmon.adapters.registry import system, with_server
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.cluster.options import ClusterOptions
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.topology import Topology
-from raftmon.setup.waiting import eventually
+from raftmon.setup.util.waiting import eventually
 from tests.command_line import command_line, raftmon
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]

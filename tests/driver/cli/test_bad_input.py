@@ -11,7 +11,7 @@ import pytest
 
 from raftmon.driver.cli import main
 from raftmon.driver.cli.commands import COMMANDS
-from raftmon.driver.run_folder import RunFolder
+from raftmon.driver.storage.run_folder import RunFolder
 
 SERVER = ["--server", "/bin/true"]
 
@@ -189,7 +189,7 @@ def test_a_limit_of_processes_is_said_in_a_sentence(
     def fail(*_: object, **__: object) -> None:
         raise error
 
-    monkeypatch.setattr("raftmon.driver.run.phases.run", fail)
+    monkeypatch.setattr("raftmon.driver.run.runner.run", fail)
     assert main(["run", "--system", "memory", "--store", str(tmp_path)]) == 70
     captured = capsys.readouterr()
     assert captured.err.endswith(

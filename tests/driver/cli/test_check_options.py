@@ -5,11 +5,11 @@ import os
 
 import pytest
 
-from raftmon.driver.checkers.checkers import CHECKERS
+from raftmon.driver.checkers.registry import CHECKERS
 from raftmon.driver.cli import main
 
 TOGGLE = """
-from raftmon.driver.checkers.search.model import ILLEGAL, Model
+from raftmon.driver.checkers.linearizability.model import ILLEGAL, Model
 
 class Toggle(Model):
     name = "toggle"

@@ -4,13 +4,13 @@ import json
 
 import pytest
 
+from raftmon.driver.analysis.report.report import render_report
+from raftmon.driver.analysis.report.timeline import build_story
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.summary import box
+from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.cli import main
-from raftmon.driver.report.report import render_report
-from raftmon.driver.report.story import build_story
-from raftmon.driver.results.box import box
-from raftmon.driver.results.results import RunFacts
-from raftmon.driver.results.verdict import judge_run
-from raftmon.driver.run_folder import RunFolder
+from raftmon.driver.storage.run_folder import RunFolder
 from tests.driver.cli.test_output import EVIL
 
 MS = 1_000_000

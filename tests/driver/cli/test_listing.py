@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from raftmon.adapters.systems import SYSTEMS
-from raftmon.driver.checkers.checkers import CHECKERS
+from raftmon.adapters.registry import SYSTEMS
+from raftmon.driver.checkers.registry import CHECKERS
 from raftmon.driver.cli import main
 from raftmon.driver.cli.listing import LISTS
-from raftmon.driver.faults.faults import catalogue
-from raftmon.driver.faults.makers import node_kinds
-from raftmon.driver.workloads.workloads import WORKLOADS
+from raftmon.driver.run.faults.builtin import node_kinds
+from raftmon.driver.run.faults.registry import catalogue
+from raftmon.driver.workloads.registry import WORKLOADS
 from raftmon.monitor.message_rules.triggers import TRIGGERS
 from raftmon.monitor.rules.language.action_words import PACKET_ACTIONS
 from raftmon.monitor.rules.language.condition_words import PACKET_CONDITIONS

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli import main
-from raftmon.setup.waiting import eventually
+from raftmon.setup.util.waiting import eventually
 from tests.command_line import command_line, raftmon
 
 pytestmark = pytest.mark.servers

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.driver.analysis.report.timeline import build_story
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.cli import main
 from raftmon.driver.cli import messages as message_lines
-from raftmon.driver.report.story import build_story
-from raftmon.driver.results.results import RunFacts
-from raftmon.driver.results.verdict import judge_run
-from raftmon.driver.run_folder import RunFolder
+from raftmon.driver.storage.run_folder import RunFolder
 from tests.shared import SHARED
 
 GOLDEN = SHARED / "captures" / "etcd-3.4.23.pcap.gz"

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.adapters.systems import with_server
+from raftmon.adapters.registry import with_server
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 SCRIPT = Path(__file__).with_name("mininet_cluster.py")

@@ -7,9 +7,9 @@ import lzma
 import pytest
 
 from raftmon.driver.cli import main
-from raftmon.driver.histories import memory
-from raftmon.driver.histories.formats import read_history
-from raftmon.driver.histories.moments import Fraction, Moments, moment_of
+from raftmon.driver.histories.readers import memory_limit
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.histories.readers.timestamps import Fraction, Moments, moment_of
 
 ROWS = [
     {"process": 0, "type": "invoke", "f": "write", "value": "rot", "time": 1000},
@@ -120,8 +120,8 @@ def test_texts_that_look_alike_are_two_values_and_told(tmp_path):
 
 @pytest.mark.parametrize("form", ["jsonl", "csv"])
 def test_a_history_larger_than_the_memory_is_refused_in_a_sentence(tmp_path, monkeypatch, capsys, form):
-    monkeypatch.setattr(memory, "_LEAST", 0)
-    monkeypatch.setattr(memory, "taken_bytes", iter(range(0, 10**12, 10**6)).__next__)
+    monkeypatch.setattr(memory_limit, "_LEAST", 0)
+    monkeypatch.setattr(memory_limit, "taken_bytes", iter(range(0, 10**12, 10**6)).__next__)
     rows = "process,f,value,start,end\n" + "0,write,1,2,3\n" * 200_000 if form == "csv" else JSONL * 20_000
     (tmp_path / "h").write_text(rows)
     assert main(["check", str(tmp_path / "h"), "--memory", "0.5"]) == 64

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.histories.readers.formats import read_history
 from raftmon.setup.errors import InputError
 
 ROWS = (("alice", "write", "x", 1, 10, 12), ("bob", "read", "x", 1, 20, 22))

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.checkers.asked_for import checkers_for_history
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.histories.formats import read_history
-from raftmon.driver.histories.roles import NAMES, by_role
+from raftmon.driver.checkers.selection import checkers_for_history
+from raftmon.driver.histories.readers.field_names import NAMES, by_role
+from raftmon.driver.histories.readers.formats import read_history
 
 
 @pytest.mark.parametrize(

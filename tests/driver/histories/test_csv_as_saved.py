@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.histories.readers.formats import read_history
 from raftmon.setup.errors import InputError
 
 PLAIN = """process,f,key,value,call_ns,return_ns,outcome

@@ -2,9 +2,9 @@
 
 import pytest
 
-from raftmon.driver.histories.formats import read_history
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.histories.tables import is_table
+from raftmon.driver.histories.readers.csv_records import is_table
+from raftmon.driver.histories.readers.formats import read_history
 
 
 def read(tmp_path, text):

@@ -13,9 +13,9 @@ import random
 from collections import Counter
 from typing import Any, NamedTuple
 
-from raftmon.driver.checkers.asked_for import checkers_for
 from raftmon.driver.checkers.base import combine
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.checkers.selection import checkers_for
+from raftmon.driver.histories.readers.formats import read_history
 from raftmon.setup.errors import InputError
 from tests.driver.checkers.thoroughness import TIMES
 

@@ -6,9 +6,9 @@ import pytest
 
 from raftmon.checkers import check_safely, checkers_for_history, combine
 from raftmon.driver.cli import main
-from raftmon.driver.histories.formats import read_history
-from raftmon.driver.histories.model import History
+from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.histories.writers import WRITERS, write_history
 
 OK, FAIL, INFO = Outcome.OK, Outcome.FAIL, Outcome.INFO

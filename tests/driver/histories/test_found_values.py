@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from raftmon.driver.checkers.asked_for import checkers_for, checkers_for_history
 from raftmon.driver.checkers.base import Valid, combine
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.checkers.selection import checkers_for, checkers_for_history
+from raftmon.driver.histories.readers.formats import read_history
 
 WRITE = ("write", 1, 1)
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.histories.readers.formats import read_history
 from raftmon.setup.errors import InputError
 
 EVENTS = [

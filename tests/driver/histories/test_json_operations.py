@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.histories.readers.formats import read_history
 
 ROWS = [
     {"client": "a", "op": "write", "key": "x", "val": "5", "start_ms": 1, "end_ms": 2, "error": None},

@@ -12,7 +12,7 @@ import pytest
 READ = """
 import resource, sys
 from pathlib import Path
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.histories.readers.formats import read_history
 print(len(read_history(Path(sys.argv[1]))), resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024)
 """
 

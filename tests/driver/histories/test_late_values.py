@@ -3,8 +3,8 @@
 import pytest
 
 from raftmon.checkers import check_safely, checkers_for_history, combine
-from raftmon.driver.histories.formats import read_history
 from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.histories.readers.formats import read_history
 
 EDN = """{:process 0, :type :invoke, :f :write, :value nil, :time 1}
 {:process 0, :type :ok, :f :write, :value 11, :time 2}

@@ -5,10 +5,10 @@ import pickle
 
 import pytest
 
-from raftmon.driver.checkers.asked_for import checkers_for
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.checkers.selection import checkers_for
+from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.histories.writers import write_history
-from tests.driver.report.test_page import drawing
+from tests.driver.analysis.report.test_linearization import drawing
 
 TABLE = "client,op,value,start,end\nalice,write,1,1,2\nbob,write,2,3,4\nbob,read,1,5,6\n"
 EVENTS = [

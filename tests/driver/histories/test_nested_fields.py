@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from raftmon.driver.checkers.asked_for import checkers_for
 from raftmon.driver.checkers.base import Valid, combine
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.checkers.selection import checkers_for
+from raftmon.driver.histories.readers.formats import read_history
 
 RIGHT = [("write", 1, None), ("read", None, 1), ("write", 2, None), ("read", None, 2)]
 WRONG = [*RIGHT[:3], ("read", None, 1)]

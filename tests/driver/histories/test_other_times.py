@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from raftmon.driver.checkers.asked_for import checkers_for
 from raftmon.driver.checkers.base import Valid, combine
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.checkers.selection import checkers_for
+from raftmon.driver.histories.readers.formats import read_history
 
 RIGHT = [(0, "write", 1), (1, "read", 1), (0, "write", 2), (1, "read", 2)]
 WRONG = [*RIGHT[:3], (1, "read", 1)]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.histories.readers.formats import read_history
 
 
 @pytest.mark.parametrize(

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftmon.driver.histories import cells as mending
-from raftmon.driver.histories.formats import detect
+from raftmon.driver.histories.readers import cells
+from raftmon.driver.histories.readers.formats import detect
 
 _TEXTS = st.text("ab,:{}[] None'\"x1\\", max_size=14) | st.sampled_from(
     ["None", "x, None", ", y: 3", ": None", "{a: 1}"]
@@ -35,7 +35,7 @@ def as_javascript(value: Any) -> str:
 
 def read(text: str) -> str:
     try:
-        return repr(mending.mended_json(text))
+        return repr(cells.mended_json(text))
     except ValueError:
         return "no value"
 
@@ -45,12 +45,12 @@ def test_the_quick_way_gives_what_the_thorough_one_does(event: dict[str, Any]) -
     for text in (repr(event), as_javascript(event), json.dumps(event)):
         quick = read(text)
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(mending, "quickly_json", lambda _text: None)
+            patch.setattr(cells, "quickly_json", lambda _text: None)
             assert quick == read(text), text
 
 
 def test_most_lines_go_the_quick_way_and_are_no_edn() -> None:
     event = {"index": 0, "process": 3, "f": "read", "key": "k0", "type": "invoke", "value": None, "time_ns": 137}
-    assert mending.quickly_json(repr(event)) == event
-    assert mending.quickly_json(as_javascript(event)) == event
+    assert cells.quickly_json(repr(event)) == event
+    assert cells.quickly_json(as_javascript(event)) == event
     assert detect(as_javascript(event).encode()) == "jsonl"

@@ -5,8 +5,8 @@ import sys
 import pytest
 
 from raftmon.driver.cli.reckon import FAILURES, config_of, parser
-from raftmon.driver.run.phases import make_plan
-from raftmon.driver.workloads.workloads import parameters_of
+from raftmon.driver.run.runner import make_plan
+from raftmon.driver.workloads.registry import parameters_of
 from raftmon.setup.errors import InputError
 
 
@@ -22,7 +22,7 @@ def config(*words: str):
 
 
 def plan(*words: str):
-    from raftmon.adapters.systems import system
+    from raftmon.adapters.registry import system
 
     made = config(*words)
     return make_plan(made, system(made.system, made.adapter_options()))

@@ -3,7 +3,7 @@ from __future__ import annotations
 import orjson
 
 from raftmon.driver.cli.reckon import reckon_results, write_results
-from raftmon.driver.run_folder import CONFIG, RunFolder
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 
 EVENTS = [
     {"time_ns": 10, "process": 0, "type": "invoke", "f": "write", "node": "n2", "host": "c1", "due_ns": 5},

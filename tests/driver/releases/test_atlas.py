@@ -9,12 +9,12 @@ from html.parser import HTMLParser
 import pytest
 from markdown_it import MarkdownIt
 
-from raftmon.driver.campaign.matrix import Matrix
 from raftmon.driver.cli import atlas, main
-from raftmon.driver.releases import answers
+from raftmon.driver.releases import bisect
 from raftmon.driver.releases.atlas_page import html, markdown
 from raftmon.driver.releases.tables import AtlasCell, AtlasRow, AtlasTable, joined
-from raftmon.driver.reproduce.loading import by_any_name
+from raftmon.driver.scenarios.loader import by_any_name
+from raftmon.driver.trials.matrix import Matrix
 from raftmon.setup.errors import RaftmonError
 from tests.browsing import browser, serious  # noqa: F401
 
@@ -43,9 +43,9 @@ def test_known_bugs_by_release_are_measured_once(tmp_path, monkeypatch, capfd):
         if spec == "nats@2.12.9":
             raise RaftmonError(f"cannot build it; see {tmp_path}/store/build.log")
 
-    monkeypatch.setattr(answers.ScenarioAnswers.__init__, "__kwdefaults__", {
-        **answers.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once})  # fmt: skip
-    monkeypatch.setattr(answers, "with_server", with_server)
+    monkeypatch.setattr(bisect.ScenarioAnswers.__init__, "__kwdefaults__", {
+        **bisect.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once})  # fmt: skip
+    monkeypatch.setattr(bisect, "with_server", with_server)
     monkeypatch.chdir(tmp_path)
     (tmp_path / "late.py").write_text(SCENARIO)
     releases = "nats@2.12.9,nats@2.12.5,nats@2.12.6,nats@2.12.7"

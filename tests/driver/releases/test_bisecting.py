@@ -6,10 +6,9 @@ from collections import Counter
 import pytest
 
 from raftmon.driver.cli import main
-from raftmon.driver.releases import answers
-from raftmon.driver.releases import tables as lines
-from raftmon.driver.reproduce.loading import load_scenario
-from raftmon.driver.run_folder import RunFolder
+from raftmon.driver.releases import bisect, tables
+from raftmon.driver.scenarios.loader import load_scenario
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.errors import RaftmonError
 
 SHOWN, NOT, BROKEN = "shown", "not shown", "could not be set up"
@@ -36,7 +35,7 @@ def played(tmp_path, monkeypatch):
         made[version] += 1
         if version == "2.12.6":
             return {"outcome": BROKEN, "sentence": "no leader", "seconds": 1.0, "run": ""}
-        has = lines.ordered([version, "2.12.5"])[1] == "2.12.5"
+        has = tables.ordered([version, "2.12.5"])[1] == "2.12.5"
         folder = RunFolder.create(store, f"reproduce-{one.of[0]}")
         return {"outcome": SHOWN if has else NOT, "sentence": "it was seen" if has else None, "seconds": 1.0,
                 "run": str(folder.path)}  # fmt: skip
@@ -45,10 +44,10 @@ def played(tmp_path, monkeypatch):
         if spec == "nats@2.12.4":
             raise RaftmonError("cannot build it")
 
-    monkeypatch.setattr(answers.ScenarioAnswers.__init__, "__kwdefaults__", {
-        **answers.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once})  # fmt: skip
-    monkeypatch.setattr(answers, "with_server", with_server)
-    monkeypatch.setattr(lines, "releases", lambda system: RELEASES)
+    monkeypatch.setattr(bisect.ScenarioAnswers.__init__, "__kwdefaults__", {
+        **bisect.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once})  # fmt: skip
+    monkeypatch.setattr(bisect, "with_server", with_server)
+    monkeypatch.setattr(tables, "releases", lambda system: RELEASES)
     monkeypatch.chdir(tmp_path)
     (tmp_path / "late.py").write_text(SCENARIO)
     return made
@@ -86,7 +85,7 @@ def test_a_second_call_makes_no_attempt_and_says_the_same(played, capfd):
 
 def test_an_interrupted_call_goes_on_where_it_stopped(played, monkeypatch):
     command = ["bisect", "late.py", "--releases", "2.12.0,2.12.1,2.12.7,2.12.8", "--jobs", "1"]
-    kept, count = answers.ScenarioAnswers._keep, []
+    kept, count = bisect.ScenarioAnswers._keep, []
 
     def interrupted(*arguments):
         kept(*arguments)
@@ -94,7 +93,7 @@ def test_an_interrupted_call_goes_on_where_it_stopped(played, monkeypatch):
         if len(count) == 5:
             raise KeyboardInterrupt
 
-    monkeypatch.setattr(answers.ScenarioAnswers, "_keep", interrupted)
+    monkeypatch.setattr(bisect.ScenarioAnswers, "_keep", interrupted)
     assert main(command) == 130
     assert played.total() == 5
     assert main(command) == 0
@@ -104,12 +103,12 @@ def test_an_interrupted_call_goes_on_where_it_stopped(played, monkeypatch):
 
 
 def test_a_binary_that_was_built_anew_is_asked_anew(tmp_path, monkeypatch):
-    monkeypatch.setattr(answers, "with_server", lambda *given: None)
+    monkeypatch.setattr(bisect, "with_server", lambda *given: None)
     loaded, binary = load_scenario("nats-cas"), tmp_path / "nats-server"
 
     def shown_of(text):
         binary.write_text(text)
-        made = answers.ScenarioAnswers(loaded, tmp_path, 1, lambda said: None, play=lambda one, *given: {
+        made = bisect.ScenarioAnswers(loaded, tmp_path, 1, lambda said: None, play=lambda one, *given: {
             "outcome": SHOWN, "sentence": "seen", "seconds": 1.0, "run": ""})  # fmt: skip
         made.ask([str(binary)])
         made.close()
@@ -132,8 +131,8 @@ def test_a_run_that_played_a_scenario_is_bisected_with_it(played, tmp_path, capf
 
 
 def test_without_a_list_from_a_registry_the_releases_known_by_name_are_asked(played, monkeypatch, capfd):
-    monkeypatch.setattr(lines, "releases", lambda system: (_ for _ in ()).throw(RaftmonError("no network")))
-    monkeypatch.setattr(lines, "available", list)
+    monkeypatch.setattr(tables, "releases", lambda system: (_ for _ in ()).throw(RaftmonError("no network")))
+    monkeypatch.setattr(tables, "available", list)
     assert main(["bisect", "late.py"]) == 0
     said = capfd.readouterr()
     assert "no registry lists the releases of nats" in said.err

@@ -10,7 +10,7 @@ from markdown_it import MarkdownIt
 
 from raftmon.driver.cli import change_check, main
 from raftmon.driver.cli.change_check import cells, compared
-from raftmon.driver.cli.room import StoreRoom
+from raftmon.driver.cli.disk_full import StoreRoom
 
 
 def row(outage_ms=300.0, verdict="valid", broken=(), sentence="said"):

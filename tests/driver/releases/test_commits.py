@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from raftmon.driver.cli import bisect, main
-from raftmon.driver.releases import answers
+from raftmon.driver.releases import bisect as answers
 
 SHOWN, NOT = "shown", "not shown"
 SCENARIO = """

@@ -2,10 +2,10 @@
 
 import pytest
 
-from raftmon.adapters.systems import SYSTEMS, system
-from raftmon.driver.campaign.matrix import asked_system
+from raftmon.adapters.registry import SYSTEMS, system
 from raftmon.driver.cli.atlas import PROMISED, RECOMMENDED, documented, with_recommended
 from raftmon.driver.cli.run import system_option
+from raftmon.driver.trials.matrix import asked_system
 from raftmon.setup.errors import InputError
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from raftmon.driver.releases import tables as lines
+from raftmon.driver.releases import tables
 from raftmon.driver.releases.tables import between, named_by, rows
-from raftmon.driver.reproduce.scenario import Scenario
+from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.setup.errors import InputError
 
 KNOWN = ["2.9.0", "2.9.10", "2.10.0-RC.1", "2.10.0", "2.10.1", "2.12.0", "2.12.1-RC.2", "2.12.1", "2.12.2"]
@@ -48,8 +48,8 @@ def test_each_line_is_a_row_and_ends_at_releases_that_the_scenario_names():
 
 
 def test_patch_numbers_that_the_registry_does_not_list_are_put_in(monkeypatch):
-    monkeypatch.setattr(lines, "releases", lambda system: ["3.8.1", "3.8.3", "3.9.0-rc.0", "3.9.0"])
-    found, listed = lines.known_releases("etcd", ["3.8.5"])
+    monkeypatch.setattr(tables, "releases", lambda system: ["3.8.1", "3.8.3", "3.9.0-rc.0", "3.9.0"])
+    found, listed = tables.known_releases("etcd", ["3.8.5"])
     assert [one for one in found if one > "3.8"] == ["3.8.0", "3.8.1", "3.8.2", "3.8.3", "3.8.5", "3.9.0-rc.0", "3.9.0"]
     assert listed
 

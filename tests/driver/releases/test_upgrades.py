@@ -9,9 +9,9 @@ import pytest
 from raftmon.adapters.etcd.adapter import EtcdAdapter
 from raftmon.driver.cli import change_check, main, upgrade_check
 from raftmon.driver.cli.upgrade_check import judged, stages, stages_with_a_past
-from raftmon.driver.faults.faults import fault_kind, random_faults
-from raftmon.driver.faults.schedule import plan_faults
-from raftmon.setup.servers import resolve
+from raftmon.driver.run.faults.registry import fault_kind, random_faults
+from raftmon.driver.run.faults.schedule import plan_faults
+from raftmon.setup.binaries.servers import resolve
 
 NODES = ("n1", "n2", "n3")
 

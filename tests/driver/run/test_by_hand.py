@@ -4,12 +4,12 @@ from pathlib import Path
 
 import orjson
 
+from raftmon.driver.analysis.results.results import Results, RunFacts
+from raftmon.driver.analysis.results.summary import fault_lines
+from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.results.box import fault_lines
-from raftmon.driver.results.results import Results, RunFacts
-from raftmon.driver.results.verdict import judge_run
-from raftmon.driver.run.conclusion import note_session
-from raftmon.driver.run_folder import RunFolder
+from raftmon.driver.run.finish import note_session
+from raftmon.driver.storage.run_folder import RunFolder
 
 S = 1_000_000_000
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from raftmon.driver.cli.run import config_of, parser
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.run.replayed import options_of
+from raftmon.driver.run.replay import options_of
 
 CHANGES = {
     "system": st.sampled_from(["etcd-pre-vote", "nothing"]),

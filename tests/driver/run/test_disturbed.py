@@ -25,7 +25,7 @@ def _working(process):
     deadline = time.monotonic() + 60
     while time.monotonic() < deadline and process.poll() is None:
         below = psutil.Process(process.pid).children(recursive=True)
-        modules = ("raftmon.monitor", "raftmon.monitor.recorder", "raftmon.driver.cli", "raftmon.driver.clients")
+        modules = ("raftmon.monitor", "raftmon.monitor.recorder", "raftmon.driver.cli", "raftmon.driver.run.clients")
         found = {module: one for one in below for module in modules if _is(one, module) and one.ppid() != process.pid}
         if len(found) == len(modules):
             return found

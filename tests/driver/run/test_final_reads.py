@@ -8,8 +8,8 @@ import pytest
 
 from raftmon.adapters.base import Definite
 from raftmon.driver.histories.event_writer import EventWriter
-from raftmon.driver.histories.formats import read_history
 from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run import final_reads
 from raftmon.driver.run.final_reads import read_back
 from raftmon.driver.workloads.base import Call

@@ -8,7 +8,7 @@ import pytest
 
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.interruption import end_as_by_ctrl_c
-from raftmon.driver.run.phases import run
+from raftmon.driver.run.runner import run
 
 
 class Interrupting:

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.run.conclusion import tidy
-from raftmon.driver.run_folder import RunFolder
+from raftmon.driver.run.finish import tidy
+from raftmon.driver.storage.run_folder import RunFolder
 
 
 @pytest.fixture

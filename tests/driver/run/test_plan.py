@@ -6,7 +6,7 @@ from typing import Any
 import orjson
 import pytest
 
-from raftmon.adapters.systems import system
+from raftmon.adapters.registry import system
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import RunPlan, make_plan
 from raftmon.driver.testing.start import start_cluster

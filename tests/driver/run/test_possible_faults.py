@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftmon.adapters.systems import system
+from raftmon.adapters.registry import system
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
 from raftmon.setup.errors import InputError

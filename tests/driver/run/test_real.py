@@ -11,17 +11,17 @@ from typing import Any
 import orjson
 import pytest
 
-from raftmon.adapters.systems import system, with_server
+from raftmon.adapters.registry import system, with_server
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.cluster.cluster import Cluster, ClusterOptions
+from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.run.phases import run
-from raftmon.driver.run_folder import RunFolder
+from raftmon.driver.run.runner import run
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Topology
-from raftmon.setup.waiting import eventually
-from tests.driver.faults.tcpdump import tcpdump
+from raftmon.setup.util.waiting import eventually
+from tests.driver.run.faults.tcpdump import tcpdump
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 

@@ -7,8 +7,8 @@ from typing import Any
 
 from rich.console import Console
 
-from raftmon.driver.results.box import box
-from raftmon.driver.results.results import Results
+from raftmon.driver.analysis.results.results import Results
+from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.run import screen as screen_module
 from raftmon.driver.run.progress import PHASES
 from raftmon.driver.run.screen import RunScreen

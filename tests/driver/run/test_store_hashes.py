@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from raftmon.driver.analysis.results.verdict import stores_result
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.results.verdict import stores_result
 from raftmon.driver.run import final_reads
 from raftmon.driver.run.final_reads import ask_stores
-from raftmon.driver.run_folder import RunFolder
+from raftmon.driver.storage.run_folder import RunFolder
 
 
 class Stores:

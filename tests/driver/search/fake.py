@@ -9,7 +9,7 @@ import time
 from typing import Any
 
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.search.controlled_network import Asked, Start
+from raftmon.driver.search.messages.controlled_network import Asked, Start
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.setup.errors import RaftmonError
 

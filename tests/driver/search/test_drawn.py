@@ -8,11 +8,11 @@ from random import Random
 import pytest
 
 from raftmon.driver.search.corpus import Corpus
-from raftmon.driver.search.flight import WireStates
-from raftmon.driver.search.player import Player
-from raftmon.driver.search.priorities import Draw, Drawn, OrderDrawer
-from raftmon.driver.search.searched import SEARCHED
-from raftmon.driver.search.searching import Searcher
+from raftmon.driver.search.messages.executor import Player
+from raftmon.driver.search.messages.generator import Draw, Drawn, OrderDrawer
+from raftmon.driver.search.messages.in_flight import WireStates
+from raftmon.driver.search.messages.search import Searcher
+from raftmon.driver.search.messages.systems import SEARCHED
 from raftmon.monitor.control.client import TakenMessage
 from tests.driver.search.fake import FakeNetwork
 

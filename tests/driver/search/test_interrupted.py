@@ -14,11 +14,11 @@ from typing import Any
 
 import pytest
 
-from raftmon.driver.search import apart
-from raftmon.driver.search.searching import Enough
-from raftmon.setup.waiting import eventually
+from raftmon.driver.search.messages import pool
+from raftmon.driver.search.messages.search import Enough
+from raftmon.setup.util.waiting import eventually
 from tests.command_line import command_line
-from tests.driver.search.test_apart import result
+from tests.driver.search.messages.test_pool import result
 
 
 @pytest.fixture(autouse=True)
@@ -43,8 +43,8 @@ def test_each_cluster_ends_and_its_findings_are_told(tmp_path: Path, monkeypatch
         eventually(lambda: Enough(Path(order["enough"])).at_once, "the order to end")
         return result(5, 1.0, None, *[found][: order["seed"] == 4])
 
-    monkeypatch.setattr(apart, "search_apart", search)
-    searched = apart.search_beside({"seed": 3, "seconds": 60.0}, tmp_path, "search", lambda _text: None, 2)
+    monkeypatch.setattr(pool, "search_apart", search)
+    searched = pool.search_beside({"seed": 3, "seconds": 60.0}, tmp_path, "search", lambda _text: None, 2)
     assert (searched["schedules"], searched["stopped"]) == (10, "it was interrupted")
     assert searched["found"] == [{**found, "seed": 4}]
 
@@ -53,7 +53,7 @@ def test_a_cluster_that_has_not_started_is_not_waited_for(tmp_path: Path) -> Non
     enough = Enough(tmp_path / "enough")
     enough.say(at_once=True)
     order = {"seed": 3, "enough": str(enough.file)}
-    searched = apart.search_apart(order, tmp_path / "store", "search", lambda _text: None)
+    searched = pool.search_apart(order, tmp_path / "store", "search", lambda _text: None)
     assert (searched["schedules"], searched["stopped"]) == (0, None)
     assert not list((tmp_path / "store").glob("search/2*"))
 

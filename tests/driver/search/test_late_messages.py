@@ -6,10 +6,10 @@ from random import Random
 
 import pytest
 
-from raftmon.driver.search.flight import Flight
-from raftmon.driver.search.player import Player, Recorded, ScheduleResult, Situation
-from raftmon.driver.search.priorities import Draw, Priorities, drawn_writes
-from raftmon.driver.search.steps import RelativeNames
+from raftmon.driver.search.messages.executor import Player, Recorded, ScheduleResult, Situation
+from raftmon.driver.search.messages.generator import Draw, Priorities, drawn_writes
+from raftmon.driver.search.messages.in_flight import Flight
+from raftmon.driver.search.messages.steps import RelativeNames
 from raftmon.monitor.control.client import TakenMessage
 from tests.driver.search.fake import FakeNetwork
 

@@ -9,7 +9,7 @@ import orjson
 import pytest
 
 from raftmon.driver.cli import main
-from raftmon.driver.reproduce.loading import load_scenario
+from raftmon.driver.scenarios.loader import load_scenario
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 

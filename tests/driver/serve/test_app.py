@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from starlette.testclient import TestClient
 
-from raftmon.driver.exports.rows import RunRows
-from raftmon.driver.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.driver.analysis.exports.tables import RunRows
 from raftmon.driver.serve.app import application
 from raftmon.driver.serve.query import ask
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.setup.errors import InputError
 from tests.command_line import command_line

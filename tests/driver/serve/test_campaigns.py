@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.campaign.matrix import Cell
-from raftmon.driver.campaign.sweep import Ledger
-from raftmon.driver.faults.schedule import PlannedFault
+from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.search.corpus import Corpus
-from raftmon.driver.search.faults.schedules import Schedule
+from raftmon.driver.search.faults.generator import Schedule
 from raftmon.driver.serve.pages import Series, chart
 from raftmon.driver.serve.query import campaigns, explorations, sweep_rows
+from raftmon.driver.trials.matrix import Cell
+from raftmon.driver.trials.sweep import Ledger
 from raftmon.setup.errors import InputError
 from tests.driver.serve.test_app import HOSTILE, client
 

@@ -7,10 +7,10 @@ import threading
 import pytest
 import uvicorn
 
-from raftmon.driver.report.report import write_report
+from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.serve.app import application
 from tests.browsing import browser, serious
-from tests.driver.report.test_web import hostile_run
+from tests.driver.analysis.report.test_web import hostile_run
 from tests.driver.serve.test_app import TOKEN, at, made
 from tests.driver.serve.test_campaigns import explored, swept
 

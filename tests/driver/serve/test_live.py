@@ -12,7 +12,7 @@ import pytest
 
 from raftmon.driver.serve.app import CONTROLS, control, newest_live
 from raftmon.setup.errors import InputError
-from raftmon.setup.python import module_command
+from raftmon.setup.process.python_child import module_command
 from tests.browsing import browser
 from tests.driver.serve.test_app import HOSTILE, client, made, store
 

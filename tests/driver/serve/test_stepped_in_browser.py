@@ -12,13 +12,13 @@ import psutil
 import pytest
 import uvicorn
 
-from raftmon.driver.run_folder import LIVE, TYPED, RunFolder
+from raftmon.driver.search.debugger.console import PageDesk
 from raftmon.driver.serve import app
 from raftmon.driver.serve.app import REPORT_HEADERS, application
-from raftmon.driver.step.desk import PageDesk
+from raftmon.driver.storage.run_folder import LIVE, TYPED, RunFolder
 from tests.browsing import browser, serious
+from tests.driver.search.debugger.fake import Stepped
 from tests.driver.serve.test_app import TOKEN, at, client, made
-from tests.driver.step.fake import Stepped
 
 __all__ = ["browser"]
 

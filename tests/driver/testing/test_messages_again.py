@@ -8,7 +8,7 @@ import sqlite3
 import pytest
 
 from raftmon.monitor.raft.database.store import open_store
-from raftmon.setup.waiting import eventually
+from raftmon.setup.util.waiting import eventually
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from markupsafe import escape
 
-from raftmon.adapters.systems import with_server
+from raftmon.adapters.registry import with_server
 from tests.tools.leftovers import added, take
 
 pytestmark = pytest.mark.servers

@@ -12,12 +12,12 @@ import orjson
 import pytest
 
 from raftmon.adapters.base import Definite
-from raftmon.driver.checkers.asked_for import checkers_for
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.histories.formats import read_history
+from raftmon.driver.checkers.selection import checkers_for
 from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.workloads.base import OperationResult, hooks, slot_random
-from raftmon.driver.workloads.workloads import WORKLOADS, workload
+from raftmon.driver.workloads.registry import WORKLOADS, workload
 from tests.driver.workloads.fake_store import FakeStore
 
 SLOTS = 4

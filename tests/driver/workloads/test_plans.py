@@ -7,13 +7,12 @@ import pytest
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Fence, Lease, Lock, Revision, Transactions, Watch
 from raftmon.adapters.memory.adapter import NothingAdapter
-from raftmon.adapters.systems import system
+from raftmon.adapters.registry import system
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.plan import calls_digest
 from raftmon.driver.workloads.base import Call, slot_random
 from raftmon.driver.workloads.deliveries import watchers_of
-from raftmon.driver.workloads.values import UniformWorkload, do_transaction
-from raftmon.driver.workloads.workloads import (
+from raftmon.driver.workloads.registry import (
     WORKLOADS,
     check_client,
     check_needs,
@@ -22,6 +21,7 @@ from raftmon.driver.workloads.workloads import (
     parameters_of,
     workload,
 )
+from raftmon.driver.workloads.values import UniformWorkload, do_transaction
 from raftmon.setup.errors import InputError
 from tests.driver.workloads.fake_store import FakeStore
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from raftmon.monitor.packets.view import completed, internet_checksum, repaired, transport_sum_is_valid
 from raftmon.monitor.queue.kernel_path import Copies, CopiesInPython, in_order, in_order_in_python
 from raftmon.monitor.recorder.pipe import FrameDecoder, PipeFrame, encode
-from raftmon.setup.twins import is_built
+from raftmon.setup.speedups.loader import is_built
 
 KINDS = sorted({CopiesInPython, Copies}, key=repr)
 ORDERS = sorted({in_order_in_python, in_order}, key=repr)

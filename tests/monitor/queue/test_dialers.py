@@ -13,7 +13,7 @@ from raftmon.monitor.config import MonitorConfig, MonitoredHost
 from raftmon.monitor.packets.addresses import AddressBook
 from raftmon.monitor.queue import dialers as module
 from raftmon.monitor.queue.dialers import Dialers
-from raftmon.setup.waiting import eventually
+from raftmon.setup.util.waiting import eventually
 
 HOSTS = tuple(MonitoredHost(f"n{port % 10}", "127.0.0.1", port=port) for port in (2381, 2382))
 

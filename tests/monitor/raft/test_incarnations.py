@@ -17,7 +17,7 @@ from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.directory import Incarnations
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.recorder.message_sink import notes_beside, other_data
-from raftmon.setup.eventlog import OTHER_DATA, open_event_log
+from raftmon.setup.util.eventlog import OTHER_DATA, open_event_log
 from tests.monitor.raft.conformance.test_checker import ACK, FORGED, append
 from tests.monitor.raft.wire import DATA, STREAM_ANSWER, A, B, Wire, chunk, frame, message, raftpb, stream_request
 

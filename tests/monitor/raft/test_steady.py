@@ -16,7 +16,7 @@ from raftmon.monitor.raft.checks import MessageChecks
 from raftmon.monitor.raft.codecs.table import variants_of
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.raft.steady import Steady
-from raftmon.setup.twins import fastest
+from raftmon.setup.speedups.loader import fastest
 from tests.monitor.raft.conformance.raft_model import WRONG, Model
 from tests.monitor.raft.wire import DATA, decode
 

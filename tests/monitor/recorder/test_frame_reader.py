@@ -14,8 +14,8 @@ from raftmon.monitor.packets.addresses import AddressBook
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.recorder.pipe import NO_LINK, NOBODY, PipeFrame, RecordPath, RecordPathInPython, encode
+from raftmon.setup.speedups.loader import is_built
 from raftmon.setup.topology import Topology
-from raftmon.setup.twins import is_built
 
 PATHS = sorted({RecordPathInPython, RecordPath}, key=repr)
 TOPOLOGIES = [Topology.star(2), Topology.star(2, transparent=True)]

@@ -18,7 +18,7 @@ from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.recorder.message_sink import MessageRecord, MessageSink, decode_capture
 from raftmon.setup.errors import InputError
-from raftmon.setup.twins import is_built
+from raftmon.setup.speedups.loader import is_built
 from tests.monitor.raft.wire import (
     DATA,
     GOLDEN,

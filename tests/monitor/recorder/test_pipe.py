@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftmon.monitor.recorder.pipe import LATE_NS, NO_LINK, Backlog, Batch, FrameDecoder, PipeFrame, encode, open_pipe
-from raftmon.setup.twins import is_built
+from raftmon.setup.speedups.loader import is_built
 
 frames = st.builds(
     PipeFrame,
@@ -138,7 +138,7 @@ import struct
 made = struct.Struct
 struct.Struct = lambda layout: made({layout!r} if layout == "<QHHHHB" else layout)
 from raftmon.monitor.recorder import pipe
-from raftmon.setup.twins import twin
+from raftmon.setup.speedups.loader import twin
 assert pipe.FRAME_HEAD.format == {layout!r}
 print(twin({module!r}))
 """

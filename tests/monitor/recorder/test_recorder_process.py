@@ -14,7 +14,7 @@ from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.recorder.leader_board import HEADS, caught_up, read_heads
 from raftmon.monitor.recorder.pipe import GO, PipeFrame, encode
 from raftmon.monitor.recorder.process import finish_bound_s
-from raftmon.setup.python import module_command
+from raftmon.setup.process.python_child import module_command
 from tests.monitor.live import until
 from tests.monitor.raft.wire import DATA
 

@@ -15,7 +15,7 @@ import pytest
 
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.splice.splicer import Splicer
-from raftmon.setup.namespaces import Network, in_namespace
+from raftmon.setup.network.namespaces import Network, in_namespace
 from raftmon.setup.topology import Topology
 from tests.monitor.live import until
 from tests.monitor.splice.model import Pass, RandomEdits

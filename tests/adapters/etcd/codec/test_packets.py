@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.codecs.protobuf import write_varint
 from raftmon.monitor.raft.decoder import Decoder
-from raftmon.setup.twins import is_built
+from raftmon.setup.speedups.loader import is_built
 from tests.monitor.raft.wire import DATA
 
 pytestmark = pytest.mark.skipif(

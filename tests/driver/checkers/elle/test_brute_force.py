@@ -6,7 +6,7 @@ import random
 import pytest
 
 from raftmon.driver.checkers.elle import ListAppend, RwRegister
-from raftmon.driver.histories.model import History
+from raftmon.driver.histories.history import History
 from tests.driver.checkers.elle.brute_force import random_history, serializable, snapshot
 from tests.driver.checkers.thoroughness import TIMES
 

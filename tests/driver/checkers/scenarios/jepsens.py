@@ -1,6 +1,6 @@
 """Anomalies of the tests that Jepsen's users know."""
 
-from raftmon.driver.checkers.jepsens_tests import AdyaG2, CausalReverse, DirtyReads, Monotonic, OneLeader, Sequential
+from raftmon.driver.checkers.jepsen_tests import AdyaG2, CausalReverse, DirtyReads, Monotonic, OneLeader, Sequential
 from tests.driver.checkers.making import steps
 from tests.driver.checkers.scenarios.scenario import scenario
 

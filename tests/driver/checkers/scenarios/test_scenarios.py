@@ -3,7 +3,7 @@
 import pytest
 
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.histories.model import History
+from raftmon.driver.histories.history import History
 from tests.driver.checkers.making import found
 from tests.driver.checkers.scenarios.document import GROUPS
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from raftmon.driver.checkers.zones.observations import observe
 from raftmon.driver.checkers.zones.zones import Conflict, find_violations
-from raftmon.driver.histories.model import Columns, History
+from raftmon.driver.histories.history import Columns, History
 from raftmon.driver.histories.operation import Operation, Outcome
 from tests.driver.checkers.every_order import explainable, register
 from tests.driver.checkers.making import FAIL, INFO, op

@@ -20,7 +20,7 @@ from raftmon.monitor.raft.database.reading import TABLES
 from raftmon.monitor.raft.database.store import INSERT_MESSAGE, Connection, MessageStore, PlainConnection, message_row
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, Entry, RaftMessage
-from raftmon.setup.twins import fastest, is_built
+from raftmon.setup.speedups.loader import fastest, is_built
 from tests.monitor.raft.wire import DATA
 
 pytestmark = pytest.mark.skipif(

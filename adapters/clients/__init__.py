@@ -1,0 +1,1 @@
+"""Building blocks for clients: TCP, HTTP, the line protocol, command-line tools and SQL."""

@@ -1,0 +1,70 @@
+"""The part of ``raftmon search`` that SQL databases share: an object is a table with three rows at most."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from raftmon.adapters.api_spec import ANY, Api, RequestKind
+
+_ROWS = [1, 1, 2, 3]
+
+
+class SqlTables(Api):
+    """A state has the rows of a table, each a value and a count.
+
+    The system's client returns the number of rows that a statement changed, ``["no", error]`` if it was refused, and
+    the rows by their ids for ``select``.
+    """
+
+    exists: Any = None
+    """The error of an ``insert`` if the row exists."""
+    replaced: Any = 1
+    """How many rows a ``put`` changes if the row exists."""
+
+    requests = {  # noqa: RUF012 - a declaration is read only
+        "put": RequestKind(10, {"row": _ROWS}, times=(1, 1, 10)),
+        "insert": RequestKind(5, {"row": _ROWS}),
+        "update": RequestKind(5, {"row": _ROWS}),
+        "count": RequestKind(4, times=(1, 1, 5)),
+        "delete": RequestKind(4, {"row": _ROWS}),
+        "select": RequestKind(3, reads=True),
+        "truncate": RequestKind(1),
+        "drop_column": RequestKind(1),
+        "add_index": RequestKind(0.5),
+    }
+
+    def begin(self, shape: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the state of an empty table."""
+        return {"rows": {}}
+
+    def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
+        """Choose values."""
+        return {**arguments, "value": f"{number}."}
+
+    def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
+        """Apply a statement to the state, and return the documented response."""
+        rows, row = state["rows"], str(arguments.get("row"))
+        if request == "select":
+            return rows
+        if request == "count":
+            rows.update({name: [value, n + 1] for name, (value, n) in rows.items()})
+            return len(rows)
+        if request == "truncate":
+            rows.clear()
+        if "row" not in arguments:
+            return ANY
+        held = rows.get(row)
+        if request == "delete":
+            return int(rows.pop(row, None) is not None)
+        if request == "insert" and held is not None:
+            return ["no", self.exists]
+        if request == "update" and held is None:
+            return 0
+        count = 0 if held is None else held[1] + (request == "put")
+        rows[row] = [arguments["value"], count]
+        return self.replaced if request == "put" and held is not None else 1
+
+    def shown(self, state: dict[str, Any]) -> dict[str, Any]:
+        """Return the rows."""
+        return {**state["rows"], "columns": ANY}

@@ -1,0 +1,109 @@
+"""Sends questions to a node: repeatedly until the result is true, or once, on a separate connection."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import threading
+import time
+from collections.abc import Callable, Mapping
+from email.utils import parsedate_to_datetime
+from functools import partial
+from types import MappingProxyType
+from typing import Any, TypeVar
+
+import orjson
+
+from raftmon.adapters.base import Client, Definite, Indefinite
+from raftmon.adapters.capabilities import Members
+from raftmon.setup.errors import RaftmonError
+from raftmon.setup.topology import Host
+from raftmon.setup.util.waiting import attempt
+
+_LOOK_AGAIN_S = 0.1
+
+_C = TypeVar("_C", bound=Client)
+_T = TypeVar("_T")
+
+
+_REFUSED = threading.local()
+
+
+def ask_until(ask: Callable[[float], bool], timeout_s: float, pause_s: float) -> bool:
+    """Call ``ask(left_s)`` every ``pause_s`` until it returns true. Return False if it did not within ``timeout_s``.
+
+    An exception means *not yet*, except for ``waiting.MISTAKES``.
+    """
+    deadline = time.monotonic() + timeout_s
+    _REFUSED.error = None
+    while (left_s := deadline - time.monotonic()) > 0:
+        answer, _REFUSED.error = attempt(partial(ask, left_s))
+        if answer:
+            return True
+        time.sleep(min(pause_s, max(0.0, deadline - time.monotonic())))
+    return False
+
+
+def why_not_yet() -> Exception | None:
+    """Return what the last attempt of this thread's last ``ask_until`` raised, None if it raised nothing."""
+    return getattr(_REFUSED, "error", None)
+
+
+def ask_client(client: _C, ask: Callable[[_C], _T]) -> _T | None:
+    """Return ``ask(client)``, or None if it failed or was not understood. The client is closed."""
+    try:
+        return ask(client)
+    except (Definite, Indefinite, KeyError, TypeError, ValueError):
+        return None
+    finally:
+        client.close()
+
+
+def http_date(target: str, path: str, timeout_s: float) -> float | None:
+    """Return a server's time (UNIX, s) from the ``Date`` of its response, or None. ``target`` is ``address:port``."""
+
+    def date(answer: http.client.HTTPResponse) -> float | None:
+        text = answer.getheader("Date")
+        return None if text is None else parsedate_to_datetime(text).timestamp()
+
+    return _got(target, path, timeout_s, date)
+
+
+def http_json(target: str, path: str, timeout_s: float, headers: Mapping[str, str] = MappingProxyType({})) -> Any:
+    """Return a server's response in JSON, or None without such a response. ``target`` is ``address:port``."""
+    return _got(target, path, timeout_s, lambda answer: orjson.loads(answer.read()), headers)
+
+
+def _got(
+    target: str, path: str, timeout_s: float, read: Callable[[http.client.HTTPResponse], _T],
+    headers: Mapping[str, str] = MappingProxyType({}),
+) -> _T | None:  # fmt: skip
+    try:
+        with contextlib.closing(http.client.HTTPConnection(target, timeout=timeout_s)) as connection:
+            connection.request("GET", path, headers=dict(headers))
+            return read(connection.getresponse())
+    except (OSError, http.client.HTTPException, ValueError):
+        return None
+
+
+def await_member(adapter: Members, through: Host, node: Host, timeout_s: float) -> None:
+    """Wait until the cluster has ``node``, which requests membership itself at startup. Raises RaftmonError."""
+    if not ask_until(lambda left_s: node.name in adapter.members(through, left_s), timeout_s, _LOOK_AGAIN_S):
+        why = f": {error}" if (error := why_not_yet()) is not None else ""
+        raise RaftmonError(f"{node.name} has not joined the cluster within {timeout_s:g} s{why}")
+
+
+def serves(
+    connect: Callable[[float], _C], ask: Callable[[_C], object], timeout_s: float, each_s: float = 3.0,
+    pause_s: float = 0.1,
+) -> bool:  # fmt: skip
+    """Whether a node answers a question within ``timeout_s``. It is repeated, with ``pause_s`` between attempts.
+
+    ``connect(seconds)`` creates a client with this timeout, at most ``each_s``. ``ask`` raises Definite or Indefinite
+    as long as the node does not serve.
+    """
+
+    def once(left_s: float) -> bool:
+        return ask_client(connect(min(left_s, each_s)), lambda client: (ask(client),)) is not None
+
+    return ask_until(once, timeout_s, pause_s)

@@ -1,0 +1,138 @@
+"""Registry of systems: the built-in ones, entry points of ``raftmon.systems``, and ``.py`` files.
+
+To add a system, write its folder and a row in ``raftmon.setup.plugins.names.FOLDERS``.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Mapping
+from typing import Any
+
+from raftmon.adapters.base import Adapter
+from raftmon.adapters.declarations import SystemKind
+from raftmon.setup.binaries.servers import resolve
+from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.names import declared, of_system, plain_spec, servers_of
+from raftmon.setup.plugins.registry import kinds_of
+from raftmon.setup.plugins.user_code import with_place
+
+DEFAULT_SYSTEM = "etcd"
+
+_VERBS = {"command": "node, topology, folder", "ready": "node, topology, timeout_s", "connect": "node, timeout_s"}
+"""The methods of every adapter, with their arguments."""
+
+
+SYSTEMS: dict[str, SystemKind] = {name: kind for kinds in declared("SYSTEMS") for name, kind in kinds.items()}
+"""Every built-in system, as its folder declares it."""
+
+
+_KINDS = kinds_of(SystemKind, "raftmon.systems", "docs/adapters.md", _VERBS, chosen="ADAPTER")
+
+
+def system_names() -> list[str]:
+    """Return the names that ``system`` knows, built-in ones first."""
+    return _KINDS.names(SYSTEMS)
+
+
+def system_kinds() -> dict[str, SystemKind]:
+    """Return every system by name, including those of installed packages."""
+    return _KINDS.rows(SYSTEMS)
+
+
+def system_kind(name_or_path: str) -> SystemKind:
+    """Return the row of a system, by name or ``.py`` path. Raises InputError with the available names."""
+    return _KINDS.find(name_or_path, SYSTEMS, ", or the path of a .py file")
+
+
+def system(name_or_path: str, options: Mapping[str, Any] | None = None) -> Adapter:
+    """Return the adapter of a system, by name or ``.py`` path. Raises InputError with the available names."""
+    kind = system_kind(name_or_path)
+    return _checked(_made(kind.load(), options, kind.fixed, name_or_path))
+
+
+def system_meant(system: str, spec: str | None) -> str:
+    """Return the system of a server such as ``nats@2.15.3``, if ``system`` is the default one, else ``system``."""
+    if system != DEFAULT_SYSTEM or spec is None:
+        return system
+    return _system_of(spec) or system
+
+
+def _system_of(spec: str) -> str | None:
+    server = plain_spec(spec).partition("@")[0]
+    return next((name for name, kind in SYSTEMS.items() if kind.server == server), None)
+
+
+def with_server(system: str, spec: str | None, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the adapter's options with ``server`` set to the path of a binary, if the system has one.
+
+    ``spec`` is the user's specification (``etcd@3.5.1``, a path), or None for the default. The server is installed into
+    the cache if needed. Call this before entering a sandbox. Raises InputError if there is no such server.
+    """
+    result = dict(options)
+    kind = system_kind(system)
+    if spec is not None and kind.server is not None:
+        spec = of_system(spec, kind.server)
+    other = None if spec is None or kind.server is None else _system_of(spec)
+    if other is not None and SYSTEMS[other].server != kind.server:
+        raise InputError(f"{spec} is a server of {other}, and the system is {system}: give --system {other}")
+    if kind.server is not None and not kind.server_is_library:
+        result["server"] = str(resolve(spec or kind.server).path)
+    elif kind.server is not None and spec is not None and "/" not in spec:
+        result["server"] = str(resolve(spec).path.parents[1])  # a version of the library
+    elif spec is not None:
+        result["server"] = spec
+    return result
+
+
+def with_servers(system: str, spec: str | None, options: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, str]]:
+    """Return the adapter's options as ``with_server`` does, and the paths of the nodes' own servers.
+
+    ``spec`` may be mixed: ``n1=etcd@3.5.16,etcd@3.5.21``. Raises InputError if there is no such server.
+    """
+    rest, servers = servers_of(spec)
+    return with_server(system, rest or next(iter(servers.values()), None), options), node_servers(system, servers)
+
+
+def node_servers(system: str, servers: Mapping[str, str]) -> dict[str, str]:
+    """Return the path of each node's own server, which is installed if needed. Raises InputError."""
+    return {node: with_server(system, spec, {})["server"] for node, spec in servers.items()}
+
+
+def _checked(adapter: Any) -> Adapter:
+    missing = [verb for verb in _VERBS if not callable(getattr(adapter, verb, None))]
+    if missing or not isinstance(getattr(adapter, "name", None), str):
+        lacks = ", ".join([*missing, *([] if hasattr(adapter, "name") else ["name"])]) or "a name that is a text"
+        raise InputError(f"{type(adapter).__name__} is no adapter, it lacks {lacks}: see docs/adapters.md")
+    for verb, given in _VERBS.items():
+        method = getattr(adapter, verb)
+        if not _takes(method, len(given.split())):
+            code = getattr(method, "__code__", None)
+            where = f" ({code.co_filename}, line {code.co_firstlineno})" if code else ""
+            raise InputError(f"{type(adapter).__name__}.{verb} is called with ({given}) and takes fewer{where}")
+    return adapter  # type: ignore[no-any-return]
+
+
+def _takes(method: Any, count: int) -> bool:
+    """Whether a method can be called with ``count`` arguments, or has no known signature."""
+    try:
+        signature = inspect.signature(method)
+    except (TypeError, ValueError):
+        return True
+    try:
+        signature.bind_partial(*range(count))
+    except TypeError:
+        return False
+    return True
+
+
+def _made(factory: Any, options: Mapping[str, Any] | None, fixed: Mapping[str, Any], where: str) -> Any:
+    try:
+        takes_options = bool(inspect.signature(factory).parameters)
+        if options and not takes_options:
+            raise InputError(f"the system {where} takes no options, but {', '.join(options)} was given")
+        return factory(options, **fixed) if takes_options else factory(**fixed)
+    except InputError:
+        raise
+    except Exception as error:
+        raise InputError(f"the system {where} could not be made: {with_place(error)}") from error

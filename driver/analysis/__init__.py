@@ -1,0 +1,1 @@
+"""Verdicts, diagnoses, reports and exports. Nothing here starts a cluster."""

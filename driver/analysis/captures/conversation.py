@@ -1,0 +1,157 @@
+"""One connection between a client and a server, as a sequence of messages. Each protocol is a subclass.
+
+A subclass cuts the bytes into messages (``message``), and pairs requests with responses (``take``). An operation begins
+when the last byte of its request was captured, and ends with the first byte of its response. Its effect lies between
+these times wherever the capture was made.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from raftmon.monitor.packets.tcp_table import Flow
+from raftmon.monitor.raft.codecs.protobuf import Malformed
+
+if TYPE_CHECKING:
+    from raftmon.driver.analysis.captures.reader import Traffic
+
+CLIENT, SERVER = 0, 1
+_LARGEST = 1 << 29
+_UNREADABLE = (Malformed, ValueError, IndexError, KeyError, TypeError, AttributeError)
+
+
+class Incomplete(Exception):
+    """Raised if a message needs more bytes. ``size`` is its length, or 0 if that is unknown."""
+
+    def __init__(self, size: int = 0) -> None:
+        super().__init__()
+        self.size = size
+
+
+Receiver = Callable[[bytes, Any], None]
+"""Takes the next bytes of one side, and the packet that contained them (``Mark``)."""
+
+
+class Conversation:
+    """Base class of all protocols. ``name`` is that of the system."""
+
+    name: ClassVar[str]
+
+    def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
+        self.capture, self.observed, self.joined = capture, capture.observed, joined
+        self.server = address(server)
+        self.client = self.observed.client(address(client), self.server)
+        self._held = (bytearray(), bytearray())
+        self._need = [0, 0]
+        self._first: list[Any] = [None, None]
+        self._lost = [joined, joined]
+        capture.counts[f"{self.name} connections"] += 1
+
+    @staticmethod
+    def recognises(payload: bytes, *, from_start: bool) -> bool:
+        """Whether a client of this protocol sent ``payload``, as its first data if ``from_start``."""
+        raise NotImplementedError
+
+    def resumes(self, side: int, payload: bytes) -> bool:
+        """Whether a message begins with this packet, after bytes were lost."""
+        raise NotImplementedError
+
+    def message(self, side: int, data: bytes, offset: int) -> tuple[Any, int]:
+        """Return the message at ``offset``, and the offset after it. Raises Incomplete, or Malformed if invalid."""
+        raise NotImplementedError
+
+    def take(self, side: int, message: Any, first: Any, last: Any) -> None:
+        """Process a message. Its bytes were in the packets ``first`` to ``last``."""
+        raise NotImplementedError
+
+    def lose(self) -> None:
+        """Handle a gap: messages of either side may be missing."""
+
+    def close(self) -> None:
+        """Handle the end of the connection."""
+
+    def receiver(self, side: int) -> Receiver:
+        """Return the function that takes the bytes of one side. By default, it is ``data``."""
+        return functools.partial(self.data, side)
+
+    def data(self, side: int, payload: bytes, mark: Any) -> None:
+        """Take the next bytes of one side."""
+        if self._lost[side]:
+            if not self.resumes(side, payload):
+                return
+            self._lost[side] = False
+        held = self._held[side]
+        if held:
+            held += payload
+            if len(held) < self._need[side]:
+                return
+            payload = bytes(held)
+            held.clear()
+        else:
+            self._first[side] = mark
+        offset, size, self._need[side] = 0, len(payload), 0
+        try:
+            while offset < size:
+                message, offset = self.message(side, payload, offset)
+                self.take(side, message, self._first[side], mark)
+                self._first[side] = mark
+        except Incomplete as more:
+            if more.size > _LARGEST:
+                self.hole(side)
+                return
+            self._need[side] = more.size
+            held += payload[offset:]
+        except _UNREADABLE as error:
+            self.capture.taps.not_understood(size - offset, error)
+            self.hole(side)
+
+    def hole(self, side: int) -> None:
+        """Continue after missing bytes, at the next packet that begins with a message."""
+        self.capture.counts["gaps"] += 1
+        self._held[side].clear()
+        self._lost[side] = True
+        self.lose()
+
+    def unanswered(self) -> None:
+        """Count a request whose response is not in the capture."""
+        self.capture.counts["requests without a response"] += 1
+
+
+class SizedConversation(Conversation):
+    """Base class of protocols whose messages follow their size, which has 4 bytes."""
+
+    max_message: ClassVar[int]
+
+    def message(self, side: int, data: bytes, offset: int) -> tuple[Any, int]:
+        start, size = offset + 4, int.from_bytes(data[offset : offset + 4], "big")
+        if len(data) < start:
+            raise Incomplete
+        if not 4 <= size <= self.max_message:
+            raise Malformed("no size of a message")
+        if start + size > len(data):
+            raise Incomplete(4 + size)
+        return data[start : start + size], start + size
+
+
+class TappedConversation(Conversation):
+    """Base class of protocols that the monitor's taps parse, one for each side."""
+
+    _taps: tuple[Any, ...]
+
+    def receiver(self, side: int) -> Receiver:
+        data: Receiver = self._taps[side].data
+        return data
+
+    def data(self, side: int, payload: bytes, mark: Any) -> None:
+        self._taps[side].data(payload, mark)
+
+    def hole(self, side: int) -> None:
+        self._taps[side].hole(0)
+
+
+def address(flow: Flow) -> str:
+    """Return the address of a flow's sender as ``HOST:PORT``."""
+    host = f"[{flow.source}]" if ":" in flow.source else flow.source
+    return f"{host}:{flow.source_port}"

@@ -1,0 +1,88 @@
+"""Pairs the requests and responses of HTTP/1.1 connections. Each interface over HTTP is a subclass."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any, NamedTuple
+from urllib.parse import parse_qsl, unquote, urlsplit
+
+from raftmon.driver.analysis.captures.conversation import TappedConversation
+from raftmon.driver.analysis.captures.reader import Traffic
+from raftmon.monitor.packets.tcp_table import Flow
+from raftmon.monitor.raft.codecs.http import Request, Response, body_taps, unpacked
+from raftmon.monitor.raft.codecs.protobuf import Malformed
+
+_MOST_WAITING = 64
+_UNREADABLE = (Malformed, ValueError, IndexError, KeyError, TypeError, AttributeError)
+
+
+class Exchange(NamedTuple):
+    """A request with its response. ``status`` is 0 if that is not in the capture."""
+
+    method: str
+    path: str
+    parameters: dict[str, str]
+    body: bytes
+    call_ns: int
+    end_ns: int = 0
+    status: int = 0
+    response: bytes = b""
+
+
+class HttpConversation(TappedConversation):
+    """One client of an interface over HTTP. Subclasses write ``exchange``."""
+
+    max_message = 64 << 20
+    requests = responses = None  # there are no channels
+
+    def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
+        super().__init__(capture, client, server, joined=joined)
+        self.out = capture
+        self.waiting: deque[Request] = deque()
+        self._sent: deque[tuple[Request, Exchange, Any]] = deque()
+        self._taps = body_taps(self, client, server, joined=joined)
+
+    def exchange(self, exchange: Exchange) -> None:
+        """Record the operations of a request."""
+        raise NotImplementedError
+
+    def close(self) -> None:
+        for tap in self._taps:
+            tap.end()
+        while self._sent:
+            self._unanswered()
+
+    def understood(self, read: Any, raw: bytes, *arguments: Any) -> None:
+        """Call ``read(*arguments)``. If this cannot parse the message ``raw``, count its bytes as not understood."""
+        try:
+            read(*arguments)
+        except _UNREADABLE as error:
+            self.capture.taps.not_understood(len(raw), error)
+
+    def read(self, head: Request | Response, body: bytes, _channel: None, first: Any, mark: Any) -> None:
+        """Process a complete request or response. Responses are in the order of the requests."""
+        if isinstance(head, Request):
+            url = urlsplit(head.path)
+            parameters = dict(parse_qsl(url.query, keep_blank_values=True))
+            exchange = Exchange(head.method, unquote(url.path), parameters, body, self.capture.time_ns(mark))
+            self._sent.append((head, exchange, mark))
+            if len(self._sent) > _MOST_WAITING:
+                self._unanswered()
+            return
+        if not any(request is head.request for request, _, _ in self._sent):
+            return  # its request came before the capture, or is missing
+        while self._sent[0][0] is not head.request:
+            self._unanswered()
+        if not self.capture.acknowledges(first, self._sent[0][2]):
+            self._unanswered()
+            return
+        _, exchange, _ = self._sent.popleft()
+        if head.headers.get("content-encoding") == "gzip":
+            body = unpacked(body, self.max_message)
+        self.exchange(exchange._replace(end_ns=self.capture.time_ns(first), status=head.status, response=body))
+
+    def _unanswered(self) -> None:
+        """Record the oldest request, whose response is not in the capture."""
+        _, exchange, _ = self._sent.popleft()
+        self.unanswered()
+        self.understood(self.exchange, exchange.body, exchange)

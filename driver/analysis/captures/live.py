@@ -1,0 +1,256 @@
+"""Implements ``raftmon monitor --clients``: checks every few seconds the results that clients of live servers get.
+
+Packets are copied, not queued. The operations of the last minute are checked repeatedly, in a separate process. Older
+ones are forgotten, as if the capture had begun later. This bounds the memory. A stale value is therefore only found if
+the newer one was written at most a minute before.
+"""
+
+from __future__ import annotations
+
+import gc
+import multiprocessing
+import signal
+import sys
+import time
+from collections import deque
+from collections.abc import Sequence
+from multiprocessing.connection import Connection
+from multiprocessing.process import BaseProcess
+from pathlib import Path
+from typing import IO
+
+from raftmon.driver.analysis.captures.operations import Observed
+from raftmon.driver.analysis.captures.reader import Traffic
+from raftmon.driver.analysis.captures.sniffer import PacketSocket
+from raftmon.driver.analysis.captures.verdict import check_histories
+from raftmon.driver.checkers.base import Result, Valid, combine
+from raftmon.driver.checkers.findings import milliseconds
+from raftmon.driver.checkers.runner import check_safely
+from raftmon.driver.checkers.versioned_registers import late_reads
+from raftmon.monitor.packets.link_layer import CapturedPacket
+from raftmon.monitor.packets.pcapng_writer import PcapngWriter
+from raftmon.setup.errors import InputError, RaftmonError
+
+_EVERY_NS, _LOOKS_NS = 5_000_000_000, 200_000_000
+_WINDOW_NS = 60_000_000_000
+_MOST = 100_000  # operations that are checked at once
+_CHECKED_S = 60.0
+
+
+_Found = tuple[list[Result], list[int]]
+"""The results of a check, and the delays (ns) of the reads since the last one."""
+
+
+class ClientWatch:
+    """Follows the clients of live servers, and prints what it finds.
+
+    ``ports`` and ``interface`` select the packets (see ``PacketSocket``). ``record`` is a file for all of them. For
+    ``closed`` and ``tls_keys`` see ``check_captures``. Raises InputError if packets cannot be captured.
+    """
+
+    def __init__(
+        self, ports: Sequence[int], interface: str | None, record: Path | None, *, closed: bool, tls_keys: Path | None
+    ) -> None:
+        try:
+            self._socket = PacketSocket(interface, ports)
+        except PermissionError as error:
+            raise InputError("--clients copies packets, which needs root or CAP_NET_RAW: run it with sudo") from error
+        except OSError as error:
+            raise InputError(f"packets of --interface {interface} cannot be copied: {error.strerror}") from error
+        where = f"TCP port {', '.join(map(str, ports))}" if ports else "all TCP connections"
+        self._what = f"{where} on {interface or 'all interfaces'}"
+        self._closed, self._record = closed, record
+        self._observed = Observed()
+        self._traffic = Traffic(self._observed, tls_keys)
+        self._table = self._traffic.table()
+        self._packets = self._dropped = 0
+        self._ended_ns = 0
+        self._process: BaseProcess | None = None
+        self._answer: Connection | None = None
+        self._began_ns = self._due_ns = self._since_ns = self._asked_ns = time.monotonic_ns()
+        self._due_ns += _EVERY_NS
+        self._missing: deque[tuple[int, int]] = deque([(0, 0)])
+        self._told = self._asked = 0  # operations
+        self._silent = False
+        self._late, self._latest_ns, self._too_many = 0, 0, 0
+        self._verdicts = {Valid.YES: 0, Valid.NO: 0, Valid.UNKNOWN: 0}
+        self._decisive: dict[Valid, str] = {}
+
+    def _end(self, number: int, _: object) -> None:
+        self._ended_ns = time.monotonic_ns()
+        signal.signal(number, signal.default_int_handler)  # a second one also ends the last check
+
+    def run(self) -> int:
+        """Follow the clients until a signal comes. Return the exit status of the verdict on the complete time."""
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            signal.signal(number, self._end)
+        print(f"following {self._what}; Ctrl-C ends it with a verdict", file=sys.stderr, flush=True)
+        with self._socket:
+            if self._record is None:
+                self._follow(None)
+            else:
+                with self._record.open("wb", buffering=1 << 20) as file:
+                    self._follow(file)
+            return self._conclude()
+
+    def _follow(self, file: IO[bytes] | None) -> None:
+        writer = PcapngWriter(["clients"], time.time_ns() - time.monotonic_ns(), "raftmon")
+        if file is not None:
+            file.write(writer.header)
+        look_ns = 0
+        while (packet := self._socket.packet()) is not None or not self._ended_ns:
+            if packet is not None:
+                if self._ended_ns and packet[0] > self._ended_ns:
+                    break
+                self._packets += 1
+                self._table.packet(packet[1], (packet[0], 0, CapturedPacket(self._packets, *packet)))
+                if file is not None:
+                    file.write(writer.packet(0, *packet))
+            if (packet is None or not self._packets % 64) and (now_ns := time.monotonic_ns()) >= look_ns:
+                look_ns = now_ns + _LOOKS_NS
+                self._look(now_ns)
+                if file is not None:
+                    file.flush()
+
+    def _look(self, now_ns: int) -> None:
+        """Take the result of the last check if it is there, and begin the next one if it is time."""
+        if self._answer is not None:
+            if not self._answer.poll():
+                if self._observed.size > 3 * _MOST:  # more than can be checked
+                    self._too_many += max(0, self._observed.operations - self._asked - _MOST)
+                    self._asked = self._observed.operations - _MOST
+                    self._forget(now_ns)
+                return
+            self._take(*self._received())
+            self._due_ns = max(self._due_ns, now_ns + now_ns - self._asked_ns)  # checks take at most half of a CPU
+        if now_ns >= self._due_ns or self._observed.size > 2 * _MOST:
+            self._due_ns = now_ns + _EVERY_NS
+            if self._observed.operations == self._told:
+                self._report_silence()
+            else:
+                self._forget(now_ns)
+                self._ask(now_ns)
+
+    def _forget(self, now_ns: int) -> None:
+        self._dropped += self._socket.dropped()
+        traffic = self._traffic
+        self._missing.append((now_ns, self._dropped + traffic.missing_bytes + traffic.taps.unparsed))
+        before_ns = max(now_ns - _WINDOW_NS, self._observed.time_of_last(_MOST))
+        while len(self._missing) > 1 and self._missing[1][0] < before_ns:
+            self._missing.popleft()
+        self._observed.forget(before_ns)
+
+    def _ask(self, now_ns: int) -> None:
+        """Let a new process check the operations that are known. It has a copy of all memory."""
+        context = multiprocessing.get_context("fork")
+        self._answer, answers = context.Pipe(duplex=False)
+        self._process = context.Process(target=self._check, args=(answers,), daemon=True)
+        self._process.start()
+        answers.close()
+        self._asked_ns, self._asked = now_ns, self._observed.operations
+
+    def _check(self, answers: Connection) -> None:
+        for number in (signal.SIGINT, signal.SIGTERM):  # the first process ends this one
+            signal.signal(number, signal.SIG_IGN if number == signal.SIGINT else signal.SIG_DFL)
+        gc.freeze()
+        answers.send(self._checked())
+
+    def _checked(self) -> _Found:
+        registers, versions = self._observed.histories(Path("clients"), closed=self._closed)
+        results = check_histories(
+            (registers, versions, self._observed.log_history(Path("clients"))),
+            self._observed.others,
+            lambda checker, history: check_safely(checker, history, _CHECKED_S),
+            closed=self._closed,
+            complete=self._missing[0][1] == self._missing[-1][1],
+        )
+        late = [delay_ns for one, delay_ns in late_reads(versions) if (one.return_ns or 0) > self._since_ns]
+        return results, late
+
+    def _received(self) -> _Found:
+        assert self._answer is not None
+        assert self._process is not None
+        try:
+            found: _Found = self._answer.recv()
+        except EOFError as error:
+            self._process.join()
+            raise RaftmonError(f"the check of the operations ended with status {self._process.exitcode}") from error
+        self._process.join()
+        self._answer.close()
+        self._answer = self._process = None
+        return found
+
+    def _take(self, results: list[Result], late_ns: list[int]) -> None:
+        """Report a check: one line, and the operations that no order explains."""
+        verdict = combine(results)
+        self._verdicts[verdict] += 1
+        number, self._told = self._asked - self._told, self._asked
+        self._late += len(late_ns)
+        self._latest_ns = max(self._latest_ns, *late_ns, 0)
+        self._since_ns, self._silent = self._asked_ns, False
+        late = _lateness(len(late_ns), max(late_ns, default=0))
+        _say(f"{_clock()}  {verdict.value:<7}  {number:>7,} operations{late}")
+        if verdict is Valid.YES:
+            return
+        for result in results:
+            if result.valid is verdict:
+                self._decisive.setdefault(verdict, f"{result.sentence} ({_clock()})")
+                _say(f"          {result.sentence}")
+                if result.counterexample is not None:
+                    for line in result.counterexample.timeline.splitlines():
+                        _say(f"              {line}")
+        self._observed.forget(self._asked_ns)  # or the next checks would find it again
+
+    def _report_silence(self) -> None:
+        """Say once that there is nothing to check, and why."""
+        if self._silent:
+            return
+        self._silent = True
+        why = "no operations"
+        if not self._observed.operations:
+            why = "no operations yet" if self._packets else "no packets yet"
+            if self._traffic.encrypted:
+                servers = ", ".join(sorted(self._traffic.encrypted)[:5])
+                why += f"; connections to {servers} are encrypted (--tls-keys)"
+        _say(f"{_clock()}  {why}")
+
+    def _conclude(self) -> int:
+        """Check the operations since the last check, and report the results of all checks."""
+        if self._answer is not None:
+            self._take(*self._received())
+        self._table.finish()
+        if self._observed.operations > self._told:
+            self._forget(time.monotonic_ns())
+            self._asked_ns = time.monotonic_ns()
+            self._ask(self._asked_ns)
+            self._take(*self._received())
+        for sentence in self._traffic.sentences():
+            _say(f"note: {sentence}")
+        if self._dropped:
+            _say(f"note: the kernel dropped {self._dropped:,} packets, as there were too many")
+        verdict = next((one for one in (Valid.NO, Valid.UNKNOWN) if self._verdicts[one]), Valid.YES)
+        why = self._decisive.get(verdict, "")
+        if self._too_many:
+            why = f"{self._too_many:,} operations came faster than they can be checked"
+            verdict = verdict if verdict is Valid.NO else Valid.UNKNOWN
+        if not self._observed.operations:
+            verdict, why = Valid.UNKNOWN, "no response to a client was seen"
+        seconds = (time.monotonic_ns() - self._began_ns) / 1e9
+        why = why.removeprefix(f"{verdict.value}: ")
+        _say(
+            f"verdict: {verdict.value}{': ' * bool(why)}{why}; {self._observed.operations:,} operations in "
+            f"{seconds:.0f} s{_lateness(self._late, self._latest_ns)}"
+        )
+        return verdict.exit_status
+
+
+def _lateness(reads: int, most_ns: int) -> str:
+    return f", {reads:,} reads late by up to {milliseconds(most_ns)}" if reads else ""
+
+
+def _say(line: str) -> None:
+    print(line, flush=True)
+
+
+def _clock() -> str:
+    return time.strftime("%H:%M:%S")

@@ -1,0 +1,209 @@
+"""Collects what producers appended to logs and consumers read from them, and makes a history of it.
+
+Its operations are those of the workload ``log``, without what a capture cannot prove:
+
+- A record that was read, and that no captured producer sent, was sent by a client outside the capture. So was one that
+  is in the log more often than it was sent.
+- An acknowledged record may be missing only where a consumer read past its offset. A newer record with the same key may
+  have replaced it (compaction), and one without a value may have been removed.
+- Nothing is concluded from a log after it was deleted.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from raftmon.driver.histories.history import NEVER, History, Meta
+from raftmon.driver.histories.operation import NamedProcess, Operation, Outcome
+from raftmon.driver.histories.readers.memory_limit import LOOKS, check_memory
+
+
+class Record(NamedTuple):
+    """A record. ``offset`` is meaningless until it is acknowledged."""
+
+    offset: int
+    key: str | None
+    value: str | None
+
+
+class _Poll(NamedTuple):
+    client: int
+    log: str
+    records: list[Record]
+    begin: int | None
+    end: int
+    call_ns: int
+    end_ns: int
+
+
+class _Sent(NamedTuple):
+    client: int
+    log: str
+    records: Sequence[Record]
+    call_ns: int
+    end_ns: int | None
+
+
+class ObservedLogs:
+    """The logs of all captures.
+
+    ``operations`` counts requests, including forgotten ones. ``unread`` counts records whose compression is not
+    supported.
+    """
+
+    def __init__(self) -> None:
+        self._sends: list[_Sent] = []
+        self._polls: list[_Poll] = []
+        self._deleted: set[str] = set()
+        self.operations = self.unread = self.left_out = self.unpolled = 0
+
+    def __len__(self) -> int:
+        return len(self._sends) + len(self._polls)
+
+    def _requests(self) -> list[_Sent | _Poll]:
+        return [*self._sends, *self._polls]
+
+    def clients(self) -> set[int]:
+        """Return the clients whose requests are not forgotten."""
+        return {one.client for one in self._requests()}
+
+    def time_of_last(self, number: int) -> int:
+        """Return the call time of the ``number``-th last request, or 0 if there are not more."""
+        return sorted(one.call_ns for one in self._requests())[-number] if len(self) > number else 0
+
+    def forget(self, before_ns: int) -> None:
+        """Forget the requests that began before ``before_ns``. The rest is a history that began before the capture."""
+        self._sends = [one for one in self._sends if one.call_ns >= before_ns]
+        self._polls = [one for one in self._polls if one.call_ns >= before_ns]
+
+    def delete(self, topic: str) -> None:
+        """Note a request that deletes records of a topic. An empty name means any topic."""
+        self._deleted.add(topic)
+
+    def _follows(self, log: str) -> bool:
+        if not len(self) % LOOKS:
+            check_memory()
+        if self._deleted and ("" in self._deleted or log.rpartition("-")[0] in self._deleted):
+            self.left_out += 1
+            return False
+        self.operations += 1
+        return True
+
+    def sent(self, client: int, log: str, records: Sequence[Record], call_ns: int, end_ns: int | None = None) -> None:
+        """Record a request to append records. Without ``end_ns``, it is unknown whether and where they are."""
+        if records and self._follows(log):
+            self._sends.append(_Sent(client, log, records, call_ns, end_ns))
+
+    def polled(
+        self, client: int, log: str, records: list[Record], begin: int | None, end: int, call_ns: int, end_ns: int
+    ) -> None:
+        """Record a response with the records from offset ``begin`` (None: some may be missing) to before ``end``."""
+        if self._follows(log):
+            self._polls.append(_Poll(client, log, records, begin, end, call_ns, end_ns))
+
+    def history(self, clients: dict[int, NamedProcess], servers: Mapping[int, str | None], meta: Meta) -> History:
+        """Return the history. May be called once."""
+        operations: list[Operation] = []
+        processes: dict[tuple[int, str, bool], NamedProcess] = {}  # each client has one for each log
+
+        def add(of: _Poll | _Sent, f: str, value: Any, end_ns: int | None, *, apart: bool = False) -> None:
+            """Add an operation. With ``apart``, it has its own process, as the order of its client's is unknown."""
+            index = len(operations)
+            handle = (-1 - index if apart else of.client, of.log, f == "send")
+            process = processes.setdefault(handle, NamedProcess(len(processes), clients[of.client].name))
+            outcome, node = Outcome.INFO if end_ns is None else Outcome.OK, servers[of.client]
+            operations.append(Operation(process, f, None, value, of.call_ns, end_ns, outcome, index, node))
+
+        known = _Known(self._sends, self._polls)
+        seen: dict[tuple[str, str | None], tuple[_Poll, set[int]]] = {}
+        position: dict[tuple[int, str], int] = {}
+        for poll in _in_turn(self._polls):
+            if poll.begin is None or position.get((poll.client, poll.log)) != poll.begin:
+                before_ns = poll.call_ns - 1  # at the same time, they would be those of two processes
+                add(poll._replace(call_ns=before_ns), "assign", [poll.log], before_ns)
+            position[poll.client, poll.log] = poll.end
+            records = known.completed(poll)
+            for offset, value in records:
+                seen.setdefault((poll.log, value), (poll, set()))[1].add(offset)
+            add(poll, "poll", [["poll", {poll.log: records}]], poll.end_ns)
+        tried: Counter[tuple[str, str | None]] = Counter()
+        unsure: set[tuple[str, str | None]] = set()
+        for sent in self._sends:
+            for record in sent.records:
+                handle = (sent.log, record.value)
+                tried[handle] += 1
+                is_known = sent.end_ns is not None and known.is_passed(sent.log, record.offset)
+                self.unpolled += sent.end_ns is not None and not is_known
+                value = [record.offset, record.value] if is_known else record.value
+                end_ns = sent.end_ns if is_known else None
+                add(sent, "send", [["send", sent.log, value]], end_ns, apart=handle in unsure)
+                if sent.end_ns is None:
+                    unsure.add(handle)  # its client may send it again
+        for (log, value), (poll, offsets) in seen.items():
+            for _ in range(len(offsets) - tried[log, value]):
+                add(poll, "send", [["send", log, value]], None, apart=True)
+        return History(operations, meta=meta)
+
+
+def _in_turn(polls: Iterable[_Poll]) -> Iterator[_Poll]:
+    """Yield the polls so that a client's next one of a log begins after its last one, with time for an ``assign``.
+
+    A capture may stamp a response later than the request that follows it. Polls that overlap would be written as
+    those of two processes, and each would seem to skip the other's records.
+    """
+    ended: dict[tuple[int, str], int] = {}
+    for poll in polls:
+        call_ns = max(poll.call_ns, ended.get((poll.client, poll.log), -2) + 2)
+        end_ns = ended[poll.client, poll.log] = max(poll.end_ns, call_ns)
+        yield poll._replace(call_ns=call_ns, end_ns=end_ns)
+
+
+class _Known:
+    """What the captures show of each offset."""
+
+    def __init__(self, sends: Sequence[_Sent], polls: Sequence[_Poll]) -> None:
+        self._records: dict[str, dict[int, Record]] = {}
+        self._newest: dict[tuple[str, str], int] = {}
+        reports: list[_Sent | _Poll] = [*(sent for sent in sends if sent.end_ns is not None), *polls]
+        for one in reports:
+            at = self._records.setdefault(one.log, {})
+            for record in one.records:
+                at.setdefault(record.offset, record)
+                if record.key is not None:
+                    handle = (one.log, record.key)
+                    self._newest[handle] = max(record.offset, self._newest.get(handle, -1))
+        self._offsets = {log: sorted(at) for log, at in self._records.items()}
+        self._passed = _passed(polls)
+
+    def completed(self, poll: _Poll) -> list[list[Any]]:
+        """Return the records of a response as [offset, value], with those that compaction may have removed."""
+        found = {record.offset: record.value for record in poll.records}
+        offsets = self._offsets.get(poll.log, [])
+        begin = poll.end if poll.begin is None else poll.begin
+        for offset in offsets[bisect_left(offsets, begin) : bisect_left(offsets, poll.end)]:
+            record = self._records[poll.log][offset]
+            is_replaced = record.key is not None and self._newest[poll.log, record.key] > offset
+            if offset not in found and (is_replaced or record.value is None):
+                found[offset] = record.value
+        return [[offset, found[offset]] for offset in sorted(found)]
+
+    def is_passed(self, log: str, offset: int) -> bool:
+        """Whether a consumer got all records around this offset."""
+        ranges = self._passed.get(log, [])
+        place = bisect_right(ranges, (offset, NEVER))
+        return place > 0 and offset < ranges[place - 1][1]
+
+
+def _passed(polls: Sequence[_Poll]) -> dict[str, list[tuple[int, int]]]:
+    """Return the ranges of offsets of which consumers got all records, by log. Ranges that touch are joined."""
+    found: dict[str, list[tuple[int, int]]] = {}
+    for poll in sorted((one for one in polls if one.begin is not None), key=lambda one: one.begin or 0):
+        ranges, begin = found.setdefault(poll.log, []), poll.begin or 0
+        if ranges and begin <= ranges[-1][1]:
+            ranges[-1] = (ranges[-1][0], max(ranges[-1][1], poll.end))
+        else:
+            ranges.append((begin, poll.end))
+    return found

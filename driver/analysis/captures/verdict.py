@@ -1,0 +1,122 @@
+"""Checks captures of clients' traffic, and says under which condition an *invalid* holds."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from raftmon.driver.analysis.captures.operations import OUTSIDE, Observed
+from raftmon.driver.analysis.captures.reader import Clock, Traffic, compare_clocks, counted
+from raftmon.driver.checkers.base import Checker, Result, Valid
+from raftmon.driver.checkers.register import RegisterChecker
+from raftmon.driver.checkers.selection import checkers_for
+from raftmon.driver.checkers.versioned_registers import CountedRegisters
+from raftmon.driver.histories.history import History, Problem
+from raftmon.driver.histories.operation import Operation
+from raftmon.driver.histories.readers.memory_limit import bounded_memory
+
+Check = Callable[[Checker, History], Result]
+"""Runs a checker within its limits."""
+
+
+def check_captures(
+    paths: Sequence[Path], check: Check, *, closed: bool = False, strict: bool = False, skew_ms: float | None = None,
+    memory_mb: float | None = None, tls_keys: Path | None = None,
+) -> tuple[History, list[Result]]:  # fmt: skip
+    """Read captures as one history, and return it with the results.
+
+    ``closed``: all clients that write are in the captures. ``strict``: also check reads that may be late by the
+    system's documentation. ``skew_ms`` is how much the captures' clocks may differ (None: it is measured). ``tls_keys``
+    is a key log (``SSLKEYLOGFILE``) of encrypted connections.
+    """
+    with bounded_memory(memory_mb, paths[0]):
+        clocks = compare_clocks(paths) if skew_ms is None else [Clock(path) for path in paths]
+        unknown = [clock for clock in clocks if clock.within_ns is None]
+        within_ns = max(clock.within_ns or 0 for clock in clocks)
+        observed = Observed(skew_ns=within_ns if skew_ms is None else round(skew_ms * 1e6), strict=strict)
+        traffic = Traffic(observed, tls_keys)
+        traffic.read(clocks)
+        registers, versions = observed.histories(paths[0], closed=closed)
+        logs = observed.log_history(paths[0])
+    found = (registers, versions, logs)
+    results = check_histories(found, observed.others, check, closed=closed, complete=traffic.is_complete)
+    history = next((one for one in (registers, versions) if len(one)), logs)
+    if not any(one.ok and one.node is not None for one in history):
+        names = ", ".join(sorted({protocol.name for protocol in traffic.protocols}))
+        why = f"unknown: no response to a client is in the capture (protocols that are read: {names})"
+        results = [Result(Valid.UNKNOWN, "capture", why)]
+    elif unknown:
+        why = f"unknown: no packets in {unknown[0].path} and {paths[0]} show how their clocks differ: give --skew-ms"
+        results.append(Result(Valid.UNKNOWN, "clocks", why))
+    history.notes += [Problem(None, sentence) for sentence in _sentences(traffic, observed, clocks)]
+    return history, results
+
+
+def check_histories(
+    histories: tuple[History, History, History], others: set[str], check: Check, *, closed: bool, complete: bool
+) -> list[Result]:
+    """Return the results for registers, versions and logs. Clients outside of the capture wrote the keys ``others``."""
+    registers, versions, logs = histories
+    results = [check(CountedRegisters(), versions)] if len(versions) else []
+    if len(registers):
+        results.append(_registers(registers, others, check, closed=closed, complete=complete))
+    if len(logs):
+        result = check(checkers_for("log", logs)[-1], logs)
+        results.append(result if closed else _unless(result, "a client outside the capture deleted records"))
+    return results
+
+
+def _registers(history: History, others: set[str], check: Check, *, closed: bool, complete: bool) -> Result:
+    """Check the registers. A violation must hold without what the capture does not prove."""
+    result = check(RegisterChecker(), history)
+    if result.valid is not Valid.NO or (closed and complete):
+        return result
+    certain = [one for one in map(_without_absence, history) if one is not None and one.key not in others]
+    second = check(RegisterChecker(), history.with_operations(certain)) if complete and certain else None
+    if second is not None and second.valid is Valid.NO:
+        return _unless(second, "a client outside the capture wrote one of these values again")
+    why = "clients outside the capture may have caused it (--closed: there are none that write)"
+    if not complete:
+        why = "the missing part of the capture may explain it"
+    result.valid, result.sentence = Valid.UNKNOWN, f"unknown: {why}: {result.sentence.removeprefix('invalid: ')}"
+    return result
+
+
+def _unless(result: Result, condition: str) -> Result:
+    """Add the condition under which a violation is none."""
+    if result.valid is Valid.NO:
+        finding, bracket, extent = result.sentence.rpartition(" (")
+        result.sentence = f"{finding}; unless {condition}{bracket}{extent}"
+    return result
+
+
+def _without_absence(operation: Operation) -> Operation | None:
+    """Return the operation without its claim that a key was absent, or existed. Another client may have caused that."""
+    if operation.f == "exists" or (operation.f == "read" and operation.value is None):
+        return None
+    if operation.f == "cas" and operation.value[0] is None:
+        return replace(operation, f="write", value=operation.value[1])
+    return replace(operation, extra=None) if operation.f == "delete" else operation
+
+
+def _sentences(traffic: Traffic, observed: Observed, clocks: Sequence[Clock]) -> list[str]:
+    found = traffic.sentences()
+    if observed.stores > 1:
+        found.append(
+            f"the servers hold {observed.stores} separate sets of data, as no client read another one's values"
+        )
+    if observed.others:
+        found.append(f"{OUTSIDE} wrote to {len(observed.others):,} keys")
+    logs = observed.logs
+    found += counted(
+        (observed.late_by_promise, "reads may be late as documented; --strict checks them, too"),
+        (logs.unread, "records are compressed by a method that is not read here (Snappy)"),
+        (logs.unpolled, "acknowledged records were not fetched in the capture, so nothing is known of them"),
+        (logs.left_out, "requests came after their topic was deleted, and are not checked"),
+    )
+    for clock in clocks[1:]:
+        if clock.within_ns:
+            ahead_ms, within_ms = clock.ahead_ns / 1e6, clock.within_ns / 1e6
+            found.append(f"the clock of {clock.path} is {ahead_ms:.3f} ms ahead (within {within_ms:.3f} ms)")
+    return found

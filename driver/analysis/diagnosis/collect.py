@@ -1,0 +1,338 @@
+"""Gathers the evidence for an anomaly from a run's folder: its history, messages.sqlite and events.jsonl."""
+
+from __future__ import annotations
+
+import pickletools
+import re
+import sqlite3
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+import orjson
+
+from raftmon.driver.analysis.diagnosis.evidence import (
+    Evidence,
+    IgnoredCondition,
+    LedTogether,
+    LogEntry,
+    NodeRestart,
+    ViolatingMessage,
+    Witnessed,
+    entry_name,
+    successions,
+)
+from raftmon.driver.checkers.base import Result
+from raftmon.driver.checkers.wire.checker import written_value
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import LAST_READS, Operation
+from raftmon.driver.storage.run_folder import NODE_ENDS
+from raftmon.monitor.raft.conformance.rules import RULES, SENT_ALL
+from raftmon.monitor.raft.violations import INVARIANTS
+
+MOST_OPERATIONS = 12
+_MOST_ENTRIES = 50
+_MOST_READ = 2000
+_LED = "kind IN ('MsgApp', 'MsgHeartbeat', 'MsgSnap')"
+_POWER_CUT = re.compile(r"(?:^|[:;] )(n\d+|[A-Za-z][\w.-]*) lost (?!nothing)(.+?)(?=; |$)")
+_OF_KEY = """(e.key IN (SELECT value FROM json_each(?4))
+    OR (e.key IS NULL AND e.value IS NOT NULL AND instr(e.value, CAST(?3 AS BLOB))))"""
+_ROWS = f"""
+    WITH sent AS (
+        SELECT e.log_index, e.term, min(m.id) AS message FROM entries e JOIN messages m ON m.id = e.message
+        WHERE m.grp = ?1 AND e.log_index > 0 AND m.time_ns >= ?2 AND {_OF_KEY}
+        GROUP BY e.log_index, e.term ORDER BY e.log_index LIMIT ?5
+    )
+    SELECT e.message, e.position, e.part, e.log_index, e.term, m.source, m.time_ns, m.first_packet, e.key, e.value
+    FROM sent JOIN entries e ON e.message = sent.message AND e.log_index = sent.log_index AND e.term = sent.term
+        JOIN messages m ON m.id = e.message
+    WHERE {_OF_KEY} ORDER BY e.log_index, e.term, e.position, e.part
+"""
+
+
+def collect(
+    result: Result, history: History, wire: sqlite3.Connection | None, events: Sequence[Mapping[str, Any]],
+    stores: Mapping[str, str], zero_ns: int, together: Iterable[LedTogether] = (), ruled: Iterable[str] = (),
+) -> Evidence:  # fmt: skip
+    """Return the evidence about one *invalid* result. ``together`` and ``ruled`` are those of the complete run."""
+    found = result.counterexample
+    named, key = ((), None) if found is None else (found.operations, found.key)
+    violation = (result.details.get("violations") or [{}])[0]
+    rule = violation.get("invariant")
+    appends = (
+        "SELECT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0 GROUP BY grp ORDER BY count(*) DESC LIMIT 8"
+    )
+    groups = [] if wire is None else [_Group(wire, str(name)) for (name,) in wire.execute(appends)]
+    # of several groups, the one whose log has the most of these writes, or else the one with the most appends
+    seen = [[group.witnessed(one) for one in named[:MOST_OPERATIONS]] for group in groups]
+    most = max(
+        range(len(groups)), key=lambda one: sum(bool(operation.entries) for operation in seen[one]), default=None
+    )
+    group = None if most is None else groups[most]
+    of_key = history.by_key().get(key, []) if key is not None else []
+    unsent = () if wire is None else wire.execute("SELECT sentence FROM violations WHERE invariant = ?", (SENT_ALL,))
+    return Evidence(
+        checker=result.checker,
+        sentence=result.sentence,
+        key=key,
+        operations=tuple(map(Witnessed, named[:MOST_OPERATIONS]) if most is None else seen[most]),
+        rule=rule,
+        broken=violation.get("sentence", ""),
+        messages=tuple(
+            ViolatingMessage(one["time_ns"], one["first_packet"], one["sentence"])
+            for one in violation.get("witnesses", ())
+        ),
+        means=RULES.get(rule, INVARIANTS.get(rule, "")) if rule else "",
+        restarts=tuple(_restarts(events, group)),
+        stores={**_last_reads(of_key), **(stores if key is None or result.checker == "stores" else {})},
+        differ=result.checker == "stores",
+        copies=tuple(copies(wire, events)),
+        wire=group is not None,
+        zero_ns=zero_ns,
+        read=0 if wire is None else int(wire.execute("SELECT count(*) FROM messages").fetchone()[0]),
+        together=tuple(together),
+        ruled=tuple(ruled),
+        successions=tuple(successions(events)),
+        unsent={str(sentence).partition(" ")[0]: str(sentence) for (sentence,) in unsent},
+        ignored=None if group is None else _ignored(group, key, of_key, named),
+    )
+
+
+def _ignored(
+    group: _Group, key: object, of_key: Sequence[Operation], named: Sequence[Operation]
+) -> IgnoredCondition | None:
+    """Return the first compare-and-set whose condition did not hold, from the named operations or those among them."""
+    if not named or not any(one.f == "cas" and one.ok for one in of_key):
+        return None
+    first_ns, last_ns = min(one.call_ns for one in named), max(one.last_ns for one in named)
+    found = [one for one in group.ignored(key, of_key) if first_ns <= one.operation.call_ns <= last_ns]
+    return next((one for one in found if one.operation in named), found[0] if found else None)
+
+
+def _text(value: object) -> bytes:
+    return orjson.dumps(value, default=str).strip(b'"')
+
+
+def _bytes(row: sqlite3.Row) -> bytes:
+    return row["value"] if isinstance(row["value"], bytes) else str(row["value"] or "").encode()
+
+
+class _Group(NamedTuple):
+    """The recorded messages of one Raft group. In its queries, ``?1`` is the group."""
+
+    wire: sqlite3.Connection
+    name: str
+
+    def rows(self, query: str, *values: object) -> list[sqlite3.Row]:
+        return self.wire.execute(query, (self.name, *values)).fetchall()
+
+    def value(self, query: str, *values: object) -> Any:
+        """Return the first column of the first row, or None."""
+        return next((row[0] for row in self.rows(query, *values)), None)
+
+    def of_key(self, key: object, since_ns: int = 0, most: int = -1) -> list[sqlite3.Row]:
+        """Return the operations on a client's key in the order of the log, each once, as first sent after ``since_ns``.
+
+        Several messages may carry an entry, and several entries that were sent together may have one index. If the key
+        of an operation is unknown, its bytes contain the key. Entries may also have the client's key after a separator.
+        ``most`` limits the number of entries.
+        """
+        text, names = str(key), [str(key)]
+        if not self.wire.execute("SELECT 1 FROM entries WHERE key = ? LIMIT 1", names).fetchone():
+            ends = self.wire.execute("SELECT DISTINCT key FROM entries WHERE substr(key, -length(?1)) = ?1", names)
+            names = [str(one) for (one,) in ends if not str(one)[: -len(text)][-1:].isalnum()] if text else []
+        return self.rows(_ROWS, since_ns, text, orjson.dumps(names).decode(), most)
+
+    def number(self, row: sqlite3.Row) -> int:
+        """Return which of the values at its index an operation writes, from 1. 0 if it is the only one."""
+        query = """
+            SELECT position, part FROM entries WHERE message = ? AND log_index = ? AND term = ? AND value IS NOT NULL
+            ORDER BY position, part
+        """
+        places = [tuple(one) for one in self.wire.execute(query, (row["message"], row["log_index"], row["term"]))]
+        return places.index((row["position"], row["part"])) + 1 if len(places) > 1 else 0
+
+    def replaced(self, row: sqlite3.Row) -> tuple[str, int, int] | None:
+        """Return (leader, term, time) of the first later leader that sent another entry for this index, or None."""
+        query = """
+            SELECT m.source, m.term, m.time_ns FROM entries e JOIN messages m ON m.id = e.message
+            WHERE e.log_index = ?2 AND e.term > ?3 AND m.grp = ?1 ORDER BY m.id LIMIT 1
+        """
+        return next(((str(a), int(b), int(c)) for a, b, c in self.rows(query, row["log_index"], row["term"])), None)
+
+    def quorum_ns(self, times: Iterable[int]) -> int | None:
+        """Return the time of the response that completes a quorum with the leader. ``times``: one per other node."""
+        need = max(int(self.value("SELECT count(DISTINCT source) FROM messages WHERE grp = ?1")) // 2, 1)
+        return next(iter([*times][need - 1 : need]), None)
+
+    def ignored(self, key: object, operations: Iterable[Operation]) -> Iterator[IgnoredCondition]:
+        """Yield compare-and-sets that were acknowledged although the log had another value than the expected one.
+
+        ``operations`` are all that clients did with the key. The value before an entry is only known if they show that
+        the entry before it took effect.
+        """
+        writers: dict[bytes, list[Operation]] = defaultdict(list)
+        for one in operations:
+            if one.f in ("write", "cas"):
+                writers[_text(written_value(one))].append(one)
+        rows = [(row, _bytes(row).strip(b'"')) for row in self.of_key(key) if row["key"] is not None]
+        times = Counter(text for _, text in rows)
+        before: tuple[sqlite3.Row, bytes] | None = None  # the entry that wrote the present value, if that is known
+        for row, text in rows:
+            mine = writers.get(text, [])
+            if mine and all(one.f == "cas" and one.failed for one in mine):
+                continue
+            written = bool(mine) and all(one.f == "write" and not one.failed for one in mine)
+            swapped = mine[0] if len(mine) == 1 and mine[0].f == "cas" and mine[0].ok and times[text] == 1 else None
+            if swapped is not None and before is not None and before[1] != _text(swapped.value[0]):
+                pair = row, before[0]
+                if not any(map(self.replaced, pair)):
+                    names = [entry_name(one["log_index"], self.number(one)) for one in pair]
+                    yield IgnoredCondition(swapped, names[0], before[1].decode("utf-8", "replace"), names[1])
+            before = (row, text) if written or swapped is not None else None
+
+    def witnessed(self, operation: Operation) -> Witnessed:
+        """Return what the messages contain about an operation."""
+        if operation.f == "read":
+            return self._served(operation)
+        entries = tuple(self._entries(operation, written_value(operation)))
+        grows = operation.f in ("add", "append")  # later writes of a set or list may contain the value, too
+        return Witnessed(operation, entries[:1] if grows else entries)
+
+    def _entries(self, operation: Operation, value: Any) -> Iterator[LogEntry]:
+        """Yield the log entries with an operation's value that were first sent after its call.
+
+        If some entries are equal to the value, others that only contain it do not count. Of these, the first one
+        counts, and those with the same bytes: a later compare-and-set contains the value that it expects.
+        """
+        text = _text(value)
+        pattern = re.compile(rb"(?<![0-9A-Za-z_.-])" + re.escape(text) + rb"(?![0-9A-Za-z_])")
+        holding: dict[tuple[int, ...], sqlite3.Row] = {}  # of a transaction that has the value twice, the first one
+        same: dict[tuple[int, ...], sqlite3.Row] = {}
+        for row in self.of_key(operation.key, operation.call_ns, _MOST_READ):
+            blob, place = _bytes(row), (row["log_index"], row["term"], row["position"])
+            if row["key"] is not None and blob.strip(b'"') == text:
+                same.setdefault(place, row)
+            elif _pickled(blob, operation.key, value) or pattern.search(_payload(row, str(operation.key).encode())):
+                holding.setdefault(place, row)
+        again = [row for row in holding.values() if row["value"] == next(iter(holding.values()))["value"]]
+        acknowledged = """
+            SELECT min(time_ns) FROM messages WHERE grp = ?1 AND kind = 'MsgAppResp' AND NOT reject AND target = ?2
+                AND log_index >= ?3 AND time_ns >= ?4 AND delivered IS NOT 0 GROUP BY source ORDER BY 1
+        """
+        answers = """
+            SELECT 1 FROM messages
+            WHERE grp = ?1 AND kind = 'MsgAppResp' AND NOT reject AND target = ?2 AND log_index > 0 LIMIT 1
+        """
+        for row in (list(same.values()) or again)[:_MOST_ENTRIES]:
+            index, leader, sent_ns = row["log_index"], row["source"], row["time_ns"]
+            at_ns = self.quorum_ns(time for (time,) in self.rows(acknowledged, leader, index, sent_ns))
+            known = at_ns is not None or self.value(answers, leader) is not None
+            yield LogEntry(
+                *(index, row["term"], str(leader), sent_ns, at_ns, row["first_packet"], known),
+                *(self.replaced(row), self.number(row)),
+            )
+
+    def _served(self, operation: Operation) -> Witnessed:
+        """Return which node led when it served a read, and when it last heard from a quorum of its term."""
+        at_ns, node = operation.last_ns, operation.node
+        led = f"SELECT max(term) FROM messages WHERE grp = ?1 AND time_ns <= ?2 AND {_LED}"
+        own, top = self.value(f"{led} AND source = ?3", at_ns, node), self.value(led, at_ns)
+        if own is None or own == top:
+            return Witnessed(operation, leader=None if own is None else node)
+        moved_on = """
+            SELECT 1 FROM messages WHERE grp = ?1 AND source = ?2 AND term > ?3 AND time_ns <= ?4
+                AND kind IN ('MsgAppResp', 'MsgHeartbeatResp', 'MsgVote') LIMIT 1
+        """
+        if self.value(moved_on, node, own, at_ns):
+            return Witnessed(operation)  # it is a follower or candidate again, so another leader served the read
+        heard = """
+            SELECT max(time_ns) FROM messages WHERE grp = ?1 AND target = ?2 AND time_ns <= ?3 AND delivered IS NOT 0
+                AND kind IN ('MsgAppResp', 'MsgHeartbeatResp') AND NOT reject AND term <= ?4
+            GROUP BY source ORDER BY 1 DESC
+        """
+        since_ns = self.quorum_ns(time for (time,) in self.rows(heard, node, at_ns, own))
+        return Witnessed(operation, leader=node, served_without_quorum_ns=since_ns)
+
+    def around(self, node: str, down_ns: int, up_ns: int) -> dict[str, Any]:
+        """Return the end of a node's log and its term before and after a restart, from its own messages.
+
+        After the restart, only the first message on a new connection counts: the kernel may still send data on old
+        ones.
+        """
+        own = "grp = ?1 AND source = ?2 AND kind IN ('MsgVote', 'MsgApp', 'MsgHeartbeat', 'MsgSnap')"
+        log = """
+            SELECT max(log_index) FROM messages WHERE grp = ?1 AND source = ?2 AND time_ns < ?3
+                AND (kind = 'MsgApp' OR (kind = 'MsgAppResp' AND NOT reject))
+        """
+        after = f"""
+            SELECT term, iif(kind IN ('MsgVote', 'MsgApp'), log_index, NULL) FROM messages
+            WHERE {own} AND time_ns > ?3 AND channel NOT IN (
+                SELECT m.channel FROM messages m JOIN channels c ON c.id = m.channel
+                WHERE m.source = ?2 AND m.time_ns <= ?3
+            ) ORDER BY id LIMIT 1
+        """
+        term_after, log_after = next(iter(self.rows(after, node, up_ns)), (None, None))
+        term = self.value(f"SELECT max(term) FROM messages WHERE {own} AND time_ns < ?3", node, down_ns)
+        before = self.value(log, node, down_ns)
+        return {"log_before": before, "log_after": log_after, "term_before": term, "term_after": term_after}
+
+
+def _payload(row: sqlite3.Row, key: bytes) -> bytes:
+    """Return the part of an entry's bytes that may contain a value: after the key, and after headers such as NATS'."""
+    blob = _bytes(row)
+    if row["key"] is not None:
+        return blob
+    rest = blob[blob.find(key) + len(key) :]
+    headers = rest.rfind(b"\r\n\r\n")
+    return rest[headers + 4 :] if headers >= 0 else rest
+
+
+def _pickled(blob: bytes, key: object, value: object) -> bool:
+    """Whether the bytes are a pickled command (PySyncObj's) with this key and value. Nothing is unpickled."""
+    if not blob.startswith(b"\x80"):
+        return False
+    atoms: list[object] = []
+    try:
+        for operation, argument, _place in pickletools.genops(blob):
+            if "UNICODE" in operation.name or "INT" in operation.name or operation.name.startswith("LONG"):
+                atoms.append(argument)
+    except ValueError:
+        return False  # truncated, because only the beginning of an entry is recorded
+    return key in atoms[:-1] and atoms[-1] == value
+
+
+def _restarts(events: Iterable[Mapping[str, Any]], group: _Group | None) -> Iterator[NodeRestart]:
+    """Yield the restarts of nodes, with their logs and terms before and after, as far as messages show them."""
+    down: dict[str, int] = {}
+    lost: dict[str, str] = {}
+    for event in events:
+        name, node = event.get("event"), str(event.get("node", ""))
+        if name in NODE_ENDS:
+            down.setdefault(node, int(event["time_ns"]))
+        elif name == "fault started" and "power cut" in str(event.get("effect", "")):
+            lost.update(_POWER_CUT.findall(str(event["effect"])))
+        elif name == "node started" and node in down:
+            span = down.pop(node), int(event["time_ns"])
+            more = {} if group is None else group.around(node, *span)
+            yield NodeRestart(node, *span, lost=lost.pop(node, None), **more)
+
+
+def _last_reads(of_key: Iterable[Operation]) -> dict[str, str]:
+    reads = [one for one in of_key if one.process in LAST_READS and one.f == "read" and one.ok]
+    texts = {one.node: repr(one.value) for one in reads if one.node is not None}
+    shown = {node: text if len(text) <= 60 else f"{text[:57]}…" for node, text in texts.items()}
+    return {node: f"{text}, as the last read through it returned" for node, text in shown.items()}
+
+
+def copies(wire: sqlite3.Connection | None, events: Iterable[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield descriptions of messages that were copied or forged, by rules or by ``ctl deliver``."""
+    query = """
+        SELECT kind, count(*) FROM messages
+        WHERE verdict LIKE '%duplicate %' OR verdict LIKE '%replay %' OR verdict LIKE '%forge %' GROUP BY kind
+    """
+    for kind, count in () if wire is None else wire.execute(query):
+        yield f"rules copied or forged {count} {kind}"
+    again = [str(event.get("text", "")) for event in events if event.get("event") == "message-delivered-again"]
+    if again:
+        yield f"{len(again)} recorded messages were delivered again, the first: {again[0]}"

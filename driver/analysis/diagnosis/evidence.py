@@ -1,0 +1,283 @@
+"""The known facts about one anomaly, and which nodes led when. They are plain values. Times are CLOCK_MONOTONIC, in ns.
+
+Changes of the leader, and nodes that led at the same time, are found by Raft's messages and the nodes' own reports.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from raftmon.driver.histories.operation import Operation
+from raftmon.driver.storage.run_folder import NODE_ENDS
+
+_SPOKEN_NS = 1_000_000_000
+"""Leaders are compared in intervals of this length, in which each sends several messages (heartbeats)."""
+_LEAST_MS = {"wire": 500.0, "status": 1000.0}
+"""The shortest overlap to report.
+
+A new leader begins before the old one has learned about it, and nodes are queried every 0.5 s.
+"""
+_MOST = 20
+
+
+class LedTogether(NamedTuple):
+    """Two nodes that were leaders at the same time, with the start and the end of the overlap (CLOCK_MONOTONIC).
+
+    ``terms`` are their terms, or 0 if the system has none. ``group`` is the Raft group, or empty if there is only one.
+    ``witness`` is ``wire`` or ``status`` (the nodes' own reports).
+    """
+
+    nodes: tuple[str, str]
+    terms: tuple[int, int]
+    group: str
+    start_ns: int
+    stop_ns: int
+    witness: str
+
+    @property
+    def ms(self) -> float:
+        """The length of the overlap, in ms."""
+        return (self.stop_ns - self.start_ns) / 1e6
+
+    def to_json(self, zero_ns: int) -> dict[str, Any]:
+        """Return the overlap for results.json, with its description."""
+        return {**self._asdict(), "ms": round(self.ms, 1), "sentence": self.sentence(zero_ns)}
+
+    def sentence(self, zero_ns: int) -> str:
+        """Describe the overlap. Times count from ``zero_ns``."""
+        who = [f"{node} (term {term})" if term else node for node, term in zip(self.nodes, self.terms, strict=True)]
+        where = f" of {self.group}" if self.group else ""
+        how = "acted as leader" if self.witness == "wire" else "said that they led"
+        times = [f"{(at_ns - zero_ns) / 1e9:.1f} s" for at_ns in (self.start_ns, self.stop_ns)]
+        return f"{who[0]} and {who[1]} both {how}{where} from {times[0]} to {times[1]}, for {self.ms / 1000:.1f} s"
+
+
+class Succession(NamedTuple):
+    """A change of the leader from ``before``: ``after`` reported at ``at_ns`` (CLOCK_MONOTONIC) that it leads."""
+
+    before: str
+    after: str
+    at_ns: int
+
+
+class _Reign(NamedTuple):
+    node: str
+    term: int
+    start_ns: int
+    stop_ns: int
+
+
+def led_together(wire: sqlite3.Connection | None, events: Iterable[Mapping[str, Any]]) -> list[LedTogether]:
+    """Return up to 20 pairs of nodes that led at the same time for 0.5 s (in messages) or 1 s (by their reports)."""
+    listed = list(events)
+    ends: dict[str, list[int]] = defaultdict(list)  # after that, the kernel may still send a node's data
+    for event in listed:
+        if event.get("event") in NODE_ENDS:
+            ends[str(event.get("node"))].append(int(event["time_ns"]))
+    found = [] if wire is None else list(_on_the_wire(wire, ends))
+    shown = {frozenset(one.nodes) for one in found}
+    found += [one for one in _by_their_word(listed) if frozenset(one.nodes) not in shown]
+    return sorted(found, key=lambda one: one.start_ns)[:_MOST]
+
+
+def successions(events: Iterable[Mapping[str, Any]]) -> Iterator[Succession]:
+    """Yield every change of the leader, as reported by the nodes. A node that still claims an older term is ignored."""
+    last, newest = "", 0
+    for event in events:
+        term = int(event.get("term") or 0)
+        if event.get("event") != "status" or event.get("role") != "leader" or term < newest:
+            continue
+        node, newest = str(event["node"]), term
+        if last and node != last:
+            yield Succession(last, node, int(event["time_ns"]))
+        last = node
+
+
+def _on_the_wire(wire: sqlite3.Connection, ends: Mapping[str, list[int]]) -> Iterator[LedTogether]:
+    """Yield the overlaps according to messages that only leaders send. Messages from rules are ignored."""
+    query = """
+        SELECT grp, source, term, min(time_ns), max(time_ns) FROM messages
+        WHERE kind IN ('MsgApp', 'MsgHeartbeat', 'MsgSnap') AND term > 0 AND source IS NOT NULL
+            AND (verdict IS NULL OR (verdict NOT LIKE '%forge%' AND verdict NOT LIKE '%replay%'))
+        GROUP BY grp, source, term, time_ns / ? ORDER BY 4
+    """
+    groups: dict[str, dict[tuple[str, int], list[list[int]]]] = defaultdict(lambda: defaultdict(list))
+    for group, source, term, first_ns, last_ns in wire.execute(query, (_SPOKEN_NS,)):
+        spans = groups[str(group)][str(source), int(term)]
+        if spans and first_ns - spans[-1][1] < _SPOKEN_NS:
+            spans[-1][1] = max(spans[-1][1], last_ns)
+        else:
+            spans.append([first_ns, last_ns])
+    for group, spoken in groups.items():
+        reigns = [
+            _Reign(
+                node, term, start_ns, min((at for at in ends.get(node, ()) if start_ns < at < stop_ns), default=stop_ns)
+            )
+            for (node, term), spans in spoken.items()
+            for start_ns, stop_ns in spans
+        ]
+        yield from _pairs(reigns, group, "wire")
+
+
+def _by_their_word(events: Iterable[Mapping[str, Any]]) -> Iterator[LedTogether]:
+    """Yield the overlaps according to the events ``status``, each of which is valid until the node's next one."""
+    leading: dict[str, tuple[int, int]] = {}
+    reigns: list[_Reign] = []
+    for event in events:
+        name, node = event.get("event"), str(event.get("node", ""))
+        leads = name == "status" and event.get("role") == "leader"
+        if name in ("status", *NODE_ENDS, "workload ended") and not (leads and node in leading):
+            for one in list(leading) if name == "workload ended" else leading.keys() & {node}:
+                reigns.append(_Reign(one, *leading.pop(one), int(event["time_ns"])))
+        if leads:  # perhaps still, in a newer term
+            leading[node] = int(event.get("term") or 0), leading.get(node, (0, int(event["time_ns"])))[1]
+    yield from _pairs(reigns, "", "status")
+
+
+def _pairs(reigns: Iterable[_Reign], group: str, witness: str) -> Iterator[LedTogether]:
+    listed = sorted(reigns, key=lambda reign: reign.start_ns)
+    for place, one in enumerate(listed, 1):
+        for other in listed[place:]:
+            if other.start_ns >= one.stop_ns:
+                break
+            stop_ns = min(one.stop_ns, other.stop_ns)
+            if one.node != other.node and (stop_ns - other.start_ns) / 1e6 >= _LEAST_MS[witness]:
+                terms = one.term, other.term
+                yield LedTogether((one.node, other.node), terms, group, other.start_ns, stop_ns, witness)
+
+
+RECOVERY, MAJORITY = "recovery", "majority"
+"""The names of results about the nodes, not about what clients saw (``raftmon.driver.analysis.results``).
+
+A node did not recover, or a leader acted without the others.
+"""
+
+
+def entry_name(index: int, number: int, *more: str) -> str:
+    """Return ``57``, or ``57 (operation 2)`` if the entry has several. ``more`` is added to the parentheses."""
+    words = [f"operation {number}"] * bool(number) + list(more)
+    return f"{index} ({', '.join(words)})" if words else str(index)
+
+
+@dataclass(frozen=True, slots=True)
+class LogEntry:
+    """A log entry that contains the value written by an operation.
+
+    ``proposed_ns`` is when its leader first sent it, ``quorum_ns`` when a quorum had acknowledged it. If that is None,
+    ``quorum_known`` says whether the recording could show it. ``replaced`` is (leader, term, time) of a later leader
+    that sent another entry for this index, or None. ``number`` says which operation of the entry it is, from 1. It is 0
+    if there is only one.
+    """
+
+    index: int
+    term: int
+    leader: str
+    proposed_ns: int
+    quorum_ns: int | None
+    packet: int
+    quorum_known: bool = True
+    replaced: tuple[str, int, int] | None = None
+    number: int = 0
+
+    @property
+    def place(self) -> tuple[int, int]:
+        """The place in the log: the index, and the number of the operation."""
+        return self.index, self.number
+
+    def named(self, *more: str) -> str:
+        """Return the entry's name; see ``entry_name``."""
+        return entry_name(self.index, self.number, *more)
+
+
+@dataclass(frozen=True, slots=True)
+class Witnessed:
+    """An operation of the anomaly, and what the recorded messages contain about it.
+
+    ``entries`` are those of a write, in the order of the log. ``leader`` is the node that served a read as the leader.
+    ``served_without_quorum_ns`` is when that leader last heard from a quorum, if it is known to have lost it.
+    """
+
+    operation: Operation
+    entries: tuple[LogEntry, ...] = ()
+    leader: str | None = None
+    served_without_quorum_ns: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class NodeRestart:
+    """A restart of a node. What the recorded messages do not show is None.
+
+    ``log_before`` is the highest index that it had acknowledged, or sent as the leader. ``log_after`` is the end of its
+    log according to its first message afterwards. ``lost`` describes the data that a power cut removed from its disk.
+    """
+
+    node: str
+    down_ns: int
+    up_ns: int
+    log_before: int | None = None
+    log_after: int | None = None
+    term_before: int | None = None
+    term_after: int | None = None
+    lost: str | None = None
+
+
+class IgnoredCondition(NamedTuple):
+    """An acknowledged compare-and-set whose condition did not hold in the log.
+
+    ``entry`` names its entry, and ``writer`` the one before, which had set the key to ``value``.
+    """
+
+    operation: Operation
+    entry: str
+    value: str
+    writer: str
+
+
+class ViolatingMessage(NamedTuple):
+    """A recorded message of a counterexample."""
+
+    time_ns: int
+    packet: int
+    sentence: str
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """One anomaly: the checker's message, the operations that it names, and related facts.
+
+    ``rule`` is the violated invariant or rule of Raft, ``broken`` is the message about it, and ``messages`` are those
+    that contradict each other. ``stores`` describes each node's data. ``wire`` is whether messages with entries were
+    decoded, ``read`` the number of all messages, ``copies`` those that were duplicated or forged. ``together`` are
+    nodes that led at the same time. ``ruled`` describes on how many packets the user's rules acted. ``unsent`` says
+    which committed entries a node was never sent, by its name. ``ignored`` is a compare-and-set of the key during these
+    operations whose condition did not hold.
+    """
+
+    checker: str
+    sentence: str
+    key: object = None
+    operations: tuple[Witnessed, ...] = ()
+    rule: str | None = None
+    broken: str = ""
+    means: str = ""
+    messages: tuple[ViolatingMessage, ...] = ()
+    restarts: tuple[NodeRestart, ...] = ()
+    stores: Mapping[str, str] = field(default_factory=dict)
+    differ: bool = False
+    copies: tuple[str, ...] = ()
+    wire: bool = True
+    zero_ns: int = 0
+    read: int = 0
+    together: tuple[LedTogether, ...] = ()
+    ruled: tuple[str, ...] = ()
+    successions: tuple[Succession, ...] = ()
+    unsent: Mapping[str, str] = field(default_factory=dict)
+    ignored: IgnoredCondition | None = None
+
+    def at(self, time_ns: int | None) -> str:
+        """Format a time as seconds since the start of the clients' work: ``+1.250 s``."""
+        return f"{((time_ns or 0) - self.zero_ns) / 1e9:+.3f} s"

@@ -1,0 +1,436 @@
+"""Explains each anomaly by one sentence about its cause, and by three kinds of evidence: clients, messages, stores.
+
+Each suspicion checks for one way in which systems fail, and returns a sentence if the evidence shows it, or None. They
+are checked in order, the more certain ones first. If none applies, the cause is unknown.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import sqlite3
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from raftmon.driver.analysis.diagnosis.collect import collect, copies
+from raftmon.driver.analysis.diagnosis.evidence import (
+    MAJORITY,
+    RECOVERY,
+    Evidence,
+    LedTogether,
+    NodeRestart,
+    Witnessed,
+    led_together,
+)
+from raftmon.driver.analysis.diagnosis.known_bugs import looks_like
+from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS
+from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.checkers.wire.checker import written_value
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import NEVER, Operation
+from raftmon.driver.storage.run_folder import json_lines, json_object
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.setup.errors import InputError
+
+_ASKED_NS = 600_000_000
+"""The longest delay until a new leader is known, because each node is asked every half second."""
+UNKNOWN = "cause unknown: nothing on the wire or in the nodes' stores singles one out"
+_UNCHECKED = "it does not check the condition in the order of its log"
+_OF_NODES = {
+    RECOVERY: "a server ended, or did not serve again; its own log, in nodes/NAME of the run's folder, says why",
+    MAJORITY: "the leader waited for no majority: it may be the only node that votes",
+}
+
+
+def blame(evidence: Evidence) -> str:
+    """Return one sentence that names the cause, or says that it is unknown."""
+    if evidence.checker in _OF_NODES:
+        return _OF_NODES[evidence.checker]
+    found = next((sentence for suspicion in _SUSPICIONS if (sentence := suspicion(evidence))), None)
+    if found is not None:
+        return found
+    if evidence.wire:
+        return f"{UNKNOWN}{_meanwhile(evidence)}"
+    read = f"the {evidence.read:,} Raft messages of this run carry no entries"
+    why = read if evidence.read else "no Raft message of this run was decoded"
+    return f"cause unknown: {why}{_meanwhile(evidence)}"
+
+
+def _meanwhile(evidence: Evidence) -> str:
+    """Return what the user's own rules did. They may be the cause if nothing else is known."""
+    return f"; meanwhile {', '.join(evidence.ruled)}" if evidence.ruled else ""
+
+
+def _names(restarts: Iterable[NodeRestart]) -> str:
+    *others, last = sorted({restart.node for restart in restarts})
+    return f"{', '.join(others)} and {last}" if others else last
+
+
+def _within(evidence: Evidence) -> list[NodeRestart]:
+    """Return the restarts between the first response and the last operation. All, if no operation is named."""
+    named = [one.operation for one in evidence.operations]
+    first_ns = min((one.return_ns for one in named if one.return_ns is not None), default=NEVER)
+    last_ns = max((one.last_ns for one in named), default=NEVER)
+    return [one for one in evidence.restarts if not named or first_ns < one.down_ns < last_ns]
+
+
+def _forgot_term(evidence: Evidence) -> str | None:
+    forgot = [
+        one for one in _within(evidence) if one.term_after is not None and one.term_after < (one.term_before or 0)
+    ]
+    if not forgot or evidence.rule not in (None, "term_remembered", "election_safety", "one_vote", "vote_own",
+                                           "leader_completeness", "state_machine_safety", "log_matching"):  # fmt: skip
+        return None
+    first = forgot[0]
+    how = "the power cut took it" if first.lost else "it was not kept over the restart"
+    return (
+        f"the disk forgot the term and the vote of {_names(forgot)}: {first.node} was in term {first.term_before} "
+        f"before it ended at {evidence.at(first.down_ns)} and in term {first.term_after} afterwards; {how}"
+    )
+
+
+def _forgot_vote(evidence: Evidence) -> str | None:
+    """Votes or leaders of one term contradict each other, with a restart or a power cut in between."""
+    if evidence.rule not in ("one_vote", "vote_own", "vote_log", "election_safety"):
+        return None
+    times = [one.time_ns for one in evidence.messages]
+    between = [one for one in evidence.restarts if times and min(times) < one.down_ns < max(times)]
+    if evidence.rule != "election_safety":  # the node that voted is the one that forgot
+        between = [one for one in between if re.match(rf"{re.escape(one.node)}\b", evidence.broken)]
+    if not between:
+        return None
+    how = "they ended" if len(between) > 1 else "its power was cut" if between[0].lost else "it ended"
+    return (
+        f"the disk forgot the vote of {_names(between)}: {how} at {evidence.at(between[0].down_ns)}, between these "
+        f"messages, and what was voted before was not kept ({evidence.broken})"
+    )
+
+
+def _lost_log(evidence: Evidence) -> str | None:
+    short = [one for one in _within(evidence) if one.log_after is not None and one.log_after < (one.log_before or 0)]
+    if not short:
+        return None
+    first = max(short, key=lambda one: (one.log_before or 0) - (one.log_after or 0))
+    gone, ended = f"entries {(first.log_after or 0) + 1} to {first.log_before}", evidence.at(first.down_ns)
+    if first.lost:
+        return (
+            f"the disk forgot: {_names(short)} acknowledged entries before they were synced, and the power cut at "
+            f"{ended} took {gone} of {first.node}"
+        )
+    return (
+        f"acknowledged entries were lost by a restart: {first.node} had {gone} before it ended at {ended}, and not "
+        "afterwards"
+    )
+
+
+def _power_cut(evidence: Evidence) -> str | None:
+    """A power cut removed unsynced data between an acknowledgement and the anomaly, and the messages show no more."""
+    cut = [one for one in _within(evidence) if one.lost]
+    if not cut or evidence.rule is not None:
+        return None
+    when = evidence.at(min(one.down_ns for one in cut))
+    return f"the disk forgot: what was acknowledged before the power cut of {_names(cut)} at {when} was not synced"
+
+
+def _succeeded(evidence: Evidence, *functions: str) -> list[Witnessed]:
+    """Return the acknowledged operations of these functions. Default: all except reads."""
+    done = [one for one in evidence.operations if one.operation.ok and one.operation.return_ns is not None]
+    return [one for one in done if (one.operation.f in functions if functions else one.operation.f != "read")]
+
+
+def _told(one: Witnessed) -> str:
+    return f"{one.operation.f} {one.operation.value!r} through {one.operation.node} was acknowledged"
+
+
+def _before_quorum(evidence: Evidence) -> str | None:
+    for one in _succeeded(evidence):
+        returned_ns = one.operation.return_ns or 0
+        late = [entry for entry in one.entries if entry.quorum_ns is None or entry.quorum_ns > returned_ns]
+        if late and len(late) == len(one.entries) and all(entry.quorum_known for entry in late):
+            had = (
+                f"a quorum had it at {evidence.at(late[0].quorum_ns)}" if late[0].quorum_ns else "no quorum ever had it"
+            )
+            return (
+                f"the server answered before a quorum had it: {_told(one)} at {evidence.at(returned_ns)}, and of entry "
+                f"{late[0].named()} of term {late[0].term} {had}"
+            )
+    return None
+
+
+def _both_won(evidence: Evidence, *, applied: bool) -> str | None:
+    """Several acknowledged compare-and-sets replaced one value.
+
+    If the entries of some are missing (not ``applied``), one may have been lost, though conditions are checked.
+    """
+    winners: dict[str, list[Witnessed]] = {}
+    for one in _succeeded(evidence, "cas"):
+        if isinstance(one.operation.value, tuple | list):
+            winners.setdefault(repr(one.operation.value[0]), []).append(one)
+    expected, several = next(((value, some) for value, some in winners.items() if len(some) > 1), ("", []))
+    if not several or (applied and not all(one.entries for one in several)):
+        return None
+    won = f"the server let several compare-and-sets of one value win: {len(several)} replaced {expected}"
+    if not applied:
+        why = "it lost one of them or did not check the condition (the wire lacks some of their entries)"
+        return f"{won}, and all were acknowledged; {why}"
+    entries = sorted((one.entries[0] for one in several), key=lambda entry: entry.place)
+    places = " and ".join(entry.named() for entry in entries)
+    return f"{won}, entries {places} were both committed, and all were acknowledged; {_UNCHECKED}"
+
+
+def _condition_ignored(evidence: Evidence) -> str | None:
+    if evidence.ignored is None:
+        return None
+    one, entry, value, writer = evidence.ignored
+    return (
+        f"the server accepted a compare-and-set whose condition did not hold: {one.f} {one.value!r} through {one.node} "
+        f"was acknowledged and is entry {entry}, but entry {writer} had set {one.key} to {value}; {_UNCHECKED}"
+    )
+
+
+def _twice(evidence: Evidence) -> str | None:
+    for one in evidence.operations:
+        if len(one.entries) > 1 and one.operation.f != "read":
+            places = " and ".join(entry.named(f"term {entry.term}") for entry in one.entries)
+            what = f"{one.operation.f} {one.operation.value!r}"  # librdkafka also sends again to the next leader
+            return f"it was sent twice: {what} is in the log at {places}, by the client library or a server"
+    return None
+
+
+def _stale_leader(evidence: Evidence) -> str | None:
+    for one in _succeeded(evidence, "read"):
+        if one.served_without_quorum_ns is not None:
+            return (
+                f"the read was served without a quorum: {one.leader} answered at "
+                f"{evidence.at(one.operation.return_ns)}, and had heard from no quorum since "
+                f"{evidence.at(one.served_without_quorum_ns)}"
+            )
+    return None
+
+
+def _never_sent(evidence: Evidence) -> str | None:
+    reads = [] if evidence.rule is not None else _succeeded(evidence, "read")
+    unsent = next((said for one in reads if (said := evidence.unsent.get(one.operation.node or ""))), None)
+    return unsent and f"the leaders left entries out for the node that served the read: {unsent}"
+
+
+def _lacks_entry(evidence: Evidence) -> str | None:
+    """A read misses an entry that a quorum had, and that was acknowledged, before the read began."""
+    written = [(one.entries[-1], one.operation) for one in _succeeded(evidence) if one.entries]
+    for read in (one.operation for one in _succeeded(evidence, "read")):
+        before = [
+            (entry, write)
+            for entry, write in written
+            if write.key == read.key and max(write.return_ns or 0, entry.quorum_ns or read.call_ns) < read.call_ns
+        ]
+        if not before:
+            continue
+        last, write = max(before, key=lambda pair: pair[0].place)
+        older = any(written_value(one) == read.value and entry.place < last.place for entry, one in written)
+        if read.value is None or older or "stale-read" in evidence.sentence:
+            return (
+                f"the read lacks an entry of the log: {read.node} answered {read.value!r} at "
+                f"{evidence.at(read.return_ns)} without entry {last.named(f'{write.f} {written_value(write)!r}')}, "
+                f"which a quorum had at {evidence.at(last.quorum_ns)}; before a node answers it has to ask how far the "
+                f"log is committed, and to apply that{_meanwhile(evidence)}"
+            )
+    return None
+
+
+def _two_leaders(evidence: Evidence) -> str | None:
+    if evidence.rule is not None or not evidence.operations:
+        return None
+    first_ns = min(one.operation.call_ns for one in evidence.operations)
+    last_ns = max(one.operation.last_ns for one in evidence.operations)
+    for pair in evidence.together:
+        if pair.start_ns < last_ns and first_ns < pair.stop_ns:
+            leaders = pair.sentence(evidence.zero_ns)
+            return f"two nodes led at once: {leaders}; what one of them acknowledged the other need not have had"
+    return None
+
+
+def _another_led(evidence: Evidence) -> str | None:
+    """The leader changed between an acknowledgement and the anomaly, and no messages show more."""
+    if evidence.rule is not None or evidence.wire:
+        return None
+    first_ns = min((one.operation.return_ns or 0 for one in _succeeded(evidence)), default=NEVER)
+    last_ns = max((one.operation.call_ns for one in evidence.operations), default=0)
+    for change in evidence.successions:
+        if first_ns < change.at_ns < last_ns + _ASKED_NS:
+            return (
+                f"the leader changed: from {evidence.at(change.at_ns)} on, or shortly before, {change.after} led "
+                f"instead of {change.before}, and need not have had all that {change.before} had acknowledged"
+            )
+    return None
+
+
+def _replaced(evidence: Evidence) -> str | None:
+    """An entry that a quorum had is missing in the log of a later leader, and no restart explains it."""
+    for one in _succeeded(evidence):
+        lost = one.entries[-1] if one.entries else None
+        if lost and lost.quorum_ns is not None and lost.replaced and lost.replaced[2] >= lost.quorum_ns:
+            leader, term, when_ns = lost.replaced
+            return (
+                f"a committed entry was lost: {_told(one)}, a quorum had it (entry {lost.named()} of term {lost.term}) "
+                f"at {evidence.at(lost.quorum_ns)}, and {leader}, leader of term {term}, put another in its place at "
+                f"{evidence.at(when_ns)}"
+            )
+    return None
+
+
+def _rule(evidence: Evidence) -> str | None:
+    broken = f"a server broke a rule of Raft, {evidence.rule} ({evidence.means}): {evidence.broken}"
+    return None if evidence.rule is None else broken
+
+
+def _stores(evidence: Evidence) -> str | None:
+    held = "; ".join(f"{node}: {words}" for node, words in evidence.stores.items())
+    return f"the servers applied the same log differently: {held}" if evidence.differ else None
+
+
+_SUSPICIONS: tuple[Callable[[Evidence], str | None], ...] = (
+    *(_forgot_term, _forgot_vote, _lost_log, _power_cut, _replaced, _rule, _stores, _never_sent, _before_quorum),
+    *(partial(_both_won, applied=True), _condition_ignored, _twice, _stale_leader, _two_leaders, _another_led),
+    *(partial(_both_won, applied=False), _lacks_entry),
+)
+
+
+_MOST_PAIRS = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Explanation:
+    """The explanation of one anomaly. ``blame`` is the sentence about its cause.
+
+    The evidence consists of lists of lines. ``clients`` has the results that clients got. ``wire`` has what was
+    proposed and committed, and which messages arrived twice. ``nodes`` has what each node stores, and what its disk
+    kept over a restart. ``known`` names a similar known bug.
+    """
+
+    checker: str
+    anomaly: str
+    blame: str
+    clients: tuple[str, ...]
+    wire: tuple[str, ...]
+    nodes: tuple[str, ...]
+    known: str = ""
+
+    def to_json(self) -> dict[str, Any]:
+        """Return plain values."""
+        return asdict(self)
+
+
+def explain(evidence: Evidence, config: Mapping[str, Any] | None = None) -> Explanation:
+    """Return the explanation of an anomaly. Pure. ``config`` is the run's configuration."""
+    wire = [line for one in evidence.operations for line in _wire_lines(evidence, one)]
+    if evidence.rule is not None:
+        wire.append(f"{evidence.rule}: {evidence.broken}")
+        wire += [f"{one.sentence} at {evidence.at(one.time_ns)} [packet {one.packet}]" for one in evidence.messages]
+    wire += evidence.copies
+    wire += [one.sentence(evidence.zero_ns) for one in evidence.together[:_MOST_PAIRS]]
+    nodes = [f"{node} holds {words}" for node, words in evidence.stores.items()]
+    nodes += [_restart_line(evidence, one) for one in evidence.restarts]
+    decoded = evidence.read or evidence.wire
+    return Explanation(
+        checker=evidence.checker,
+        anomaly=evidence.sentence,
+        blame=blame(evidence),
+        clients=tuple(_client_line(evidence, one.operation) for one in evidence.operations)
+        or ("the anomaly names no operation of a client",),
+        wire=tuple(wire) or ("nothing about these operations" if decoded else "no Raft message was decoded",),
+        nodes=tuple(nodes) or ("they were not asked, and none was restarted",),
+        known=looks_like(evidence, config or {}),
+    )
+
+
+def _client_line(evidence: Evidence, one: Operation) -> str:
+    value = repr(one.value)
+    shown = value if len(value) <= 60 else f"{value[:57]}…"
+    ended = one.outcome.value + (f" at {evidence.at(one.return_ns)}" if one.return_ns else "")
+    text = f"process {one.process} {one.f} {one.key} {shown} through {one.node}"
+    return f"{text}: called at {evidence.at(one.call_ns)}, {ended}"
+
+
+def _wire_lines(evidence: Evidence, one: Witnessed) -> Iterator[str]:
+    what = f"{one.operation.f} {one.operation.value!r}"
+    if one.operation.f == "read":
+        if one.served_without_quorum_ns is not None:
+            since = evidence.at(one.served_without_quorum_ns)
+            yield f"{one.leader}, which served the read, led an older term and heard from no quorum since {since}"
+        return
+    for entry in one.entries:
+        had = "no quorum had it" if entry.quorum_known else "whether a quorum had it is unknown"
+        if entry.quorum_ns:
+            had = f"a quorum had it at {evidence.at(entry.quorum_ns)}"
+        sent = f"sent by {entry.leader} at {evidence.at(entry.proposed_ns)} [packet {entry.packet}]"
+        yield f"{what}: entry {entry.named()} of term {entry.term}, {sent}, {had}"
+    if not one.entries and evidence.wire:
+        yield f"{what}: no entry found"
+
+
+def _restart_line(evidence: Evidence, one: NodeRestart) -> str:
+    words = [f"{one.node} ended at {evidence.at(one.down_ns)}, started at {evidence.at(one.up_ns)}"]
+    if one.log_before is not None and one.log_after is not None:
+        words.append(f"log up to {one.log_before} before, {one.log_after} after")
+    if one.term_before is not None and one.term_after is not None:
+        words.append(f"term {one.term_before} before, {one.term_after} after")
+    return "; ".join([*words, f"its disk lost {one.lost}"] if one.lost else words)
+
+
+def explain_results(
+    folder: Path, results: Sequence[Result], history: History, stores: Mapping[str, str], zero_ns: int
+) -> list[Explanation]:
+    """Return an explanation for each *invalid* result, from the messages, events and configuration in ``folder``.
+
+    If the evidence cannot be read, the explanation says why, because a verdict must not depend on it.
+    """
+    wrong = [one for one in results if one.valid is Valid.NO]
+    if not wrong:
+        return []
+    events = list(json_lines(folder / "events.jsonl"))
+    config = json_object(folder / "config.json").get("config")
+    found = []
+    with _wire(folder) as wire:
+        for result in wrong:
+            try:
+                together, ruled = led_together(wire, events), _ruled(json_object(folder / "monitor.json"))
+                evidence = collect(result, history, wire, events, stores, zero_ns, together, ruled)
+                found.append(explain(evidence, config if isinstance(config, dict) else {}))
+            except Exception as error:
+                why = f"cause unknown: the evidence could not be read ({type(error).__name__}: {error})"
+                found.append(Explanation(result.checker, result.sentence, why, (), (), ()))
+    return found
+
+
+def leaders_together(folder: Path) -> list[LedTogether]:
+    """Return the pairs of nodes that were leaders at the same time in this run. Empty if that is unknown."""
+    with contextlib.suppress(sqlite3.Error), _wire(folder) as wire:
+        return led_together(wire, json_lines(folder / "events.jsonl"))
+    return []
+
+
+def tampered(folder: Path) -> list[str]:
+    """Return descriptions of the messages that rules copied or forged in this run."""
+    with contextlib.suppress(sqlite3.Error), _wire(folder) as wire:
+        return list(copies(wire, ()))
+    return []
+
+
+def _ruled(counters: Mapping[str, Any]) -> Iterator[str]:
+    for name, counts in (counters.get("rules") or {}).items():
+        if counts.get("hits") and not name.startswith(RULES_OF_FAULTS):
+            yield f"rule {name} acted on {counts['hits']:,} packets"
+
+
+@contextlib.contextmanager
+def _wire(folder: Path) -> Iterator[sqlite3.Connection | None]:
+    """Open the run's messages. An unreadable database is no evidence; the checkers report it."""
+    with contextlib.ExitStack() as stack:
+        wire = None
+        if (folder / "messages.sqlite").exists():
+            with contextlib.suppress(InputError, sqlite3.Error):
+                wire = stack.enter_context(contextlib.closing(open_store(folder / "messages.sqlite")))
+        yield wire

@@ -1,0 +1,131 @@
+"""Recognises known bugs by their symptoms, with a table that is compared with each anomaly of a run.
+
+A row describes released versions of one system, and what checkers find if the bug appears. ``raftmon reproduce BUG``
+reproduces the bug separately (``adapters/*/bugs``). A test compares the rows with these scenarios.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from raftmon.driver.analysis.diagnosis.evidence import Evidence
+from raftmon.setup.binaries.servers import spec_of
+
+_CLIENTS = ("register", "set-full", "queue", "list-append", "rw-register")
+"""Checkers of what clients saw. Each of them can detect a lost write."""
+_LOGS = ("kafka", *_CLIENTS)
+_Version = tuple[int, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Signature:
+    """The symptoms of a known bug.
+
+    ``versions`` are ranges from the first affected to the first fixed one. An empty end is open. ``checkers`` find the
+    bug, and ``anomalies`` are words of their message, or the violated rule of Raft (empty: any). ``after`` is an event
+    that must have happened: the "restart" or "power cut" of a node, or a "crash", which is a restart or a change of the
+    leader. ``mended`` describes the fix if there is no fixed version.
+    """
+
+    bug: str
+    system: str
+    versions: tuple[tuple[str, str], ...]
+    checkers: tuple[str, ...]
+    anomalies: tuple[str, ...] = ()
+    after: str = ""
+    mended: str = ""
+
+    def covers(self, version: str) -> bool:
+        """Whether a released version is affected."""
+        asked = _numbers(version)
+        return any(_numbers(first) <= asked and (not end or asked < _numbers(end)) for first, end in self.versions)
+
+
+_WIRE = ("invariants",)
+IGNORED_CONDITION = "an ignored condition"
+"""An anomaly that the messages show, whatever the checker's message is (``Evidence.ignored``)."""
+SIGNATURES = (
+    Signature("etcd-21399", "etcd", (("3.4", "3.4.42"), ("3.5", "3.5.28")), _WIRE, ("read_index",)),
+    Signature("etcd-copied-read", "etcd", (("3.4.42", "3.5"), ("3.5.28", "3.7")), _WIRE, ("read_index",)),
+    Signature("etcd-14370", "etcd", (("3.5", "3.5.5"),), _CLIENTS, after="power cut"),
+    Signature("etcd-13766", "etcd", (("3.5", "3.5.3"),), ("stores-agree",), after="restart"),
+    Signature("etcd-14685", "etcd", (("3.5", "3.5.6"),), ("stores-agree",), after="restart"),
+    Signature("etcd-17780", "etcd", (("3.4", "3.4.32"), ("3.5", "3.5.14")), ("stores-agree",), after="restart"),
+    Signature("etcd-lock", "etcd", (("3", ""),), ("lock",), ("overlap",), mended="use the lock's token in each write"),
+    Signature("nats-figure8", "nats", (("2.2", "2.12.6"),), _WIRE, ("commit_own_term",)),
+    Signature(
+        "nats-two-votes", "nats", (("2.2", "2.10.23"),), _WIRE, ("one_vote", "election_safety"), after="power cut",
+    ),
+    Signature("nats-late-heartbeat", "nats", (("2.9.25", ""),), _WIRE, ("leader_completeness",)),
+    Signature(
+        "nats-lazy-fsync", "nats", (("2.2", ""),), _CLIENTS, after="power cut",
+        mended="configure sync_interval: always",
+    ),
+    Signature("nats-cas", "nats", (("2.2", "2.9.21"),), ("register",), ("both replaced", IGNORED_CONDITION)),
+    Signature("pysyncobj-figure8", "pysyncobj", (("0.3", "0.3.12"),), _WIRE, ("commit_own_term",)),
+    Signature("pysyncobj-term", "pysyncobj", (("0.3", "0.3.16"),), _WIRE, ("term_remembered",)),
+    Signature("pysyncobj-vote", "pysyncobj", (("0.3", "0.3.16"),), _WIRE, ("election_safety", "one_vote")),
+    Signature("pysyncobj-journal", "pysyncobj", (("0.3", ""),), _CLIENTS, after="power cut"),
+    Signature("dqlite-386", "dqlite", (("1", ""),), _WIRE, ("election_safety",)),
+    Signature(  # while the disk is busy, Redis writes its log up to 2 s late
+        "redis-lost-writes", "redis", (("2.8", ""),), _CLIENTS, after="crash",
+        mended="no version is free of it; --system-option wait=1 has writes wait for a replica",
+    ),
+    Signature(
+        "galera-stale-read", "galera", (("10.1", ""),), ("register",), ("stale",),
+        mended="configure wsrep_sync_wait=7",
+    ),
+    Signature(
+        "kafka-late-commit", "kafka", (("4.0", ""),), ("kafka",), ("aborted-read",), mended="use Kafka's own client",
+    ),
+    Signature("kafka-last-replica", "kafka", (("4.0", "4.1"),), _LOGS, after="power cut"),
+    Signature(
+        "kafka-power-cut", "kafka", (("4.0", ""),), _LOGS, after="power cut",
+        mended="configure log.flush.interval.messages=1",
+    ),
+    Signature("zookeeper-4643", "zookeeper", (("3.8", "3.9.3"),), _CLIENTS, after="restart"),
+)  # fmt: skip
+
+
+def looks_like(evidence: Evidence, config: Mapping[str, Any]) -> str:
+    """Return a sentence with the known bugs that resemble an anomaly, or "". ``config`` is the run's configuration."""
+    system, versions = str(config.get("system") or ""), versions_of(config)
+    names = {}
+    for one in SIGNATURES:
+        same = evidence.checker in one.checkers and f"{system}-".startswith(f"{one.system}-")
+        if same and _shows(one, evidence) and (not versions or any(map(one.covers, versions))):
+            fixed = " and ".join(end for _, end in one.versions if end)
+            names[one.bug] = one.mended or (f"fixed in {fixed}" if fixed else "no fixed version is known")
+    if not names:
+        return ""
+    doubt = "" if versions else "; this server's version is not known"
+    listed = " or ".join(f"{bug} ({fix})" for bug, fix in names.items())
+    return f"looks like {listed}{doubt}: raftmon reproduce {next(iter(names))} shows it alone"
+
+
+def _shows(one: Signature, evidence: Evidence) -> bool:
+    seen = f"{evidence.sentence}, {IGNORED_CONDITION}" if evidence.ignored else evidence.sentence
+    found = {evidence.rule} if evidence.rule else seen
+    if one.anomalies and not any(anomaly in found for anomaly in one.anomalies):
+        return False
+    lost = any(restart.lost for restart in evidence.restarts)
+    failover = bool(evidence.successions or evidence.together)
+    restarted = bool(evidence.restarts)
+    return {"": True, "restart": restarted, "power cut": lost, "crash": restarted or failover}[one.after]
+
+
+def versions_of(config: Mapping[str, Any]) -> list[str]:
+    """Return the released versions of a run's servers, as far as their paths contain them."""
+    named = [config.get("server"), *(config.get("servers") or {}).values()]
+    specs = [spec_of(str(path)) for path in named if path]
+    return [version for spec in specs if (version := spec.partition("@")[2]) and re.match(r"\d", version)]
+
+
+def _numbers(version: str) -> _Version:
+    """Return ``3.5.16`` as numbers. Text after the numbers, such as the rest of a path (``/etcd``), is ignored."""
+    found = re.match(r"\d+(?:\.\d+)*", Path(version).parts[0] if version else "")
+    return tuple(int(part) for part in found[0].split(".")) if found else ()

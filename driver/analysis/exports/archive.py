@@ -1,0 +1,89 @@
+"""Packs a run into one zip file, which ``raftmon check`` and any browser can open.
+
+Node data and live files are left out.
+"""
+
+from __future__ import annotations
+
+import shutil
+import zipfile
+import zlib
+from pathlib import Path
+
+from raftmon.driver.storage.atomic_write import written_whole
+from raftmon.driver.storage.run_folder import CONFIG, LIVE, RunFolder
+from raftmon.setup.errors import InputError
+
+_MOST_BYTES = 20 * 1024**3
+_MOST_FILES = 100_000
+# zipfile raises these if a file is encrypted, damaged, or of an unknown method or version.
+_UNREADABLE = (zipfile.BadZipFile, zlib.error, OSError, RuntimeError, ValueError, EOFError)
+
+
+def pack(folder: RunFolder, target: Path) -> tuple[int, int]:
+    """Write ``target``, and return (number of files, size of the zip file in bytes).
+
+    Raises InputError if ``folder`` is not a run folder, or if ``target`` exists or cannot be written.
+    """
+    if not (folder.path / CONFIG).is_file():
+        raise InputError(f"{folder.path} is not a run folder: {CONFIG} is missing")
+    if target.exists():
+        raise InputError(f"{target} exists: name another file")
+    files = 0
+    try:
+        with (
+            written_whole(target) as partial,
+            zipfile.ZipFile(partial, "w", zipfile.ZIP_DEFLATED, compresslevel=5) as archive,
+        ):
+            for path in sorted(folder.path.rglob("*")):
+                inside = path.relative_to(folder.path)
+                data = inside.parts[0] == "nodes" and inside.suffix != ".log"  # large, and no analysis reads it
+                if path.is_symlink() or not path.is_file() or path.name == LIVE or data:
+                    continue
+                archive.write(path, f"{folder.title}/{inside}")
+                files += 1
+    except OSError as error:
+        raise InputError(f"{target} cannot be written ({error.strerror}): name another place") from error
+    return files, target.stat().st_size
+
+
+def is_packed_run(source: Path) -> bool:
+    """Whether a file is a zip file with a run folder. Other zip files may contain a history."""
+    if not source.is_file() or not zipfile.is_zipfile(source):
+        return False
+    try:
+        with zipfile.ZipFile(source) as archive:
+            return any(Path(name).parts[2:] == (CONFIG,) for name in archive.namelist())
+    except _UNREADABLE:
+        return False
+
+
+def unpack(source: Path, into: Path) -> RunFolder:
+    """Unpack a zip file of ``pack`` into ``into``, which must be empty or new, and return the run's folder.
+
+    Raises InputError if the file does not contain a run, is damaged or too large, or would write outside of the folder.
+    """
+    try:
+        with zipfile.ZipFile(source) as archive:
+            members = [one for one in archive.infolist() if not one.is_dir()]
+            _check(source, members)
+            folder = into.joinpath(*Path(members[0].filename).parts[:2])
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            for member in members:
+                target = into.joinpath(*Path(member.filename).parts)
+                target.parent.mkdir(parents=True, exist_ok=True)
+                with archive.open(member) as content, target.open("wb") as file:
+                    shutil.copyfileobj(content, file)  # no more than the size that was checked
+    except _UNREADABLE as error:
+        raise InputError(f"{source} is no zip of a run, or damaged: {error}") from error
+    return RunFolder(folder)
+
+
+def _check(source: Path, members: list[zipfile.ZipInfo]) -> None:
+    parts = [Path(member.filename).parts for member in members]
+    if len({one[:2] for one in parts}) != 1 or not any(one[2:] == (CONFIG,) for one in parts):
+        raise InputError(f"{source} is no zip of a run: raftmon export RUN --zip makes one")
+    if any(len(one) < 3 or ".." in one or one[0].startswith("/") for one in parts):
+        raise InputError(f"{source} would write outside its folder: it was not made by raftmon")
+    if len(members) > _MOST_FILES or sum(member.file_size for member in members) > _MOST_BYTES:
+        raise InputError(f"{source} is larger than any run of raftmon ({_MOST_BYTES // 1024**3} GiB at most)")

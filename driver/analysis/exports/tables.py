@@ -1,0 +1,260 @@
+"""Reads a run as tables of operations, messages and events, with seconds from the first operation.
+
+The rows are plain values, CSV or Parquet files, or pandas data frames for notebooks (``raftmon.load(run)``).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import csv
+import itertools
+import sqlite3
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from raftmon.driver.checkers.availability.rule_windows import by_one_clock
+from raftmon.driver.histories.history import NEVER, OUTCOMES
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.storage.atomic_write import written_whole
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, find_run, json_objects
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.setup.errors import InputError, RaftmonError
+
+OPERATION_COLUMNS = ("at_s", "latency_ms", "process", "node", "host", "f", "key", "value", "outcome", "error")
+MESSAGE_COLUMNS = (
+    "at_s", "kind", "source", "target", "term", "log_term", "log_index", "commit_index", "entries", "first_index",
+    "last_index", "reject", "grp", "verdict", "delivered", "last_packet", "size",
+)  # fmt: skip
+EVENT_COLUMNS = ("at_s", "component", "event", "node", "sentence", "fields")
+TABLES = {"operations": OPERATION_COLUMNS, "messages": MESSAGE_COLUMNS, "events": EVENT_COLUMNS}
+"""Every table with its columns.
+
+``at_s`` is in seconds (negative before the first operation). ``latency_ms`` is null if an operation never ended.
+``value`` and ``key`` are JSON unless they are text. ``fields`` is a JSON object.
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class RunRows:
+    """The rows of one run. Raises InputError if the folder's config.json is missing or unreadable."""
+
+    folder: RunFolder
+
+    def __post_init__(self) -> None:
+        if not self.folder.read(CONFIG):
+            raise InputError(f"{self.folder.path} has no {CONFIG} that can be read: name a run's folder")
+
+    @property
+    def wall_ns(self) -> int:
+        """Second 0 as Unix time, in ns, or on CLOCK_MONOTONIC if the run did not record its wall time."""
+        config = self.folder.read(CONFIG)
+        wall, monotonic = config.get("wall_ns"), config.get("monotonic_ns")
+        if not isinstance(wall, int) or not isinstance(monotonic, int):
+            return self.folder.zero_ns()
+        return wall - monotonic + self.folder.zero_ns()
+
+    def operations(self) -> Iterator[tuple[Any, ...]]:
+        """Yield rows of ``OPERATION_COLUMNS`` in the order of their calls, none if there is no history."""
+        if not self.folder.history.exists():
+            return
+        columns, began_ns = read_history(self.folder.path).columns, self.folder.zero_ns()
+        for row in range(len(columns)):
+            call_ns, return_ns = int(columns.call_ns[row]), int(columns.return_ns[row])
+            node, host = columns.places[int(columns.place[row])]
+            yield (
+                (call_ns - began_ns) / 1e9,
+                None if return_ns == NEVER else (return_ns - call_ns) / 1e6,
+                int(columns.process[row]),
+                node,
+                host,
+                columns.f_names[int(columns.f[row])],
+                text_of(columns.keys.objects[int(columns.key[row])]),
+                text_of(columns.value[row]),
+                OUTCOMES[int(columns.outcome[row])].value,
+                text_of(columns.rare.get(row, {}).get("error")),
+            )
+
+    def messages(self) -> Iterator[tuple[Any, ...]]:
+        """Yield rows of ``MESSAGE_COLUMNS`` in recorded order. Raises RaftmonError if the database cannot be read."""
+        path = self.folder.path / "messages.sqlite"
+        if not path.exists():
+            return
+        try:
+            with contextlib.closing(open_store(path)) as record:
+                began_ns = self.folder.zero_ns()
+                query = f"SELECT time_ns, {', '.join(MESSAGE_COLUMNS[1:])} FROM messages ORDER BY id"
+                for time_ns, *rest in record.execute(query):
+                    yield ((time_ns - began_ns) / 1e9, *rest)
+        except sqlite3.Error as error:
+            raise RaftmonError(f"{path} cannot be read: {error}") from error
+
+    def events(self) -> Iterator[tuple[Any, ...]]:
+        """Yield rows of ``EVENT_COLUMNS`` from events.jsonl. Lines that are incomplete or have no time are left out."""
+        began_ns = self.folder.zero_ns()
+        if not self.folder.events.exists():
+            return
+        for found in json_objects(self.folder.events.read_bytes().splitlines()):
+            if not isinstance(found.get("time_ns"), int):
+                continue
+            at_s = (found.pop("time_ns") - began_ns) / 1e9
+            known = [text_of(found.pop(name, None)) for name in EVENT_COLUMNS[1:5]]
+            yield (at_s, *known, orjson.dumps(found).decode())
+
+    def table(self, name: str) -> Iterator[tuple[Any, ...]]:
+        """Return the rows of one of ``TABLES``."""
+        found: Iterator[tuple[Any, ...]] = getattr(self, name)()
+        return found
+
+    def records(self, name: str) -> Iterator[dict[str, Any]]:
+        """Yield the same rows as dicts."""
+        for row in self.table(name):
+            yield dict(zip(TABLES[name], row, strict=True))
+
+    def faults(self) -> Iterator[tuple[int, dict[str, Any], int]]:
+        """Yield (number from 1, row of results.json, end in ns) for each started fault. The run's end ends all."""
+        results = by_one_clock(self.folder.read(RESULTS))
+        for number, fault in enumerate(results.get("faults") or [], 1):
+            if isinstance(fault, dict) and isinstance(fault.get("start_ns"), int):
+                yield number, fault, fault.get("stop_ns") or results.get("ended_ns") or fault["start_ns"]
+
+
+def text_of(value: Any) -> str | None:
+    """Return texts and None unchanged, and anything else as JSON."""
+    if value is None or isinstance(value, str):
+        return value
+    return orjson.dumps(value, default=str, option=orjson.OPT_NON_STR_KEYS).decode()
+
+
+_BATCH = 50_000
+_FORMULA = ("=", "+", "-", "@", "\t", "\r")
+"""Spreadsheets calculate texts that begin like this (OWASP, "CSV Injection")."""
+
+
+def write_tables(rows: RunRows, folder: Path, form: str, *, quote_formulas: bool = False) -> dict[Path, int]:
+    """Write a file for each of ``TABLES``: ``csv`` (RFC 4180) or ``parquet``. Return the number of rows of each.
+
+    With ``quote_formulas``, texts that a spreadsheet would calculate get an apostrophe in front. Raises InputError if a
+    file exists, if ``folder`` cannot be created or pyarrow is missing, and OSError if a file cannot be written.
+    """
+    written = {}
+    for name, columns in TABLES.items():
+        path = _target(folder, f"{name}.{form}")
+        with written_whole(path) as partial:
+            if form == "parquet":
+                written[path] = _write_parquet(partial, columns, rows.table(name))
+                continue
+            with partial.open("w", newline="", encoding="utf-8", errors="backslashreplace") as file:
+                writer, written[path] = csv.writer(file), 0
+                writer.writerow(columns)
+                for row in rows.table(name):
+                    writer.writerow(map(_quoted, row) if quote_formulas else row)
+                    written[path] += 1
+    return written
+
+
+def _quoted(cell: Any) -> Any:
+    return f"'{cell}" if isinstance(cell, str) and cell.startswith(_FORMULA) else cell
+
+
+_FLOATS = ("at_s", "latency_ms")
+_INTEGERS = (
+    "process", "term", "log_term", "log_index", "commit_index", "entries", "first_index", "last_index", "last_packet",
+    "reject", "delivered", "size",
+)  # fmt: skip
+
+
+def _write_parquet(path: Path, columns: Sequence[str], table: Iterator[tuple[Any, ...]]) -> int:
+    try:
+        import pyarrow
+        import pyarrow.parquet
+    except ImportError as error:
+        raise InputError("--parquet needs pyarrow: pip install 'raftmon[parquet]'") from error
+    types = dict.fromkeys(_FLOATS, pyarrow.float64()) | dict.fromkeys(_INTEGERS, pyarrow.int64())
+    schema = pyarrow.schema([(column, types.get(column, pyarrow.string())) for column in columns])
+    count = 0
+    with pyarrow.parquet.ParquetWriter(path, schema) as writer:
+        while batch := list(itertools.islice(table, _BATCH)):
+            columns_of = zip(zip(*batch, strict=True), schema, strict=True)
+            arrays = [pyarrow.array(column, type=field.type) for column, field in columns_of]
+            writer.write_table(pyarrow.Table.from_arrays(arrays, schema=schema))
+            count += len(batch)
+    return count
+
+
+def _target(folder: Path, name: str) -> Path:
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise InputError(f"the folder {folder} cannot be made ({error.strerror}): name another") from error
+    path = folder / name
+    if path.exists():
+        raise InputError(f"{path} exists: name an empty folder, or remove it")
+    return path
+
+
+@dataclass(frozen=True)
+class LoadedRun:
+    """A run. ``operations``, ``messages`` and ``events`` are data frames, which are read at the first access."""
+
+    path: Path
+
+    @property
+    def rows(self) -> RunRows:
+        """The run's rows as plain values."""
+        return RunRows(RunFolder(self.path))
+
+    @property
+    def results(self) -> dict[str, Any]:
+        """The content of results.json."""
+        return self.rows.folder.read(RESULTS)
+
+    @property
+    def config(self) -> dict[str, Any]:
+        """The run's configuration."""
+        return self.rows.folder.config
+
+    @property
+    def verdict(self) -> str:
+        """*valid*, *invalid* or *unknown*."""
+        return str(self.results.get("valid", "unknown"))
+
+    @cached_property
+    def operations(self) -> Any:
+        """The clients' operations.
+
+        Columns: ``at_s``, ``latency_ms``, ``process``, ``node``, ``host``, ``f``, ``key``, ``value``, ``outcome``,
+        ``error``.
+        """
+        return self._frame("operations")
+
+    @cached_property
+    def messages(self) -> Any:
+        """Raft messages on the wire: ``at_s``, ``kind``, ``source``, ``target``, ``term``, …"""
+        return self._frame("messages")
+
+    @cached_property
+    def events(self) -> Any:
+        """The run's events: ``at_s``, ``component``, ``event``, ``sentence``, …"""
+        return self._frame("events")
+
+    def _frame(self, name: str) -> Any:
+        try:
+            import pandas
+        except ImportError as error:
+            raise InputError("data frames need pandas: pip install 'raftmon[notebook]'") from error
+        return pandas.DataFrame(list(self.rows.table(name)), columns=list(TABLES[name]))
+
+
+def load(run: str | Path | None = None, store: str | Path = "store") -> LoadedRun:
+    """Return a run, selected by its folder or a part of its name. The default is the newest one in ``store``.
+
+    Raises InputError if there is none.
+    """
+    found = LoadedRun(find_run(None if run is None else str(run), Path(store)).path)
+    found.rows  # noqa: B018  # raises InputError now if this is not a run folder
+    return found

@@ -1,0 +1,239 @@
+"""Exports a run as a trace: for Perfetto and chrome://tracing, as OpenTelemetry spans, or for Jaeger's UI.
+
+- Perfetto (ui.perfetto.dev) reads the Trace Event Format ("Trace Event Format", Chromium project), JSON. There is a
+  track for each client process with its operations, for each node with its messages, and for each fault. A message is a
+  flow (an arrow) from a slice on its sender's track to one on its receiver's. Times are in microseconds from the
+  clients' first operation.
+- OTLP 1.x (for the collector) is opentelemetry-proto ``trace/v1/trace.proto``, in its JSON encoding. Each run is one
+  trace. The run is the root span, and each fault and operation a child. Ids are digests, so the same run always gives
+  the same file. Jaeger's UI opens the same spans in its own JSON.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from raftmon.driver.analysis.exports.tables import RunRows
+from raftmon.driver.storage.atomic_write import written_whole
+from raftmon.driver.storage.run_folder import RESULTS
+
+CLIENTS, NODES, FAULTS = 1, 2, 3
+_NAMES = {CLIENTS: "clients", NODES: "nodes", FAULTS: "faults"}
+_FLIGHT_US = 100.0  # the monitor sees a message once, halfway between the nodes
+_SLICE_US = 60.0
+
+
+def write_perfetto(rows: RunRows, target: Path, most_messages: int) -> tuple[int, int]:
+    """Write a trace for Perfetto. Return (events written, messages left out because of ``most_messages``)."""
+    count = 0
+    left_out = [0]
+    with written_whole(target) as partial, partial.open("wb") as file:
+        file.write(b'{"displayTimeUnit": "ms", "traceEvents": [\n')
+        for count, event in enumerate(trace_events(rows, most_messages, left_out), 1):
+            file.write((b"" if count == 1 else b",\n") + orjson.dumps(event))
+        file.write(b"\n]}\n")
+    return count, left_out[0]
+
+
+def trace_events(rows: RunRows, most_messages: int, left_out: list[int]) -> Iterator[dict[str, Any]]:
+    """Yield every event of the trace. ``left_out[0]`` counts the messages beyond the limit."""
+    for pid, name in _NAMES.items():
+        yield {"ph": "M", "pid": pid, "tid": 0, "name": "process_name", "args": {"name": name}}
+        yield {"ph": "M", "pid": pid, "tid": 0, "name": "process_sort_index", "args": {"sort_index": pid}}
+    yield from _operations(rows)
+    yield from _messages(rows, most_messages, left_out)
+    yield from _faults(rows)
+
+
+def _thread(pid: int, tid: int, name: str) -> dict[str, Any]:
+    return {"ph": "M", "pid": pid, "tid": tid, "name": "thread_name", "args": {"name": name}}
+
+
+def _operations(rows: RunRows) -> Iterator[dict[str, Any]]:
+    seen: set[int] = set()
+    for one in rows.records("operations"):
+        process = one["process"]
+        if process not in seen:
+            seen.add(process)
+            yield _thread(CLIENTS, process, f"process {process}")
+        yield {
+            "ph": "X",
+            "pid": CLIENTS,
+            "tid": process,
+            "cat": f"operation,{one['outcome']}",
+            "name": f"{one['f']} {one['key'] or ''} {'' if one['outcome'] == 'ok' else one['outcome']}".strip(),
+            "ts": round(one["at_s"] * 1e6, 3),
+            "dur": round((one["latency_ms"] or 0.0) * 1e3, 3),
+            "args": {name: one[name] for name in ("value", "outcome", "node", "error") if one[name] is not None},
+        }
+
+
+def _messages(rows: RunRows, most: int, left_out: list[int]) -> Iterator[dict[str, Any]]:
+    slices: list[dict[str, Any]] = []
+    nodes: dict[str, int] = {}
+    for number, one in enumerate(rows.records("messages"), 1):
+        if number > most:
+            left_out[0] += 1
+            continue
+        ends = [one["source"] or "?", one["target"] or "?"]
+        for end in ends:
+            if end not in nodes:
+                nodes[end] = len(nodes) + 1
+                yield _thread(NODES, nodes[end], end)
+        arguments = {name: value for name, value in one.items() if value is not None and name != "at_s"}
+        begin_us = one["at_s"] * 1e6 - _FLIGHT_US / 2
+        common = {"pid": NODES, "cat": "message", "name": one["kind"]}
+        lost = one["delivered"] == 0
+        for end, at_us, flow in ((ends[0], begin_us, "s"), (ends[1], begin_us + _FLIGHT_US, "f")):
+            if flow == "f" and lost:
+                continue  # the message was dropped, so no arrow arrives
+            where = {**common, "tid": nodes[end], "ts": round(at_us, 3)}
+            slices.append({**where, "ph": "X", "args": arguments})
+            if not lost:
+                yield {**where, "ph": flow, "id": number, **({"bp": "e"} if flow == "f" else {})}
+    nearest: dict[int, tuple[float, float]] = {}  # track -> begin of its next slice, and of the one behind that
+    for one in sorted(slices, key=lambda one: -one["ts"]):  # each ends where the next begins: viewers draw no overlap
+        begin_us, next_us = nearest.get(one["tid"], (math.inf, math.inf))
+        if one["ts"] < begin_us:
+            begin_us, next_us = nearest[one["tid"]] = one["ts"], begin_us
+        yield {**one, "dur": round(min(_SLICE_US, next_us - begin_us), 3)}
+
+
+def _faults(rows: RunRows) -> Iterator[dict[str, Any]]:
+    began_ns = rows.folder.zero_ns()
+    for number, fault, stop_ns in rows.faults():
+        yield _thread(FAULTS, number, str(fault.get("name")))
+        yield {
+            "ph": "X",
+            "pid": FAULTS,
+            "tid": number,
+            "cat": "fault",
+            "name": str(fault.get("did") or fault.get("name")),
+            "ts": (fault["start_ns"] - began_ns) / 1e3,
+            "dur": max(0, stop_ns - fault["start_ns"]) / 1e3,
+            "args": {"nodes": fault.get("nodes"), "links": fault.get("links"), "receipt": fault.get("receipt")},
+        }
+
+
+_CLIENT, _INTERNAL = 3, 1
+_OK, _ERROR, _UNSET = 1, 2, 0
+_STATUS = {"ok": _OK, "fail": _UNSET, "info": _ERROR}
+
+
+def write_spans(value: dict[str, Any], target: Path) -> int:
+    """Write what ``otlp`` or ``jaeger`` returned as JSON, and return the number of spans."""
+    with written_whole(target) as partial:
+        partial.write_bytes(orjson.dumps(value))
+    (found,) = value["data"] if "data" in value else value["resourceSpans"][0]["scopeSpans"]
+    return len(found["spans"])
+
+
+def jaeger(rows: RunRows) -> dict[str, Any]:
+    """Return the spans of ``otlp`` in the format that Jaeger's UI opens (*Search*, *Upload*), with times in µs.
+
+    Format: jaeger ``model/json/model.go``.
+    """
+    resource = otlp(rows)["resourceSpans"][0]
+    spans = resource["scopeSpans"][0]["spans"]
+    tags = _tags(resource["resource"]["attributes"])
+    service = next(tag["value"] for tag in tags if tag["key"] == "service.name")
+    listed = []
+    for span in spans:
+        parent = {"refType": "CHILD_OF", "traceID": span["traceId"], "spanID": span["parentSpanId"]}
+        start_ns, stop_ns = int(span["startTimeUnixNano"]), int(span["endTimeUnixNano"])
+        failed = span.get("status", {}).get("code") == _ERROR
+        listed.append(
+            {
+                "traceID": span["traceId"],
+                "spanID": span["spanId"],
+                "operationName": span["name"],
+                "references": [parent] if span["parentSpanId"] else [],
+                "startTime": start_ns // 1000,
+                "duration": max(stop_ns - start_ns, 0) // 1000,
+                "tags": _tags(span["attributes"]) + [{"key": "error", "type": "bool", "value": True}] * failed,
+                "logs": [],
+                "processID": "p1",
+            }
+        )
+    processes = {"p1": {"serviceName": service, "tags": tags}}
+    return {"data": [{"traceID": spans[0]["traceId"], "spans": listed, "processes": processes}]}
+
+
+def _tags(attributes: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    found = []
+    for one in attributes:
+        number = one["value"].get("intValue")
+        kind, value = ("string", one["value"].get("stringValue")) if number is None else ("int64", int(number))
+        found.append({"key": one["key"], "type": kind, "value": value})
+    return found
+
+
+def otlp(rows: RunRows) -> dict[str, Any]:
+    """Return the run as an ExportTraceServiceRequest, in its JSON encoding."""
+    config = rows.folder.config
+    resource = {
+        "service.name": f"raftmon {config.get('system', '')}".strip(),
+        "raftmon.run": str(rows.folder.path),
+        "raftmon.verdict": str(rows.folder.read(RESULTS).get("valid", "unknown")),
+    }
+    return {
+        "resourceSpans": [
+            {
+                "resource": {"attributes": _attributes(resource)},
+                "scopeSpans": [{"scope": {"name": "raftmon"}, "spans": list(_spans(rows))}],
+            }
+        ]
+    }
+
+
+def _spans(rows: RunRows) -> Iterator[dict[str, Any]]:
+    trace = hashlib.sha256(str(rows.folder.path.name).encode()).hexdigest()[:32]
+    root = _id(trace, "run")
+    wall_ns, began_ns = rows.wall_ns, rows.folder.zero_ns()
+    ended_ns = rows.folder.read(RESULTS).get("ended_ns") or began_ns
+    yield _span(trace, root, "", "run", _INTERNAL, wall_ns, wall_ns + ended_ns - began_ns, {})
+    for number, fault, until_ns in rows.faults():
+        start_ns, stop_ns = wall_ns + fault["start_ns"] - began_ns, wall_ns + until_ns - began_ns
+        name, attributes = f"fault {fault.get('name')}", {"did": fault.get("did")}
+        yield _span(trace, _id(trace, f"f{number - 1}"), root, name, _INTERNAL, start_ns, stop_ns, attributes)
+    for number, one in enumerate(rows.records("operations")):
+        start_ns = wall_ns + round(one["at_s"] * 1e9)
+        latency_ms = one["latency_ms"]
+        stop_ns = (
+            max(start_ns, wall_ns + ended_ns - began_ns) if latency_ms is None else start_ns + round(latency_ms * 1e6)
+        )
+        attributes = {f"raftmon.{name}": one[name] for name in ("process", "node", "key", "value", "outcome", "error")}
+        made = _span(trace, _id(trace, f"o{number}"), root, one["f"], _CLIENT, start_ns, stop_ns, attributes)
+        yield {**made, "status": {"code": _STATUS.get(one["outcome"], _UNSET)}}
+
+
+def _id(trace: str, what: str) -> str:
+    return hashlib.sha256(f"{trace}/{what}".encode()).hexdigest()[:16]
+
+
+def _span(
+    trace: str, ident: str, parent: str, name: str, kind: int, start_ns: int, stop_ns: int, attributes: dict[str, Any]
+) -> dict[str, Any]:
+    return {
+        "traceId": trace,
+        "spanId": ident,
+        "parentSpanId": parent,
+        "name": name,
+        "kind": kind,
+        "startTimeUnixNano": str(start_ns),
+        "endTimeUnixNano": str(stop_ns),
+        "attributes": _attributes({key: value for key, value in attributes.items() if value is not None}),
+    }
+
+
+def _attributes(values: dict[str, Any]) -> list[dict[str, Any]]:
+    return [
+        {"key": key, "value": {"intValue": str(value)} if isinstance(value, int) else {"stringValue": str(value)}}
+        for key, value in values.items()
+    ]

@@ -1,0 +1,350 @@
+"""Draws a picture for each kind of check: cycles of transactions, locks, leases, sets and watches.
+
+The pictures are SVG, made from a history and a checker's result. ``picture`` selects one.
+"""
+
+from __future__ import annotations
+
+import html
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from textwrap import wrap
+from typing import Any
+
+from raftmon.driver.analysis.report.pictures.frame import Frame, frame_of, label
+from raftmon.driver.checkers.findings import Findings
+from raftmon.driver.checkers.lock import holds_of
+from raftmon.driver.histories.history import History, freeze
+from raftmon.driver.histories.operation import Operation, Outcome
+
+_Examples = Sequence[Mapping[str, Any]]
+"""The findings of a checker."""
+
+
+def _who(operation: Operation) -> str:
+    return f"process {operation.process}" + (f" at {operation.node}" if operation.node else "")
+
+
+def _indexes(examples: _Examples) -> set[Any]:
+    """Return the indexes of the operations that findings concern."""
+    return {index for example in examples for index in example.get("operations") or ()}
+
+
+_MOST_PICTURES, _MOST_TRANSACTIONS = 4, 12
+_LEFT, _RIGHT, _HIGH, _STEP = 270, 730, 54, 84  # of the boxes, which are below each other
+_LINES, _LETTERS = 2, 72
+_WORDS = {
+    "ww": "ww: overwrote it", "wr": "wr: read it", "rw": "rw: did not see it", "process": "same process, later",
+    "realtime": "real time: called after the return",
+}  # fmt: skip
+
+
+def _cycles(examples: _Examples) -> str:
+    """Return a graph for each of the first anomalies that are cycles, one per name of an anomaly."""
+    drawn: dict[str, str] = {}
+    for example in examples:
+        graph, name = example.get("cycle"), str(example.get("name"))
+        if isinstance(graph, Mapping) and name not in drawn and len(drawn) < _MOST_PICTURES:
+            drawn[name] = _cycle(name, graph, [str(step) for step in example.get("steps") or ()])
+    return "".join(drawn.values())
+
+
+def _cycle(name: str, graph: Mapping[str, Any], steps: Sequence[str]) -> str:
+    transactions = [(str(who), str(what)) for who, what in graph.get("transactions") or ()][:_MOST_TRANSACTIONS]
+    edges = [edge for edge in graph.get("edges") or () if max(edge[0], edge[1]) < len(transactions)]
+    if not edges:
+        return ""
+    parts = [
+        '<defs><marker id="tip" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="9" markerHeight="9" '
+        'orient="auto-start-reverse"><path d="M0 0L8 4L0 8z" class="tip"/></marker></defs>'
+    ]
+    parts += [_edge(a, b, str(kind)) for a, b, kind in edges]
+    for place, (who, what) in enumerate(transactions):
+        top = place * _STEP + 4
+        parts.append(
+            f'<rect x="{_LEFT}" y="{top}" width="{_RIGHT - _LEFT}" height="{_HIGH}" rx="5" class="box">'
+            f"<title>{label(what, 300)}</title></rect>"
+            f'<text x="{_LEFT + 8}" y="{top + 16}" class="name who">{label(who, 30)}</text>'
+        )
+        for number, line in enumerate(wrap(what, _LETTERS, max_lines=_LINES, placeholder="…")):
+            y = top + 30 + 14 * number
+            parts.append(f'<text x="{_LEFT + 8}" y="{y}" class="name">{label(line, _LETTERS)}</text>')
+    order = [transactions[edge[0]][0] for edge in edges]
+    title = label(f"{name}: {' before '.join([*order, order[0]])}", 300)
+    listed = "".join(f"<li>{label(step, 400)}</li>" for step in steps)
+    return (
+        f'<figure class="cycle"><figcaption>{title} <span>each must come before the next, which no order allows</span>'
+        f'</figcaption><svg viewBox="0 0 1000 {len(transactions) * _STEP}" role="img" aria-label="{title}">'
+        f"{''.join(parts)}</svg><ol>{listed}</ol></figure>"
+    )
+
+
+def _edge(a: int, b: int, kind: str) -> str:
+    """Return an arrow down on the right of the boxes, or up on their left."""
+    x, way, anchor = (_RIGHT, 1, "start") if b > a else (_LEFT, -1, "end")
+    far = x + way * min(30 + 20 * abs(b - a), 90)
+    start, end = (place * _STEP + _HIGH / 2 + 4 + way * 8 * side for place, side in ((a, 1), (b, -1)))
+    known = kind if kind in _WORDS else "realtime"
+    return (
+        f'<path d="M{x} {start}C{far} {start} {far} {end} {x} {end}" class="edge {known}" marker-end="url(#tip)"/>'
+        f'<text x="{far}" y="{(start + end) / 2 + 4}" text-anchor="{anchor}" class="name on">'
+        f"{label(_WORDS.get(kind, kind))}</text>"
+    )
+
+
+_MOST_LOCKS, _MOST_HOLDS, _MOST_PROCESSES = 3, 300, 14
+_MOST_LEASES, _MOST_READS = 12, 300
+
+
+def _locks(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
+    """Return a picture for each of the first locks. Those with findings come first."""
+    locks: dict[Any, list[Operation]] = {freeze(one.get("key")): [] for one in examples}
+    for operation in operations:
+        if operation.f in ("acquire", "release", "guarded"):
+            locks.setdefault(freeze(operation.key), []).append(operation)
+    drawn = [_lock(mine, [e for e in examples if freeze(e.get("key")) == key], zero_ns) for key, mine in locks.items()]
+    shown = [one for one in drawn if one]
+    more = (
+        f'<p class="hint">{len(shown) - _MOST_LOCKS} more locks are not drawn.</p>' if len(shown) > _MOST_LOCKS else ""
+    )
+    return "".join(shown[:_MOST_LOCKS]) + more
+
+
+def _lock(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
+    holds = holds_of(operations, Findings(), expires=any(one.f == "guarded" for one in operations))
+    total = len(holds)
+    if total > _MOST_HOLDS:
+        first_ns = min((at for one in examples if isinstance(at := one.get("at_ns"), int)), default=holds[0].start_ns)
+        place = sum(hold.start_ns < first_ns for hold in holds)
+        start = max(0, min(place - _MOST_HOLDS // 2, total - _MOST_HOLDS))
+        holds = holds[start : start + _MOST_HOLDS]
+    frame = frame_of([one for hold in holds for one in hold.operations], zero_ns)
+    if frame is None:
+        return ""
+    bad, end_ns = _indexes(examples), frame.axis.end_ns
+    processes = sorted({hold.acquire.process for hold in holds})[:_MOST_PROCESSES]
+    rows = {process: frame.row(f"process {process}") for process in processes}
+    for hold in holds:
+        asked, y = hold.acquire, rows.get(hold.acquire.process)
+        if y is not None:
+            token = "" if asked.value is None else str(asked.value)
+            frame.bar(y, asked.call_ns, hold.start_ns, "asking", f"{_who(asked)} asks for the lock")
+            released = "" if hold.release is not None else ", never released"
+            title = f"{_who(asked)} holds the lock, token {token or 'none'}{released}"
+            kind = "wrong" if asked.index in bad else "held"
+            frame.bar(y, hold.start_ns, min(hold.stop_ns, end_ns), kind, title, token)
+    overlaps = [one for one in examples if one.get("name") == "overlap"]
+    for one in overlaps:
+        if one["start_ns"] < end_ns:
+            frame.band(one["start_ns"], min(one.get("stop_ns") or end_ns, end_ns), str(one.get("sentence")))
+    shown = "" if total == len(holds) else f", {len(holds)} of them drawn"
+    title = f"lock {operations[0].key if operations else ''}: {total} times held{shown}"
+    legend = "bars: certainly held; numbers: tokens; faint: asking or unreleased"
+    return frame.svg(title, legend + ", red bands: two holders" * bool(overlaps))
+
+
+def _leases(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
+    """Return a picture with a row per lease: the promised time, renewals, the revoke, and reads of its key."""
+    bad = {(example.get("operations") or [None])[-1] for example in examples}  # the contradicting one is last
+    leases = [one for one in operations if one.f == "grant" and one.outcome is Outcome.OK]
+    keys = {
+        freeze((one.extra or {}).get("lease")): freeze(one.key) for one in operations if one.f == "attach" and one.extra
+    }
+    wrong = {freeze(one.get("key")) for one in examples}
+    leases.sort(key=lambda one: freeze(one.key) not in wrong and keys.get(freeze(one.key)) not in wrong)
+    drawn = leases[:_MOST_LEASES]
+    ids = {freeze(one.key) for one in drawn} | {keys.get(freeze(one.key)) for one in drawn} - {None}
+    mine = [one for one in operations if freeze(one.key) in ids]
+    frame = frame_of(mine, zero_ns)
+    if frame is None:
+        return ""
+    for grant in drawn:
+        _lease(frame, grant, keys.get(freeze(grant.key)), mine, bad)
+    shown = "" if len(drawn) == len(leases) else f", {len(drawn)} drawn, odd ones first"
+    return frame.svg(
+        f"{len(leases)} {'lease' if len(leases) == 1 else 'leases'}{shown}",
+        "bars: the life that was promised; lines: renewals and revokes; filled: the key was there, hollow: gone, "
+        "cross: against the promise",
+    )
+
+
+def _lease(frame: Frame, grant: Operation, key: Any, operations: Sequence[Operation], bad: set[Any]) -> None:
+    y = frame.row(f"lease {grant.key}")
+    for from_ns, until_ns in _promised(grant, operations):
+        frame.bar(y, from_ns, min(until_ns, frame.axis.end_ns), "held", f"alive for {(until_ns - from_ns) / 1e9:.3f} s")
+    reads = 0
+    for one in operations:
+        name, at_ns = freeze(one.key), one.return_ns or one.call_ns
+        if one.outcome is not Outcome.OK:
+            continue
+        if name == freeze(grant.key) and one.f in ("keepalive", "revoke"):
+            gone = one.f == "keepalive" and not one.value
+            title = "keepalive answered: the lease is gone" if gone else f"{one.f} {one.value or ''}"
+            frame.mark(y, at_ns, "bad" if one.index in bad else "at", title)
+        elif key is not None and name == key and one.f == "read" and reads < _MOST_READS:
+            reads += 1
+            shape = "bad" if one.index in bad else "no" if one.value is None else "yes"
+            frame.mark(y, at_ns, shape, f"read: {'gone' if one.value is None else one.value}")
+
+
+def _promised(grant: Operation, operations: Sequence[Operation]) -> list[list[int]]:
+    """Return the periods in which the lease was promised to live, as [from, until]. They follow from the calls."""
+    found: list[list[int]] = []
+    for one in operations:
+        renews = one.f in ("grant", "keepalive") and freeze(one.key) == freeze(grant.key) and one.outcome is Outcome.OK
+        if renews and isinstance(one.value, int | float) and one.value:
+            until_ns = one.call_ns + int(one.value * 1e9)
+            if found and one.call_ns <= found[-1][1]:
+                found[-1][1] = max(found[-1][1], until_ns)
+            else:
+                found.append([one.call_ns, until_ns])
+    return found
+
+
+_MOST_ODD, _MOST_POINTS = 12, 1500
+
+
+def _sets(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
+    """Return the number of acknowledged elements and of those that reads saw, and a row for each odd element."""
+    adds = [one for one in operations if one.f == "add" and one.outcome is not Outcome.FAIL]
+    reads = [
+        (one, {freeze(value) for value in one.value})
+        for one in operations
+        if one.f == "read" and one.outcome is Outcome.OK and isinstance(one.value, list | tuple | set)
+    ]
+    frame = frame_of([*adds, *(read for read, _ in reads)], zero_ns)
+    if frame is None or not adds:
+        return ""
+    known = sorted(add.return_ns for add in adds if add.outcome is Outcome.OK and add.return_ns is not None)
+    y = frame.plot("elements", 0, max([len(known), *(len(seen) for _, seen in reads), 1]))
+    if known:
+        steps = range(0, len(known), max(1, len(known) // _MOST_POINTS))
+        frame.line(((known[n], y(n + 1)) for n in steps), "median", "acknowledged elements")
+    if len({freeze(read.key) for read, _ in reads}) == 1:  # reads of single sets cannot be compared with the sum
+        for read, seen in reads[:: max(1, len(reads) // _MOST_POINTS)]:
+            frame.mark(y(len(seen)), read.return_ns or read.call_ns, "yes", f"a read saw {len(seen):,}")
+    odd = _odd(operations, examples)
+    for add, names in odd:
+        row = frame.row(f"{add.value}: {', '.join(dict.fromkeys(names))}")
+        end_ns = add.return_ns if add.return_ns is not None else frame.axis.end_ns
+        frame.bar(row, add.call_ns, end_ns, "held", f"add of {add.value!r} by {_who(add)}")
+        later = [(read, freeze(add.value) in seen) for read, seen in reads
+                 if read.key == add.key and (read.return_ns or read.call_ns) >= add.call_ns]  # fmt: skip
+        step, before = max(1, len(later) // 100), None
+        for number, (read, sees) in enumerate(later):
+            if number % step == 0 or number + 1 == len(later) or sees != before:  # where it changes, and every k-th
+                shape = "yes" if sees else "bad" if add.return_ns and read.call_ns > add.return_ns else "no"
+                title = f"{_who(read)} {'saw it' if sees else 'did not see it'}"
+                frame.mark(row, read.return_ns or read.call_ns, shape, title)
+            before = sees
+    kinds = f": the first {len(odd)} odd elements below" if odd else ""
+    below = "; below: filled the read saw it, cross it did not" if odd else ""
+    legend = f"line: acknowledged elements; dots: how many a read saw{below}"
+    return frame.svg(f"{len(adds):,} adds and {len(reads):,} reads{kinds}", legend)
+
+
+def _odd(operations: Sequence[Operation], examples: _Examples) -> list[tuple[Operation, list[str]]]:
+    """Return the elements that findings concern, worst first, each with the findings' names."""
+    by_index = {one.index: one for one in operations}
+    order = {"lost": 0, "stale": 2, "never-read": 3}
+    found: dict[int, tuple[Operation, list[str]]] = {}
+    for example in sorted(examples, key=lambda one: order.get(str(one.get("name")), 1)):
+        for index in example.get("operations") or ():
+            add = by_index.get(index)
+            if add is not None and add.f == "add":
+                found.setdefault(index, (add, []))[1].append(str(example.get("name")))
+    return list(found.values())[:_MOST_ODD]
+
+
+_MOST_SESSIONS, _MOST_WRITES = 40, 3000
+_REVISION = re.compile(r"\brevision (\d+)")
+
+
+def _watches(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
+    """Return a picture: sessions are lines of the revisions that they delivered, writes dots, findings crosses."""
+    bad = _indexes(examples)
+    told = {one.index: found for one in operations if one.f in ("watch", "observe") and (found := list(_told(one)))}
+    sessions = sorted((one for one in operations if one.index in told), key=lambda one: one.index not in bad)
+    drawn = sessions[:_MOST_SESSIONS]
+    frame = frame_of(drawn, zero_ns)
+    if frame is None:
+        return ""
+    revisions = [revision for one in drawn for _, revision in told[one.index]]
+    first, last = min(revisions), max(revisions)
+    y = frame.plot("revision", first, last)
+    writes = [
+        (one.return_ns or one.call_ns, (one.extra or {}).get("revision"))
+        for one in operations
+        if one.f in ("write", "delete", "cas", "put", "create", "update") and one.outcome is Outcome.OK
+    ]
+    made = [(at, revision) for at, revision in writes if isinstance(revision, int) and first <= revision <= last]
+    for at, revision in made[:: max(1, len(made) // _MOST_WRITES)]:
+        place = f'x="{frame.axis.x(at) - 1.5:.1f}" y="{y(revision) - 1.5:.1f}"'
+        frame.parts.append(f'<rect {place} width="3" height="3" class="dot"/>')
+    for number, one in enumerate(drawn):
+        points = told[one.index]
+        points = [*points[:: max(1, len(points) // 200)], points[-1]]
+        kind = "wrong" if one.index in bad else ("median", "p99", "maximum")[number % 3]
+        asked = (one.extra or {}).get("start_revision")
+        title = f"watch of {_who(one)}{f' from revision {asked}' if asked else ''}"
+        frame.line(((at, y(revision)) for at, revision in points), kind, title)
+    shown = {one.index for one in drawn}
+    for example in examples:  # a cross where the first revision in the sentence meets its watch
+        named = _REVISION.findall(str(example.get("sentence")))
+        mine = [index for index in example.get("operations") or () if index in shown]
+        if mine and named:
+            facts, about = told[mine[-1]], int(named[0])
+            at_ns = next((at for at, seen in facts if seen >= about), facts[-1][0])
+            frame.mark(y(about), at_ns, "bad", f"{example.get('name')}: {example.get('sentence')}")
+    more = "" if len(drawn) == len(sessions) else f", {len(drawn)} drawn, odd ones first"
+    trouble = "; red crosses: findings, at the revision they are about" if examples else ""
+    return frame.svg(
+        f"{len(sessions)} {'watch' if len(sessions) == 1 else 'watches'}{more}",
+        f"dots: a write's revision when it was acknowledged; lines: what a watch delivered{trouble}",
+    )
+
+
+def _told(session: Operation) -> Iterator[tuple[int, int]]:
+    """Yield (time, revision) for each event. If arrivals are not recorded, they are spread over the session."""
+    responses = session.value if isinstance(session.value, list | tuple) else ()
+    end_ns = session.call_ns if session.return_ns is None else session.return_ns
+    for place, response in enumerate(responses):
+        if not isinstance(response, Mapping):
+            continue
+        arrived = response.get("time_ns")
+        if not isinstance(arrived, int):
+            arrived = session.call_ns + (end_ns - session.call_ns) * (place + 1) // (len(responses) + 1)
+        for event in response.get("events") or ():
+            revision = event.get("revision", event.get("mod")) if isinstance(event, Mapping) else None
+            if isinstance(revision, int):
+                yield arrived, revision
+
+
+MAX_OPERATIONS = 200_000  # of a longer history, the operations are not drawn
+_DRAWN: Mapping[str, Callable[[Sequence[Operation], _Examples, int | None], str]] = {
+    "set-full": _sets, "g-set": _sets, "watch": _watches, "kubernetes": _watches, "lock": _locks, "lease": _leases,
+}  # fmt: skip
+_OF_TRANSACTIONS = ("list-append", "rw-register")
+
+
+def picture(result: Mapping[str, Any], history: History | None, zero_ns: int | None = None) -> str:
+    """Return the HTML of the picture for one checker's result (``Result.as_json``). Empty if its kind has none.
+
+    Times count from ``zero_ns``, by default from the first operation drawn. Never raises, whatever a result contains:
+    if a picture cannot be drawn, a text says so.
+    """
+    name = str(result.get("checker"))
+    try:
+        details = result.get("details")
+        found = details.get("examples") if isinstance(details, Mapping) else None
+        examples = [one for one in found or () if isinstance(one, Mapping)]
+        if name in _OF_TRANSACTIONS:
+            return _cycles(examples)
+        draw = _DRAWN.get(name)
+        if draw is None or history is None:
+            return ""
+        if len(history) > MAX_OPERATIONS:
+            return f'<p class="hint">No picture: it would have {len(history):,} operations.</p>'
+        return draw(history.operations, examples, zero_ns)
+    except (TypeError, ValueError, KeyError, AttributeError, IndexError, OverflowError) as error:
+        return f'<p class="hint">No picture: {html.escape(str(error)[:200])}</p>'

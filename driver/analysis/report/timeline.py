@@ -1,0 +1,423 @@
+"""Builds the data of the report's time axis: operations, faults, leaders, rates and messages, as one JSON value.
+
+Times are seconds from the clients' first operation. If there is too much data for one page, it is thinned, and
+``notes`` reports how much is shown. Rates and quantiles include all data. Missing or damaged data is left out.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sqlite3
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import orjson
+
+from raftmon.driver.checkers.availability.rule_windows import by_one_clock, rule_windows
+from raftmon.driver.histories.history import NEVER, Columns, Meta
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.histories.readers.jsonl import read_jsonl
+from raftmon.driver.histories.readers.pairing import pair
+from raftmon.driver.storage.run_folder import NODE_ENDS, RunFolder, json_object, json_objects
+from raftmon.monitor.raft.database.query import busiest_group
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.setup.errors import RaftmonError
+
+MAX_MESSAGES = 16_000  # arrows on the page
+_MAX_STATES = 4_000
+_MAX_ELECTIONS = 500
+_MAX_INDEXES = 300_000
+_RARE = 2_000  # kinds with fewer messages are shown completely
+_BINS = 300
+_MAX_LIVE = 200_000  # the newest messages of a run that goes on
+_COLUMNS = (
+    "id, time_ns, kind, source, target, term, log_index, log_term, commit_index, entries, first_index, last_index, "
+    "reject, last_packet, verdict, delivered, size"
+)
+"""The fields of each message in the story, in this order."""
+
+
+def text_of(value: Any) -> str:
+    """Return texts unchanged, bytes decoded as UTF-8, and anything else as JSON."""
+    if isinstance(value, str):
+        return value
+    if isinstance(value, bytes):
+        return value.decode("utf-8", "replace")
+    return orjson.dumps(value, default=str, option=orjson.OPT_NON_STR_KEYS).decode()
+
+
+def message_story(
+    path: Path, began_ns: int, moments: list[float], notes: list[str], *, live: bool = False
+) -> dict[str, Any]:
+    """Return ``messages``, ``rates``, ``states``, ``elections`` and ``indexes``.
+
+    ``indexes`` maps (key, value) of a write to its log index. Messages around ``moments`` (in s) are kept when others
+    are thinned. If the run is ``live``, only its newest messages count. The result is empty if nothing was decoded, or
+    if the file cannot be read.
+    """
+    if not path.is_file():
+        return {}
+    try:
+        with contextlib.closing(open_store(path)) as record:
+            record.row_factory = None
+            if live:  # the views take the place of the tables
+                first = (record.execute("SELECT max(id) FROM messages").fetchone()[0] or 0) - _MAX_LIVE
+                for table, number in (("messages", "id"), ("entries", "message")):
+                    record.execute(f"CREATE TEMP VIEW {table} AS SELECT * FROM main.{table} WHERE {number} > {first}")
+            elections = _elections(record, began_ns)
+            around = sorted([*moments, *(row["start"] for row in elections)])
+            return {
+                "elections": elections,
+                "states": _states(record, began_ns, notes),
+                "messages": _messages(record, began_ns, around, notes),
+                "rates": _rates(record, began_ns),
+                "indexes": _indexes(record),
+            }
+    except (sqlite3.Error, RaftmonError) as error:
+        notes.append(f"messages.sqlite cannot be read: {error}")
+        return {}
+
+
+def _elections(record: sqlite3.Connection, began_ns: int) -> list[dict[str, Any]]:
+    query = (
+        "SELECT term, candidate, start_ns, cause, silent_ms, end_ns, winner, votes FROM elections "
+        f"ORDER BY start_ns LIMIT {_MAX_ELECTIONS}"
+    )
+    found = []
+    for term, candidate, start_ns, cause, silent_ms, end_ns, winner, votes in record.execute(query):
+        silence = f" after {silent_ms:.0f} ms of silence" if silent_ms is not None else ""
+        text = f"{cause}{silence}; votes of {', '.join(orjson.loads(votes)) or 'nobody'}"
+        start, stop = _seconds(start_ns, began_ns), _seconds(end_ns, began_ns)
+        found.append(
+            {"term": term, "candidate": candidate, "start": start, "stop": stop, "winner": winner, "text": text}
+        )
+    return found
+
+
+def _states(record: sqlite3.Connection, began_ns: int, notes: list[str]) -> list[list[Any]]:
+    """Return (time, node, term, role, commit, match, leader) per change. Only changes of term or role are not thinned.
+
+    If there are several Raft groups, the states are those of the group that the clients' writes go through.
+    """
+    found: list[list[Any]] = []
+    rest: list[list[Any]] = []
+    last: dict[str, tuple[Any, ...]] = {}
+    query = (
+        "SELECT time_ns, node, term, role, commit_index, match_index, leader FROM states WHERE grp = ? ORDER BY time_ns"
+    )
+    for time_ns, node, *values in record.execute(query, (busiest_group(record),)):
+        before = last.get(node)
+        if before == tuple(values):
+            continue
+        row = [round((time_ns - began_ns) / 1e9, 4), node, *values]
+        last[node] = tuple(values)
+        (found if before is None or before[:2] != tuple(values[:2]) else rest).append(row)
+    step = max(1, -(-len(rest) // _MAX_STATES))
+    if step > 1:
+        notes.append(f"match and commit are drawn at every {step}th change; terms and roles at each (up to 4,000)")
+    return sorted(found[:_MAX_STATES] + rest[::step], key=lambda row: row[0])
+
+
+def _messages(record: sqlite3.Connection, began_ns: int, around: list[float], notes: list[str]) -> dict[str, Any]:
+    """Return the arrows: all messages if there are few.
+
+    Otherwise these are rare, changed or undelivered ones, those around an event, and every k-th of the others.
+    """
+    kinds = dict(record.execute("SELECT kind, COUNT(*) FROM messages GROUP BY kind"))
+    total = sum(kinds.values())
+    if total <= MAX_MESSAGES:
+        chosen = None
+    else:
+        chosen = _chosen(record, began_ns, around, [kind for kind, count in kinds.items() if count <= _RARE], total)
+        notes.append(
+            f"{len(chosen):,} of {total:,} messages are drawn: rare kinds, undelivered ones and those around faults "
+            "and elections first, then every k-th; rates count all of them (raftmon messages lists each)"
+        )
+    names: dict[str, int] = {}
+    rows = []
+    for number, time_ns, *fields in record.execute(f"SELECT {_COLUMNS} FROM messages ORDER BY id"):
+        if chosen is None or number in chosen:
+            for place in (0, 1, 2, 12):
+                fields[place] = names.setdefault(fields[place] or "", len(names))
+            rows.append([number, round((time_ns - began_ns) / 1e9, 6), *fields])
+    entries: dict[int, str] = {}
+    shown = {row[0] for row in rows if row[9]}
+    query = "SELECT message, operation, key, value FROM entries WHERE position = 0 AND part = 0 ORDER BY message"
+    for number, operation, key, value in record.execute(query):
+        if number in shown and len(entries) < 8_000:
+            text = "" if value is None else f" = {text_of(value)[:32]}"
+            entries[number] = f"{operation} {text_of(key or '')[:32]}{text}"
+    return {"rows": rows, "names": list(names), "count": total, "entries": entries}
+
+
+def _chosen(record: sqlite3.Connection, began_ns: int, around: list[float], rare: list[str], total: int) -> set[int]:
+    marks = ", ".join("?" * len(rare))
+    query = (
+        f"SELECT id FROM messages WHERE kind IN ({marks}) OR delivered = 0 OR reject = 1 "
+        "OR verdict IS NOT NULL AND verdict NOT LIKE 'accept%'"
+    )
+    found = [row[0] for row in record.execute(query, rare)]
+    chosen = set(found[:: max(1, -(-len(found) // (MAX_MESSAGES // 3)))])
+    each = min(600, (MAX_MESSAGES // 3) // max(len(around), 1))
+    for moment in around:
+        middle = int(moment * 1e9) + began_ns
+        rows = record.execute(
+            "SELECT id FROM messages WHERE time_ns BETWEEN ? AND ? ORDER BY id LIMIT ?",
+            (middle - 30_000_000, middle + 300_000_000, each),
+        )
+        chosen.update(row[0] for row in rows)
+    step = max(1, -(-total // max(MAX_MESSAGES - len(chosen), 1)))
+    chosen.update(row[0] for row in record.execute("SELECT id FROM messages WHERE id % ? = 0", (step,)))
+    return chosen
+
+
+def _rates(record: sqlite3.Connection, began_ns: int) -> dict[str, Any]:
+    """Return the number of all messages per bin, by kind and by link."""
+    first, last = record.execute("SELECT MIN(time_ns), MAX(time_ns) FROM messages").fetchone()
+    if first is None:
+        return {}
+    width = max((last - first) // _BINS + 1, 1)
+    kinds: dict[str, list[int]] = {}
+    links: dict[str, list[int]] = {}
+    query = "SELECT (time_ns - ?) / ?, kind, source, target, COUNT(*) FROM messages GROUP BY 1, 2, 3, 4"
+    for place, kind, source, target, count in record.execute(query, (first, width)):
+        for table, name in ((kinds, kind), (links, f"{source}->{target}")):
+            table.setdefault(name, [0] * _BINS)[min(place, _BINS - 1)] += count
+    return {"start": (first - began_ns) / 1e9, "bin": width / 1e9, "kinds": kinds, "links": links}
+
+
+def _indexes(record: sqlite3.Connection) -> dict[tuple[str, str], int]:
+    found: dict[tuple[str, str], int] = {}
+    query = "SELECT key, value, MIN(log_index) FROM entries WHERE key IS NOT NULL AND log_index > 0 GROUP BY 1, 2"
+    for key, value, index in record.execute(f"{query} LIMIT {_MAX_INDEXES}"):
+        if value is not None:
+            found.setdefault((text_of(key), text_of(value)), index)
+    return found
+
+
+MAX_OPERATIONS = 12_000  # dots on the page
+BINS = 400
+_MAX_EVENTS = 2_000
+_MAX_LIVE_BYTES = 32 << 20  # of the history of a run that goes on
+_LOST = 3  # beside the codes of Columns.outcome
+_STRANGE = (TypeError, ValueError, KeyError, AttributeError)
+"""What values of another type raise."""
+
+
+def build_story(folder: Path, results: dict[str, Any], *, live: bool = False) -> dict[str, Any]:
+    """Return the data of the time axis. ``results`` is the content of results.json, empty during a run.
+
+    If the run is ``live``, only its newest operations and messages are read, so that it takes a bounded time. Results
+    that raftmon did not write are left out.
+    """
+    try:
+        return _built(folder, results, live=live)
+    except _STRANGE:
+        return _built(folder, {}, live=live)
+
+
+def _built(folder: Path, results: dict[str, Any], *, live: bool) -> dict[str, Any]:
+    results = by_one_clock(results)
+    began_ns, columns, notes = results.get("began_ns"), None, list[str]()
+    if not isinstance(began_ns, int):
+        began_ns = RunFolder(folder).zero_ns()
+    with contextlib.suppress(RaftmonError, OSError):
+        path = folder / "history.jsonl"
+        columns = _newest(path) if live else read_history(path).columns
+    faults = _faults(results.get("faults") or (), began_ns)
+    events = []
+    with contextlib.suppress(OSError):
+        lines = (folder / "events.jsonl").read_bytes().splitlines()
+        events = list(events_of(lines[-_MAX_EVENTS:], began_ns))
+    known = {fault["name"] for fault in faults}  # a session's results already have what was done to nodes
+    faults += [fault for fault in faults_of(events) if fault["name"] not in known]
+    with contextlib.suppress(*_STRANGE):
+        windows = results.get("rule_windows")
+        found = rule_windows(json_object(folder / "monitor.json")) if windows is None else windows
+        faults += _faults(found, began_ns)
+    moments = [time for fault in faults for time in (fault["start"], fault["stop"]) if time is not None]
+    outages = [(one["start_s"], one["ms"] / 1e3) for one in results.get("outages") or []]
+    story: dict[str, Any] = {"faults": faults}
+    story["outages"] = [{"start": start, "stop": start + lasted} for start, lasted in outages]
+    story["said"] = [event for event in events if event["event"] == "status"]
+    story["events"] = [event for event in events if event["event"] != "status"]
+    story |= message_story(folder / "messages.sqlite", began_ns, moments, notes, live=live)
+    if story.get("states"):
+        story["states"] = _with_ends(story["states"], events)
+    if columns is not None and len(columns):
+        story["operations"] = _operations(columns, began_ns, _anomalies(results), notes, story.pop("indexes", {}))
+        story["service"] = _service(columns, began_ns)
+    story.pop("indexes", None)
+    story["notes"] = notes
+    story["end"] = _end(story)
+    return story
+
+
+def _newest(path: Path) -> Columns:
+    """Return the operations at the end of a history that grows."""
+    with path.open("rb") as file:
+        if file.seek(0, os.SEEK_END) > _MAX_LIVE_BYTES:
+            file.seek(-_MAX_LIVE_BYTES, os.SEEK_END)
+            file.readline()
+        else:
+            file.seek(0)
+        events = read_jsonl(file)
+        events.own = True
+        return pair(events, Meta()).columns
+
+
+def _with_ends(states: list[list[Any]], events: Iterable[dict[str, Any]]) -> list[list[Any]]:
+    """Return the states, with ``down`` from a node's end to its next start, which messages do not show.
+
+    After a restart, a state that equals the last one of the node's earlier life is ignored until a different one
+    follows.
+    """
+    ends = {**dict.fromkeys(NODE_ENDS, "down"), "node started": "follower"}
+    acts = [[one["t"], one["node"], None, ends[one["event"]]] for one in events if one["event"] in ends]
+    last: dict[str, list[Any]] = {}
+    past: dict[str, list[Any]] = {}  # node -> term and role of its earlier life
+    found = []
+    for at_s, node, *state in sorted([*acts, *states], key=lambda row: (row[0], len(row))):
+        if state[0] is None:
+            if (before := last.get(node)) is None:
+                continue
+            past.setdefault(node, before[:2])
+            state = [before[0], state[1], *before[2:]]
+        elif past.get(node) == state[:2]:
+            continue
+        else:
+            past.pop(node, None)
+        last[node] = state
+        found.append([at_s, node, *state])
+    return found
+
+
+def _seconds(time_ns: int | None, began_ns: int) -> float | None:
+    return None if time_ns is None else round((time_ns - began_ns) / 1e9, 6)
+
+
+def _faults(rows: Iterable[Mapping[str, Any]], began_ns: int) -> list[dict[str, Any]]:
+    found = []
+    for fault in rows:
+        if fault.get("start_ns") is not None:
+            receipt = fault.get("receipt") or ""
+            if isinstance(receipt, dict):  # a text in the first releases
+                receipt = ": ".join(receipt[name] for name in ("verdict", "sentence") if receipt.get(name))
+            start, stop = (_seconds(fault.get(name), began_ns) for name in ("start_ns", "stop_ns"))
+            did = fault.get("did") or fault.get("error") or ""
+            found.append({"name": fault["name"], "start": start, "stop": stop, "did": did, "receipt": receipt})
+    return found
+
+
+def faults_of(events: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Return the faults of a run that has no results yet, from rows of ``events_of``."""
+    found: list[dict[str, Any]] = []
+    for event in events:
+        name = event.get("fault")
+        if event["event"] == "fault started" and name:
+            found.append({"name": name, "start": event["t"], "stop": None, "did": event["text"], "receipt": ""})
+        elif event["event"] == "fault healed":
+            begun = next((one for one in found if one["name"] == name and one["stop"] is None), None)
+            if begun is not None:
+                begun["stop"] = event["t"]
+    return found
+
+
+def events_of(lines: Iterable[bytes], began_ns: int) -> Iterator[dict[str, Any]]:
+    """Yield rows from lines of events.jsonl: faults, kills, changes of rules with their authors, nodes' own status."""
+    for event in json_objects(lines):
+        if not isinstance(event.get("time_ns"), int):
+            continue
+        name = text_of(event.get("event", ""))
+        row = {"t": _seconds(event["time_ns"], began_ns), "event": name, "node": text_of(event.get("node") or "")}
+        if name == "status":
+            row |= {"term": event.get("term"), "role": text_of(event.get("role") or "")}
+        elif event.get("component") == "monitor" or "fault" in event or name.startswith(("node ", "workload ")):
+            words = [event.get(key) for key in ("sentence", "author", "trigger", "rule", "what")]
+            row["text"] = ", ".join(text_of(word) for word in words if word)
+            row["fault"] = text_of(event.get("fault") or "")
+            row["author"] = text_of(event.get("author") or "")
+        else:
+            continue
+        yield row
+
+
+def _anomalies(results: dict[str, Any]) -> set[int]:
+    """Return the indexes of the operations in checkers' counterexamples."""
+    shown = ((one.get("counterexample") or {}).get("operations") for one in (results.get("checkers") or {}).values())
+    found = (one["index"] if isinstance(one, dict) else one for some in shown for one in some or ())
+    return {index for index in found if index is not None}
+
+
+def _operations(
+    columns: Columns, began_ns: int, anomalies: set[int], notes: list[str], indexes: dict[tuple[str, str], int]
+) -> dict[str, Any]:
+    """Return the dots: operations that are part of an anomaly, and a selection of the others.
+
+    Those that did not succeed are preferred in this selection.
+    """
+    count = len(columns)
+    codes = columns.outcome
+    odd = np.flatnonzero(codes != 0)
+    if len(odd) > MAX_OPERATIONS // 2:
+        odd = odd[:: -(-len(odd) // (MAX_OPERATIONS // 2))]
+    blamed = np.flatnonzero(np.isin(columns.index, list(anomalies))) if anomalies else odd[:0]
+    plain = np.flatnonzero(codes == 0)
+    plain = plain[:: max(1, -(-len(plain) // max(MAX_OPERATIONS - len(odd), 1)))]
+    rows = np.unique(np.concatenate([odd, plain, blamed]))
+    if len(rows) < count:
+        notes.append(
+            f"{len(rows):,} of {count:,} operations are drawn: evenly thinned, anomalies all kept; "
+            "throughput and quantiles count all of them"
+        )
+    texts: dict[str, int] = {}
+    table = []
+    blame = set(blamed.tolist())
+    for row in rows.tolist():
+        call_ns, return_ns = int(columns.call_ns[row]), int(columns.return_ns[row])
+        node, key = columns.places[columns.place[row]][0], columns.keys.objects[columns.key[row]]
+        value = columns.value[row]
+        f, written = columns.f_names[columns.f[row]], value[-1] if isinstance(value, list | tuple) and value else value
+        table.append(
+            [
+                round((call_ns - began_ns) / 1e9, 5),
+                None if return_ns == NEVER else round((return_ns - call_ns) / 1e6, 3),
+                _LOST if row in blame else int(codes[row]),
+                int(columns.process[row]),
+                *(texts.setdefault(text, len(texts)) for text in (text_of(node or ""), f, text_of(key)[:60])),
+                text_of(value)[:60],
+                text_of(columns.rare.get(row, {}).get("error") or "")[:120],
+                indexes.get((text_of(key), text_of(written))) if f != "read" else None,
+            ]
+        )
+    return {"rows": table, "texts": list(texts), "count": count}
+
+
+def _service(columns: Columns, began_ns: int) -> dict[str, Any]:
+    """Return per bin the number of operations by outcome, and latency quantiles of the successful ones."""
+    call, codes = (columns.call_ns - began_ns) / 1e9, columns.outcome
+    start, end = float(call.min()), float(call.max()) + 1e-3
+    edges = np.linspace(start, end, BINS + 1)
+    counts = [np.histogram(call[codes == code], edges)[0].tolist() for code in range(3)]
+    good = (codes == 0) & (columns.return_ns != NEVER)
+    latency = (columns.return_ns[good] - columns.call_ns[good]) / 1e6
+    place = np.minimum(np.searchsorted(edges, call[good], side="right") - 1, BINS - 1)
+    order = np.argsort(place, kind="stable")
+    parts = np.split(latency[order], np.searchsorted(place[order], np.arange(1, BINS)))
+    found: dict[str, Any] = {"start": start, "bin": (end - start) / BINS, "counts": counts}
+    for share in (50, 99):
+        found[f"p{share}"] = [round(float(np.percentile(part, share)), 3) if len(part) else None for part in parts]
+    return found
+
+
+def _end(story: dict[str, Any]) -> float:
+    times = [1.0]
+    with contextlib.suppress(KeyError, IndexError):
+        times.append(story["service"]["start"] + story["service"]["bin"] * BINS)
+    times += [story["messages"]["rows"][-1][1]] if story.get("messages", {}).get("rows") else []
+    times += [fault["stop"] or fault["start"] for fault in story["faults"]]
+    times += [row["t"] for row in story["said"]]
+    return max(times)

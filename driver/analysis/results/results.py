@@ -1,0 +1,130 @@
+"""A run's results, the content of ``results.json`` (docs/verdicts.md), and the facts that only the live run knew."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import MISSING, dataclass, field, fields
+from typing import Any, NamedTuple
+
+from raftmon.driver.checkers.base import Valid
+
+
+class LeaderAt(NamedTuple):
+    """The leader at some time. ``term`` is 0 if the system has none, ``group`` the Raft group if there are several."""
+
+    leader: str
+    term: int
+    group: str = ""
+
+
+class FinalReads(NamedTuple):
+    """The number of final reads per node, and the number of responses from the node with the fewest.
+
+    ``unread`` is the number that no node answered, or None in runs of earlier versions. ``by_node`` is the number of
+    responses per node. ``error`` is the first failure.
+    """
+
+    wanted: int = 0
+    made: int = 0
+    unread: int | None = None
+    by_node: dict[str, int] | None = None
+    error: str = ""
+
+
+@dataclass(slots=True)
+class RunFacts:
+    """The facts that only the live run can observe. They are saved with the results, however the run ends.
+
+    Times are CLOCK_MONOTONIC: ``began_ns`` is the call of the clients' first operation, and ``ended_ns`` the end of the
+    last one. None means that the run did not get that far. ``health_*`` is whether a quorum responded. ``clients`` are
+    the last counts of the fleet, ``deaths`` messages on nodes that exited by themselves, and ``faults`` are
+    ``FaultRecord.to_json``. ``stayed_down`` is ``Cluster.stayed_down``, and ``running`` are the nodes that ran after
+    the last reads.
+    """
+
+    began_ns: int | None = None
+    ended_ns: int | None = None
+    leader_before: LeaderAt | None = None
+    leader_after: LeaderAt | None = None
+    health_before: bool | None = None
+    health_after: bool | None = None
+    clients: dict[str, Any] = field(default_factory=dict)
+    deaths: list[str] = field(default_factory=list)
+    stayed_down: list[dict[str, Any]] = field(default_factory=list)
+    running: list[str] | None = None
+    final_reads: FinalReads = field(default_factory=FinalReads)
+    interrupted: bool = False
+    faults: list[dict[str, Any]] = field(default_factory=list)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the facts as fields of ``results.json``. Those of a named tuple are left out if they are unknown."""
+        found = {one.name: getattr(self, one.name) for one in fields(self)}
+        for name, value in found.items():
+            if isinstance(value, LeaderAt | FinalReads):
+                found[name] = {name: one for name, one in value._asdict().items() if one is not None and one != ""}
+        return found
+
+    @classmethod
+    def from_json(cls, value: Mapping[str, Any]) -> RunFacts:
+        """Return the facts in ``results.json``. Fields that an older version did not write keep their defaults."""
+        known = _known(cls, value)
+        for name, kind in (("leader_before", LeaderAt), ("leader_after", LeaderAt), ("final_reads", FinalReads)):
+            if name in known:
+                known[name] = kind(**{field: one for field, one in value[name].items() if field in kind._fields})
+        return cls(**known)
+
+
+def _known(kind: type[RunFacts | Results], value: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of a class that a JSON object has. Raises TypeError or ValueError for lists that are none."""
+    return {
+        one.name: given if one.default_factory is MISSING else one.default_factory(given)  # type: ignore[call-arg]
+        for one in fields(kind)
+        if (given := value.get(one.name)) is not None
+    }
+
+
+@dataclass(frozen=True, slots=True)
+class Results:
+    """The results of a run.
+
+    - ``sentences`` state the verdict, and ``reasons`` why it is *unknown*, or other problems.
+    - ``checkers`` has ``Result.as_json`` by name. For ``operations`` and ``outages`` see ``statistics``.
+    - ``monitor`` is the content of ``monitor.json``, or None. ``config`` is ``RunConfig.to_json``.
+    - ``explanations`` has ``Explanation.to_json`` of each anomaly (raftmon.driver.analysis.diagnosis.explain).
+    - ``rule_windows`` has rules that were active for a part of the run, as rows like those of faults.
+    - ``disturbed`` states why the monitor influenced times. This does not affect the verdict.
+    - ``leaders_at_once`` has nodes that were leaders at the same time (raftmon.driver.analysis.diagnosis.evidence).
+    - ``error`` is why the run itself failed, or None. With an error, only ``facts`` are known.
+    """
+
+    valid: Valid
+    facts: RunFacts
+    sentences: list[str] = field(default_factory=list)
+    reasons: list[str] = field(default_factory=list)
+    checkers: dict[str, dict[str, Any]] = field(default_factory=dict)
+    operations: dict[str, dict[str, Any]] = field(default_factory=dict)
+    outages: list[dict[str, Any]] = field(default_factory=list)
+    monitor: dict[str, Any] | None = None
+    config: dict[str, Any] = field(default_factory=dict)
+    error: str | None = None
+    explanations: list[dict[str, Any]] = field(default_factory=list)
+    rule_windows: list[dict[str, Any]] = field(default_factory=list)
+    disturbed: list[str] = field(default_factory=list)
+    leaders_at_once: list[dict[str, Any]] = field(default_factory=list)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the content of ``results.json``."""
+        if self.error is not None:
+            return {"valid": self.valid.value, "error": self.error, **self.facts.to_json()}
+        own = {one.name: getattr(self, one.name) for one in fields(self) if one.name not in ("facts", "error")}
+        return {**own, "valid": self.valid.value, **self.facts.to_json()}
+
+    @classmethod
+    def from_json(cls, value: Mapping[str, Any]) -> Results:
+        """Return the results in ``results.json``. Fields that an older version did not write keep their defaults.
+
+        Raises ValueError or TypeError if the object has other content.
+        """
+        known = _known(cls, value)
+        known |= {"valid": Valid(value.get("valid", Valid.UNKNOWN)), "facts": RunFacts.from_json(value)}
+        return cls(**known)

@@ -1,0 +1,187 @@
+"""The clients' operations and the recorded terms in numbers, for one run and for the comparison of systems.
+
+The comparison shows the observation of Jensen, Howard and Mortier ("Examining Raft's behaviour during partial network
+failures", HAOC 2021): after a partial partition, etcd without pre-vote has an outage when the partition heals, because
+the follower that was cut off returns with a higher term. With pre-vote it has none.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sqlite3
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from raftmon.driver.analysis.results.results import Results, RunFacts
+from raftmon.driver.checkers.availability.rule_windows import in_force_ns
+from raftmon.driver.histories.history import NEVER, OUTCOMES, History
+from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.histories.outages import longest_silence_ms, silences, successes
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.monitor.raft.database.query import busiest_group
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.setup.errors import InputError, RaftmonError
+
+
+def newest_term(wire: sqlite3.Connection, group: str, until_ns: int) -> int:
+    """Return the highest term of a group up to ``until_ns``, or 0 before the first term."""
+    newest = "SELECT max(CAST(value AS INTEGER)) FROM changes WHERE grp = ? AND what = 'term' AND time_ns <= ?"
+    return int(wire.execute(newest, (group, until_ns)).fetchone()[0] or 0)
+
+
+def with_terms(faults: Iterable[Mapping[str, Any]], record: Path, ended_ns: int | None) -> list[dict[str, Any]]:
+    """Return the rows, each with ``terms``: the newest term when the fault came into force, and when it was healed.
+
+    ``terms`` is None if the fault was not done, or if no terms are known.
+    """
+    rows = [{**fault, "terms": None} for fault in faults]
+    with contextlib.suppress(RaftmonError, sqlite3.Error), contextlib.closing(open_store(record)) as wire:
+        group = busiest_group(wire)
+        for row in rows:
+            start_ns, stop_ns = in_force_ns(row), row.get("stop_ns") or ended_ns
+            if start_ns is not None and stop_ns is not None and row.get("did"):
+                terms = [newest_term(wire, group, at_ns) for at_ns in (start_ns, stop_ns)]
+                row["terms"] = terms if all(terms) else None
+    return rows
+
+
+OUTAGE_MS = 500.0
+"""The shortest time without a successful operation that counts as an outage."""
+
+
+def operation_table(history: History) -> dict[str, dict[str, Any]]:
+    """Return for each function the number of operations by outcome, and the latency of the ok ones in ms.
+
+    ``lost_races`` counts the failed operations that found another value than expected.
+    """
+    columns = history.columns
+    table = {}
+    for code, name in enumerate(columns.f_names):
+        rows = columns.f == code
+        counts = {
+            outcome.value: int(np.count_nonzero(rows & (columns.outcome == number)))
+            for number, outcome in enumerate(OUTCOMES)
+        }
+        done = rows & (columns.outcome == 0) & (columns.return_ns != NEVER)
+        latency_ms = (columns.return_ns[done] - columns.call_ns[done]) / 1e6
+        spread = {}
+        if latency_ms.size:
+            p50, p99 = np.percentile(latency_ms, [50, 99])
+            spread = {"p50": float(p50), "p99": float(p99), "max": float(latency_ms.max())}
+        failed = np.flatnonzero(rows & (columns.outcome == OUTCOMES.index(Outcome.FAIL))).tolist()
+        rare = [columns.rare.get(row, {}) for row in failed]
+        lost = sum(bool(one.get("has_seen") or (one.get("extra") or {}).get("mismatch")) for one in rare)
+        table[name] = {**counts, **({"lost_races": lost} if lost else {}), "latency_ms": spread}
+    return table
+
+
+def client_outages(
+    history: History, config: Mapping[str, Any], facts: RunFacts, least_ms: float = OUTAGE_MS
+) -> list[dict[str, float]]:
+    """Return the outages during which a client waited for at least ``least_ms``.
+
+    The last outage ends with the clients' work. Later successes, such as the last reads, do not count. An operation
+    without a response counts as waiting for the clients' timeout.
+    """
+    columns, timeout_ns = history.columns, round(config.get("op_timeout_s", 2.0) * 1e9)
+    until_ns = np.where(columns.return_ns == NEVER, columns.call_ns + timeout_ns, columns.return_ns)
+    found = []
+    for outage in outages(history, facts.began_ns, work_ended_ns(config, facts), least_ms):
+        start_ns = (facts.began_ns or 0) + outage["start_s"] * 1e9
+        stop_ns = start_ns + outage["ms"] * 1e6
+        asked = columns.call_ns[(columns.call_ns < stop_ns) & (until_ns > start_ns)]
+        if len(asked) and stop_ns - max(start_ns, float(asked.min())) >= least_ms * 1e6:
+            found.append(outage)
+    return found
+
+
+def outages(
+    history: History, began_ns: int | None, ended_ns: int | None, least_ms: float = OUTAGE_MS
+) -> list[dict[str, float]]:
+    """Return the periods of at least ``least_ms`` in which no operation succeeded. Empty if a time is None.
+
+    ``start_s`` counts from ``began_ns``, and ``ms`` is the length.
+    """
+    if began_ns is None or ended_ns is None:
+        return []
+    starts_ns, lengths_ms = silences(successes(history), began_ns, ended_ns)
+    found = zip(starts_ns.tolist(), lengths_ms.tolist(), strict=True)
+    return [{"start_s": round((at - began_ns) / 1e9, 3), "ms": round(ms, 1)} for at, ms in found if ms >= least_ms]
+
+
+def split(
+    outages: Sequence[Mapping[str, float]], faults: Sequence[Mapping[str, Any]], began_ns: int | None
+) -> list[dict[str, Any]]:
+    """Return each outage with ``during``: for each fault's name, how many ms of the outage lie in it.
+
+    ``faults`` are rows with ``name``, ``did``, ``start_ns`` and ``stop_ns`` (None: never healed).
+    """
+    found = []
+    for outage in outages:
+        start_ns = (began_ns or 0) + outage["start_s"] * 1e9
+        stop_ns = start_ns + outage["ms"] * 1e6
+        during: dict[str, float] = {}
+        for fault in faults:
+            from_ns = in_force_ns(fault)
+            if from_ns is not None and fault["did"]:
+                until_ns = min(stop_ns, fault["stop_ns"] or stop_ns)
+                shared_ms = (until_ns - max(start_ns, from_ns)) / 1e6
+                if shared_ms >= 1:
+                    during[fault["name"]] = round(during.get(fault["name"], 0.0) + shared_ms, 1)
+        found.append({**outage, "during": during})
+    return found
+
+
+def work_ended_ns(config: Mapping[str, Any], facts: RunFacts) -> int | None:
+    """Return when clients stopped beginning operations, or None if they did not. The run waits for those in flight."""
+    began_ns, ended_ns = facts.began_ns, facts.ended_ns
+    if began_ns is None or ended_ns is None or "duration_s" not in config:
+        return ended_ns
+    return int(min(ended_ns, began_ns + round(config["duration_s"] * 1e9)))
+
+
+AFTER_S = 10.0
+"""Outages and new terms up to this long after a heal are attributed to it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    """The numbers of one run that are compared with other runs.
+
+    ``longest_gap_before_ms`` and ``outage_at_heal_ms`` are the longest times without a successful operation: before the
+    first fault, and in the 10 s after its heal. ``term_jump`` is the increase of the newest recorded term from just
+    before the fault to 10 s after the heal, and ``cut_off_terms`` that during the fault. ``leader_changes`` counts the
+    new leaders in the 10 s after the heal.
+    """
+
+    verdict: str
+    longest_gap_before_ms: float
+    outage_at_heal_ms: float
+    term_jump: int
+    cut_off_terms: int
+    leader_changes: int
+
+
+def observe(folder: RunFolder) -> Observation:
+    """Return the observation of a run. Raises InputError if no fault was healed, or no message decoded."""
+    results = Results.from_json(folder.read(RESULTS))
+    began_ns, ended_ns = results.facts.began_ns, results.facts.ended_ns
+    done = [fault for fault in results.facts.faults if fault["did"] and fault["stop_ns"]]
+    if not done or began_ns is None or ended_ns is None:
+        raise InputError(f"no fault was done and healed in {folder.path}: nothing can be compared")
+    start_ns, heal_ns = done[0]["start_ns"], done[0]["stop_ns"]
+    after_ns = min(heal_ns + round(AFTER_S * 1e9), ended_ns)
+    asked_ns = max(heal_ns, min(after_ns, work_ended_ns(results.config, results.facts) or after_ns))
+    answers = successes(read_history(folder.path))
+    leaders = "SELECT count(*) FROM changes WHERE grp = ? AND what = 'leader' AND time_ns BETWEEN ? AND ?"
+    with contextlib.closing(open_store(folder.path / "messages.sqlite")) as wire:
+        group = busiest_group(wire)
+        before, healed, after = (newest_term(wire, group, at_ns) for at_ns in (start_ns, heal_ns, after_ns))
+        changes = wire.execute(leaders, (group, heal_ns, after_ns)).fetchone()[0]
+    gap_ms, outage_ms = longest_silence_ms(answers, began_ns, start_ns), longest_silence_ms(answers, heal_ns, asked_ns)
+    return Observation(results.valid.value, gap_ms, outage_ms, after - before, healed - before, int(changes))

@@ -1,0 +1,255 @@
+"""Renders a run's results for the terminal, in short or with all counts."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from pathlib import Path
+
+from rich.console import Group, RenderableType
+from rich.panel import Panel
+from rich.table import Table
+from rich.text import Text
+
+from raftmon.driver.analysis.results.results import Results
+from raftmon.driver.analysis.results.statistics import work_ended_ns
+from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS, in_force_ns
+from raftmon.driver.checkers.base import Valid, what_to_do
+from raftmon.driver.checkers.coverage import UNDERSTOOD, judged_words
+from raftmon.monitor.message_rules.stage import what_rules_missed
+from raftmon.setup.binaries.servers import spec_of
+
+_SHOWN = 5
+_COUNTS, _QUANTILES = ("ok", "fail", "info"), ("p50", "p99", "max")
+_LONG_MS = 1000.0
+COLOURS = {"valid": "bold green", "invalid": "bold red", "unknown": "bold yellow"}
+
+
+def milliseconds(value: float | None) -> str:
+    """Format a duration given in ms: ``3.1 ms``, ``2.5 s``, or ``–`` for None."""
+    return "–" if value is None else f"{value:.1f} ms" if value < 1000 else f"{value / 1000:.1f} s"
+
+
+def fault_lines(results: Results, *, receipts: bool = True) -> list[Text]:
+    """Return a line for each fault, with its times and effect.
+
+    Without ``receipts``, evidence and recovery times are only included if they show a problem.
+    """
+    began = results.facts.began_ns or 0
+    ended_ns = work_ended_ns(results.config, results.facts)
+    lines = []
+    for fault in sorted([*results.facts.faults, *results.rule_windows], key=lambda one: in_force_ns(one) or 0):
+        if (from_ns := in_force_ns(fault)) and fault["did"]:
+            start = (from_ns - began) / 1e9
+            stop = (fault["stop_ns"] - began) / 1e9 if fault["stop_ns"] else None
+            span = f"{start:5.1f}s .. {f'{stop:.1f}s' if stop is not None else 'not healed'}"
+            back = fault.get("recovered_ms")
+            notable = back is not None and (receipts or back >= _LONG_MS)
+            after = f"; a quorum answered {milliseconds(back)} after the heal" if notable else ""
+            late = " (after the clients had ended)" if ended_ns is not None and from_ns >= ended_ns else ""
+            first, last = fault.get("terms") or (0, 0)
+            terms = f"; term {first} → {last}" if last > first else ""
+            lines.append(Text(f"{span}  {fault['did']}{late}{terms}{after}"))
+            receipt = fault.get("receipt")
+            if receipt is not None and (receipts or receipt["verdict"] == "mismatch"):
+                style = "yellow" if receipt["verdict"] == "mismatch" else "dim"
+                lines.append(Text(f"{'':16}{receipt['verdict']}: {receipt['sentence']}", style=style))
+        if fault.get("unavailable"):
+            lines.append(Text(f"not done: {fault['name']}: {fault['unavailable']}", style="yellow"))
+        if fault.get("error"):
+            lines.append(Text(f"failed: {fault['name']}: {fault['error']}", style="red"))
+    return lines or [Text("none")]
+
+
+def leader_words(results: Results) -> list[Text]:
+    """Return lines on the leaders at the start and at the end, and on nodes that were leaders at the same time."""
+    before, after = results.facts.leader_before, results.facts.leader_after
+    lines = [Text(one["sentence"], style="yellow") for one in results.leaders_at_once]
+    if not before:
+        return lines
+    # Terms of different groups cannot be compared, and 0 is not a term.
+    terms = ""
+    if after and before.term and after.term and before.group == after.group:
+        terms = f", term {before.term} → {after.term}"
+    if not after:
+        words = "led at the start, and nobody at the end as far as anybody can say"
+    elif before == after:  # without terms, the leaders in between are unknown
+        words = f"led throughout, term {before.term}" if before.term else "led at the start and at the end"
+    elif before.leader == after.leader:
+        words = f"led at the start and, after others or a pause, again at the end{terms}"
+    else:
+        words = f"led at the start, {after.leader} at the end{terms}"
+    return [Text(f"{before.leader} {words}"), *lines]
+
+
+def _monitor(results: Results) -> Text:
+    counters = results.monitor
+    if not counters:
+        ended = "did not end properly: what it counted is not known"
+        return Text(ended if results.config.get("monitored", True) else "no monitor stood between the nodes")
+    # Without root, the kernel's counters are unreadable (None). Gaps in packet ids replace them.
+    kernel, user = counters.get("queue_kernel_dropped"), counters.get("queue_user_dropped")
+    lost = counters.get("queue_id_gaps", 0) if kernel is None and user is None else (kernel or 0) + (user or 0)
+    own, packets = counters.get("own_time_us", {}), counters.get("packets", 0)
+    changed = f" and {counters['modified']:,} changed" if counters.get("modified") else ""
+    text = (
+        f"{packets:,} packets seen, {(counters.get('recorder') or {}).get('packets', 0):,} recorded, "
+        f"{counters.get('dropped', 0):,} dropped{changed} by rules; {lost} dropped by the kernel queue, "
+        f"{counters.get('truncated', 0)} truncated"
+    )
+    if queued := packets - counters.get("passed", 0):
+        text += f"; {queued:,} were on links with rules" * bool(counters.get("passed"))
+        text += f"; processing time per packet {own.get('p50', 0):.0f} µs (p50), {own.get('p99', 0):.0f} µs (p99)"
+        text += f", {milliseconds(own['max'] / 1000)} (max)" if "max" in own else ""
+    if stalls := counters.get("stalls_ms"):
+        text += "; longest standstill: " + ", ".join(f"{name} {milliseconds(ms)}" for name, ms in stalls.items())
+    return Text(text)
+
+
+def outage_lines(results: Results) -> list[Text]:
+    """Return a line for each of the longest outages, in order of time, and one with the number of the others."""
+    chosen, lines = sorted(results.outages, key=lambda one: -one["ms"])[:_SHOWN], []
+    shown = sorted(chosen, key=lambda one: one["start_s"])
+    for one in shown:
+        whole = milliseconds(one["ms"])
+        parts = {name: milliseconds(ms) for name, ms in (one.get("during") or {}).items()}
+        during = "".join(f", {f'{part} of it ' * (part != whole)}during {name}" for name, part in parts.items())
+        lines.append(Text(f"{one['start_s']:5.1f}s  no operation of any client succeeded for {whole}{during}"))
+    if rest := len(results.outages) - len(shown):
+        lines.append(Text(f"and {rest:,} more, none longer than {milliseconds(min(one['ms'] for one in shown))}"))
+    return lines
+
+
+def rule_lines(results: Results, *, listed: Collection[str] = ()) -> list[Text]:
+    """Return lines for what the user's rules did, even removed ones: their counts, their errors, and acts on nodes.
+
+    Rules named in ``listed`` are already listed as faults. They are included only if they raised errors. If there are
+    too many lines, problems come first.
+    """
+    counters, began_ns, lines = results.monitor or {}, results.facts.began_ns or 0, list[Text]()
+    for name, counts in (counters.get("rules") or {}).items():
+        if name.startswith(RULES_OF_FAULTS) or (name in listed and not counts.get("errors")):
+            continue
+        saw = "was asked about" if counts.get("scripted") else "matched"
+        did = f"{saw} {counts['packets']:,}, acted on {counts.get('hits', 0):,}" if counts.get("packets") else ""
+        lines.append(Text(f"{name}{' (removed)' * counts.get('removed', False)}: {did or 'matched nothing'}"))
+        if counts.get("errors"):
+            words = f"{name}: your code raised {counts['errors']:,} times, and the packets passed; see monitor.log"
+            lines.append(Text(words, style="red"))
+    lines += [Text(sentence, style="yellow") for sentence in what_rules_missed(counters)]
+    for act in counters.get("node_acts") or []:
+        text = f"{(act['done_ns'] - began_ns) / 1e9:5.1f}s  rule {act['rule']} {act['what']} {act['node']}"
+        if act["done_ns"] > act["packet_ns"]:
+            text += f", {milliseconds((act['done_ns'] - act['packet_ns']) / 1e6)} after its packet came"
+        lines.append(Text(text))
+    return _first(sorted(lines, key=lambda line: not line.style) if len(lines) > _SHOWN else lines, "monitor.json")
+
+
+def _first(lines: Sequence[Text], where: str) -> list[Text]:
+    """Return the first few lines, and the number of further ones in ``where``."""
+    rest = len(lines) - _SHOWN
+    return [*lines[:_SHOWN], *([Text(f"and {rest:,} more, in {where}")] if rest > 0 else [])]
+
+
+_COUNTED = re.compile(r"(?<=agrees with the clients): [^;]* reads$")
+"""The number of compared reads. It is left out, because the row ``clients`` has these counts."""
+_NEXT = {"invalid": "raftmon explain {}", "unknown": "raftmon run --replay {}", "valid": "raftmon timeline {}"}
+
+
+def box(results: Results, folder: str, *, verbose: bool = False) -> Panel:
+    """Return a panel with the verdict, the results (all if ``verbose``), the report's path and the next command."""
+    body = Table.grid(padding=(0, 2))
+    body.add_column(style="dim", no_wrap=True)
+    body.add_column(overflow="fold")  # keeps paths complete, so that they can be copied
+    for name, lines in _rows(results, folder, verbose=verbose):
+        if listed := list(lines):
+            body.add_row(name, Group(*listed))
+    verdict = results.valid.value
+    title, colour = Text(verdict.upper(), style=COLOURS[verdict]), COLOURS[verdict]
+    return Panel(Group(*_said(results), Text(), body), title=title, title_align="left", border_style=colour)
+
+
+def _said(results: Results) -> Iterator[Text]:
+    """Yield the checkers' messages, the decisive ones first. Those of a valid run do not repeat that it is valid."""
+    of = {row["sentence"]: row["valid"] for row in results.checkers.values()}
+    known = {one["anomaly"]: one for one in results.explanations}
+    doubted = results.valid is Valid.UNKNOWN  # a broken assumption makes every finding doubtful
+    order = ("unknown", "invalid", "valid") if doubted else ("invalid", "unknown", "valid")
+    availability = results.checkers.get("availability", {})
+    details = availability.get("details", {})
+    repeated = availability["sentence"] if details.get("label") == "unknown" and not details.get("how") else None
+    sentences = [one for one in results.sentences if one != repeated]  # another checker gives that reason
+    for sentence in sorted(sentences, key=lambda sentence: order.index(of.get(sentence, "valid"))):
+        word = of.get(sentence, "valid")
+        plain = _COUNTED.sub("", judged_words(sentence).removeprefix(f"{word}: "))
+        if doubted and word == "invalid":
+            yield Text(f"doubtful: {plain}", style="dim")
+            continue
+        yield Text(
+            plain if word in (results.valid.value, "valid") else f"{word}: {plain}",
+            style=COLOURS[word] * (word != "valid"),
+        )
+        if (explained := known.get(sentence)) is not None:
+            yield Text(f"  blame: {explained['blame']}")
+            if explained.get("known"):
+                yield Text(f"  {explained['known']}", style="bold")
+
+
+def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str, Iterable[RenderableType]]]:
+    """Yield (name, lines) in the order of time and importance."""
+    config, where = results.config, shlex.quote(folder)
+    yield "because", (Text(reason, style="yellow") for reason in results.reasons)
+    if verbose:
+        table = Table("operation", box=None, pad_edge=False, header_style="dim")
+        for name in (*_COUNTS, *_QUANTILES):
+            table.add_column(name, justify="right")
+        for f, row in results.operations.items():
+            latencies = (row.get("latency_ms", {}).get(name) for name in _QUANTILES)
+            table.add_row(f, *(str(row[name]) for name in _COUNTS), *map(milliseconds, latencies))
+        yield "clients", [table]
+        # how much the checkers understood, together for all that understood everything
+        details = (row.get("details", {}) for row in results.checkers.values())
+        extents = [one[UNDERSTOOD] for one in details if UNDERSTOOD in one and not one[UNDERSTOOD]["passed_over"]]
+        most = [max((int(one[name]) for one in extents), default=0) for name in ("judged", "indefinite")]
+        words = f"all {most[0]:,} operations or messages; {most[1]:,} of unknown outcome (info), none passed over"
+        yield "judged", [Text(words)] * bool(extents)
+    else:
+        yield "clients", _clients(results)
+    yield "faults", fault_lines(results) if verbose else _first(fault_lines(results, receipts=False), "the report")
+    yield "outages", outage_lines(results)
+    windows = {one["name"].removeprefix("rule ") for one in results.rule_windows}
+    yield "rules", rule_lines(results, listed=() if verbose else windows)
+    yield "crash", (Text(death, style="red") for death in results.facts.deaths)
+    yield "leaders", leader_words(results)
+    deviations = results.checkers.get("invariants", {}).get("details", {}).get("deviations", ()) if verbose else ()
+    yield "protocol", (Text(f"{deviation} (allowed, not a violation)") for deviation in deviations)
+    if results.disturbed:  # the verdict is still right, but the measured times are not
+        why = f"disturbed: {'; '.join(results.disturbed)}. The verdict stands"
+        yield "times", [Text(f"{why}; how long clients waited says little about the system", style="yellow")]
+    if verbose or (results.monitor is None and config.get("monitored", True)):
+        yield "monitor", [_monitor(results)]
+    if verbose:  # system, server, workload and seed repeat the run
+        nodes = [f"{node} {spec}" for node, spec in (config.get("servers") or {}).items()]
+        named = ", ".join(filter(None, (spec_of(str(config.get("server") or "")), *nodes)))
+        system = f"{config.get('system', '')}{f' ({named})' * bool(named)}"
+        yield "run", [Text(f"{system}, workload {config.get('workload')}, seed {config.get('seed')}")]
+    elif results.valid is not Valid.YES and "seed" in config:
+        yield "seed", [Text(str(config["seed"]))]
+    yield "report", [Text(str(Path(folder) / "report.html"))]
+    unsure = [row["sentence"] for row in results.checkers.values() if row["valid"] == "unknown"]
+    advice = what_to_do(unsure, where) if results.valid is Valid.UNKNOWN else ""
+    yield "next", [Text(advice or _NEXT[results.valid.value].format(where))]
+
+
+def _clients(results: Results) -> Iterator[Text]:
+    rows, clients = results.operations.values(), results.facts.clients
+    if not rows:
+        return
+    ok, fail, info = (sum(row[outcome] for row in rows) for outcome in _COUNTS)
+    lost = sum(row.get("lost_races", 0) for row in rows)
+    refused = f", {fail - lost:,} were refused" if fail > lost else ""
+    races = f" ({lost:,} compare-and-sets lost a race{refused})" if lost else ""
+    known = {name: ms for name in _QUANTILES[:2] if (ms := clients.get(f"all_{name}_ms"))}
+    times = ", ".join(f"{milliseconds(ms)} ({name})" for name, ms in known.items())
+    yield Text(f"{ok:,} ok, {fail:,} fail{races}, {info:,} unknown{'; latency ' * bool(times)}{times}")

@@ -1,0 +1,312 @@
+"""Makes the verdict of a run from its folder alone, so it can be made again at any time, and explains the anomalies.
+
+A write that a node acknowledged without a majority is found from three sources: the links that the monitor cut, the
+nodes' reports, and the clients' history. The write must be called and acknowledged during the cut. The node must have
+reported all the time that it is the leader, because other nodes may forward requests.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import sqlite3
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from rich.filesize import decimal
+
+from raftmon.driver.analysis.diagnosis.evidence import MAJORITY
+from raftmon.driver.analysis.diagnosis.explain import Explanation, explain_results, leaders_together, tampered
+from raftmon.driver.analysis.results.recovery import (
+    ABOUT_NODES,
+    kept_of_nodes,
+    last_reads_result,
+    partly_read,
+    recovery_result,
+)
+from raftmon.driver.analysis.results.results import Results, RunFacts
+from raftmon.driver.analysis.results.statistics import client_outages, operation_table, split, with_terms
+from raftmon.driver.analysis.results.wire import Invariants, unread_wire, wire_results
+from raftmon.driver.checkers.assumptions import Assumptions, disturbances_of
+from raftmon.driver.checkers.availability.checker import Availability, FaultWindow
+from raftmon.driver.checkers.availability.rule_windows import in_force_ns, rule_windows
+from raftmon.driver.checkers.base import SAID, Counterexample, Result, Valid, combine
+from raftmon.driver.checkers.runner import check_safely
+from raftmon.driver.checkers.selection import checkers_for
+from raftmon.driver.checkers.stores_agree import StoresAgree
+from raftmon.driver.histories.history import NEVER, OUTCOMES, History
+from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.storage.run_folder import CONFIG, NODE_ENDS, STORES, RunFolder, json_lines
+from raftmon.monitor.fidelity import Spoils
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.setup.errors import RaftmonError
+
+_WRITES = ("write", "cas", "add", "append", "enqueue", "delete")
+_LATE_NS = 1_500_000_000
+"""Nodes report the leader every half second, so a report soon after a response is valid for the response, too."""
+_SHOWN = 5
+
+
+class Alone(NamedTuple):
+    """A time in which every packet between a node and each other one was lost (CLOCK_MONOTONIC)."""
+
+    node: str
+    start_ns: int
+    stop_ns: int
+
+
+def majority_result(
+    history: History,
+    plan: Mapping[str, Any],
+    monitor: Mapping[str, Any] | None,
+    events: Iterable[Mapping[str, Any]],
+    *,
+    raft: bool = False,
+) -> list[Result]:
+    """Return a result if a leader acknowledged writes while it was cut off from all other nodes.
+
+    ``plan`` is the content of config.json, ``monitor`` that of monitor.json. ``raft`` is whether the nodes replicate a
+    log by Raft messages. The result is *unknown* if they do not, and if the adapter does not define whether the system
+    needs a majority (``AdapterHooks.needs_majority``).
+    """
+    nodes, needed, began_ns = list(plan.get("nodes") or ()), plan.get("needs_majority"), plan.get("began_ns") or 0
+    if len(nodes) < 2 or needed is False:
+        return []
+    listed = sorted((one for one in events if isinstance(one.get("time_ns"), int)), key=lambda one: int(one["time_ns"]))
+    if any("member-" in str(event.get("fault", "")) for event in listed if event.get("event") == "fault started"):
+        return []  # a node may be the only member left, and so a majority
+    for alone in alone_times(nodes, (monitor or {}).get("rule_windows") or ()):
+        until_ns = _led_until(listed, alone)
+        found = [one for one in _acknowledged(history, alone) if (one.return_ns or NEVER) + _LATE_NS < until_ns]
+        if not found:
+            continue
+        times = [f"{(at_ns - began_ns) / 1e9:.1f} s" for at_ns in alone[1:]]
+        writes = "a write" if len(found) == 1 else f"{len(found):,} writes"
+        reason = f"{alone.node} led, reached no other node from {times[0]} to {times[1]}, and acknowledged {writes}"
+        valid, why = Valid.UNKNOWN, "whether it needs a majority is not known"
+        advice = "give the adapter needs_majority = True or False (docs/adapters.md)"
+        if needed or raft:
+            valid, why = Valid.NO, "a leader needs a majority"
+            advice = "see that every node votes before it counts as ready, and that writes wait for a majority"
+        shown = Counterexample(tuple(found[:_SHOWN]), reason, found[0].key, found[0].return_ns)
+        details = {**alone._asdict(), "writes": len(found)}
+        return [Result(valid, MAJORITY, f"{valid.value}: {reason}; {why}. {SAID}{advice}", details, shown)]
+    return []
+
+
+def alone_times(nodes: Sequence[str], windows: Iterable[Mapping[str, Any]]) -> Iterator[Alone]:
+    """Yield the times in which a node was cut off from all others, from ``rule_windows`` of monitor.json.
+
+    One direction is enough, because TCP needs acknowledgements.
+    """
+    cuts: dict[frozenset[str], list[tuple[int, int]]] = {}
+    for one in windows:
+        for pair in {frozenset(str(link).split("->")) for link in one["links"]}:
+            cuts.setdefault(pair, []).append((int(one["start_ns"]), int(one["stop_ns"] or NEVER)))
+    for node in nodes:
+        spans = [(0, NEVER)]
+        for other in nodes:
+            if other != node:
+                both = itertools.product(spans, _joined(cuts.get(frozenset((node, other)), ())))
+                shared = [(max(one[0], two[0]), min(one[1], two[1])) for one, two in both]
+                spans = [span for span in shared if span[0] < span[1]]
+        yield from (Alone(node, *span) for span in spans)
+
+
+def _joined(spans: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+    """Return the spans in order, and merge those that overlap."""
+    found: list[tuple[int, int]] = []
+    for start_ns, stop_ns in sorted(spans):
+        if found and start_ns <= found[-1][1]:
+            found[-1] = found[-1][0], max(stop_ns, found[-1][1])
+        else:
+            found.append((start_ns, stop_ns))
+    return found
+
+
+def _led_until(events: Iterable[Mapping[str, Any]], alone: Alone) -> int:
+    """Return until when a node that was the leader when it was cut off reported that it is. 0 if it was not."""
+    led = False
+    for event in events:
+        if event.get("node") != alone.node or event.get("event") not in ("status", *NODE_ENDS):
+            continue
+        leads = event["event"] == "status" and event.get("role") == "leader"
+        if event["time_ns"] <= alone.start_ns:
+            led = leads
+        elif not leads:
+            return int(event["time_ns"]) if led else 0
+    return NEVER if led else 0
+
+
+def _acknowledged(history: History, alone: Alone) -> Iterator[Operation]:
+    """Yield the writes through a node that were called and acknowledged while it was cut off."""
+    columns = history.columns
+    inside = (columns.call_ns >= alone.start_ns) & (columns.return_ns <= alone.stop_ns)
+    for row in (inside & (columns.outcome == OUTCOMES.index(Outcome.OK))).nonzero()[0].tolist():
+        operation = columns.operation(row)
+        if operation.node == alone.node and operation.f in _WRITES:
+            yield operation
+
+
+_MUCH = 0.5
+"""If more than this share of the bytes between nodes was not understood, the messages are called incomplete."""
+
+
+def unread_words(counters: Mapping[str, Any] | None, config: Mapping[str, Any]) -> list[str]:
+    """Return messages on traffic that was not decoded. ``counters`` is the content of monitor.json."""
+    note = unread_wire(counters, str(config.get("system", "")))
+    found = [note] if note else []
+    recorder = (counters or {}).get("recorder") or {}
+    seen = (recorder.get("sinks") or {}).get("messages") or {}
+    messages, size = int(seen.get("messages") or 0), int(recorder.get("bytes") or 0)
+    strange = sum(int(seen.get(name) or 0) for name in ("foreign_bytes", "unparsed_bytes"))
+    if messages and strange > _MUCH * size:
+        rest = f"{decimal(strange)} were not understood"
+        found.append(f"only {messages:,} messages read in {decimal(size)} between nodes: {rest}")
+    return found
+
+
+def fault_windows(faults: Sequence[dict[str, Any]]) -> list[FaultWindow]:
+    """Return the time, nodes and links of each fault that was started. ``faults`` are rows of results.json."""
+    return [
+        FaultWindow(fault["name"], start_ns, fault["stop_ns"], tuple(fault["nodes"]), tuple(fault["links"]))
+        for fault in faults
+        if (start_ns := in_force_ns(fault)) is not None and fault["did"]
+    ]
+
+
+def check_history(folder: RunFolder, workload: str) -> list[Result]:
+    """Return the results of the workload's checkers for the current history of this process's own run."""
+    history = read_history(folder.path)
+    return [check_safely(checker, history) for checker in checkers_for(workload, history, trusted=True)]
+
+
+def _reasons(history: History, facts: RunFacts) -> list[str]:
+    """Return problems other than anomalies. With one of them, a run is not valid."""
+    reasons = [str(problem) for problem in history.problems]
+    reasons += [f"the fault {fault['name']} failed: {fault['error']}" for fault in facts.faults if fault["error"]]
+    if facts.interrupted:
+        reasons.append("the run was interrupted: only what was recorded until then was checked")
+    if not len(history):
+        reasons.append("the clients completed no operation")
+    return reasons
+
+
+def _replicates_by_raft(record: Path) -> bool:
+    with contextlib.suppress(RaftmonError, sqlite3.Error), contextlib.closing(open_store(record)) as wire:
+        entries = "SELECT 1 FROM messages WHERE kind = 'MsgApp' AND entries > 0 LIMIT 1"
+        return wire.execute(entries).fetchone() is not None
+    return False
+
+
+def judge_run(folder: RunFolder, facts: RunFacts) -> Results:
+    """Return the results of a run that ended. Raises InputError if its history is missing or unreadable."""
+    plan, config = folder.read(CONFIG), folder.config
+    history = read_history(folder.path)
+    workload = config.get("workload", "register")
+    monitor, record = folder.load("monitor.json"), folder.path / "messages.sqlite"
+    facts = replace(facts, faults=with_terms(facts.faults, record, facts.ended_ns))
+    ruled = with_terms(rule_windows(monitor, facts.began_ns, facts.ended_ns), record, facts.ended_ns)
+    faults = [*facts.faults, *ruled]
+    results = judged(folder, history, workload, list(plan.get("nodes", {})), trusted=True)
+    looked = last_reads_result(history, facts, faults, monitor)
+    results += looked
+    results += recovery_result(facts, plan, monitor, tampered(folder.path))
+    led = {**plan, "began_ns": facts.began_ns}
+    raft = _replicates_by_raft(record)
+    results += majority_result(history, led, monitor, json_lines(folder.events), raft=raft)
+    disturbed = []  # the times that were measured are partly those of the monitor
+    with contextlib.suppress(OSError, ValueError):
+        found = disturbances_of(history, folder.path) or ()
+        disturbed = [one.sentence for one in found if one.spoils is Spoils.TIMES]
+    began_ns = facts.began_ns or 0
+    without = client_outages(history, config, facts)
+    # Invariants and the results about nodes concern the servers. The others concern what clients observed.
+    consistency = [result for result in results if result.checker not in (Invariants.name, *ABOUT_NODES)]
+    cutting = rule_windows(monitor, facts.began_ns, facts.ended_ns, lasting_cuts=True)
+    availability = check_safely(
+        Availability(
+            fault_windows([*facts.faults, *cutting]),
+            consistency,
+            outage_ms=None if facts.ended_ns is None else max((one["ms"] for one in without), default=0.0),
+            disturbed=disturbed,
+        ),
+        history,
+    )
+    reasons = _reasons(history, facts)
+    kept = (one for one in [*results, availability] if one.checker != Assumptions().name or one.valid is not Valid.YES)
+    sentences = [result.sentence for result in kept]
+    sentences += unread_words(monitor, config)
+    if not looked and (partly := partly_read(facts.final_reads)):
+        sentences.append(partly)
+    if raised := facts.clients.get("raised"):
+        sentences.append(f"operations have no known outcome where the adapter's client fails: {raised}")
+    valid = combine(results)
+    if valid is Valid.YES and reasons:
+        valid = Valid.UNKNOWN
+    seen = [result for result in results if result.checker not in ABOUT_NODES]  # their sentences say all of it
+    explanations = [one.to_json() for one in explained(folder, seen, history, facts.began_ns)]
+    return Results(
+        valid=valid,
+        facts=facts,
+        sentences=sentences,
+        reasons=reasons,
+        checkers={result.checker: result.as_json() for result in [*results, availability]},
+        operations=operation_table(history),
+        outages=split(without, faults, facts.began_ns),
+        monitor=monitor,
+        config=config,
+        explanations=explanations,
+        rule_windows=ruled,
+        disturbed=disturbed,
+        leaders_at_once=[one.to_json(began_ns) for one in leaders_together(folder.path)],
+    )
+
+
+def stores_result(folder: RunFolder, nodes: Sequence[str]) -> list[Result]:
+    """Return the result for the hashes of the nodes' stores. Empty if they were not requested."""
+    path = folder.path / STORES
+    return [check_safely(StoresAgree(nodes), read_history(path))] if path.exists() else []
+
+
+def store_words(folder: RunFolder) -> dict[str, str]:
+    """Return each node's hash and revision as text. Empty if they were not requested."""
+    path = folder.path / STORES
+    found = ((one.node, one.value) for one in (read_history(path) if path.exists() else ()))
+    known = ((node, value) for node, value in found if node is not None and isinstance(value, dict))
+    return {node: f"hash {value.get('hash')} at revision {value.get('revision')}" for node, value in known}
+
+
+def judged(
+    folder: RunFolder, history: History, workload: str, nodes: Sequence[str], *, trusted: bool, live: bool = False
+) -> list[Result]:
+    """Return the result of each checker of a workload: on what clients saw, on the wire, and on the nodes' stores.
+
+    ``live`` is whether the cluster still runs.
+
+    Raises InputError if the run names a checker in a Python file and is not ``trusted``.
+    """
+    results = [check_safely(checker, history) for checker in checkers_for(workload, history, trusted=trusted)]
+    return [*results, *wire_results(folder, history, workload, live=live), *stores_result(folder, nodes)]
+
+
+def explain_run(folder: RunFolder, *, trusted: bool = False) -> list[Explanation]:
+    """Return an explanation for each anomaly.
+
+    Raises InputError if the folder has no readable history, and if ``judged`` does.
+    """
+    history, nodes = read_history(folder.path), list(folder.read(CONFIG).get("nodes") or ())
+    results = judged(folder, history, folder.config.get("workload", "register"), nodes, trusted=trusted)
+    return explained(folder, results + kept_of_nodes(folder), history, folder.began_ns())
+
+
+def explained(
+    folder: RunFolder, results: Sequence[Result], history: History, began_ns: int | None
+) -> list[Explanation]:
+    """Return an explanation for each *invalid* result. Times count from ``began_ns``, or from the first call."""
+    calls = history.columns.call_ns
+    zero_ns = began_ns or (int(calls.min()) if len(calls) else 0)
+    return explain_results(folder.path, results, history, store_words(folder), zero_ns)

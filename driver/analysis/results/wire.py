@@ -1,0 +1,347 @@
+"""Checks the recorded messages (``messages.sqlite``): Raft's invariants, and committed entries against the clients."""
+
+from __future__ import annotations
+
+import bisect
+import contextlib
+import math
+import sqlite3
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import orjson
+from rich.filesize import decimal
+
+from raftmon.adapters.registry import SYSTEMS
+from raftmon.driver.checkers.base import SAID, Checker, Result, Valid
+from raftmon.driver.checkers.coverage import Extent, with_extent
+from raftmon.driver.checkers.revision_reads import RevisionReads
+from raftmon.driver.checkers.runner import check_safely
+from raftmon.driver.checkers.wire.checker import Committed, Wire, same_text, written_value
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.workloads.base import hooks
+from raftmon.driver.workloads.registry import workload as make_workload
+from raftmon.monitor.fidelity import Spoils, find_disturbances
+from raftmon.monitor.raft.checks import said_of_rules_not_asked
+from raftmon.monitor.raft.codecs.table import BUILT_IN
+from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD
+from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.message import CONDITIONAL, WRITE, effect_of
+from raftmon.monitor.raft.violations import INVARIANTS
+from raftmon.monitor.recorder.leader_board import caught_up
+
+CLIENTS_CAPTURE = "clients.pcapng"
+"""The traffic of a user's program, which was the clients of the run."""
+
+
+def operation_effects(connection: sqlite3.Connection) -> Mapping[str, str]:
+    """Return the effect of each operation in the recorded entries, by name. "" if the codec does not define it."""
+    effects = read_meta(connection).get("effects") or {}
+    return {name: effect_of(name, effects) for (name,) in connection.execute("SELECT DISTINCT operation FROM entries")}
+
+
+def unsaid_operations(connection: sqlite3.Connection, *, any_client: bool = False) -> list[str]:
+    """Return the operations in the recorded entries that may change a key although the codec does not define this.
+
+    Built-in codecs define those of raftmon's own clients. With ``any_client``, others may have used more.
+    """
+    known = {codec.name for codec in BUILT_IN}
+    systems = connection.execute("SELECT DISTINCT system FROM channels")
+    if not any_client and all(system in known for (system,) in systems):
+        return []
+    return [name for name, effect in operation_effects(connection).items() if not effect]
+
+
+def _commit_times(
+    connection: sqlite3.Connection, group: str, sent: Mapping[tuple[int, int], int]
+) -> tuple[list[int], list[int]]:
+    """Return the commit indexes and when each was first known, both ascending.
+
+    Leaders announce a commit index with their next message, which may come after the end of the recording. The last
+    one is therefore also what a majority has acknowledged.
+    """
+    indexes, times = [0], [0]
+    query = (
+        "SELECT time_ns, commit_index FROM messages WHERE kind IN ('MsgApp', 'MsgHeartbeat') AND grp = ? ORDER BY id"
+    )
+    for time_ns, commit in connection.execute(query, (group,)):
+        if commit > indexes[-1]:
+            indexes.append(commit)
+            times.append(time_ns)
+    if max(sent, default=(0, 0))[0] > indexes[-1]:
+        index, term, time_ns = _acknowledged(connection, group)
+        if index > indexes[-1] and (index, term) in sent:  # only an entry of the leader's own term is committed by that
+            indexes.append(index)
+            times.append(max(time_ns, times[-1]))
+    return indexes, times
+
+
+def _acknowledged(connection: sqlite3.Connection, group: str) -> tuple[int, int, int]:
+    """Return the index that a majority acknowledged to the last leader, its term, and when. Zeros if there is none.
+
+    It commits the entry if that is of the leader's own term (Ongaro 2014, section 3.6.2).
+    """
+    query = """
+        SELECT max(log_index), term, max(time_ns) FROM messages
+        WHERE kind = 'MsgAppResp' AND NOT reject AND grp = :group AND term = (
+            SELECT max(term) FROM messages WHERE kind = 'MsgAppResp' AND grp = :group)
+        GROUP BY source ORDER BY max(log_index) DESC
+    """
+    rows = connection.execute(query, {"group": group}).fetchall()
+    (nodes,) = connection.execute("SELECT count(DISTINCT source) FROM messages WHERE grp = ?", (group,)).fetchone()
+    if nodes < 2 or len(rows) < nodes // 2:
+        return 0, 0, 0
+    index, term, time_ns = rows[nodes // 2 - 1]
+    return index, term, time_ns
+
+
+def committed_puts(
+    connection: sqlite3.Connection, history: History, unpack: Callable[[Any], Any] = lambda value: value
+) -> Iterator[Committed]:
+    """Yield every write whose entry was committed according to the messages, in the order of each Raft group's log.
+
+    Two terms may have proposed an entry with the same index. The later one counts, because a leader has all committed
+    entries (Leader Completeness). A conditional entry, or one that only a cas explains, only counts if the clients'
+    history confirms it, because it looks the same if its condition failed.
+    """
+    effects = operation_effects(connection)
+    names = {name: effect for name, effect in effects.items() if effect in (WRITE, CONDITIONAL)}
+    took_place, of_cas = _changes(history)
+    with_entries = "SELECT DISTINCT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0"
+    groups = [group for (group,) in connection.execute(with_entries)]
+    first_sent = """
+        SELECT entries.log_index, entries.term, min(time_ns) FROM entries JOIN messages ON messages.id = message
+        WHERE grp = ? GROUP BY entries.log_index, entries.term
+    """
+    for group in groups:
+        sent = {(index, term): time_ns for index, term, time_ns in connection.execute(first_sent, (group,))}
+        indexes, times = _commit_times(connection, group, sent)
+        rows = _rows(connection, group, list(names), len(groups))
+        for log_index, part, term, operation, key, value, size in rows:
+            place = bisect.bisect_left(indexes, log_index)
+            if place == len(indexes) or (value is not None and len(value) != size):
+                continue
+            text = value
+            with contextlib.suppress(orjson.JSONDecodeError):  # etcd's adapter stores JSON, in the workload's encoding
+                text = None if value is None else unpack(orjson.loads(value))
+            text = same_text(text)
+            if (key, text) in took_place or (names[operation] == WRITE and (key, text) not in of_cas):
+                at_ns = max(times[place], sent[log_index, term])
+                yield Committed(term, log_index, key, text, at_ns, group, part)
+
+
+def _rows(connection: sqlite3.Connection, group: str, names: Sequence[str], groups: int) -> Iterator[tuple[Any, ...]]:
+    """Yield the writes of a group's log in their order, those of the newest entry at each index.
+
+    An index may have several: those of a transaction, or of entries that were sent together.
+    """
+    mine = "AND message IN (SELECT id FROM messages WHERE grp = ?)" if groups > 1 else ""
+    query = f"""
+        WITH newest AS (
+            SELECT log_index, max(term) AS term, message FROM entries WHERE log_index > 0 {mine} GROUP BY log_index
+        )
+        SELECT e.log_index, row_number() OVER (PARTITION BY e.log_index ORDER BY position, part), e.term, operation,
+            key, value, value_size
+        FROM newest JOIN entries e USING (log_index, message, term)
+        WHERE operation IN ({", ".join("?" * len(names))}) ORDER BY e.log_index, position, part
+    """
+    yield from connection.execute(query, (*((group,) if mine else ()), *names))
+
+
+def _changes(history: History) -> tuple[set[tuple[Any, Any]], set[tuple[Any, Any]]]:
+    """Return (key, new value) of all writes and cas that took effect, and of those that only a cas may have written.
+
+    One with an unknown outcome took effect if its value was read.
+    """
+    unknown, sure, seen, written, tried = (set[tuple[Any, Any]]() for _ in range(5))
+    for operation in history:
+        pair = same_text(operation.key), same_text(written_value(operation))
+        if operation.f in ("write", "cas"):
+            (tried if operation.f == "cas" else written).add(pair)
+            if operation.outcome is not Outcome.FAIL:
+                (sure if operation.outcome is Outcome.OK else unknown).add(pair)
+            if operation.has_seen:
+                seen.add((same_text(operation.key), same_text(operation.seen)))
+        elif operation.f == "read" and operation.outcome is Outcome.OK:
+            seen.add(pair)
+    return sure | (unknown & seen), tried - written
+
+
+_SHOWN = 5
+_UNREAD = ("unparsed_bytes", "skipped_bytes", "foreign_bytes")
+
+
+class RuleViolation(NamedTuple):
+    """A rule or invariant of Raft that was broken. ``time_ns`` is that of the message that completes the violation."""
+
+    time_ns: int
+    rule: str
+    text: str
+
+    def __str__(self) -> str:
+        return f"Raft {'rule' if self.rule in RULES else 'invariant'} {self.rule} violated: {self.text}"
+
+
+def new_violations(folder: Path) -> Callable[[], list[RuleViolation]]:
+    """Return a function for the violations of Raft's rules that the recorder found since its last call.
+
+    ``folder`` is that of a live run. Messages that were sent before a call are included.
+    """
+    last = 0
+
+    def new() -> list[RuleViolation]:
+        nonlocal last
+        caught_up(folder)
+        query = "SELECT id, time_ns, invariant, sentence FROM violations WHERE id > ? ORDER BY id"
+        with (
+            contextlib.suppress(sqlite3.OperationalError),  # nothing was recorded yet
+            contextlib.closing(open_store(folder / "messages.sqlite")) as record,
+        ):
+            rows = record.execute(query, (last,)).fetchall()
+            last = rows[-1][0] if rows else last
+            return [RuleViolation(*row) for _, *row in rows]
+        return []
+
+    return new
+
+
+class Invariants:
+    """Checks Raft's invariants in the recorded messages.
+
+    - ``unread_bytes``: the number of bytes that were not decoded or not recorded
+    - ``lossy``: whether packets are missing or out of order, so that a missing message may have been sent
+    - ``raised``: the codec's first exception, with its source location
+    """
+
+    name = "invariants"
+
+    def __init__(
+        self, connection: sqlite3.Connection, *, unread_bytes: int = 0, lossy: bool = False, raised: str = ""
+    ) -> None:
+        self._connection, self._raised = connection, raised
+        self._unread_bytes, self._lossy = unread_bytes, lossy
+
+    def check(self, history: History) -> Result:
+        """Return the violations that the recorder found. The history is not used.
+
+        The extent counts messages, and bytes that were passed over.
+        """
+        found = self._connection.execute("SELECT * FROM violations ORDER BY id").fetchall()
+        rows = [row for row in found if not (self._lossy and row["invariant"] in WHOLE_RECORD)]
+        (messages,) = self._connection.execute("SELECT count(*) FROM messages").fetchone()
+        not_asked = rules_not_asked(self._connection)
+        first = [
+            {name: row[name] for name in ("invariant", "sentence")} | {"witnesses": orjson.loads(row["witnesses"])}
+            for row in rows[:_SHOWN]
+        ]
+        details = {
+            "messages": messages, "violations": first, "broken": len(rows), "deviations": _deviations(self._connection),
+            "not_asked": not_asked,
+        }  # fmt: skip
+        silent, valid = f"; {not_asked}" if not_asked else "", Valid.UNKNOWN
+        if rows:
+            valid, name = Valid.NO, rows[0]["invariant"]
+            kind, means = ("rule", RULES[name]) if name in RULES else ("invariant", INVARIANTS.get(name, "unknown"))
+            sentence = f"Raft {kind} {name} ({means}) violated: {rows[0]['sentence']}"
+        elif found:
+            sentence = f"the record is not whole, and as far as it goes {found[0]['sentence']}"
+        elif not messages:
+            sentence = "no Raft message was seen on the wire"
+        elif self._raised:  # an exception of the codec ends the checks
+            why = "" if self._raised in silent else f"; the codec raised {self._raised}"
+            sentence = (
+                f"no Raft invariant violated in the {messages:,} messages that were understood{silent}{why}. "
+                f"{SAID}fix the codec, with raftmon decode and raftmon test codec"
+            )
+        else:
+            valid, sentence = Valid.YES, f"no Raft invariant violated in {messages:,} messages{silent}"
+        result = Result(valid, self.name, f"{valid.value}: {sentence}", details)
+        return with_extent(result, Extent(messages, 0, self._unread_bytes), "messages", "bytes")
+
+
+def rules_not_asked(connection: sqlite3.Connection) -> str:
+    """Return which rules on single nodes were not always checked, and why. Empty if all were.
+
+    They depend on messages that were *not* sent, so they need a complete recording (docs/raft.md).
+    """
+    meta = read_meta(connection)
+    found = (meta.get("conformance") or {}).get("not_asked")
+    if not found:
+        return ""
+    (first_ns,) = connection.execute("SELECT min(time_ns) FROM messages").fetchone()
+    return said_of_rules_not_asked(found, first_ns or 0)
+
+
+def _deviations(connection: sqlite3.Connection) -> list[str]:
+    """Return what the recorded protocols may do although Raft as published does not. This is not a violation."""
+    spoken = {row[0] for row in connection.execute("SELECT DISTINCT system FROM channels")}
+    found = [f"{codec.name}: {one}" for codec in BUILT_IN if codec.name in spoken for one in codec.deviations]
+    older = [one for one in found if ": no pre-vote before" in one]
+    if older and connection.execute("SELECT 1 FROM messages WHERE kind = 'MsgPreVote' LIMIT 1").fetchone():
+        return [one for one in found if one not in older]
+    return found
+
+
+def unread_wire(counters: Mapping[str, Any] | None, system: str) -> str | None:
+    """Return a message if the nodes communicated and no Raft message was decoded, otherwise None.
+
+    ``counters`` is the content of ``monitor.json``. There is no message if recording was disabled, or if the system has
+    no codec and its nodes were silent.
+    """
+    recorder = (counters or {}).get("recorder") or {}
+    messages = (recorder.get("sinks") or {}).get("messages")
+    if messages is None or messages.get("messages"):
+        return None
+    unread = sum(int(messages.get(name) or 0) for name in _UNREAD)
+    known = SYSTEMS.get(system)
+    if known is not None and known.raft_is_read:
+        return (
+            f"0 Raft messages decoded in {recorder.get('packets', 0):,} packets: Raft's invariants were not checked; "
+            f"this version or configuration of {system} may use a protocol that raftmon cannot read"
+        )
+    if not unread:
+        return None
+    return (
+        f"0 Raft messages read in {decimal(unread, precision=0)} between nodes: no codec knows what they speak, so "
+        "Raft's rules were not checked (--codec FILE.py teaches it: docs/raft.md)"
+    )
+
+
+def wire_results(folder: RunFolder, history: History, workload: str, *, live: bool = False) -> list[Result]:
+    """Return the results for the recorded messages. Empty if nothing was decoded.
+
+    They are compared with the clients' operations for registers, reads and reckon's uniform workload, if the codec
+    defines which entries write a key. During a ``live`` run, the monitor has not reported yet what it could not decode.
+    """
+    path = folder.path / "messages.sqlite"
+    counters = folder.read("monitor.json")
+    seen = ((counters.get("recorder") or {}).get("sinks") or {}).get("messages") or {}
+    if not path.exists() or not (live or seen.get("messages")):
+        return []
+    connection = open_store(path)
+    try:
+        unread_bytes = sum(int(seen.get(name) or 0) for name in ("unparsed_bytes", "hole_bytes"))
+        lossy = not live and any(one.spoils is Spoils.RECORD for one in find_disturbances(counters, math.inf))
+        why = str(seen.get("unparsed_first") or "")
+        checkers: list[Checker] = [Invariants(connection, unread_bytes=unread_bytes, lossy=lossy, raised=why)]
+        has_puts = WRITE in operation_effects(connection).values()
+        if workload in ("register", "uniform", "reads") and has_puts:
+            # Long values are truncated and cannot be compared, so a missing write proves nothing.
+            cut = connection.execute("SELECT 1 FROM entries WHERE length(value) != value_size LIMIT 1").fetchone()
+            unpack = hooks(make_workload(workload)).unpacked
+            complete = not cut and not any(seen.get(name) for name in ("unparsed_bytes", "hole_bytes", "lost_at_join"))
+            complete = complete and not (live or lossy)
+            puts = list(committed_puts(connection, history, unpack))
+            unsaid = unsaid_operations(connection, any_client=(folder.path / CLIENTS_CAPTURE).exists())
+            # A user's codec may ignore connections that have entries. Built-in codecs ignore only others.
+            foreign = bool(history.meta.config.get("codecs") and seen.get("foreign_bytes"))
+            checkers.append(Wire(puts, complete=complete, foreign=foreign, unsaid=unsaid, not_understood=why))
+            if workload == "reads":
+                checkers.append(RevisionReads(puts, complete=complete))
+        return [check_safely(checker, history) for checker in checkers]
+    finally:
+        connection.close()

@@ -1,0 +1,60 @@
+"""Counts how much of a history a checker understood. The message of every verdict ends with these counts."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import NamedTuple
+
+import numpy as np
+
+from raftmon.driver.checkers.base import Result
+from raftmon.driver.histories.history import History
+
+UNDERSTOOD = "understood"
+"""Key in a result's details: the extent, as JSON. The message of such a result ends with the clause."""
+
+_ALL_JUDGED = re.compile(r" \(\d+ [a-z ]+ judged, \d+ indefinite, 0 [a-z ]*passed over\)$")
+_OK, _FAIL = 0, 1  # codes of Columns.outcome; all others are indefinite
+
+
+class Extent(NamedTuple):
+    """How many operations a checker examined (``judged``, some ``indefinite``) and skipped (``passed_over``)."""
+
+    judged: int
+    indefinite: int
+    passed_over: int
+
+    def clause(self, what: str = "operations", passed: str = "") -> str:
+        """Return ``12 operations judged, 1 indefinite, 0 passed over`` (``passed``: the kind of those skipped)."""
+        over = f"{self.passed_over} {passed} passed over" if passed else f"{self.passed_over} passed over"
+        return f"{self.judged} {what} judged, {self.indefinite} indefinite, {over}"
+
+    def less(self, rows: int) -> Extent:
+        """Return the extent with ``rows`` of the examined operations counted as skipped."""
+        rows = min(rows, self.judged)
+        return Extent(self.judged - rows, min(self.indefinite, self.judged - rows), self.passed_over + rows)
+
+
+def extent_of(history: History, functions: Iterable[str]) -> Extent:
+    """Return the extent of a checker that understands ``functions``."""
+    columns = history.columns
+    judged = columns.are_of(frozenset(functions))
+    doubtful = ~np.isin(columns.outcome, (_OK, _FAIL))
+    count = int(np.count_nonzero(judged))
+    return Extent(count, int(np.count_nonzero(judged & doubtful)), len(columns) - count)
+
+
+def with_extent(result: Result, extent: Extent, what: str = "operations", passed: str = "") -> Result:
+    """Return the result with the extent in its message and details. Raises TypeError if it is no ``Result``."""
+    if not isinstance(result, Result):  # from a user's checker
+        raise TypeError(f"check returned {type(result).__name__} and no Result(valid, name, sentence)")
+    clause = extent.clause(what, passed)
+    result.sentence = f"{result.sentence} ({clause})" if result.sentence else clause
+    result.details[UNDERSTOOD] = extent._asdict()
+    return result
+
+
+def judged_words(sentence: str) -> str:
+    """Return a checker's message without the clause, if nothing was skipped."""
+    return _ALL_JUDGED.sub("", sentence)

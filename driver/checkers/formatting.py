@@ -1,0 +1,89 @@
+"""Formats operations as text and as a small timeline, with times in ms since the history began."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from raftmon.driver.histories.functions import SWAPPING
+from raftmon.driver.histories.history import is_pair
+from raftmon.driver.histories.operation import Operation, was_there
+from raftmon.driver.histories.text_timeline import bars
+
+_COUNTED_NS = 1000  # no operation returns so soon after the first call
+
+
+def value_text(value: Any, width: int = 40) -> str:
+    """Format a value, shortened to ``width``. None becomes null."""
+    text = "null" if value is None else repr(value)
+    return text if len(text) <= width else text[: width - 1] + "…"
+
+
+def initial_option(value: Any) -> str:
+    """Return the command-line option for a register's initial value, such as ``--initial 0`` (JSON)."""
+    text = value if isinstance(value, str) else json.dumps(value)
+    with contextlib.suppress(ValueError):
+        if value is text and json.loads(text) is not text:  # it would be read as JSON
+            text = json.dumps(value)
+    return f"--initial {shlex.quote(text or json.dumps(text))}"
+
+
+def short(operation: Operation) -> str:
+    """Format an operation: ``write 7``, ``read -> 7``, ``cas 7 -> 8``."""
+    f, value = operation.f, operation.value
+    if f in SWAPPING and is_pair(value):
+        text = f"cas {value_text(value[0])} -> {value_text(value[1])}"
+        if operation.failed:
+            return f"failed {text}" + (f", saw {value_text(operation.seen)}" if operation.has_seen else "")
+        return text
+    if f in ("read", "get", "r", "dequeue"):
+        return f"{f} -> {value_text(value)}" if operation.ok else f
+    text = f if value is None and f not in ("write", "put") else f"{f} {value_text(value)}"
+    if f == "append" and operation.has_seen:
+        text += f" to {value_text(operation.seen)}"
+    there = was_there(operation.extra) if operation.ok else None
+    if there is not None:
+        text += " (it was there)" if there else " (it was not there)"
+    return f"failed {text}" if operation.failed else text
+
+
+@dataclass(frozen=True, slots=True)
+class Scale:
+    """Formats times. In histories that are ``ordered_only``, times are positions in a file."""
+
+    origin_ns: int = 0
+    ordered_only: bool = False
+
+    def time(self, time_ns: int) -> str:
+        """Return ``12.345 ms``, or ``event 7``."""
+        return f"event {time_ns + 1}" if self.ordered_only else f"{(time_ns - self.origin_ns) / 1e6:.3f} ms"
+
+    def span(self, operation: Operation) -> str:
+        """Return ``12.345 to 13.001 ms``. In a history with small hand-written times, return these numbers."""
+        end = operation.return_ns
+        if self.ordered_only:
+            return f"event {operation.call_ns + 1} " + ("on" if end is None else f"to {end + 1}")
+        if end is not None and end - self.origin_ns < _COUNTED_NS:
+            return f"{operation.call_ns} to {end}"
+        start = f"{(operation.call_ns - self.origin_ns) / 1e6:.3f}"
+        return f"{start} ms on" if end is None else f"{start} to {(end - self.origin_ns) / 1e6:.3f} ms"
+
+    def words(self, operation: Operation) -> str:
+        """Return ``process 3's write 7 (12.345 to 13.001 ms)``."""
+        return f"process {operation.process}'s {short(operation)} ({self.span(operation)})"
+
+
+def timeline(operations: Sequence[Operation], scale: Scale) -> str:
+    """Return one line per operation, in order of call, with its text, its bar and its times."""
+    ordered = sorted(operations, key=lambda operation: operation.call_ns)
+    names = [f"process {operation.process}" for operation in ordered]
+    texts = [short(operation) for operation in ordered]
+    who, what = max(map(len, names), default=0), max(map(len, texts), default=0)
+    return "\n".join(
+        f"{name:<{who}}  {text:<{what}}  {bar}  {scale.span(operation)}"
+        for operation, name, text, bar in zip(ordered, names, texts, bars(ordered), strict=True)
+    )

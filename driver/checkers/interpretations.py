@@ -1,0 +1,279 @@
+"""Tries other interpretations of a history that seems to be wrong, so that no verdict depends on a misunderstood field.
+
+An unknown field may name the keys, or mean that an operation failed, that a read may be stale, that a value expires, or
+that a write has a condition. The value of a write may be missing. Values may also be written in two ways: ``1,234`` and
+1234, ``'a'`` and ``a``, 007 and 7, "5" and 5. A checker treats these as two values, and a read then seems to return a
+value that was never written. ``other_readings`` yields the history for each case. If one of them is correct, the
+verdict is unknown, and the message names the cause.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
+from decimal import Decimal
+from typing import Any, NamedTuple
+
+from raftmon.driver.checkers.base import Counterexample
+from raftmon.driver.checkers.formatting import short, value_text
+from raftmon.driver.histories.functions import READS, WRITES, doing, words
+from raftmon.driver.histories.history import History, freeze
+from raftmon.driver.histories.operation import FOUND, MAY_HAVE_FOUND, Operation, Outcome
+from raftmon.driver.histories.readers.field_names import role_of, spelled
+from raftmon.driver.histories.readers.timestamps import plain_digits
+
+_PLAIN = re.compile(r"[A-Za-z][\w.:/-]*", re.ASCII)
+_PLAIN_AMONG_TEXTS = re.compile(rf"{_PLAIN.pattern}|0|[1-9]\d*", re.ASCII)  # "5" may be the number 5 elsewhere
+_QUOTED = re.compile(r"(['\"`])(.*)\1|“(.*)”|‘(.*)’", re.DOTALL)
+_NUMBER = re.compile(r"[$€£]?\s*([-+]?)[$€£]?\s*(\d[\d,.' ’]*)\s*([%$€£]?)")
+_MARKS = re.compile(r"[,.' ’]")
+_NO_SIGN = re.compile(r"[\W_]+")
+_NO_PLAIN_SIGN = {code: None for code in range(128) if not chr(code).isalnum()}
+_LONGEST = 30  # characters of a number
+
+
+def in_one_spelling(history: History) -> tuple[Iterable[Operation], list[tuple[Any, Any]]] | None:
+    """Return the operations with one spelling for values that may be equal, and these pairs. None if there are none."""
+    columns = history.columns
+    keys = [columns.keys.objects[code] for code in set(columns.key.tolist())]
+    types = {*map(type, columns.value), *map(type, keys)} - {type(None)}
+    if types <= {int}:
+        return None
+    if types <= {int, str}:  # they are their own frozen form: the fast path
+        scalars = {one: one for one in (*columns.value, *keys) if one is not None}
+    else:
+        scalars = {freeze(one): one for one in _scalars((*columns.value, *keys))}
+    plain = _PLAIN_AMONG_TEXTS if set(map(type, scalars.values())) == {str} else _PLAIN
+    if all(type(one) is int or (type(one) is str and plain.fullmatch(one)) for one in scalars.values()):
+        return None
+    cores: dict[str, list[Any]] = {}  # the letters and digits, without zeros at both ends, are common to all spellings
+    for handle, value in scalars.items():
+        text = plain_digits(str(value))
+        core = text.translate(_NO_PLAIN_SIGN) if text.isascii() else _NO_SIGN.sub("", text)  # the first is much faster
+        cores.setdefault(core.strip("0"), []).append(handle)
+    alike = {handle: scalars[handle] for handles in cores.values() if len(handles) > 1 for handle in handles}
+    first: dict[str, Any] = {}
+    same: dict[Any, Any] = {}
+    for handle, value in sorted(alike.items(), key=lambda item: isinstance(item[1], str)):
+        texts = list(_said(value))
+        known = next((first[one] for one in texts if one in first), value)
+        if known is not value:
+            same[handle] = known
+        first = {**dict.fromkeys(texts, known), **first}
+
+    def as_one(value: Any) -> Any:
+        if isinstance(value, list | tuple | set | frozenset):
+            return [as_one(part) for part in value]
+        if isinstance(value, dict):
+            return {name: as_one(part) for name, part in value.items()}
+        return same.get(freeze(value), value)
+
+    operations = (
+        replace(one, key=as_one(one.key), value=as_one(one.value), seen=as_one(one.seen)) for one in history.operations
+    )
+    return (operations, [(known, scalars[handle]) for handle, known in same.items()]) if same else None
+
+
+def _scalars(values: Iterable[Any]) -> Iterator[Any]:
+    for value in values:
+        if isinstance(value, list | tuple | set | frozenset | dict):
+            yield from _scalars(value.values() if isinstance(value, dict) else value)
+        elif value is not None and type(value) is not bool:
+            yield value
+
+
+def _said(value: Any) -> Iterator[str]:
+    """Yield every possible meaning of a value, each in a standard form."""
+    text = " ".join(plain_digits(str(value)).split())
+    quoted = _QUOTED.fullmatch(text.removeprefix("="))  # ="007" prevents a spreadsheet from converting it to a number
+    if quoted is not None:
+        text = next(part for part in quoted.groups()[1:] if part is not None).strip()
+    number = _NUMBER.fullmatch(text) if len(text) <= _LONGEST else None
+    if number is None:
+        yield text
+        return
+    sign, digits, unit = number.groups()
+    for amount in (each / part for each in _amounts(digits) for part in ((1, 100) if unit == "%" else (1,))):
+        yield f"{'-' if sign == '-' and amount else ''}{amount.normalize():f}"
+
+
+def _amounts(digits: str) -> Iterator[Decimal]:
+    """Yield the number with its last separator as the decimal point, and without any if digits are grouped by three."""
+    marks = _MARKS.findall(digits)
+    whole, _, rest = digits.rpartition(marks[-1]) if marks else (digits, "", "")
+    if marks and marks[-1] in ",.":
+        yield Decimal(f"{_MARKS.sub('', whole) or 0}.{rest or 0}")
+    if all(len(part) == 3 for part in _MARKS.split(digits)[1:]):
+        yield Decimal(_MARKS.sub("", digits))
+
+
+_MOST = 4
+"""The number of fields of a kind to try."""
+_OUTCOMES = re.compile(
+    r"err|fail|time.?d?.?out|exception|succe|status|state|code|ok$|ack|commit|complet|abort|outcome|reason|problem|lost|"
+    r"reject|cancel|crash|result|return|^rc$|exit|done|finish|drop|http|warn|msg|message|note|comment|detail",
+    re.IGNORECASE,
+)
+_WEAK = re.compile(
+    r"serializable|(allow|may|is|max|bounded)?stale\w*|.*replica.*|.*follower.*|local(read)?|cached?|dirty|secondary|"
+    r"eventual\w*|relaxed|bounded|snapshot|historical|asof\w*"
+)
+"""Fields that allow a read to be stale if they are true."""
+_STRONG = re.compile(r"quorum|lineariz\w+|consistent|strong|strict|leader|sync(ed)?|atomic")
+"""Fields that allow it if they are false."""
+_MODES = re.compile(r"(read)?(consistency|level|mode|preference|concern|policy|isolation)(level)?")
+"""Fields that allow it unless they hold one of these words."""
+_STRICT = words("strong strict linearizable linearized quorum all leader primary majority default atomic")
+_EXPIRES = re.compile(r"ttl\w*|p?ex(at)?|expir\w+|expires?(at|in)?|lease(id)?|keepfor|maxage")
+_CONDITIONS = re.compile(
+    r"nx|xx|if\w+|onlyif\w+|prev(exist|index|value)|(expected)?version|createonly|condition\w*|precondition"
+)
+_NO_KEYS = frozenset(
+    ["revision", "version", "term", "index", "seq", "sequence", "attempt", "retries", "latency", "count", "at", "line"]
+)
+
+
+class OtherReading(NamedTuple):
+    """Another interpretation: the doubt, advice, the operations under it, and whether it must be proved valid."""
+
+    doubt: str
+    advice: str
+    operations: Iterable[Operation]
+    needs_proof: bool = True
+
+
+def other_readings(history: History, found: Counterexample | None, *, fields: bool) -> Iterator[OtherReading]:
+    """Yield other interpretations of a wrong history. ``fields``: further fields may matter to its checker."""
+    spelled_once = in_one_spelling(history)
+    if spelled_once is not None:
+        named = {freeze(one.value) for one in (found.operations if found else ())}
+        one, other = min(spelled_once[1], key=lambda pair: named.isdisjoint(map(freeze, pair)))
+        doubt = f"{value_text(other)} and {value_text(one)} may be one value in two spellings, and if they are"
+        yield OtherReading(doubt, "spell each value in one way", spelled_once[0], needs_proof=False)
+    yield from _taken_for_received(history)
+    if not fields:
+        return
+    yield from _with_missing_values(history)
+    if not history.columns.rare:
+        return  # the case of nearly every history
+    operations = history.operations
+    names = sorted({name for one in operations for name in one.extra or ()})
+    for matters, change, may, advice in _FIELDS:
+        for name in [name for name in names if matters(spelled(name).words[1])][:_MOST]:
+            replaced = [change(one, (one.extra or {}).get(name), spelled(name).words[1]) for one in operations]
+            if any(len(made) != 1 or made[0] is not one for one, made in zip(operations, replaced, strict=True)):
+                changed = (one for made in replaced for one in made)
+                advised = advice.format(ignore=_read_as("ignore", name))
+                yield OtherReading(f"the field {name!r} {may}, and if it does", advised, changed)
+    yield from _with_failures(operations, names)
+    yield from _keyed(operations, names)
+
+
+def _taken_for_received(history: History) -> Iterator[OtherReading]:
+    """Yield the history if a response of yes only acknowledges an operation. This requires that all are yes."""
+    rows = [row for row, fields in history.columns.rare.items() if MAY_HAVE_FOUND in (fields.get("extra") or ())]
+    if rows:
+        changed = (
+            replace(one, extra={name: value for name, value in (one.extra or {}).items() if name != MAY_HAVE_FOUND})
+            for one in history.operations
+        )
+        names = " and every ".join(sorted({history.columns.operation(row).f for row in rows}))
+        doubt = f"every {names} answers yes, and if that only says that it was done"
+        yield OtherReading(doubt, f"if it says what was there, write that into a field {FOUND}", changed)
+
+
+def _with_missing_values(history: History) -> Iterator[OtherReading]:
+    """Yield histories in which a write without a value wrote one that was read and is unexplained."""
+    columns = history.columns
+    writing = [name in WRITES for name in columns.f_names]
+    empty = [row for row, f in enumerate(columns.f.tolist()) if writing[f] and columns.value[row] is None]
+    if not empty or len(empty) > _MOST:
+        return
+    operations = history.operations
+    sent = {freeze(one.value) for one in operations if one.f not in READS}
+    read = {freeze(one.value): one.value for one in operations if one.f in READS and one.ok}
+    for value in [value for handle, value in read.items() if handle not in sent][:_MOST]:
+        for row in empty if sent != {None} else ():
+            changed = [replace(one, value=value) if place == row else one for place, one in enumerate(operations)]
+            write = f"{short(operations[row])} of process {operations[row].process}"
+            doubt = f"{write} does not say what it wrote, and if that was {value_text(value)}"
+            yield OtherReading(doubt, "write down what it wrote", changed)
+
+
+def _read_as(role: str, name: str) -> str:
+    return f"--read {shlex.quote(f'{role}={name}')}"
+
+
+def _unsure(one: Operation) -> Operation:
+    return replace(one, outcome=Outcome.INFO, return_ns=None)
+
+
+def _stale(one: Operation, value: Any, name: str) -> list[Operation]:
+    """Return a read that may be stale as one that proves nothing."""
+    if one.f not in READS or value is None:
+        return [one]
+    if _MODES.fullmatch(name):
+        return [one if str(value).lower() in _STRICT else _unsure(one)]
+    no = str(value).lower() in ("false", "0", "no", "")
+    return [_unsure(one)] if no is (_STRONG.fullmatch(name) is not None) else [one]
+
+
+def _expiring(one: Operation, field: Any, _: str) -> list[Operation]:
+    """Return an operation with another one that may have taken back at any later time what it did."""
+    begin = one.last_ns
+    if not field or one.failed:
+        return [one]
+    if one.f in doing("write", "swap"):
+        value = one.value[1] if one.f in doing("swap") and isinstance(one.value, list) else one.value
+        return [one, replace(_unsure(one), f="cas", value=[value, None], call_ns=begin, extra=None)]
+    return [one, replace(_unsure(one), f="release", call_ns=begin, extra=None)] if one.f in doing("lock") else [one]
+
+
+_FIELDS: tuple[tuple[Callable[[str], Any], Callable[[Operation, Any, str], list[Operation]], str, str], ...] = (
+    (
+        lambda name: _WEAK.fullmatch(name) or _STRONG.fullmatch(name) or _MODES.fullmatch(name),
+        _stale,
+        "may allow stale reads",
+        "leave those reads out; if it allows none, add {ignore}",
+    ),
+    (_EXPIRES.fullmatch, _expiring, "may let values expire", "if nothing expired meanwhile, add {ignore}"),
+    (
+        _CONDITIONS.fullmatch,
+        lambda one, said, _: [_unsure(one)] if said not in (None, False, "", 0) and one.f in WRITES else [one],
+        "may be a condition of the write",
+        "write it as a cas, or as a put-if-absent; if it is none, add {ignore}",
+    ),
+)
+"""Which fields matter by their names, how they change an operation, what they may say, and what to do about it."""
+
+
+def _with_failures(operations: list[Operation], names: list[str]) -> Iterator[OtherReading]:
+    """Yield histories in which operations without a field's most common value have an unknown outcome."""
+    for name in list(filter(_OUTCOMES.search, names))[:_MOST]:
+        rows = [(one, freeze((one.extra or {}).get(name))) for one in operations]
+        usual, count = Counter(value for _, value in rows).most_common(1)[0]
+        answers = any(value == freeze(one.value) != usual for one, value in rows)
+        if len(rows) // 2 < count < len(rows) and not answers:
+            changed = [one if value == usual else _unsure(one) for one, value in rows]
+            doubt = f"the field {name!r} may say that some operations did not succeed, and if it does"
+            advice = f"if it does, add {_read_as('outcome', name)}; if not, {_read_as('ignore', name)}"
+            yield OtherReading(doubt, advice, changed)
+
+
+def _keyed(operations: list[Operation], names: list[str]) -> Iterator[OtherReading]:
+    """Yield histories in which a field that every operation has names the keys, alone or with the known ones."""
+    found = []
+    for name in names:
+        keys = [(one.extra or {}).get(name) for one in operations]
+        can = role_of(name) in ("", "space") and name.lower() not in _NO_KEYS and set(map(type, keys)) <= {int, str}
+        if can and 1 < len(set(map(freeze, keys))) <= len(keys) // 2:
+            found.append((name, keys))
+    for name, keys in found[:_MOST]:
+        rows = zip(operations, keys, strict=True)
+        changed = [replace(one, key=key if one.key is None else [key, one.key]) for one, key in rows]
+        key = name if all(one.key is None for one in operations) else f"{name}+key"
+        advice = f"if it does, add {_read_as('key', key)}; if not, {_read_as('ignore', name)}"
+        yield OtherReading(f"the field {name!r} may name the keys, and if it does", advice, changed)

@@ -1,0 +1,191 @@
+"""Recognises the histories of Jepsen's tests, and defines the shapes of their values.
+
+Many of these tests have the functions ``read`` and ``write``, but do not test a register. The values that the reads
+return distinguish them. ``shapes.py`` describes shapes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from raftmon.driver.checkers.value_shapes import ANY, LISTS, OK, Shape, fitting, rows_of, unfit
+from raftmon.driver.histories.history import History, is_number, is_pair
+from raftmon.driver.histories.operation import Operation
+
+
+def _is_plain(value: Any) -> bool:
+    return not isinstance(value, (*LISTS, Mapping))
+
+
+def _answers(history: History, f: str = "read") -> Iterable[Any]:
+    return (value for _, outcome, value in rows_of(history, f) if outcome == OK and value is not None)
+
+
+def _first_answer(history: History) -> Any:
+    """Return the first value that was read, or None. In nearly every history it is plain, so no test applies."""
+    return next(iter(_answers(history)), None)
+
+
+def _reads_after_plain_writes(history: History, fits: Callable[[Any], bool]) -> bool:
+    """Whether plain values were written, and every read returned a value that fits."""
+    first = _first_answer(history) if history.functions() == {"read", "write"} else None
+    if _is_plain(first) or not fits(first):
+        return False
+    return all(_is_plain(value) for _, _, value in rows_of(history, "write")) and all(map(fits, _answers(history)))
+
+
+def _strange_reads(why: str, fits: Callable[[Any], bool]) -> Shape:
+    """Return the shape of histories whose reads fit, or ``why`` not, and whose writes are plain values."""
+
+    def shape(history: History) -> dict[int, str]:
+        writes = unfit(history, ("write",), "has no plain value", _is_plain, ANY)
+        return writes | unfit(history, ("read",), why, lambda value: value is None or fits(value))
+
+    return Shape(shape)
+
+
+def _is_set(value: Any) -> bool:
+    return isinstance(value, LISTS) and all(map(_is_plain, value)) and len(set(map(repr, value))) == len(value)
+
+
+def are_visible(history: History) -> bool:
+    """Whether rows were inserted one by one, and reads returned all that they saw (Jepsen's ``causal-reverse``)."""
+    return _reads_after_plain_writes(history, _is_set)
+
+
+def are_rows(history: History) -> bool:
+    """Whether each write set every row to its value, and reads returned all rows (Galera's ``dirty-reads``)."""
+
+    def are_plain(value: Any) -> bool:
+        return isinstance(value, list | tuple) and len(value) > 1 and all(map(_is_plain, value))
+
+    alike = _reads_after_plain_writes(history, are_plain) and len(set(map(len, _answers(history)))) == 1
+    return alike and not are_visible(history)
+
+
+def _is_chain(value: Any) -> bool:
+    """Whether a value is ``[key, [subkey or null, …]]``, latest first, or only the list if the key was extracted."""
+    if is_pair(value) and _is_plain(value[0]) and isinstance(value[1], list | tuple):
+        value = value[1]
+    return isinstance(value, list | tuple) and all(one is None or isinstance(one, str) for one in value)
+
+
+def are_sequential(history: History) -> bool:
+    """Whether writes inserted subkeys in order, and reads requested them in reverse (Jepsen's ``sequential``)."""
+    named = (is_pair(value) and isinstance(value[1], list | tuple) for value in _answers(history))
+    return _reads_after_plain_writes(history, _is_chain) and any(named)
+
+
+def _is_insert(value: Any) -> bool:
+    """Whether a value is ``[a, null]`` or ``[null, b]``, with or without a key before it."""
+    if is_pair(value) and isinstance(value[1], list | tuple):
+        value = value[1]
+    return is_pair(value) and (value[0] is None) is not (value[1] is None)
+
+
+def are_inserts(history: History) -> bool:
+    """Whether transactions come in pairs that insert only if the other did not (Jepsen's ``adya`` G2)."""
+    values = [value for _, _, value in rows_of(history, "insert")]
+    return bool(values) and all(map(_is_insert, values))
+
+
+def are_transfers(history: History) -> bool:
+    """Whether these are transfers that open and close accounts (YugabyteDB's ``bank-improved``)."""
+    values = [value for _, _, value in rows_of(history, "insert", "update", "delete")]
+    return bool(values) and all(
+        isinstance(value, Mapping) and {"from", "to", "amount"} <= value.keys() for value in values
+    )
+
+
+def moved(value: Any) -> tuple[Any, dict[Any, Any]] | None:
+    """Return (timestamp or None, {register: number}) from the result of a ``monotonic`` test, or None for other forms.
+
+    Forms: a number; ``[timestamp, number]``; ``{register: number}``, with null or -1 for a missing register; and
+    ``{"ts": timestamp, "registers": {register: {"value": number}}}``.
+    """
+    if is_number(value):
+        return None, {None: value}
+    if is_pair(value) and _is_plain(value[0]) and is_number(value[1]):
+        return value[0], {None: value[1]}
+    if not isinstance(value, Mapping):
+        return None
+    registers, time = (value["registers"], value.get("ts")) if "registers" in value else (value, None)
+    if not isinstance(registers, Mapping):
+        return None
+    held = {key: one.get("value") if isinstance(one, Mapping) else one for key, one in registers.items()}
+    held = {key: number for key, number in held.items() if number not in (None, -1)}
+    return (time, held) if all(map(is_number, held.values())) else None
+
+
+def is_row(value: Any) -> bool:
+    """Whether this is a row of CockroachDB's ``monotonic`` test, whose ``val`` grows with the timestamp ``sts``."""
+    return isinstance(value, Mapping) and "val" in value and "sts" in value
+
+
+def seen(operation: Operation) -> tuple[Any, dict[Any, Any]] | None:
+    """Return what an operation of a ``monotonic`` test saw, as ``moved`` does. None if it only requested a value."""
+    return None if operation.f in ("inc", "write", "add") and _is_plain(operation.value) else moved(operation.value)
+
+
+def _is_table(value: Any) -> bool:
+    return isinstance(value, list | tuple) and all(map(is_row, value))
+
+
+def are_monotonic(history: History) -> bool:
+    """Whether registers only grow, and are read with timestamps or several at once (Jepsen's ``monotonic`` tests)."""
+    functions = history.functions()
+    if _is_plain(_first_answer(history)) and "read-at" not in functions:
+        return False
+    given = [*_answers(history), *_answers(history, "read-at")]
+    if functions == {"add", "read"}:
+        return any(given) and all(map(_is_table, given))
+    if functions == {"write", "read"}:
+        return bool(given) and all(isinstance(value, Mapping) and "registers" in value for value in given)
+    grows = "inc" in functions and functions <= {"inc", "read", "read-at"}
+    return grows and bool(given) and all(not is_number(value) and moved(value) is not None for value in given)
+
+
+def leader_and_term(value: Any, node: str | None) -> tuple[Any, int] | None:
+    """Return (leader or None, term) from ``[leader, term]``, a map, or the leader's own term, else None."""
+    if isinstance(value, Mapping):
+        named = {str(name).lower().replace("_", "-"): held for name, held in value.items()}
+        leader = next((named[name] for name in ("leader", "leader-id", "lead", "node") if name in named), None)
+        value = (leader, named.get("term", named.get("epoch")))
+    elif is_number(value) and node is not None:
+        value = (node, value)
+    if not isinstance(value, list | tuple) or len(value) < 2:
+        return None
+    leader, term = value[:2]
+    if isinstance(leader, int) and isinstance(term, str):
+        leader, term = term, leader
+    return (leader, term) if isinstance(term, int) and not isinstance(term, bool) and _is_plain(leader) else None
+
+
+def _leaders(history: History) -> dict[int, str]:
+    columns = history.columns
+    rows = ((row, value) for row, outcome, value in rows_of(history, "inspect", "leader", "lead") if outcome == OK)
+    nodes = ((row, value, columns.places[int(columns.place[row])][0]) for row, value in rows)
+    return {row: "gave no leader and term" for row, value, node in nodes if leader_and_term(value, node) is None}
+
+
+def _rows(history: History) -> dict[int, str]:
+    strong = unfit(history, ("strong-read",), "gave no set of values", _is_set)
+    return strong | _strange_reads("gave no value and no list of them", _is_value_or_values).strange(history)
+
+
+def _is_value_or_values(value: Any) -> bool:
+    return _is_plain(value) or (isinstance(value, LISTS) and all(map(_is_plain, value)))
+
+
+INSERTS = fitting("has no [a, null] or [null, b]", _is_insert, "insert", outcomes=ANY)
+LEADERS = Shape(_leaders, frozenset(("inspect", "leader", "lead")))
+MONOTONIC = fitting(
+    "gave no numbers of registers",
+    lambda value: value is None or _is_table(value) or moved(value) is not None,
+    *("read", "read-at"),
+    reads=frozenset(("read", "read-at")),
+)
+SEQUENTIAL = _strange_reads("gave no subkeys", _is_chain)
+VISIBLE = _strange_reads("gave no set of values", _is_set)
+ROWS = Shape(_rows, frozenset(("read", "strong-read")))

@@ -1,0 +1,456 @@
+"""The built-in models except registers, and all models by name. ``model.py`` explains models.
+
+A key to which clients append texts is checked as a register, by the results of gets. ``"x1 x2 "`` was ``"x1 "`` before
+``"x2 "`` was appended, so that append is a compare-and-set from one to the other. Texts that are not a prefix of any
+result are equivalent until the next put: they count as one value, *gone*. So the guided search (``guided.py``) applies.
+"""
+
+from __future__ import annotations
+
+import collections
+from bisect import bisect_right, insort
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from typing import Any
+
+from raftmon.driver.checkers.linearizability.model import (
+    ILLEGAL,
+    NOT,
+    SAME,
+    Effect,
+    Model,
+    ModelOfValue,
+    compare,
+    look,
+    other,
+    put,
+)
+from raftmon.driver.checkers.linearizability.register_models import CasRegister, MultiRegister, Register
+from raftmon.driver.checkers.zones.observations import is_mismatch
+from raftmon.driver.histories.functions import AND_GET, COUNTING
+from raftmon.driver.histories.history import freeze, is_pair
+from raftmon.driver.histories.operation import Operation, was_there
+from raftmon.setup.errors import InputError
+
+APPEND_TO = "append to"
+"""An append that reports the previous text. Its value is (text found, text appended)."""
+
+_MOST = 50_000_000  # the maximum total length of the results, in characters
+_GONE = ("what is no beginning of any answer",)
+_LIST = "[]"  # how ``freeze`` begins a list
+
+
+def text_effects(operations: Sequence[tuple[str, Any]], initial: Any = "") -> list[Effect] | None:
+    """Return the effect of each (function, value). None if values are neither texts nor lists, or far too long."""
+    sent = [value for f, value in operations if f == APPEND_TO]
+    answers = {value for f, value in operations if f == "get"}.union(*((found, found + part) for found, part in sent))
+    puts = {value for f, value in operations if f not in ("get", "append", APPEND_TO)} | {"", initial}
+    appended = collections.Counter([*(value for f, value in operations if f == "append"), *(part for _, part in sent)])
+    texts = all(isinstance(value, str) for value in (*answers, *puts, *appended))
+    lists = all(value == "" or (isinstance(value, tuple) and value[:1] == (_LIST,)) for value in answers | puts)
+    if not (texts or lists) or sum(map(len, answers)) > _MOST:
+        return None
+    parts = _Parts(answers, puts, appended, texts=texts)
+
+    def effect(f: str, value: Any) -> Effect:
+        if f == "get":
+            return look(value)
+        if f == APPEND_TO:
+            return compare(value[0], value[0] + value[1])
+        if f != "append":
+            return put(value)
+        return Effect({}, SAME) if value == "" and texts else parts.effect(value)
+
+    return [effect(f, value) for f, value in operations]
+
+
+class _Parts:
+    """Splits results into the parts that were appended.
+
+    ``after[part][text]`` is the text after ``part`` was appended to ``text``, for all texts that lead to a result.
+    ``sure[part]`` are those texts to which ``part`` certainly was appended.
+    """
+
+    def __init__(self, answers: set[Any], puts: set[Any], appended: collections.Counter[Any], *, texts: bool) -> None:
+        self._puts, self._appended, self._texts = puts, appended, texts
+        self._empty = [""] if texts else [text for text in ("", (_LIST,)) if text in puts]
+        self._lengths = sorted({len(part) for part in appended if part != ""}) if texts else [1]
+        self._put_lengths = sorted({len(value) for value in puts})
+        self.after: dict[Any, dict[Hashable, Hashable]] = defaultdict(dict)
+        self.sure: dict[Any, set[Hashable]] = defaultdict(set)
+        taken_apart: list[tuple[Any, set[int]]] = []  # results that can have been built in only one way
+        for answer in sorted(answers, key=len, reverse=True):
+            if any(len(answer) in ends and longer[: len(answer)] == answer for longer, ends in taken_apart):
+                continue
+            ends = self._take_apart(answer)
+            if ends:
+                taken_apart.append((answer, ends))
+
+    def effect(self, part: Any) -> Effect:
+        """Return the effect of appending ``part``. If results need all such appends, none can go unseen."""
+        unseen = self._appended[part] > len(self.sure[part])
+        return Effect(self.after[part], _GONE if unseen else NOT)
+
+    def _take_apart(self, answer: Any) -> set[int]:
+        """Record every way to build ``answer``. If there is only one, return the offsets at which its parts end."""
+        ways: dict[int, int] = dict.fromkeys(self._begins(answer), 1)
+        steps: dict[int, list[int]] = defaultdict(list)  # end of a part -> its possible starts
+        waiting = sorted(ways)
+        for place in waiting:  # grows; offsets only increase, and each is added when it is first reached
+            for end in self._ends(answer, place):
+                if end not in ways:
+                    ways[end] = 0
+                    insort(waiting, end)
+                ways[end] += ways[place]
+                steps[end].append(place)
+        whole = len(answer)
+        if whole not in ways:
+            return set()
+        alone = ways[whole] == 1
+        back, seen = [whole], {whole}
+        while back:
+            end = back.pop()
+            for place in steps[end]:
+                part = answer[place:end] if self._texts else answer[place]
+                texts = [answer[:place]] if self._texts or place > 1 else self._empty
+                self.after[part].update(dict.fromkeys(texts, answer[:end]))
+                if alone and len(texts) == 1:
+                    self.sure[part].add(texts[0])
+                if place not in seen:
+                    seen.add(place)
+                    back.append(place)
+        return seen if alone else set()
+
+    def _begins(self, answer: Any) -> Iterator[int]:
+        """Yield the offsets at which the text of the last put, or the empty text, can have ended."""
+        if not self._texts and answer != "":
+            yield 1
+        for length in self._put_lengths:
+            if answer[:length] in self._puts and (self._texts or length > 1 or answer == ""):
+                yield length
+
+    def _ends(self, answer: Any, place: int) -> Iterator[int]:
+        """Yield the offsets at which a part that was appended at ``place`` can end."""
+        if not self._texts:
+            if place and place < len(answer) and answer[place] in self._appended:
+                yield place + 1
+            return
+        for length in self._lengths:
+            if place + length <= len(answer) and answer[place : place + length] in self._appended:
+                yield place + length
+
+
+class _Container(Model):
+    """Base class of containers, with the functions ``_put`` and ``_take``. None was taken from an empty one."""
+
+    _put: str
+    _take: str
+    _next = -1
+    """The index of the value that is removed next."""
+
+    def initial(self) -> Hashable:
+        return ()
+
+    def prepare(self, operation: Operation) -> tuple[str, Any] | None:
+        """Return (what happened, value), or None if the operation proves nothing."""
+        f, value = operation.f, freeze(operation.value)
+        if operation.failed or f not in (self._put, self._take):
+            return None
+        if f == self._put:
+            return ("put", value)
+        return ("take", None) if operation.indefinite else ("empty" if value is None else "taken", value)
+
+    def observes(self, operation: tuple[str, Any]) -> bool:
+        return operation[0] == "empty"
+
+    def signature(self, operation: Operation) -> Hashable:
+        """Return the function and, if it adds one, the value. All indefinite removals are equal."""
+        return (operation.f, freeze(operation.value) if operation.f == self._put else None)
+
+    def with_value(self, state: tuple[Any, ...], value: Any) -> tuple[Any, ...]:
+        """Return the state with one more value."""
+        return (*state, value)
+
+    def step(self, state: tuple[Any, ...], operation: tuple[str, Any]) -> Any:
+        """See Model."""
+        what, value = operation
+        if what == "put":
+            return self.with_value(state, value)
+        if what == "empty":
+            return ILLEGAL if state else state
+        if not state or (what == "taken" and state[self._next] != value):
+            return ILLEGAL
+        return state[:-1] if self._next else state[1:]
+
+
+class FifoQueue(_Container):
+    """``enqueue`` and ``dequeue``: the oldest value is removed first."""
+
+    name = "fifo-queue"
+    functions = frozenset(("enqueue", "dequeue"))
+    _put, _take = "enqueue", "dequeue"
+
+    _next = 0
+
+
+class Stack(_Container):
+    """``push`` and ``pop``: the newest value is removed first."""
+
+    name = "stack"
+    functions = frozenset(("push", "pop"))
+    _put, _take = "push", "pop"
+
+
+class PriorityQueue(Stack):
+    """``insert`` and ``extract-max``: the largest value is removed first. All values must be comparable."""
+
+    name = "priority-queue"
+    functions = frozenset(("insert", "extract-max"))
+    _put, _take = "insert", "extract-max"
+
+    def with_value(self, state: tuple[Any, ...], value: Any) -> tuple[Any, ...]:
+        """Return the state with one more value, sorted. Raises InputError if two values cannot be compared."""
+        try:
+            place = bisect_right(state, value)
+        except TypeError as error:
+            raise InputError(f"a priority queue of values that cannot be compared: {error}") from error
+        return (*state[:place], value, *state[place:])
+
+
+class KeyValue(ModelOfValue):
+    """``get``, ``put``, ``append`` and ``delete`` (MIT's 6.824, Porcupine). A missing key reads as ``""``."""
+
+    name = "key-value"
+    functions = frozenset(("get", "read", "put", "write", "set", "append", "delete", "del"))
+
+    def __init__(self, initial_value: Any = None) -> None:
+        self.initial_value = "" if initial_value is None else freeze(initial_value)
+
+    def prepare(self, operation: Operation) -> tuple[str, Any] | None:
+        """Return (function, value), or None if the operation proves nothing."""
+        f = {"read": "get", "write": "put", "set": "put", "del": "delete"}.get(operation.f, operation.f)
+        if operation.failed or (f == "get" and operation.indefinite) or f not in ("get", "put", "append", "delete"):
+            return None
+        told = operation.has_seen and operation.ok and isinstance(operation.seen, str)
+        if f == "append" and told and isinstance(operation.value, str):
+            return (APPEND_TO, (operation.seen, operation.value))
+        return (f, "" if operation.value is None or f == "delete" else freeze(operation.value))
+
+    def observes(self, operation: tuple[str, Any]) -> bool:
+        """Whether the operation is a get."""
+        return operation[0] == "get"
+
+    def unnoticed(self, operation: tuple[str, Any], others: Sequence[tuple[str, Any]]) -> bool:
+        """Whether the operation's text is in no result: it came after all observations, or was replaced before any."""
+        return operation[0] != APPEND_TO and _unseen_text(operation[1], _answers(others))
+
+    def prune(self, definite: Sequence[tuple[str, Any]], optional: Sequence[tuple[str, Any]]) -> list[bool]:
+        """Return for each optional operation whether its text is in a result. Others cannot help."""
+        seen = _answers(definite)
+        return [not _unseen_text(value, seen) for _, value in optional]
+
+    def barren(
+        self, definite: Sequence[tuple[str, Any]], optional: Sequence[tuple[str, Any]]
+    ) -> Callable[[Any], bool] | None:
+        """Return a test for texts that are no prefix of any get's result, None if texts are not only appended."""
+        if any(f not in ("get", "append") or not isinstance(value, str) for f, value in (*definite, *optional)):
+            return None
+        seen = sorted({value for f, value in definite if f == "get"}, key=len, reverse=True)
+        longest = seen[0] if seen else ""
+        if all(map(longest.startswith, seen)):
+            return lambda state: not longest.startswith(state)
+        return lambda state: not any(value.startswith(state) for value in seen)
+
+    def effects(self, definite: Sequence[tuple[str, Any]], optional: Sequence[tuple[str, Any]]) -> list[Effect] | None:
+        """Return the effects if all values are texts, or all are lists, else None."""
+        return text_effects((*definite, *optional), self.initial_value)
+
+    def step(self, state: Any, operation: tuple[str, Any]) -> Any:
+        """See Model."""
+        f, value = operation
+        if f == "get":
+            return state if value == state else ILLEGAL
+        if f == APPEND_TO:
+            found, value = value
+            if found != state:
+                return ILLEGAL
+        elif f != "append":
+            return value
+        if isinstance(value, str) and isinstance(state, str):
+            return state + value
+        return (*(state or ("[]",)), value)  # appended to a list, frozen as ``freeze`` does
+
+
+def _answers(operations: Iterable[tuple[str, Any]]) -> set[Any]:
+    """Return the values found by reads, and by appends that report the previous value."""
+    return {value if f == "get" else value[0] for f, value in operations if f in ("get", APPEND_TO)}
+
+
+def _unseen_text(text: Any, seen: set[Any]) -> bool:
+    return isinstance(text, str) and text != "" and all(isinstance(s, str) and text not in s for s in seen)
+
+
+_LOOKS = ("contains", "read")
+_OfSets = tuple[str, Any, bool | None]
+
+
+class SetModel(Model):
+    """``add``, ``remove`` and ``contains`` of an element, and ``read`` of all. Results may say whether it was there."""
+
+    name = "set"
+    functions = frozenset(("add", "remove", "contains", "read"))
+
+    def initial(self) -> Hashable:
+        """Return the empty set."""
+        return frozenset()
+
+    def prepare(self, operation: Operation) -> _OfSets | None:
+        """Return (function, element or frozenset, whether it was there or None), or None if it proves nothing."""
+        f, answered = operation.f, operation.ok
+        if operation.failed or f not in self.functions or (f in _LOOKS and not answered):
+            return None
+        if f != "read":
+            there = was_there(operation.extra) if answered else None
+            return None if f in _LOOKS and there is None else (f, freeze(operation.value), there)
+        elements = operation.value or ()
+        plain = set(map(type, elements)) <= {int, str}  # ``freeze`` returns these unchanged
+        return ("read", frozenset(elements if plain else map(freeze, elements)), None)
+
+    def observes(self, operation: _OfSets) -> bool:
+        """Whether the operation only reads."""
+        return operation[0] in _LOOKS
+
+    def unnoticed(self, operation: _OfSets, others: Sequence[_OfSets]) -> bool:
+        """Whether it adds an element that no read has and no other operation uses: it came after every read."""
+        f, value, _ = operation
+        touched = any((o == "read" and value in v) or (o != "read" and v == value) for o, v, _ in others)
+        return f == "add" and not touched
+
+    def barren(self, definite: Sequence[_OfSets], optional: Sequence[_OfSets]) -> Callable[[Any], bool] | None:
+        """Return a test for sets that are no subset of any read, None if elements are not only added."""
+        if any(f not in ("add", "read") or there is not None for f, _, there in (*definite, *optional)):
+            return None
+        reads = sorted({value for f, value, _ in definite if f == "read"}, key=len, reverse=True)
+        return lambda state: not any(state <= read for read in reads)
+
+    def step(self, state: frozenset[Any], operation: _OfSets) -> Any:
+        """See Model."""
+        f, value, found = operation
+        if f == "read":
+            return state if value == state else ILLEGAL
+        there = value in state
+        if found is not None and found is not there:
+            return ILLEGAL
+        if f == "add" and not there:
+            return state | {value}
+        return state - {value} if f == "remove" and there else state
+
+
+_ADDS = {"add": 1, **COUNTING}
+_PUT = "put"
+
+
+class Counter(ModelOfValue):
+    """``add`` of a number (``inc`` and ``dec`` use 1 by default), ``write`` of a new value, and ``read``.
+
+    ``add-and-get`` etc. return ``[number, value after it]`` (JGroups). The initial value must be a number (InputError).
+    """
+
+    name = "counter"
+    functions = frozenset(("add", "inc", "dec", "read", "write", "delete", *(f"{name}{AND_GET}" for name in _ADDS)))
+
+    def __init__(self, initial_value: Any = 0) -> None:
+        if isinstance(initial_value, bool) or not isinstance(initial_value, int | float):
+            raise InputError(f"a counter begins with a number, not {initial_value!r}")
+        self.initial_value = initial_value
+
+    def prepare(self, operation: Operation) -> tuple[Any, Any] | None:
+        """Return (number added, value after it), each None if unknown. A write is (``_PUT``, number)."""
+        f, value = operation.f, operation.value
+        if operation.failed:
+            return None
+        if f in ("write", "delete"):
+            return (_PUT, value if f == "write" else 0)
+        if f == "read":
+            return (None, value) if operation.ok else None
+        sign, answer = _ADDS.get(f.removesuffix(AND_GET)), None
+        if f.endswith(AND_GET) and is_pair(value):
+            value, answer = value[0], value[1] if operation.ok else None
+        number = 1 if value is None else value
+        if sign is None or isinstance(number, bool) or not isinstance(number, int | float):
+            return None
+        return (sign * number, answer)
+
+    def observes(self, operation: tuple[Any, Any]) -> bool:
+        """Whether the operation is a read."""
+        return operation[0] is None
+
+    def step(self, state: Any, operation: tuple[Any, Any]) -> Any:
+        """See Model."""
+        number, answer = operation
+        if number == _PUT:
+            return answer
+        after = state if number is None else state + number
+        return after if answer is None or answer == after else ILLEGAL
+
+
+class Lock(Model):
+    """``acquire`` and ``release`` by the value, or else the process. Only failures with ``mismatch`` found it held."""
+
+    name = "lock"
+    functions = frozenset(("acquire", "release", "lock", "unlock"))
+
+    def initial(self) -> Hashable:
+        """Return None: the lock is free."""
+        return None
+
+    def prepare(self, operation: Operation) -> tuple[str, Any] | None:
+        """Return (function, owner), or None if the operation proves nothing."""
+        f = {"lock": "acquire", "unlock": "release"}.get(operation.f, operation.f)
+        if operation.failed:
+            return ("held", None) if f == "acquire" and is_mismatch(operation) else None
+        return (f, self._owner(operation)) if f in ("acquire", "release") else None
+
+    def _owner(self, operation: Operation) -> Hashable:
+        return ("process", operation.process) if operation.value is None else ("owner", freeze(operation.value))
+
+    def observes(self, operation: tuple[str, Any]) -> bool:
+        """Whether the operation found the lock held."""
+        return operation[0] == "held"
+
+    def signature(self, operation: Operation) -> Hashable:
+        """Return the function and the owner."""
+        return (operation.f, self._owner(operation))
+
+    def effects(self, definite: Sequence[tuple[str, Any]], optional: Sequence[tuple[str, Any]]) -> list[Effect]:
+        """Return the operations as effects on the lock's owner."""
+        return [
+            other(None) if f == "held" else compare(None, owner) if f == "acquire" else compare(owner, None)
+            for f, owner in (*definite, *optional)
+        ]
+
+    def step(self, state: Any, operation: tuple[str, Any]) -> Any:
+        """See Model."""
+        f, owner = operation
+        if f == "held":
+            return ILLEGAL if state is None else state
+        before, after = (None, owner) if f == "acquire" else (owner, None)
+        return after if state == before else ILLEGAL
+
+
+MODELS: dict[str, type[Model]] = {
+    model.name: model
+    for model in (
+        CasRegister,
+        Register,
+        KeyValue,
+        SetModel,
+        FifoQueue,
+        Stack,
+        PriorityQueue,
+        Counter,
+        Lock,
+        MultiRegister,
+    )
+}
+"""The built-in models by name."""

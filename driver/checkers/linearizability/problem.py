@@ -1,0 +1,114 @@
+"""Prepares a history for the search: operations and states become small integers, and results are cached."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from raftmon.driver.checkers.linearizability.model import ILLEGAL, Model
+from raftmon.driver.histories.operation import Operation
+
+
+class Steps:
+    """The states reached so far, numbered from 0 (the initial one), and the cached results of the model.
+
+    Operations of the same kind (equal when prepared, and printed alike) have the same results.
+    """
+
+    def __init__(self, model: Model, prepared: Sequence[Any], barren: Callable[[Any], bool] | None) -> None:
+        self._step = model.step
+        self._is_barren = barren
+        self.operations: list[Any] = []  # one of each kind
+        self.states: list[Any] = []
+        self.barren: list[bool] = []  # by state: whether no remaining observation can become legal (``Model.barren``)
+        self._numbers: dict[Any, int] = {}
+        self._answers: dict[tuple[int, int], int] = {}
+        kinds: dict[Hashable, int] = {}
+        self.kinds = [self._kind(one, kinds) for one in prepared]
+        self._number(model.initial())
+
+    def _kind(self, prepared: Any, kinds: dict[Hashable, int]) -> int:
+        fresh = len(self.operations)
+        if isinstance(prepared, tuple):  # anything else is a kind of its own
+            try:
+                known = kinds.setdefault((prepared, repr(prepared)), fresh)  # 1 and True are equal, not the same
+            except TypeError:
+                known = fresh
+            if known != fresh:
+                return known
+        self.operations.append(prepared)
+        return fresh
+
+    def _number(self, state: Any) -> int:
+        fresh = len(self.states)
+        known = self._numbers.setdefault(state, fresh)
+        if known == fresh:
+            self.states.append(state)
+            self.barren.append(self._is_barren is not None and self._is_barren(state))
+        return known
+
+    def step(self, state: int, kind: int) -> int:
+        """Return the number of the state after an operation of ``kind``, or -1 if it is illegal."""
+        known = self._answers.get((state, kind))
+        if known is None:
+            known = self._answers[state, kind] = self.ask(state, kind)
+        return known
+
+    def ask(self, state: int, kind: int) -> int:
+        """Return the result of ``step`` without the cache. Raises what the model raises."""
+        after = self._step(self.states[state], self.operations[kind])
+        return -1 if after is ILLEGAL else self._number(after)
+
+
+@dataclass(slots=True)
+class SearchProblem:
+    """Definite operations in order of their calls, then optional ones by class. Those of a class have equal effects."""
+
+    operations: list[Operation]
+    steps: Steps
+    definite: int
+    calls: list[int]
+    returns: list[int]
+    observes: list[bool]
+    classes: list[range]
+
+
+def lay_out(operations: Sequence[Operation], model: Model) -> SearchProblem:
+    """Return the search problem for ``operations`` under ``model``."""
+    definite: list[tuple[Operation, Any]] = []
+    optional: dict[Hashable, list[tuple[Operation, Any]]] = {}
+    for operation in sorted(operations, key=lambda operation: operation.call_ns):
+        prepared = model.prepare(operation)
+        if prepared is None:
+            continue
+        if operation.indefinite or operation.return_ns is None:
+            optional.setdefault(model.signature(operation), []).append((operation, prepared))
+        else:
+            definite.append((operation, prepared))
+    _prune(model, definite, optional)
+    laid = definite + [pair for group in optional.values() for pair in group]
+    classes, start = [], len(definite)
+    for group in optional.values():
+        classes.append(range(start, start + len(group)))
+        start += len(group)
+    prepared_all = [prepared for _, prepared in laid]
+    barren = model.barren(prepared_all[: len(definite)], prepared_all[len(definite) :])
+    return SearchProblem(
+        [operation for operation, _ in laid],
+        Steps(model, prepared_all, barren),
+        len(definite),
+        [operation.call_ns for operation, _ in laid],
+        [operation.end_ns for operation, _ in definite],
+        [model.observes(prepared) for _, prepared in definite],
+        classes,
+    )
+
+
+def _prune(
+    model: Model, definite: list[tuple[Operation, Any]], optional: dict[Hashable, list[tuple[Operation, Any]]]
+) -> None:
+    pairs = [pair for group in optional.values() for pair in group]
+    keep = iter(model.prune([prepared for _, prepared in definite], [prepared for _, prepared in pairs]))
+    for signature, group in list(optional.items()):
+        optional[signature] = [pair for pair in group if next(keep)]

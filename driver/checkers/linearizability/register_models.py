@@ -1,0 +1,201 @@
+"""Models of registers: one register, or several at once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Sequence
+from typing import Any
+
+from raftmon.driver.checkers.linearizability.model import (
+    ILLEGAL,
+    NOT,
+    Effect,
+    Model,
+    ModelOfValue,
+    compare,
+    look,
+    other,
+    put,
+)
+from raftmon.driver.checkers.zones.observations import (
+    CAS,
+    DELETE,
+    EXISTS,
+    FUNCTIONS,
+    MISMATCH,
+    READ,
+    WRITE,
+    is_mismatch,
+)
+from raftmon.driver.histories.history import freeze
+from raftmon.driver.histories.operation import Operation, was_there
+
+
+class CasRegister(ModelOfValue):
+    """Read, write, cas and delete of one value. A prepared DELETE reported that there was a value."""
+
+    name = "cas-register"
+    kinds = frozenset((READ, WRITE, CAS, DELETE, EXISTS))
+    functions = frozenset(FUNCTIONS)
+
+    def prepare(self, operation: Operation) -> tuple[int, Any, Any] | None:
+        """Return (kind, value seen, value written), or None if the operation proves nothing."""
+        kind = FUNCTIONS.get(operation.f)
+        if kind not in self.kinds:
+            return None
+        failed, value = operation.failed, operation.value
+        if kind == READ:
+            return (READ, freeze(value), None) if operation.ok else None
+        if kind == CAS:
+            if failed and operation.has_seen:
+                return (READ, freeze(operation.seen), None)
+            if not isinstance(value, list | tuple) or len(value) != 2:
+                return None
+            if failed:
+                return (MISMATCH, freeze(value[0]), None) if is_mismatch(operation) else None
+            return (CAS, freeze(value[0]), freeze(value[1]))
+        if failed:
+            return None
+        if kind == WRITE:
+            return (WRITE, None, freeze(value))
+        there = was_there(operation.extra) if operation.ok else None
+        if there is False:
+            return (READ, self.initial_value, None)
+        if kind == EXISTS:
+            return (MISMATCH, self.initial_value, None) if there else None
+        return (DELETE if there else WRITE, self.initial_value if there else None, self.initial_value)
+
+    def observes(self, operation: tuple[int, Any, Any]) -> bool:
+        """Whether the operation is a read, a failed cas, or a cas of a value to itself."""
+        kind, saw, wrote = operation
+        return kind in (READ, MISMATCH) or (kind == CAS and saw == wrote)
+
+    def unnoticed(self, operation: tuple[int, Any, Any], others: Sequence[tuple[int, Any, Any]]) -> bool:
+        """Whether no other operation depends on the written value, so that the next change is a write."""
+        wrote = operation[2]
+        return all(kind not in _MINDING and (kind == WRITE or saw != wrote) for kind, saw, _ in others)
+
+    def prune(self, definite: Sequence[tuple[int, Any, Any]], optional: Sequence[tuple[int, Any, Any]]) -> list[bool]:
+        """Return for each optional operation whether it can help another one."""
+        if any(kind in _MINDING for kind, _, _ in definite):
+            return [True] * len(optional)
+        seen = {saw for kind, saw, _ in definite if kind != WRITE}
+        waiting = [(saw, wrote) for kind, saw, wrote in optional if kind == CAS]
+        while True:
+            further = {saw for saw, wrote in waiting if wrote in seen} - seen
+            if not further:
+                return [wrote in seen for _, _, wrote in optional]
+            seen |= further
+
+    def effects(self, definite: Sequence[Any], optional: Sequence[Any]) -> list[Effect]:
+        """Return the effects on the register's value."""
+        return [_EFFECTS[kind](saw, wrote) for kind, saw, wrote in (*definite, *optional)]
+
+    def step(self, state: Any, operation: tuple[int, Any, Any]) -> Any:
+        """See Model."""
+        kind, saw, wrote = operation
+        if kind == WRITE:
+            return wrote
+        if kind in _MINDING:
+            return ILLEGAL if saw == state else state if kind == MISMATCH else wrote
+        if saw != state:
+            return ILLEGAL
+        return wrote if kind == CAS else state
+
+
+_MINDING = (MISMATCH, DELETE)
+"""The kinds that are possible at any value except the one that they name."""
+_EFFECTS: dict[int, Callable[[Any, Any], Effect]] = {
+    READ: lambda saw, _: look(saw),
+    MISMATCH: lambda saw, _: other(saw),
+    DELETE: lambda saw, wrote: Effect({saw: NOT}, wrote),
+    WRITE: lambda _, wrote: put(wrote),
+    CAS: compare,
+}
+
+
+class Register(CasRegister):
+    """Read and write of one value. The same value may be written more than once."""
+
+    name = "register"
+    kinds = frozenset((READ, WRITE))
+    functions = frozenset(name for name, kind in FUNCTIONS.items() if kind in (READ, WRITE))
+
+
+_Parts = tuple[tuple[tuple[int, Any], ...], tuple[tuple[int, Any], ...]]
+_NEVER = ("never",)
+"""A value that no register ever holds. It marks a transaction that did not read its own write."""
+
+
+class MultiRegister(Model):
+    """Several registers that are read and written at once by a list of ``[f, key, value]``, where f is r or w.
+
+    A state has the value of each register, in the order in which ``prepare`` met them.
+    """
+
+    name = "multi-register"
+
+    def __init__(self, initial_values: Any = None) -> None:
+        """``initial_values``: a dict with the initial value of each register, or one value for all registers."""
+        each = isinstance(initial_values, dict)
+        self._first = {freeze(k): freeze(v) for k, v in initial_values.items()} if each else {}
+        self._all = None if each else freeze(initial_values)
+        self._places: dict[Any, int] = {}
+        self._begin: list[Any] = []  # the initial value of the register at each place
+
+    def starting_at(self, value: Any) -> MultiRegister:
+        """Return the same registers with other initial values: a dict by register, or one for all."""
+        if isinstance(value, dict):
+            numbers = {int(key): held for key, held in value.items() if isinstance(key, str) and key.isdecimal()}
+            return MultiRegister({**value, **numbers})
+        return MultiRegister(value)
+
+    def initial(self) -> Hashable:
+        """Return the initial values."""
+        return tuple(self._begin)
+
+    def at_first(self, key: Any) -> Any:
+        """Return the initial value of a register."""
+        return self._first.get(key, self._all)
+
+    def partition(self, operation: Operation) -> Hashable:
+        """Return None: there is one partition, because every operation may use every register."""
+        return None
+
+    def prepare(self, operation: Operation) -> _Parts | None:
+        """Return (values seen from others, values written), as tuples of (place, value), or None."""
+        parts = operation.value
+        if operation.failed or not isinstance(parts, list | tuple):
+            return None
+        if not all(isinstance(part, list | tuple) and len(part) == 3 for part in parts):
+            return None
+        saw: list[tuple[int, Any]] = []
+        wrote: dict[int, Any] = {}
+        for f, name, value in parts:
+            key, value = freeze(name), freeze(value)
+            place = self._places.setdefault(key, len(self._begin))
+            if place == len(self._begin):
+                self._begin.append(self.at_first(key))
+            if FUNCTIONS.get(f) != READ:
+                wrote[place] = value
+            elif operation.ok and (place not in wrote or wrote[place] != value):
+                saw.append((place, _NEVER if place in wrote else value))
+        return (tuple(saw), tuple(wrote.items())) if saw or wrote else None
+
+    def observes(self, operation: _Parts) -> bool:
+        """Whether the operation only reads."""
+        return not operation[1]
+
+    def step(self, state: tuple[Any, ...], operation: _Parts) -> Any:
+        """See Model."""
+        if len(state) < len(self._begin):
+            state = (*state, *self._begin[len(state) :])
+        saw, wrote = operation
+        for place, value in saw:
+            if state[place] != value:
+                return ILLEGAL
+        if not wrote:
+            return state
+        held = list(state)
+        for place, value in wrote:
+            held[place] = value
+        return tuple(held)

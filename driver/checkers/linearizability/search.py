@@ -1,0 +1,183 @@
+"""Searches for a linearization with Wing and Gong's algorithm and Lowe's memoisation.
+
+Wing and Gong, "Testing and Verifying Concurrent Objects", J. Parallel and Distributed Computing 17, 1993; Lowe,
+"Testing for linearizability", Concurrency and Computation 29(4), 2017. The search is depth-first. The operations that
+may come next are those called no later than the earliest return among the missing ones. The search places one of them,
+steps the model, and continues. It enters no configuration twice. Six rules keep it small, and do not change the
+verdict:
+
+- A configuration is (first missing operation, bits of the later ones that are placed, state). Its size depends on the
+  concurrency, not on the length of the history.
+- States and operations are small integers, and the model is called once for each pair of them (``layout.py``).
+- A legal observation is placed immediately, without alternatives, because moving it forward affects no other operation.
+  (A write of the current value is not an observation: it may be needed later.)
+- A state from which no remaining observation can become legal (``Model.barren``) is not entered while there is one.
+- Indefinite operations are optional. Those with equal effects are used in order of their calls, so that only their
+  number matters.
+- A configuration that failed with some indefinite operations used also fails with any superset of them.
+
+The search itself is compiled (``_walk.pyx``) if that was built. ``walk.py`` is the same in Python.
+
+Searches for a linearization of a stack with repeated values, by many quick guesses.
+
+With repeated values, it is unknown which push a pop belongs to. A value that was pushed too early causes a problem only
+much later, when it is in the way. So the walk of ``walk.py`` is started again and again, with some randomness in what
+it tries first. Each attempt ends after a number of configurations. This number grows, so one attempt finally covers all
+of them.
+
+- Possible pops come first, then pushes of values that an open pop needs, then operations by their return.
+- The operation that has to return next must still be possible: the values above its own can be popped by then, or its
+  value can be pushed.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from itertools import count
+from random import Random
+
+from raftmon.driver.checkers.base import Valid
+from raftmon.driver.checkers.linearizability.fifo_walk import fifo_walk
+from raftmon.driver.checkers.linearizability.limits import Limits
+from raftmon.driver.checkers.linearizability.model import Model
+from raftmon.driver.checkers.linearizability.models import FifoQueue, Stack
+from raftmon.driver.checkers.linearizability.problem import SearchProblem, lay_out
+from raftmon.driver.checkers.linearizability.single_value import guided_walk
+from raftmon.driver.checkers.linearizability.walk import LOST, Walked, Walker, walk
+from raftmon.driver.histories.history import NEVER
+from raftmon.driver.histories.operation import Operation
+from raftmon.setup.speedups.loader import fastest
+
+_GUESS = 500  # configurations per guess
+_GUESSES = 12  # guesses before the number of configurations doubles with each one
+_LUCK = 0.1  # the probability that a push is tried before better ones
+_POP, _WAITED, _PUSH = range(3)
+
+
+def stack_walk(problem: SearchProblem, limits: Limits) -> Walked:
+    """See ``walk``. The prepared operations are (put, taken, take or empty; value)."""
+    random = Random(1)
+    guesses = (
+        _Guess(problem, limits, _GUESS << max(0, number - _GUESSES + 1), random, _LUCK if number else 0.0).run()
+        for number in count()
+    )
+    return next(found for found in guesses if found[3] != LOST)
+
+
+class _Guess(Walker):
+    """A walk that tries the most promising steps of a stack first, with some randomness."""
+
+    def __init__(self, problem: SearchProblem, limits: Limits, patience: int, random: Random, luck: float) -> None:
+        super().__init__(problem, limits, patience)
+        self.does = [problem.steps.operations[kind] for kind in problem.steps.kinds]
+        self.random, self.luck = random, luck
+
+    def _best_last(self, branches: list[tuple[int, int]]) -> list[tuple[int, int]]:
+        returns, waited = self.problem.returns, dict[object, int]()
+        for number in self.missing:
+            what, value = self.does[number]
+            if what == "taken" and returns[number] < waited.get(value, NEVER):
+                waited[value] = returns[number]
+        ranked = []
+        for number, after in branches:
+            what, value = self.does[number]
+            group, soon = _POP, returns[number]
+            if what == "put":
+                group, soon = (_WAITED, waited[value]) if value in waited else (_PUSH, soon)
+                soon = -1 if self.random.random() < self.luck else soon
+            ranked.append((group, soon, number, after))
+        return [(number, after) for _, _, number, after in sorted(ranked, reverse=True)]
+
+    def _is_dead_end(self, used: int, state: int, unseen: int) -> bool:
+        """Whether the operation that must return first is impossible. Later calls cannot help it."""
+        problem, does = self.problem, self.does
+        what, value = does[min(self.missing, key=problem.returns.__getitem__)]
+        if what == "put":
+            return False
+        for some in problem.classes:  # the next indefinite operation of each class
+            number = next((one for one in some if not used >> (one - problem.definite) & 1), None)
+            if (
+                number is not None
+                and problem.calls[number] <= self.end
+                and does[number] in (("take", None), ("put", value))
+            ):
+                return False
+        if what == "taken" and any(does[number] == ("put", value) for number in self.missing):
+            return False
+        pops = Counter(does[number][1] for number in self.missing if does[number][0] == "taken")
+        for one in reversed(problem.steps.states[state]):
+            if what == "taken" and one == value:
+                return False
+            if not pops[one]:
+                return True
+            pops[one] -= 1
+        return bool(what != "empty")
+
+
+__all__ = ["Limits", "Search", "search", "suited_walk"]
+
+SuitedWalk = Callable[[SearchProblem, Limits], Walked | None]
+
+_walk = fastest(walk)
+
+_PATIENCE = 200  # configurations beyond two per operation, before another walk replaces the plain one
+
+
+@dataclass(slots=True)
+class Search:
+    """The result of a search. ``order`` is a linearization, or the longest prefix of one that was found.
+
+    ``stuck`` are the operations of which one had to follow ``order``, but none could. ``reason`` is why a verdict is
+    unknown. ``configurations`` is the number of configurations that were entered.
+    """
+
+    valid: Valid
+    order: list[Operation]
+    stuck: list[Operation] = field(default_factory=list)
+    reason: str = ""
+    configurations: int = 0
+
+
+def suited_walk(model: Model) -> SuitedWalk | None:
+    """Return the special search for a model, or None. It returns None for histories that it does not support."""
+    if isinstance(model, FifoQueue) and _knows(model, FifoQueue):
+        return fifo_walk
+    if isinstance(model, Stack) and _knows(model, Stack, "with_value"):
+        return stack_walk
+    speaker = next(owner for owner in type(model).__mro__ if "effects" in vars(owner))
+    if speaker is Model or not _knows(model, speaker):
+        return None
+
+    def guided(problem: SearchProblem, limits: Limits) -> Walked | None:
+        prepared = [problem.steps.operations[kind] for kind in problem.steps.kinds]
+        effects = model.effects(prepared[: problem.definite], prepared[problem.definite :])
+        return None if effects is None else guided_walk(problem, effects, model.initial(), limits)
+
+    return guided
+
+
+def _knows(model: Model, speaker: type, *more: str) -> bool:
+    """Whether the methods of ``speaker`` apply to ``model``: no subclass changed what operations mean."""
+    return all(getattr(type(model), name) is getattr(speaker, name) for name in ("step", "prepare", *more))
+
+
+def _walked(problem: SearchProblem, model: Model, limits: Limits) -> Walked:
+    """Run the plain walk, which costs the least. If it gets lost, run the one that suits the model."""
+    suited = suited_walk(model)
+    if suited is None:
+        return _walk(problem, limits)
+    plain = _walk(problem, limits, _PATIENCE)
+    if plain[3] != LOST:
+        return plain
+    return suited(problem, limits) or _walk(problem, limits)
+
+
+def search(operations: Sequence[Operation], model: Model, limits: Limits | None = None) -> Search:
+    """Return the result of a search for a linearization of one partition. Raises what the model's ``step`` raises."""
+    problem = lay_out(operations, model)
+    found, order, stuck, reason, configurations = _walked(problem, model, limits or Limits())
+    valid = Valid.UNKNOWN if reason else Valid.YES if found else Valid.NO
+    named = problem.operations
+    return Search(valid, [named[n] for n in order], [named[n] for n in stuck], reason, configurations)

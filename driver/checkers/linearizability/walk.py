@@ -1,0 +1,182 @@
+"""The search through the configurations of a problem, in Python. ``_walk.pyx`` is the compiled version.
+
+``walk(problem, limits)`` returns (found, order, stuck, reason, configurations):
+
+- whether there is a linearization
+- a linearization, or the longest prefix of one, as numbers of operations
+- the operations of which one had to come next, but none could
+- why the walk was given up, or ""
+- the number of configurations that were entered
+
+``search.py`` explains the algorithm. ``patience`` is the number of configurations, beyond two for each operation
+placed, after which the walk is given up as LOST.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from raftmon.driver.checkers.linearizability.limits import LOOK_EVERY, Limits
+from raftmon.driver.checkers.linearizability.problem import SearchProblem
+from raftmon.driver.histories.history import NEVER
+
+LOST = "the search got lost"
+"""The reason of a walk that was given up because it exceeded its patience."""
+
+Walked = tuple[bool, list[int], list[int], str, int]
+Path = tuple[int, Any] | None  # (operation, path before it): shared between branches, so never copied
+
+
+def from_missing(low: int, window: int) -> tuple[int, int]:
+    """Return ``low`` and ``window`` (see ``Walker``), moved to the first missing operation."""
+    passed = (~window & (window + 1)).bit_length() - 1  # ones at the low end
+    return low + passed, window >> passed
+
+
+def open_operations(calls: Sequence[int], returns: Sequence[int], low: int, window: int) -> tuple[list[int], int]:
+    """Return the operations with a return that may come next, and the earliest return among the missing ones."""
+    earliest, found, number, total = NEVER, [], low, len(returns)
+    while number < total and calls[number] <= earliest:
+        if not window & 1:
+            found.append(number)
+            if returns[number] < earliest:
+                earliest = returns[number]
+        window >>= 1
+        number += 1
+    return found, earliest
+
+
+class Entered:
+    """The configurations that were entered.
+
+    Each is stored with the optional operations used by then, and with the time until which other writes can have been
+    overwritten. If it is reached again with no fewer operations used and no later time, it leads to nothing new.
+    """
+
+    def __init__(self) -> None:
+        self._known: dict[tuple[int, int, int], list[tuple[int, int]]] = {}
+
+    def before(self, configuration: tuple[int, int, int], used: int, since: int = 0) -> bool:
+        """Whether the configuration was entered under conditions at least as good. Stores it if not."""
+        known = self._known.get(configuration)
+        if known is None:
+            self._known[configuration] = [(used, since)]
+            return False
+        if any(fewer & used == fewer and since <= further for fewer, further in known):
+            return True
+        known.append((used, since))
+        return False
+
+
+def walk(problem: SearchProblem, limits: Limits, patience: int = 0) -> Walked:
+    """Search the configurations depth-first, and return the result that the module's docstring describes."""
+    return Walker(problem, limits, patience).run()
+
+
+class Walker:
+    """Searches configurations of the form (low, window, used, state, path, observations left).
+
+    ``low`` is the first missing definite operation. Bit i of ``window`` is set if ``low + i`` is placed. Bit j of
+    ``used`` is set if the optional operation ``definite + j`` is.
+    """
+
+    def __init__(self, problem: SearchProblem, limits: Limits, patience: int) -> None:
+        self.problem = problem
+        self.limits = limits
+        self.patience = patience
+        self.seen = Entered()
+        self.entered = 0
+        self.best: tuple[int, Path] = (-1, None)
+        self.best_next: list[int] = []
+        self.missing, self.end = open_operations(problem.calls, problem.returns, 0, 0)  # of the configuration at hand
+
+    def run(self) -> Walked:
+        """Return the result of the search."""
+        problem = self.problem
+        stack: list[tuple[int, int, int, int, Path, int]] = [(0, 0, 0, 0, None, sum(problem.observes))]
+        while stack:
+            low, window, used, state, path, unseen = stack.pop()
+            low, window, path, unseen, branches = self._absorb(low, window, state, path, unseen)
+            taken = low + window.bit_count()
+            if taken > self.best[0]:
+                self.best, self.best_next = (taken, path), self.missing
+            if low == problem.definite:
+                return True, order_of(path), [], "", self.entered
+            if self.seen.before((low, window, state), used) or self._is_dead_end(used, state, unseen):
+                continue
+            self.entered += 1
+            reason = self.limits.reached(self.entered)
+            if self.patience and self.entered % LOOK_EVERY == 0 and self.entered > self.patience + 2 * self.best[0]:
+                reason = LOST
+            if reason is not None:
+                return False, order_of(self.best[1]), self.best_next, reason, self.entered
+            for number, after in self._optional(used, state, branches):
+                more = used | 1 << (number - problem.definite)
+                stack.append((low, window, more, after, (number, path), unseen))
+            for number, after in self._best_last(branches):
+                stack.append((*from_missing(low, window | 1 << (number - low)), used, after, (number, path), unseen))
+        return False, order_of(self.best[1]), self.best_next, "", self.entered
+
+    def _is_dead_end(self, used: int, state: int, unseen: int) -> bool:
+        """Whether a missing operation, or one of ``unseen`` observations, has become impossible."""
+        return bool(unseen) and self.problem.steps.barren[state]
+
+    def _absorb(
+        self, low: int, window: int, state: int, path: Path, unseen: int
+    ) -> tuple[int, int, Path, int, list[tuple[int, int]]]:
+        """Place every legal observation. Also return the steps that remain."""
+        step, kinds, returns = self.problem.steps.step, self.problem.steps.kinds, self.problem.returns
+        while True:
+            branches: dict[int, tuple[int, int]] = {}  # the first to return of each kind
+            absorbed = False
+            self.missing, self.end = open_operations(self.problem.calls, returns, low, window)
+            for number in self.missing:
+                after = step(state, kinds[number])
+                if after < 0:
+                    continue
+                if self.problem.observes[number]:
+                    window |= 1 << (number - low)
+                    path, unseen, absorbed = (number, path), unseen - 1, True
+                    continue
+                known = branches.get(kinds[number])
+                if known is None or returns[number] < returns[known[0]]:
+                    branches[kinds[number]] = number, after
+            if not absorbed:
+                return low, window, path, unseen, [*branches.values()]
+            low, window = from_missing(low, window)
+
+    def _best_last(self, branches: list[tuple[int, int]]) -> list[tuple[int, int]]:
+        """Return the steps in the order in which they are stacked. By default, the first to return is tried first."""
+        returns = self.problem.returns
+        return sorted(branches, key=lambda branch: (-returns[branch[0]], branch[0]))
+
+    def _optional(self, used: int, state: int, branches: list[tuple[int, int]]) -> list[tuple[int, int]]:
+        """Return the next indefinite operation of each class, and the state after it.
+
+        They are tried after definite ones. Operations with the same effect as a definite one that can be next are left
+        out, because the definite one must come anyway.
+        """
+        problem = self.problem
+        kinds = problem.steps.kinds
+        there = {kinds[number] for number, _ in branches}
+        found: list[tuple[int, int]] = []
+        for group in problem.classes:
+            for number in group:
+                if used >> (number - problem.definite) & 1:
+                    continue
+                if problem.calls[number] <= self.end and kinds[number] not in there:
+                    after = problem.steps.step(state, kinds[number])
+                    if after >= 0 and after != state:
+                        found.append((number, after))
+                break
+        return found
+
+
+def order_of(path: Path) -> list[int]:
+    """Return the operations of a path, the first one first."""
+    numbers = []
+    while path is not None:
+        numbers.append(path[0])
+        path = path[1]
+    return numbers[::-1]

@@ -1,0 +1,157 @@
+"""Runs a checker so that there is always a result: if it crashes or does not end, the verdict is *unknown*.
+
+The checker runs in a forked child, which already has the history and can be stopped at any time. A checker that can
+stop by itself, and report its findings so far, has a method ``limited(timeout_s, memory_mb) -> Checker``. It gets
+slightly less than the limits. Most of raftmon's checkers need no child for a small history, because they respect their
+limits or are bounded by its size (``stops_by_itself``): children would take most of the time for a thousand histories.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import gc
+import os
+import pickle
+import signal
+import sys
+import time
+import traceback
+from dataclasses import replace
+from typing import Protocol, runtime_checkable
+
+from raftmon.driver.checkers.base import Checker, Result, Valid, stops_by_itself
+from raftmon.driver.checkers.coverage import UNDERSTOOD, extent_of, with_extent
+from raftmon.driver.histories.history import History
+from raftmon.setup.plugins.user_code import with_place
+from raftmon.setup.process.limits import limit_memory
+from raftmon.setup.process.python_child import how_it_ended
+
+TIMEOUT_S = 60.0
+MEMORY_MB = 4000.0
+_SOFT, _HARD = 0.96, 1.03  # fractions of the limits at which a checker stops by itself, and is stopped
+_SMALL = 500  # operations
+_PR_SET_PDEATHSIG = 1
+
+
+@runtime_checkable
+class Limited(Protocol):
+    """A checker that can respect limits by itself, and still report its findings."""
+
+    def limited(self, timeout_s: float | None, memory_mb: float | None) -> Checker:
+        """Return a copy with these limits."""
+
+
+def check_safely(
+    checker: Checker, history: History, timeout_s: float | None = TIMEOUT_S, memory_mb: float | None = MEMORY_MB
+) -> Result:
+    """Return the result of ``checker.check(history)``, or *unknown* with the reason. Raises only KeyboardInterrupt.
+
+    ``timeout_s`` limits the elapsed time, and ``memory_mb`` the memory that the child may allocate after its start.
+    None means no limit. The result's ``seconds`` is the total time.
+    """
+    start = time.perf_counter()
+    result = _checked(checker, history, timeout_s, memory_mb)
+    if UNDERSTOOD not in result.details:  # it did not finish
+        with_extent(result, extent_of(history, ()))
+    word = result.valid.value
+    if result.checker != "availability" and not result.sentence.lower().startswith(word):  # availability has a label
+        result.sentence = f"{word}: {result.sentence}"
+    return replace(result, seconds=time.perf_counter() - start)
+
+
+def _checked(checker: Checker, history: History, timeout_s: float | None, memory_mb: float | None) -> Result:
+    if isinstance(checker, Limited):
+        checker = checker.limited(
+            None if timeout_s is None else timeout_s * _SOFT, None if memory_mb is None else memory_mb * _SOFT
+        )
+    if getattr(checker, "linear", False):  # one of raftmon's that takes less time than a process
+        return _guarded(checker, history)
+    try:
+        if len(history) <= _SMALL and stops_by_itself(checker):
+            return _guarded(checker, history)  # a process costs more than the check
+        return _in_child(checker, history, timeout_s, memory_mb)
+    except OSError as error:  # no process can be created, and a verdict without limits is better than none
+        result = _guarded(checker, history)
+        result.details["limits"] = f"not enforced: {error.strerror}"
+        return result
+
+
+def unknown(checker: Checker, sentence: str) -> Result:
+    """Return an unknown result with this message."""
+    return Result(Valid.UNKNOWN, checker.name, sentence)
+
+
+def _guarded(checker: Checker, history: History) -> Result:
+    try:
+        result = checker.check(history)
+        if not isinstance(result, Result) or UNDERSTOOD not in result.details:
+            functions = getattr(checker, "functions", None)
+            with_extent(result, extent_of(history, history.functions() if functions is None else functions))
+        return result
+    except KeyboardInterrupt:
+        raise
+    except MemoryError:
+        return unknown(checker, f"unknown: the checker {checker.name} ran out of memory")
+    except BaseException as error:  # SystemExit from a user's model must not end the others
+        result = unknown(checker, f"unknown: the checker {checker.name} failed: {with_place(error)}")
+        result.details["traceback"] = traceback.format_exc()
+        return result
+
+
+def _in_child(checker: Checker, history: History, timeout_s: float | None, memory_mb: float | None) -> Result:
+    from multiprocessing.connection import Pipe  # it takes longer to import than most checks
+
+    reader, writer = Pipe(duplex=False)
+    sys.stdout.flush()
+    sys.stderr.flush()
+    child = os.fork()
+    if child == 0:
+        status = 1
+        try:
+            reader.close()
+            writer.send_bytes(_work(checker, history, memory_mb))
+            status = 0
+        finally:
+            os._exit(status)  # no atexit, and no flushing of the parent's buffers
+    writer.close()
+    data, finished = b"", False
+    try:
+        finished = reader.poll(None if timeout_s is None else timeout_s * _HARD)
+        with contextlib.suppress(EOFError):  # the child ended without a result
+            data = reader.recv_bytes() if finished else b""
+    finally:
+        reader.close()
+        if not finished:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(child, signal.SIGKILL)
+        _, status = os.waitpid(child, 0)
+    if data:
+        result: Result = pickle.loads(data)
+        return result
+    how = "ended without a result" if memory_mb is None else f"ended without a result (limit {memory_mb:g} MB)"
+    if os.WIFSIGNALED(status):
+        how = how_it_ended(-os.WTERMSIG(status))
+    return unknown(
+        checker, f"unknown: the checker {checker.name} {how if finished else f'was not done after {timeout_s:g} s'}"
+    )
+
+
+def _work(checker: Checker, history: History, memory_mb: float | None) -> bytes:
+    """Run the checker in the child, and return the result as bytes."""
+    os.dup2(2, 1)  # a checker's output must not mix with raftmon's, which may be JSON
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if callable(signal.getsignal(number)):  # the command's own handler is not for its checkers
+            signal.signal(number, signal.default_int_handler)
+    gc.freeze()  # a garbage collection of the history would copy all its pages
+    ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    if memory_mb is not None:
+        limit_memory(int(memory_mb * 1e6))
+    try:
+        result = _guarded(checker, history)
+    except KeyboardInterrupt:
+        result = unknown(checker, f"unknown: the checker {checker.name} was interrupted")
+    try:
+        return pickle.dumps(result)
+    except Exception as error:  # a user's own objects in the details
+        return pickle.dumps(unknown(checker, f"unknown: {checker.name} gave a result that cannot be sent: {error}"))

@@ -1,0 +1,117 @@
+"""Chooses the checkers for a workload's history, or for a history of unknown origin."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from raftmon.driver.checkers.assumptions import Assumptions
+from raftmon.driver.checkers.base import Checker
+from raftmon.driver.checkers.registry import CHECKERS, checker, checker_kind, checker_kinds
+from raftmon.driver.checkers.supported_operations import READ_ONLY, NobodyUnderstands, Understanding, understood
+from raftmon.driver.checkers.zones.observations import FUNCTIONS
+from raftmon.driver.histories.functions import READS
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import was_there
+from raftmon.driver.storage.trust import check_code
+from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.registry import is_file
+
+
+def judges(workload: str) -> tuple[str, ...]:
+    """Return the names of the checkers whose rows list this workload, with those of installed packages."""
+    return tuple(name for name, kind in checker_kinds().items() if workload in kind.workloads)
+
+
+def chosen_checkers(names: Sequence[str], history: History, *, level: str | None = None) -> list[Checker]:
+    """Return the named checkers, restricted to what they understand. Raises InputError if none has a ``level``."""
+    if level is not None and not any("level" in checker_kind(name).options for name in names):
+        raise InputError(f"--level {level}: {', '.join(names)} has no levels; leave it out")
+    return list(understood([_row(name, level) for name in names], history))
+
+
+def _row(name: str, level: str | None = None) -> Understanding:
+    kind = checker_kind(name)
+    if level is not None and "level" in kind.options and "level=" not in name:
+        name = f"{name}{',' if ':' in name else ':'}level={level}"
+    return Understanding(checker(name), kind, _row(kind.lenient) if kind.lenient else None)
+
+
+def checkers_for(
+    workload: str, history: History | None = None, *, level: str | None = None, trusted: bool = False
+) -> list[Checker]:
+    """Return the checker of assumptions, and the checkers for a workload's histories.
+
+    If no checker lists the workload, the history decides. Without a history, registers are assumed. ``level`` is the
+    isolation level for transactions. By default it is the one that the run's system promises. Raises InputError if a
+    checker does not exist, or if it is a Python file that the run names and the run is not ``trusted``.
+    """
+    promised = {} if history is None or level is not None else history.meta.config.get("promises") or {}
+    names = tuple(dict.fromkeys(str(promised.get(name, name)) for name in judges(workload)))
+    if history is not None:
+        check_code([name for name in names if is_file(name)], history.meta.source, trusted=trusted)
+    if not names and history is not None:
+        return checkers_for_history(history, level=level)
+    return [Assumptions(), *understood([_row(name, level) for name in names or ("register",)], history)]
+
+
+def checkers_for_history(history: History, *, level: str | None = None) -> list[Checker]:
+    """Return the checkers for the functions in ``history``, or one that reports their lack, after the assumptions'."""
+    names = _names_for(history)
+    if not names:
+        return [Assumptions(), NobodyUnderstands(tuple(CHECKERS))]
+    return [Assumptions(), *understood([_row(name, level) for name in names], history, guessed=True)]
+
+
+def _names_for(history: History) -> list[str]:
+    functions, kinds = history.functions(), checker_kinds()
+    for name, kind in kinds.items():
+        if kind.recognises is not None and functions & (kind.functions or frozenset()) and kind.recognises(history):
+            return [name]
+    asked = {f: name for name, kind in kinds.items() for f in kind.asked_by}
+    names = list(dict.fromkeys(asked[f] for f in sorted(functions) if f in asked))
+    if not names and ("contains" in functions or {"add", "remove"} <= functions or _reports_presence(history)):
+        return ["linearizable-set"]
+    if "txn" in functions and "kafka" not in names:
+        names.append(_transactions(history))
+    if "append" in functions:
+        names.append("linearizable-key-value")
+    if "add" in functions and not {"linearizable-counter", "set-full"} & set(names):
+        read = (one.value for one in history.operations if one.f == "read" and one.value is not None)
+        is_set = isinstance(next(read, []), list | tuple | set)
+        # Maelstrom's tests of eventual consistency mark their final reads
+        if not names and any(one.f == "read" and one.extra and one.extra.get("final?") for one in history.operations):
+            return ["g-set" if is_set else "counter-bounds:reads=final"]
+        names.append("set-full" if is_set else "linearizable-counter")
+    if not names and functions <= READS and _reads_balances(history):
+        names.append("bank")
+    reads = functions & FUNCTIONS.keys()
+    if names == ["etcd-log"] and functions <= FUNCTIONS.keys() | READ_ONLY:
+        names.append("register")  # it is a register apart from the lists, and its responses may lack revisions
+    written = reads - {"read", "get", "r"}
+    if (not names and (reads or not functions)) or (written and set(names) <= {"watch", "lease", "stores-agree"}):
+        names.append("register")
+    return names
+
+
+def _reports_presence(history: History) -> bool:
+    """Whether some ``add`` reports whether its element was already in the set."""
+    rare, columns = history.columns.rare, history.columns
+    return any(
+        was_there(one.get("extra")) is not None and columns.operation(row).f == "add" for row, one in rare.items()
+    )
+
+
+def _reads_balances(history: History) -> bool:
+    """Whether all values that were read are mappings to numbers, such as the accounts of a bank."""
+    values = [one.value for one in history.operations if one.value is not None]
+    return len(values) > 1 and all(
+        isinstance(value, dict) and value and all(isinstance(number, int | float) for number in value.values())
+        for value in values
+    )
+
+
+def _transactions(history: History) -> str:
+    values = [one.value for one in history.operations if one.f == "txn" and isinstance(one.value, list | tuple)]
+    parts = [part for value in values for part in value if isinstance(part, list | tuple) and part]
+    named = {part[0] for part in parts if isinstance(part[0], str)}
+    return "kafka" if named & {"send", "poll"} else "list-append" if "append" in named else "rw-register"

@@ -1,0 +1,360 @@
+"""Defines which values a checker understands. Operations with other values are skipped, not guessed at.
+
+Many tests share function names: ``add`` adds an element to a set, a number to a counter, or a row to a table that is
+read back as maps. A checker returns *valid* or *invalid* only for values of its own shape. Each function of a ``Shape``
+returns, for the rows of a history, why their values are not understood. ``Understanding`` leaves those rows out, counts
+them, and reports them.
+
+Other notations of one thing are converted before that: compare-and-set (``[key, old, new]``, ``{"old": …, "new": …}``),
+sets and counters.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+import numpy as np
+
+from raftmon.driver.checkers.stores_agree import is_store
+from raftmon.driver.checkers.zones.observations import CAS, FUNCTIONS, READ, WRITE
+from raftmon.driver.histories.functions import AND_GET, READS, SWAPPING
+from raftmon.driver.histories.history import History, freeze, is_number, is_pair
+from raftmon.driver.histories.operation import Operation
+
+
+def _pair_of(value: Any) -> list[Any] | None:
+    for old, new in (("old", "new"), ("from", "to"), ("expected", "new")):
+        if isinstance(value, Mapping) and value.keys() == {old, new}:
+            return [value[old], value[new]]
+    return None
+
+
+def take_apart_cas(history: History) -> History:
+    """Return ``history`` with every cas as ``[old, new]``. If every cas is ``[key, old, new]``, the keys are extracted.
+
+    The other operations must then have the same keys, in their own field or in their values (``[key, value]``), or
+    there must be only one key.
+    """
+    columns = history.columns
+    rows = np.flatnonzero(columns.are_of(SWAPPING)).tolist()
+    first = next((value for row in rows if (value := columns.value[row]) is not None), None)
+    if first is None or is_pair(first):  # the case of nearly every history
+        return history
+    compared = [columns.operation(row) for row in rows]
+    pairs = [_pair_of(one.value) for one in compared]
+    if None not in pairs:
+        return _with_rows(
+            history, {row: replace(one, value=pair) for row, one, pair in zip(rows, compared, pairs, strict=True)}
+        )
+    if not all(isinstance(one.value, list | tuple) and len(one.value) == 3 for one in compared):
+        return history
+    if any(one.key not in (None, one.value[0]) for one in compared):
+        return history
+    others = {row: one for row, one in enumerate(history.operations) if FUNCTIONS.get(one.f) != CAS and one.key is None}
+    values = [one.value for one in others.values() if one.value is not None]
+    paired = bool(values) and all(map(is_pair, values))
+    if not paired and values and len({freeze(one.value[0]) for one in compared}) > 1:
+        return history  # it is unknown to which register they belong
+    changed = {
+        row: replace(one, key=one.value[0], value=list(one.value[1:])) for row, one in zip(rows, compared, strict=True)
+    }
+    for row, one in others.items():
+        if not paired or one.value is not None:
+            key, value = one.value if paired else (compared[0].value[0], one.value)
+            changed[row] = replace(one, key=key, value=value)
+    return _with_rows(history, changed)
+
+
+def _with_rows(history: History, changed: Mapping[int, Operation]) -> History:
+    return history.with_operations(changed.get(row, one) for row, one in enumerate(history.operations))
+
+
+def take_apart_sets(history: History) -> History:
+    """Return ``history`` with elements as keys, if no operation reads a complete set. Elements are then independent."""
+    if "read" in history.functions() or any(one.key is not None for one in history.operations):
+        return history
+    return history.with_operations(replace(one, key=one.value) for one in history.operations)
+
+
+_DIGIT = re.compile(r"\d")
+
+
+@dataclass(frozen=True, slots=True)
+class Shape:
+    """Finds the values that a checker does not understand.
+
+    ``strange`` returns the reason for each such row of a history: {row: "gave no number"}. ``reads`` are the functions
+    that write nothing, so that an invalid verdict remains if only their operations were skipped.
+    """
+
+    strange: Callable[[History], dict[int, str]]
+    reads: frozenset[str] = READS
+
+
+OK, FAIL, INFO = range(3)  # codes of Columns.outcome
+_TRIED, ANY = (OK, INFO), (OK, FAIL, INFO)
+LISTS = (list, tuple, set, frozenset)
+_SCALARS = {int, str, float, bool, type(None)}
+
+
+def _family(value: Any) -> str:
+    """Return the kind of a value: maps, lists, texts or numbers. Empty for null, which is allowed everywhere."""
+    if value is None:
+        return ""
+    if isinstance(value, Mapping):
+        return "maps"
+    if isinstance(value, LISTS):
+        return "lists"
+    return "texts" if isinstance(value, str) else "numbers"
+
+
+def _families(values: Iterable[Any]) -> set[str]:
+    listed = list(values)
+    if set(map(type, listed)) <= {int, type(None)}:  # fast path for nearly every history
+        return {"numbers"}
+    return {_family(value) for value in listed} - {""}
+
+
+def _foreign(value: Any, written: set[str]) -> str | None:
+    """Return why a value cannot be one of the written ones, judged only by its kind. None if it can.
+
+    Numbers and strings are distinguished only from collections here. If a number is read as a string, this may be a
+    fault of the server (``register`` checks those that look equal).
+    """
+    family = _family(value)
+    if not family or not written or family in written:
+        return None
+    if family in ("lists", "maps") or not written & {"numbers", "texts"}:
+        return f"{family} where {' and '.join(sorted(written))} were written"
+    return None
+
+
+def rows_of(history: History, *functions: str) -> Iterable[tuple[int, int, Any]]:
+    """Yield (row, outcome code, value) of the operations of these functions."""
+    columns = history.columns
+    rows = np.flatnonzero(columns.are_of(functions))
+    for row, outcome in zip(rows.tolist(), columns.outcome[rows].tolist(), strict=True):
+        yield row, outcome, columns.value[row]
+
+
+def unfit(
+    history: History, functions: Iterable[str], why: str, fits: Callable[[Any], bool], outcomes: Sequence[int] = (OK,)
+) -> dict[int, str]:
+    """Return ``why`` for each operation of these functions and outcomes whose value does not fit."""
+    rows = rows_of(history, *functions)
+    return {row: why for row, outcome, value in rows if outcome in outcomes and not fits(value)}
+
+
+def fitting(
+    why: str,
+    fits: Callable[[Any], bool],
+    *functions: str,
+    outcomes: Sequence[int] = (OK,),
+    reads: frozenset[str] = READS,
+) -> Shape:
+    """Return the shape that accepts values of ``functions`` if ``fits`` is true. ``why`` describes the others."""
+    return Shape(lambda history: unfit(history, functions, why, fits, outcomes), reads)
+
+
+def _registers(history: History) -> dict[int, str]:
+    """Find register values of the wrong form: a cas without ``[old, new]``, and reads like no written value."""
+    columns = history.columns
+    kinds = np.array([FUNCTIONS.get(name, -1) for name in columns.f_names] or [-1])[columns.f]
+    compared = [(row, columns.value[row]) for row in np.flatnonzero(kinds == CAS).tolist()]
+    found = {row: "has no [old, new]" for row, pair in compared if not is_pair(pair) and columns.outcome[row] != FAIL}
+    types = set(map(type, columns.value)) - {type(None)}
+    if types <= {int} or types <= {str}:
+        return found
+    initial = history.meta.initial
+    written: list[Any] = [columns.value[row] for row in np.flatnonzero(kinds == WRITE).tolist()]
+    written += [value for _, pair in compared if is_pair(pair) for value in pair]
+    written += [initial, *(initial.values() if isinstance(initial, Mapping) else ())]
+    families = _families(written)
+    exact = {freeze(value) for value in written}
+    alike = {value for value in written if isinstance(value, int | float)}  # 1, 1.0 and True are equal here
+    fields = {frozenset(map(str, value)) for value in written if isinstance(value, Mapping)}
+    for row in np.flatnonzero((kinds == READ) & (columns.outcome == OK)).tolist():
+        value = columns.value[row]
+        why = ""
+        if isinstance(value, int | float) and freeze(value) not in exact and value in alike:
+            why = "a number as another type than was written (1, 1.0, true)"
+        elif type(value) is str and families == {"numbers"} and not _DIGIT.search(value):
+            why = "words where numbers were written"  # an error, or a marker for an unrecorded value
+        elif type(value) not in _SCALARS or not families <= {"numbers", "texts"}:
+            why = _foreign(value, families) or ""
+            if not why and isinstance(value, (*LISTS, Mapping)) and not families:
+                why = "lists or maps, and none was ever written"
+            elif not why and isinstance(value, Mapping) and frozenset(map(str, value)) not in fields:
+                why = "maps with other fields than those that were written"
+        if why:
+            found[row] = f"gave {why}"
+    return found
+
+
+def _sets(history: History) -> dict[int, str]:
+    """Find reads of sets that do not return a list of elements of the kinds that were added."""
+    elements = [value for _, _, value in rows_of(history, "add", "broadcast", "remove")]
+    added = _families(elements)
+    plain = set(map(type, elements)) <= _SCALARS and bool(elements)
+    found = {}
+    for row, outcome, value in rows_of(history, "read"):
+        why = None if isinstance(value, LISTS) else "no list of elements"
+        types = set(map(type, value)) if why is None else set()
+        if not (plain and types <= _SCALARS) and why is None:
+            why = next((why for element in value if (why := _foreign(element, added))), None)
+        if added == {"numbers"} and str in types:
+            why = why or "texts where numbers were added"
+        if why and outcome == OK:
+            found[row] = f"gave {why.replace('written', 'added')}"
+    return found
+
+
+def begun_at_zero(history: History) -> History:
+    """Return the history with 0 for null in reads of counters, if other reads returned numbers."""
+    answers = [value for _, out, value in rows_of(history, "read") if out == OK]
+    if None not in answers or not any(map(is_number, answers)):
+        return history
+    return history.with_operations(
+        replace(one, value=0) if one.f == "read" and one.value is None and one.ok else one for one in history.operations
+    )
+
+
+def _counters(history: History) -> dict[int, str]:
+    """Find amounts and results of counters that are not numbers. An amount may be missing, unless it is returned."""
+    amounts = ("add", "inc", "dec", "increment", "decrement", "incr", "decr")
+    both = [name for name in history.columns.f_names if name.endswith(AND_GET)]
+    return {
+        **unfit(history, amounts, "adds no number", lambda value: value is None or is_number(value), _TRIED),
+        **unfit(history, ("write",), "writes no number", is_number, _TRIED),
+        **unfit(history, both, "gave no [number added, new value]", lambda value: is_pair(value) and _numbers(value)),
+        **unfit(history, ("read",), "gave no number", is_number),
+    }
+
+
+def _numbers(values: Iterable[Any]) -> bool:
+    return all(map(is_number, values))
+
+
+def containers(put: str, *takes: str) -> Shape:
+    """Return the shape of a container: results must be of a kind that was put in, and drains must return lists."""
+
+    def shape(history: History) -> dict[int, str]:
+        put_in = _families(value for _, outcome, value in rows_of(history, put) if outcome != FAIL)
+        taken = ((row, _foreign(value, put_in)) for row, outcome, value in rows_of(history, *takes) if outcome == OK)
+        found = {row: f"gave {why.replace('written', 'put in')}" for row, why in taken if why}
+        drains = unfit(
+            history, ("drain",), "gave no list of values", lambda value: isinstance(value, (*LISTS, type(None)))
+        )
+        return found | drains
+
+    return Shape(shape)
+
+
+def micro_operations(*names: str) -> Shape:
+    """Return the shape of lists of ``[name, …]`` with only these names."""
+
+    def strange(value: Any) -> str | None:
+        if value is not None and not isinstance(value, list | tuple):
+            return "no list of micro-operations"
+        for part in value or ():
+            if not isinstance(part, list | tuple) or not part or not isinstance(part[0], str):
+                return "no micro-operation [f, …]"
+            if part[0].lstrip(":") not in names:
+                return f"{part[0]!r}, which is not one of {', '.join(names)}"
+        return None
+
+    def shape(history: History) -> dict[int, str]:
+        rows = rows_of(history, "txn", "read", "write", "send", "poll")
+        return {row: f"holds {why}" for row, outcome, value in rows if outcome != FAIL and (why := strange(value))}
+
+    return Shape(shape)
+
+
+def _comparable(history: History) -> dict[int, str]:
+    """Find values of a priority queue that cannot be compared with those of the most common kind."""
+    rows = [(row, _family(value)) for row, outcome, value in rows_of(history, "insert") if outcome != FAIL]
+    families = [family for _, family in rows]
+    common = max(("numbers", "texts", "lists"), key=families.count)
+    return _PRIORITIES.strange(history) | {row: f"has no {common} to compare" for row, one in rows if one != common}
+
+
+def _are_balances(value: Any) -> bool:
+    """Whether a value is ``{account: balance}``, or the balances of accounts 0, 1, … as a list."""
+    shown = value.values() if isinstance(value, Mapping) else value if isinstance(value, list | tuple) else None
+    return shown is not None and _numbers(one for one in shown if one is not None)
+
+
+def _has_fields(value: Any, *fields: str) -> bool:
+    return isinstance(value, Mapping) and all(field in value for field in fields)
+
+
+def _responses(*fields: str) -> Callable[[Any], bool]:
+    """Return a test for lists of a watch's responses, each with a revision and events with these fields."""
+
+    def fits(value: Any) -> bool:
+        return value is None or (
+            isinstance(value, list | tuple)
+            and all(_has_fields(one, "revision", "events") for one in value)
+            and all(isinstance(one["revision"], int) and isinstance(one["events"], list | tuple) for one in value)
+            and all(_has_fields(event, *fields) for one in value for event in one["events"])
+        )
+
+    return fits
+
+
+def _are_items(value: Any) -> bool:
+    items = value if isinstance(value, list | tuple) else [value] if value is not None else []
+    return all(_has_fields(item, "key", "value", "mod") for item in items)
+
+
+def _watches(history: History, f: str, fits: Callable[[Any], bool], outcomes: Sequence[int] = (OK,)) -> dict[int, str]:
+    return unfit(history, (f,), "gave no responses of a watch", fits, outcomes)
+
+
+_PRIORITIES = containers("insert", "extract-max")
+COMPARABLE = Shape(_comparable)
+REGISTERS = Shape(_registers)
+SETS = Shape(_sets, frozenset())  # a skipped read may have shown an element that seems lost
+COUNTERS = Shape(_counters)
+LOCKS = fitting(
+    "has a list as its value",
+    lambda value: not isinstance(value, LISTS),
+    *("acquire", "release", "guarded"),
+    outcomes=ANY,
+)
+IDENTIFIERS = fitting("gave no identifier", lambda value: value is not None, "generate")
+BALANCES = fitting("gave no balances", _are_balances, "read")
+QUEUES = containers("enqueue", "dequeue")
+LEASES = fitting(
+    "has no time to live in seconds",
+    lambda value: value is None or is_number(value),
+    *("grant", "keepalive", "left"),
+    outcomes=_TRIED,
+)
+KUBERNETES = Shape(
+    lambda history: (
+        _watches(history, "observe", _responses("key", "value", "mod", "type"))
+        | unfit(history, ("list",), "gave no items", _are_items)
+    ),
+    frozenset(("list", "observe")),
+)
+STORES = fitting("gave no revision and hash", is_store, "store", reads=frozenset(("store",)))
+WATCHES = Shape(  # an event without a type is a put
+    lambda history: _registers(history) | _watches(history, "watch", _responses("key", "revision"), _TRIED),
+    frozenset(("watch", "read")),
+)
+OF_MODELS = {
+    "register": REGISTERS,
+    "cas-register": REGISTERS,
+    "counter": COUNTERS,
+    "set": SETS,
+    "fifo-queue": QUEUES,
+    "stack": containers("push", "pop"),
+    "priority-queue": COMPARABLE,
+    "lock": LOCKS,
+    "multi-register": micro_operations("r", "read", "get", "w", "write", "put", "set"),
+}
+"""Shapes by the model's name. The other models decide themselves what they understand."""

@@ -1,0 +1,124 @@
+"""What the environment gives a command: standard streams, limits, signals. Explains the failures that it causes."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import resource
+import signal
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, TextIO
+
+from raftmon.driver.run.interruption import Interruption, end_as_by_ctrl_c
+from raftmon.setup.errors import is_full
+from raftmon.setup.util.temporary_folder import remove_own
+
+if TYPE_CHECKING:
+    import psutil
+
+_GRACE_S, _LOOK_S = 5.0, 0.2  # until a process that was asked to end is killed; between looks
+
+
+@contextlib.contextmanager
+def ending_in_time(command: str) -> Iterator[None]:
+    """Let SIGINT, SIGTERM and SIGHUP raise KeyboardInterrupt in the block, and end this process within ten seconds.
+
+    Threads that still wait for processes after the block would delay the end, so these processes are ended too. Use it
+    only in a process that does nothing except this command.
+    """
+    end_as_by_ctrl_c()
+
+    def give_up(why: str) -> None:
+        os.write(2, f"raftmon {command}: ended at once ({why})\n".encode())
+        _kill_all()
+        remove_own()
+
+    interruption = Interruption(give_up).__enter__()  # it is never left: the process may not end by itself
+    try:
+        yield
+    finally:
+        if interruption.came:
+            threading.Thread(target=_end_children, daemon=True).start()
+
+
+def _end_children() -> None:
+    """End whatever this process started or still starts, until it ends itself: runs have time for a verdict."""
+    import psutil  # not for every command that ends by itself
+
+    killed_from_s = time.monotonic() + _GRACE_S
+    asked: set[int] = set()
+    while time.monotonic() < killed_from_s:
+        for child in psutil.Process().children():
+            if child.pid not in asked:  # a second signal would end a run without a verdict
+                asked.add(child.pid)
+                _send(child, signal.SIGTERM)
+        time.sleep(_LOOK_S)
+    while True:
+        _kill_all()
+        time.sleep(_LOOK_S)
+
+
+def _kill_all() -> None:
+    import psutil
+
+    for process in psutil.Process().children(recursive=True):
+        _send(process, signal.SIGKILL)
+
+
+def _send(process: psutil.Process, number: signal.Signals) -> None:
+    with contextlib.suppress(Exception):  # it has ended
+        process.send_signal(number)
+
+
+def ready_streams() -> None:
+    """Open the standard streams that the caller closed (``>&-``) on /dev/null: no file may get their numbers."""
+    for number in range(3):
+        try:
+            os.fstat(number)
+        except OSError:
+            os.set_inheritable(os.open(os.devnull, os.O_RDWR), True)  # the lowest number that is free
+    for number, name in enumerate(("stdin", "stdout", "stderr")):
+        if getattr(sys, name) is None:
+            setattr(sys, name, os.fdopen(number, "w" if number else "r", closefd=False))
+
+
+def discard_streams(*streams: TextIO) -> None:
+    """Redirect streams to /dev/null, so that Python does not exit with status 1 because it cannot flush them."""
+    nowhere = os.open(os.devnull, os.O_WRONLY)
+    for stream in streams:
+        with contextlib.suppress(OSError, ValueError):
+            os.dup2(nowhere, stream.fileno())
+    os.close(nowhere)
+
+
+def why_failed(error: BaseException) -> str | None:
+    """Return which limit or permission made a command fail, and what to do. None if it is an error in raftmon."""
+    number = error.errno if isinstance(error, OSError) else None
+    # With RLIMIT_NPROC met, fork gives EAGAIN, and threads a text (setrlimit(2)). With RLIMIT_AS met, a library may
+    # raise SystemError.
+    if number == errno.EAGAIN or (isinstance(error, RuntimeError) and "can't start new thread" in str(error)):
+        return "this user may start no more processes or threads: raise `ulimit -u`, or end some"
+    limited = resource.getrlimit(resource.RLIMIT_AS)[0] != resource.RLIM_INFINITY
+    if isinstance(error, MemoryError) or (isinstance(error, SystemError) and limited):
+        return (
+            "it needs more memory than it may have: raise `ulimit -v`, or give it less to read (--memory says how much)"
+        )
+    if is_full(error):
+        what = getattr(error, "filename", None) or "the output"
+        return f"cannot write {what}: {getattr(error, 'strerror', error)}; make room and try again"
+    if not isinstance(error, OSError):
+        return None
+    if number in (errno.EACCES, errno.EPERM, errno.EROFS):
+        return f"{error.filename or 'a file'}: {error.strerror}; it is another user's, or its disk cannot be written"
+    if number in (errno.EMFILE, errno.ENFILE):
+        return f"{error.strerror}: this process may open no more files; raise `ulimit -n` (64 is enough for most runs)"
+    if isinstance(error, FileNotFoundError):
+        try:
+            os.getcwd()
+        except OSError:
+            return "the folder in which you are has been removed: cd to another"
+    return None

@@ -1,4 +1,0 @@
-"""Client hosts: processes in their own network namespaces, which run the client threads.
-
-The driver uses ``fleet.ClientFleet``. The process is ``python -m raftmon.driver.clients CONFIG.json``.
-"""

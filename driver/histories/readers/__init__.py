@@ -1,0 +1,1 @@
+"""Readers of history files. ``formats.read_history`` is the entry point."""

@@ -1,0 +1,343 @@
+"""Holds the events that a reader found, before ``pairing.pair`` converts them to operations.
+
+Readers append one row per event, with one array per field. Invalid lines become Problems. ``_scan.pyx`` fills the same
+arrays without a Python object per event. Readers of complete operations append two rows for each, and say which rows
+belong together (``add_operations``).
+"""
+
+from __future__ import annotations
+
+import re
+from array import array
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import chain
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from raftmon.driver.histories.history import MAX_DEPTH, MONOTONIC, READABLE, Problem, Values, too_deep
+from raftmon.driver.histories.operation import NamedProcess
+from raftmon.driver.histories.readers.encodings import decoded
+from raftmon.driver.histories.readers.field_names import role_of
+from raftmon.driver.histories.readers.memory_limit import LOOKS, check_memory
+from raftmon.driver.histories.readers.timestamps import MOST, Fraction, moment_of, plain_digits
+
+INVOKE, OK, FAIL, INFO = range(4)
+TYPES = {"invoke": INVOKE, "ok": OK, "fail": FAIL, "info": INFO}
+
+_OTHER_TYPES = {
+    INVOKE: "invocation invoked call request begin start started",
+    OK: "return returned response respond complete completed completion end ended finish finished done success "
+    "succeeded reply replied answered ack acked acknowledged",
+    FAIL: "failure failed",
+    INFO: "timeout timedout error unknown indeterminate",
+}
+_TYPE_NAMED = {name: code for code, names in _OTHER_TYPES.items() for name in names.split()} | TYPES
+
+INHERITED = "problems"
+"""Field that contains the problems of the original, in a converted history. Its event belongs to no client."""
+
+MISSING = -(2**63)
+"""The time or index of an event that has none."""
+
+NOTHING, PLAIN, NESTED, OF_LISTS = range(4)
+"""Shapes of values: None; a number or text; a list, dict or set; a list that begins with a list."""
+
+NO_KEY = 0  # Events.key of an event without one: the code of None
+
+_LOOKED_BACK = 10_000  # events
+MAX_PROBLEMS = 1000  # a file of another kind would otherwise fill the memory with complaints
+
+
+_NO_LETTER = re.compile(r"[\W_]+")
+_wide: partial[array[int]] = partial(array, "q")
+_codes: partial[array[int]] = partial(array, "i")
+_small: partial[array[int]] = partial(array, "b")
+
+
+@dataclass(slots=True)
+class Events:
+    """Events in file order, with one array per field.
+
+    ``time`` and ``index`` are MISSING if there is none. ``f``, ``key`` and ``place`` are codes of ``f_names``, ``keys``
+    and ``places``. ``value`` has Python objects, and ``shape`` their shapes. ``rare`` maps rows to fields that few
+    events have (seen, error, extra…). ``fractions`` are times that are not integers; if there are any, all times are
+    seconds. ``calls`` and ``returns`` are the rows of complete operations (-1: none). ``clients`` are the processes
+    with names, by their numbers.
+
+    ``answered`` is whether completions of counter operations contain results. ``quoted`` is whether the format
+    distinguishes texts that are values from other words. ``by_roles`` is whether the roles of all fields were
+    determined; ``read_as`` lists them. ``own`` is whether raftmon wrote the file. ``marks`` are lines without a client
+    and a function.
+    """
+
+    line: array[int] = field(default_factory=_wide)
+    time: array[int] = field(default_factory=_wide)
+    process: array[int] = field(default_factory=_wide)
+    type: array[int] = field(default_factory=_small)
+    f: array[int] = field(default_factory=_codes)
+    key: array[int] = field(default_factory=_codes)
+    value: list[Any] = field(default_factory=list)
+    shape: array[int] = field(default_factory=_small)
+    index: array[int] = field(default_factory=_wide)
+    place: array[int] = field(default_factory=_codes)
+    rare: dict[int, dict[str, Any]] = field(default_factory=dict)
+    f_names: Values = field(default_factory=Values)
+    keys: Values = field(default_factory=Values)
+    places: Values = field(default_factory=Values)
+    problems: list[Problem] = field(default_factory=list)
+    notes: list[Problem] = field(default_factory=list)
+    calls: array[int] = field(default_factory=_wide)
+    returns: array[int] = field(default_factory=_wide)
+    fractions: dict[int, Fraction] = field(default_factory=dict)
+    answered: bool = False
+    quoted: bool = False
+    by_roles: bool = False
+    own: bool = False
+    read_as: str = ""
+    marks: list[int] = field(default_factory=list)
+    lines: int = 0
+    others: int = 0
+    suppressed: int = 0
+    clients: dict[int, NamedProcess] = field(default_factory=dict)
+    _names: dict[str, int] = field(default_factory=dict)
+    _code_page: bool = False
+
+    def __post_init__(self) -> None:
+        self.places.code((None, None))
+        self.keys.code(None)
+
+    def __len__(self) -> int:
+        return len(self.type)
+
+    def turn_round(self) -> None:
+        """Reverse the order of the events."""
+        for name in ("line", "time", "process", "type", "f", "key", "value", "shape", "index", "place"):
+            getattr(self, name).reverse()
+        last = len(self) - 1
+        self.rare = {last - row: found for row, found in self.rare.items()}
+        self.fractions = {last - row: found for row, found in self.fractions.items()}
+
+    def complain(self, line: int | None, sentence: str, breaks: str | None = None) -> None:
+        """Record a problem. Beyond a limit, problems are only counted."""
+        if len(self.problems) < MAX_PROBLEMS:
+            self.problems.append(Problem(line, sentence, breaks))
+        else:
+            self.suppressed += 1
+
+    def unreadable(self, line: int, why: str, *, cut: bool) -> None:
+        """Report a line without an event. If it is the last one, and ``cut`` off, that violates no assumption."""
+        self.complain(line, "the last line is cut off" if cut else why, None if cut else READABLE)
+
+    def note(self, line: int | None, sentence: str) -> None:
+        """Record what is unusual but harmless."""
+        self.notes.append(Problem(line, sentence))
+
+    def text(self, data: bytes, line: int = 1) -> str:
+        """Return ``data`` as text. Add a note if it is the first that is not UTF-8. ``line`` is its line number."""
+        text, place = decoded(data)
+        if place is not None and not self._code_page:
+            self._code_page = True
+            begin = data.rfind(b"\n", 0, place) + 1
+            shown = decoded(data[max(begin, place - 20) : place + 20].partition(b"\n")[0])[0].strip()
+            note = (
+                f"{shown!r} is not written in UTF-8, and read as windows-1252. If letters look wrong, save the file as "
+                "UTF-8; the verdict is the same"
+            )
+            self.note(line + data.count(b"\n", 0, place), note)
+        return text
+
+    def _inherit(self, problems: Any) -> None:
+        """Add the problems of the file from which this one was converted."""
+        for one in problems if isinstance(problems, list) else ():
+            if isinstance(one, list) and len(one) == 2 and all(isinstance(part, str) for part in one):
+                self.complain(None, f"in the original, {one[0]}", one[1])
+
+    def process_code(self, process: Any) -> int:
+        """Return the number of a process. Names get negative numbers."""
+        if type(process) is int and -MOST < process < MOST:
+            return process
+        if isinstance(process, float) and process.is_integer() and abs(process) < MOST:
+            return int(process)
+        name = str(process)
+        if name.isdecimal() and len(name) < 19:
+            return int(name)
+        code = self._names.setdefault(name, -1 - len(self._names))
+        self.clients.setdefault(code, NamedProcess(code, name))
+        return code
+
+    def client(self, row: int) -> int:
+        """Return the process of an event. Its text is the client's name, if it has one."""
+        process = self.process[row]
+        return self.clients.get(process, process)
+
+    def add(self, line: int, event: dict[str, Any]) -> None:
+        """Append one event with the fields of ``raftmon.driver.histories.operation``, or report a problem."""
+        kind, process, f = event.get("type"), event.get("process"), event.get("f")
+        if process is None and kind in ("ok", "fail", "info") and are_micro_operations(event.get("value")):
+            process = f"of line {line}"  # Elle's histories of completions alone: each is its own process
+        if (
+            process is None and f is None and not any(role_of(name) in _OF_CLIENTS for name in event)
+        ):  # it marks a phase of the run
+            self.marks.append(line)
+            return
+        if process is None or isinstance(process, dict | list | bool):
+            self.complain(line, "an event without a process", READABLE)
+            return
+        if process == "nemesis":
+            self.others += 1
+            self._inherit(event.get(INHERITED))
+            return
+        code = type_code(kind)
+        if code is None:
+            self.complain(line, f"an event of unknown type {kind!r} (available: invoke, ok, fail, info)", READABLE)
+            return
+        if (f is None or (isinstance(f, str) and f in PLAIN_FUNCTIONS)) and are_micro_operations(event.get("value")):
+            f = "txn"
+        if f is None and code != INVOKE:
+            f = self._asked_by(self.process_code(process))
+        if not isinstance(f, str):
+            self.complain(line, f"an event whose function is {f!r}", READABLE)
+            return
+        f = f.removeprefix(":" if str(kind)[0] == ":" else "").strip()  # a keyword of EDN as a JSON text
+        if any(isinstance(item, list | dict) and too_deep(item) for item in event.values()):
+            self.complain(line, f"a value nested more than {MAX_DEPTH} deep", READABLE)
+            return
+        moment = event.get("time_ns", event.get("time"))
+        if moment is not None and not (type(moment) is int and abs(moment) < MOST):
+            moment_ns = moment_of(moment)
+            if isinstance(moment_ns, str):
+                self.complain(line, f"the time {moment!r:.60} {moment_ns}", MONOTONIC)
+            moment = None if isinstance(moment_ns, str) else moment_ns
+        index = event.get("index")
+        row = self.append(
+            line,
+            MISSING if moment is None else moment,
+            self.process_code(process),
+            code,
+            self.f_names.code(f),
+            self.keys.code(event.get("key")),
+            event.get("value"),
+            index if type(index) is int and abs(index) < MOST else MISSING,
+            self.places.code((_text(event.get("node")), _text(event.get("host")))),
+        )
+        rare = {name: value for name, value in event.items() if name not in _COMMON}
+        if rare:
+            self.rare[row] = rare
+
+    def _asked_by(self, process: int) -> str | None:
+        """Return the function of the last invocation of a process, since its completion may omit it."""
+        size = len(self.type)
+        last = (row for row in range(size - 1, max(-1, size - _LOOKED_BACK), -1) if self.process[row] == process)
+        row = next(last, None)
+        return None if row is None or self.type[row] != INVOKE else str(self.f_names.objects[self.f[row]])
+
+    def append(
+        self, line: int, time: int, process: int, type: int, f: int, key: int, value: Any, index: int, place: int
+    ) -> int:
+        """Append a row of codes, and return its number."""
+        row = len(self.type)
+        if not row % LOOKS:
+            check_memory()
+        if isinstance(time, Fraction):
+            self.fractions[row] = time
+        self.line.append(line)
+        self.time.append(time)
+        self.process.append(process)
+        self.type.append(type)
+        self.f.append(f)
+        self.key.append(key)
+        self.value.append(value)
+        self.shape.append(shape_of(value))
+        self.index.append(index)
+        self.place.append(place)
+        return row
+
+    def put(self, row: int, value: Any) -> None:
+        """Replace the value of a row."""
+        self.value[row], self.shape[row] = value, shape_of(value)
+
+    def are_of(self, functions: Collection[str]) -> NDArray[np.bool_]:
+        """Return a mask of the rows with these functions."""
+        known = np.array([name in functions for name in self.f_names.objects] or [False])
+        found: NDArray[np.bool_] = known[np.frombuffer(self.f, np.int32)]
+        return found
+
+    def add_operations(self, rows: Sequence[tuple[Any, ...]], rare: dict[int, dict[str, Any]]) -> None:
+        """Append (line, process, f, key, sent, answer, call, back or None, kind, place) and ``rare`` fields."""
+        if not rows:
+            return
+        check_memory()
+        line, process, f, key, sent, answer, call, back, kind, place = zip(*rows, strict=True)
+        size = len(self.type)
+        self.calls.extend(range(size, size + 2 * len(rows), 2))
+        self.returns.extend(-1 if end is None else size + 2 * row + 1 for row, end in enumerate(back))
+        ends = [begin if end is None else end for begin, end in zip(call, back, strict=True)]
+        kinds = [INFO if end is None else one for one, end in zip(kind, back, strict=True)]
+        missing = [MISSING] * len(rows)
+        for column, first, second in (
+            (self.line, line, line), (self.time, call, ends), (self.process, process, process),
+            (self.type, [INVOKE] * len(rows), kinds), (self.f, f, f), (self.key, key, key),
+            (self.index, missing, missing), (self.place, place, place),
+        ):  # fmt: skip
+            both = np.empty(2 * len(rows), column.typecode)
+            both[::2], both[1::2] = first, second
+            column.frombytes(both.tobytes())
+        self.fractions |= {
+            size + at: time
+            for at, time in enumerate(chain.from_iterable(zip(call, ends, strict=True)))
+            if type(time) is Fraction
+        }
+        values = list(chain.from_iterable(zip(sent, answer, strict=True)))
+        self.value += values
+        self.shape.extend(map(shape_of, values))
+        self.rare |= {size + 2 * row: fields for row, fields in rare.items()}
+
+
+PLAIN_FUNCTIONS = frozenset(("read", "write", "r", "w"))
+"""Functions that are transactions if their value is a list of micro-operations."""
+_MICRO = frozenset(("r", "w", "append", "read", "write"))
+
+
+def type_code(kind: Any) -> int | None:
+    """Return the code of an event's type in any spelling (``:OK``, ``Info.``), or None."""
+    if not isinstance(kind, str):
+        return None
+    code = TYPES.get(kind)
+    return _TYPE_NAMED.get(_NO_LETTER.sub("", plain_digits(kind).lower())) if code is None else code
+
+
+def shape_of(value: Any) -> int:
+    """Return NOTHING, PLAIN, NESTED or OF_LISTS."""
+    if value is None:
+        return NOTHING
+    if isinstance(value, list):
+        return OF_LISTS if value and isinstance(value[0], list) else NESTED
+    return NESTED if isinstance(value, dict | set | tuple) else PLAIN
+
+
+def items_of(value: Any) -> list[Any]:
+    """Return the items of a list, or a list with any other value."""
+    return value if isinstance(value, list) else [value]
+
+
+def are_micro_operations(value: Any) -> bool:
+    """Whether a value is a transaction as Elle writes it: a list of ``[function, key, value]``."""
+    return (
+        isinstance(value, list)
+        and bool(value)
+        and all(isinstance(part, list) and len(part) == 3 for part in value)
+        and all(isinstance(part[0], str) and part[0] in _MICRO for part in value)
+    )
+
+
+_OF_CLIENTS = frozenset(("process", "f", "key", "value", "answer"))
+"""Roles of fields that only clients' events have."""
+_COMMON = frozenset(("type", "process", "f", "time_ns", "time", "index", "key", "value", "node", "host"))
+
+
+def _text(value: Any) -> str | None:
+    return value if value is None or isinstance(value, str) else str(value)

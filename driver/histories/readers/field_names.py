@@ -1,0 +1,187 @@
+"""Determines the roles of a record's fields, and the units of times, by the names of the fields."""
+
+from __future__ import annotations
+
+import functools
+import re
+import unicodedata
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from raftmon.driver.histories.functions import VOCABULARY, function_named
+from raftmon.driver.histories.readers.timestamps import UNITS
+
+NAMES = {
+    "process": "process client clientid thread threadid worker processid session pid proc procid prozess",
+    "f": "f op function operation fn action command method operationtype optype funktion",
+    "type": "type event eventtype kind phase",
+    "key": "key k register object path resource account variable keyname schlüssel",
+    "value": "value val input argument arguments arg args written new newvalue wert to",
+    "expected": "expected expectedvalue old oldvalue from",
+    "answer": "answer output response returned read readvalue returnvalue out res resp reply ret retval rv got result "
+    "antwort ergebnis returnedvalue observed actual actualvalue valueread readval answervalue outputval outputvalue "
+    "gotval gotvalue outvalue responsevalue resultvalue",
+    "call": "call start begin invoke invoked invocation callns startns calltime starttime begintime invoketime "
+    "invocationtime started began at calledat startedat invokedat beganat callat startat invokeat invocationat beginat "
+    "requestat reqat beginn anfang",
+    "return": "return end finish complete completed completion returnns endns returntime endtime finishtime "
+    "completetime ended returnedat endedat completedat finishedat returnat endat finishat completeat completionat "
+    "responseat respat replyat retat ende",
+    "latency": "latency duration elapsed took",
+    "time": "timens time timestamp ts when moment zeit zeitstempel",
+    "outcome": "outcome status ok success succeeded acked httpstatus statuscode",
+    "changed": "swapped exchanged applied cas casapplied casok casresult casswapped changed replaced matched acquired "
+    "granted obtained",
+    "found": "found exists present",
+    "index": "index",
+    "node": "node server endpoint",
+    "host": "host clienthost",
+    "error": "error err errors errormessage message exception timedout indeterminate uncertain unknown ambiguous",
+    "parts": "ops operations mops microops steps",
+    "space": "bucket table tablename namespace ns db database collection schema tenant partition topic shard keyspace "
+    "hash subject stream queue run runid field column",
+}
+"""Roles and their names, as one word in lower case, the most usual first.
+
+The ``parts`` are those of a transaction. A ``space`` names a key together with the field ``key``: the same key in two
+buckets is two keys.
+"""
+_PERHAPS = {
+    "process": "clientname threadname workerid sessionid goroutine p",
+    "f": "cmd verb operationname opname",
+    "key": "keyid objectkey recordkey rowkey id",
+    "value": "v newval writtenvalue valuewritten writevalue writeval writtenval inputvalue inputval wval casnew newv "
+    "body payload data content",
+    "expected": "oldval oldv casold casexpected expectedval expectedold previousvalue expect compare "
+    "comparevalue cmp prev previous",
+    "answer": "body payload data content",
+    "call": "sentat sendat requestedat submittedat submitat issuedat issueat requesttime",
+    "return": "finished receivedat receiveat recvat doneat oktime okat respondedat answeredat acknowledgedat "
+    "ackedat ackat",
+    "time": "t",
+}
+"""Names that have a role only if no other field has it: a logger's ``v`` is its version, ``finished`` may be a yes."""
+LISTED = frozenset(("args", "arguments"))
+"""Fields that may hold a function's arguments as a list."""
+RESPONSES = frozenset(("response", "resp", "res", "reply", "ret", "responsetime", "resptime"))
+"""Fields that may hold the time of a response, if none names the end."""
+TIMES = ("call", "return", "latency", "time")
+_RANKED = frozenset(("process", "f", "type", "call", "return", "time"))
+"""Roles of which the most usual name counts, and not the first field."""
+_MOMENT = frozenset(("ts", "timestamp", "tstamp", "stamp"))
+"""Words for a time at the end of a name: ``invoke_ts``. (``response_time`` is usually a latency.)"""
+_BEFORE = frozenset(("t", "ts"))
+"""Words for a time at the beginning of a name: ``t_invoke``."""
+
+
+class Spelled(NamedTuple):
+    """A field's name: the original, one word in lower case with and without its unit, and the unit in ns or None."""
+
+    name: str
+    words: tuple[str, str]
+    unit: int | None
+
+
+@functools.lru_cache(4096)  # the names of fields come again with every object
+def spelled(name: str) -> Spelled:
+    """Parse the name of a field: ``Call (ms)`` is ``call``, in milliseconds."""
+    plain = unicodedata.normalize("NFKC", name).strip().strip("\"'“”").strip()
+    words = [word for word in re.split(r"[^\w%]+|_", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", plain).lower()) if word]
+    unit = UNITS.get(words[-1]) if len(words) > 1 else None
+    bare = words[:-1] if unit else words
+    if len(bare) > 1:
+        bare = [*bare[1:], "at"] if bare[0] in _BEFORE else [*bare[:-1], "at"] if bare[-1] in _MOMENT else bare
+        words = [*bare, words[-1]] if unit else bare
+    return Spelled(plain, ("".join(words), "".join(words[:-1] if unit else words)), unit)
+
+
+def _table(names: dict[str, str]) -> dict[str, dict[str, int]]:
+    found: dict[str, dict[str, int]] = {}
+    for role, listed in names.items():
+        for rank, name in enumerate(listed.split()):
+            found.setdefault(name, {})[role] = rank
+    return found
+
+
+_USUAL, _WEAK = _table(NAMES), _table(_PERHAPS)
+
+
+@functools.lru_cache(4096)
+def _ranks(name: str, weak: bool) -> dict[str, int]:
+    table = _WEAK if weak else _USUAL
+    return next((table[word] for word in spelled(name).words if word in table), {})
+
+
+def role_of(name: str) -> str:
+    """Return the most likely role of a field with this name, or "" if it has none."""
+    return next(iter(_ranks(name, False) or _ranks(name, True)), "")
+
+
+def by_role(names: Iterable[str]) -> dict[str, list[str]]:
+    """Return the fields that may have each role, the most likely first."""
+    listed = list(names)
+    if "amount" in listed:  # from and to are accounts then
+        listed = [name for name in listed if name not in ("from", "to")]
+    found: dict[str, list[str]] = {}
+    for weak in (False, True):
+        more: dict[str, list[str]] = {}
+        for name in listed:
+            for role in _ranks(name, weak):
+                if role not in found and not (weak and _ranks(name, False)):
+                    more.setdefault(role, []).append(name)
+        found |= more
+    for role in _RANKED & found.keys():
+        found[role].sort(key=lambda name: (_ranks(name, False) or _ranks(name, True))[role])
+    return found
+
+
+def describe_operations(names: Sequence[str]) -> bool:
+    """Whether records with these fields are events or operations."""
+    roles = by_role(names)
+    asked = "f" in roles or "parts" in roles or len(roles.get("type", ())) > 1 or {"type", "call"} <= roles.keys()
+    timed = "call" in roles or {"return", "latency"} <= roles.keys()
+    return asked and (timed or {"type", "process"} <= roles.keys())
+
+
+def lacking(row: Mapping[str, Any]) -> str:
+    """Return what records such as this one lack to be a history, and what to do. Empty if that is unclear."""
+    roles = by_role(row)
+    if {"f", "time", "latency"} <= roles.keys():
+        time = roles["time"][0].strip()
+        return f"{time} may be the time of the call or of the response: add --read 'begin={time}', or 'end={time}'"
+    guessed = _guessed(row, roles.keys())
+    known = len({likely[0] for likely in roles.values()}) > 1 or "function" in guessed
+    if not known or describe_operations(list(row)):
+        return ""
+    needed = {"f": "function", "call": "begin"} | ({} if "return" in roles else {"latency": "end"})
+    missing = [word for role, word in needed.items() if role not in roles]
+    if not missing:
+        return ""
+    what = f"none of its fields ({', '.join(filter(None, map(str.strip, row)))}) is known as {', '.join(missing)}"
+    left, advice, condition = [word for word in missing if word not in guessed], [], ""
+    if "time" in roles and left == ["begin", "end"]:
+        guessed, left = guessed | dict.fromkeys(left, roles["time"][0].strip()), []
+        condition = " (only if each operation had ended before the next one began; otherwise add the second time)"
+    if guessed:
+        advice.append(f"say which is which, as in --read '{', '.join(map('='.join, guessed.items()))}'{condition}")
+    if {"begin", "end"}.intersection(left):
+        advice.append(f"add {' and '.join(left)} (without a clock, count the steps: 1, 2, 3)")
+    elif left:
+        advice.append("add function (read, write)")
+    return f"{what}: {'; '.join(advice)}"
+
+
+def _guessed(row: Mapping[str, Any], known: Collection[str]) -> dict[str, str]:
+    """Return the fields without a role that may be the client, the function, the begin and the end, by their values."""
+    unknown = [name for name in row if name.strip() and not role_of(name)]
+    numbers = [name for name in unknown if str(row[name])[:1].isdigit()]
+    texts = [name for name in unknown if name not in numbers]
+    functions = [name for name in texts if function_named(str(row[name]).partition(" ")[0]) in VOCABULARY]
+    clients = [name for name in texts if name not in functions[:1]]
+    times = [word for role, word in (("call", "begin"), ("return", "end")) if role not in known]
+    found = {}
+    if "process" not in known and (clients or len(numbers) > len(times)):
+        found["client"] = clients[0] if clients else numbers.pop(0)
+    if "f" not in known and functions:
+        found["function"] = functions[0]
+    return found | (dict(zip(times, numbers, strict=True)) if len(times) == len(numbers) else {})

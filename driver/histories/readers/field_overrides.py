@@ -1,0 +1,173 @@
+"""Parses ``--read``, with which the user assigns roles to the fields of a history.
+
+An example is ``value=payload.val, key=bucket+key, begin=ts (ms), ignore=attempt``. The same text may be in a file next
+to the history, whose name ends in ``.read``. Other fields get their roles as usual.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from raftmon.driver.histories.readers.cells import value_in
+from raftmon.driver.histories.readers.field_names import by_role, describe_operations, role_of
+from raftmon.setup.errors import InputError
+
+BESIDE = ".read"
+"""Suffix of that file's name."""
+_IGNORE = "ignore"
+_ROLES = (
+    "client, function, type, key, value, expected, answer, begin, end, latency, time, outcome, changed, found, error, "
+    f"node, {_IGNORE}"
+)
+_PART = re.compile(r"\s*([\w ]+?)\s*=\s*(.+?)\s*(?:[,\n]\s*(?=[\w ]+=|$)|$)", re.DOTALL)
+_JOINED = re.compile(r"\s*\+\s*")
+_UNIT = re.compile(r"\s*\(\w+\)$")
+
+
+class Correction:
+    """The roles that the user gave to fields, such as ``payload.val`` or ``ts (ms)``. Raises InputError if invalid."""
+
+    def __init__(self, text: str, source: str = "--read") -> None:
+        self.source = source
+        self._roles: dict[str, list[str]] = {}
+        self._there: set[str] = set()
+        self.available: dict[str, None] = {}
+        rest = "\n".join(line for line in text.splitlines() if not line.lstrip().startswith("#")).strip()
+        while rest:
+            part = _PART.match(rest)
+            if part is None:
+                raise InputError(f"{source}: {rest!r:.60} does not say ROLE=FIELD, as 'value=payload.val' does")
+            self._add(part[1], _JOINED.split(part[2]))
+            rest = rest[part.end() :]
+        if not self._roles:
+            raise InputError(f"{source} names no field: write ROLE=FIELD, as in 'value=payload.val'")
+        self._named = [name for names in self._roles.values() for name in names]
+
+    def _add(self, word: str, names: list[str]) -> None:
+        role = _IGNORE if word.lower() == _IGNORE else role_of(word)
+        if role in ("", "parts", "space"):
+            raise InputError(f"{self.source}: {word!r} is not a role of a field (available: {_ROLES})")
+        if len(names) > 1 and role not in ("key", _IGNORE):
+            raise InputError(f"{self.source}: {word} is one field; only a key may have several (key=bucket+key)")
+        self._roles.setdefault(role, []).extend(names)
+
+    def is_about(self, names: Sequence[str]) -> bool:
+        """Whether the user assigned a role to one of these fields."""
+        there = {name.strip() for name in names}
+        return any(one in there or _UNIT.sub("", one) in there for one in self._named)
+
+    def opened(self, row: dict[str, Any]) -> set[str]:
+        """Return the fields of ``row`` that contain a field to which the user assigned a role."""
+        return {name for name in row if any(_is_inside(one, name) for one in self._named)}
+
+    def applied(
+        self, columns: dict[str, list[Any]], *, texts: bool
+    ) -> tuple[dict[str, list[Any]], dict[str, list[str]]]:
+        """Return the columns without the ignored ones, and the fields of each assigned role."""
+        made = {name.strip() or name: column for name, column in columns.items()}
+        opened: dict[str, list[str]] = {}
+        for name in self._named:
+            plain = name if name in made else _UNIT.sub("", name)
+            while plain not in made:
+                outer = next((one for one in made if one not in opened and _is_inside(plain, one)), None)
+                if outer is None:
+                    break
+                parts = _parts(outer, made[outer], texts=texts)
+                opened[outer] = list(parts)
+                made |= {name: column for name, column in parts.items() if name not in made}
+            if plain in made:
+                self._there.add(name)
+                made[name] = made[plain]
+                if plain != name:
+                    opened.setdefault(plain, [])
+        self.available |= dict.fromkeys(made)
+        roles = {role: list(names) for role, names in self._roles.items() if role != _IGNORE}
+        others = by_role(name for name in made if name not in self._named)
+        for at, name in enumerate(roles.get("key", ())):
+            if name not in made and role_of(name) == "key" in others:  # key=tenant+key, where the file says register
+                roles["key"][at] = others["key"][0]
+                self._there.add(name)
+        gone = opened.keys() - set(self._named) | set(self._roles.get(_IGNORE, ()))
+        kept = {name: column for name, column in made.items() if name not in gone}
+        for outer, inner in opened.items():
+            for part in inner:  # the remaining fields of an object keep their inner names
+                bare = part[len(outer) :].lstrip(".")
+                if part in kept and part not in self._named and bare not in kept and bare[0] != "[":
+                    kept[bare] = kept.pop(part)
+        return kept, {role: [name for name in names if name in kept] for role, names in roles.items()}
+
+    def finish(self, path: Path) -> None:
+        """Raise InputError if the history lacks a field that the user named."""
+        for name in self._named:
+            if name not in self._there:
+                there = ", ".join(filter(None, self.available)) or "none with a name"
+                raise InputError(f"{self.source}: {path} has no field {name!r} (available: {there})")
+
+
+_current: ContextVar[Correction | None] = ContextVar("correction", default=None)
+
+
+def correction() -> Correction | None:
+    """Return the correction for the history that is being read, or None."""
+    return _current.get()
+
+
+def are_fields(names: Sequence[str]) -> bool:
+    """Whether records with these fields are events or operations, by their names or the user's roles for them."""
+    given = correction()
+    return describe_operations(names) or (given is not None and given.is_about(names))
+
+
+@contextmanager
+def corrected(text: str | None, path: Path) -> Iterator[None]:
+    """Apply ``text``, or the file next to ``path``, to what is read inside. Raises InputError if a field is missing."""
+    beside, made = path.parent / (path.name + BESIDE), None  # the path "." has no name
+    if text is not None:
+        made = Correction(text)
+    elif path.is_file() and beside.is_file():
+        made = Correction(beside.read_text("utf-8", "replace"), str(beside))
+    before = _current.set(made)
+    try:
+        yield
+    except InputError:
+        if made is not None and made.available:
+            made.finish(path)  # a field that is not there is the better reason
+        raise
+    else:
+        if made is not None:
+            made.finish(path)
+    finally:
+        _current.reset(before)
+
+
+def _is_inside(name: str, outer: str) -> bool:
+    return name.startswith(outer) and name[len(outer) : len(outer) + 1] in tuple(".[")
+
+
+def _parts(outer: str, column: list[Any], *, texts: bool) -> dict[str, list[Any]]:
+    """Return the fields of the objects, or the items of the lists, in a column."""
+    values = [value_in(cell) if texts and isinstance(cell, str) else cell for cell in column]
+    rows = [
+        {f"{outer}.{name}": one for name, one in value.items()}
+        if isinstance(value, dict)
+        else {f"{outer}[{at}]": one for at, one in enumerate(value)}
+        if isinstance(value, list)
+        else {}
+        for value in values
+    ]
+    nothing, names = "" if texts else None, dict.fromkeys(name for row in rows for name in row)
+    return {
+        name: [nothing if row.get(name) is None else _cell(row[name]) if texts else row[name] for row in rows]
+        for name in names
+    }
+
+
+def _cell(value: Any) -> str:
+    return value if isinstance(value, str) and value_in(value) == value else orjson.dumps(value).decode()

@@ -1,0 +1,462 @@
+"""Recognises the formats of histories, estimates the memory that they need, and provides ``read_history``.
+
+Provides the content of a history's file, decompressed and in UTF-8, block by block.
+"""
+
+from __future__ import annotations
+
+import bz2
+import gzip
+import lzma
+import re
+import zipfile
+import zlib
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import BinaryIO, NamedTuple, cast
+
+import lz4.frame
+import orjson
+import zstandard
+
+from raftmon.driver.histories.history import READABLE, History, Meta, Problem
+from raftmon.driver.histories.readers.cells import mended_json
+from raftmon.driver.histories.readers.csv_records import is_spaced, is_table, read_csv
+from raftmon.driver.histories.readers.encodings import as_utf8, decoded, text_of, utf8_of
+from raftmon.driver.histories.readers.etcd_robustness import (
+    is_reported,
+    is_robustness_report,
+    read_report,
+    read_robustness,
+)
+from raftmon.driver.histories.readers.events import Events
+from raftmon.driver.histories.readers.field_overrides import corrected, correction
+from raftmon.driver.histories.readers.jepsen import read_edn, read_text_log
+from raftmon.driver.histories.readers.json_records import (
+    are_records,
+    in_line,
+    read_frame,
+    read_logged,
+    read_objects,
+    why_none,
+)
+from raftmon.driver.histories.readers.jsonl import read_json_array, read_jsonl
+from raftmon.driver.histories.readers.memory_limit import bounded_memory, check_memory
+from raftmon.driver.histories.readers.pairing import pair
+from raftmon.driver.histories.readers.porcupine import is_porcupine, read_porcupine
+from raftmon.driver.histories.readers.records import read_events_again
+from raftmon.setup.errors import InputError
+from raftmon.setup.process.limits import uncollected
+from raftmon.setup.util.format_versions import run_config
+
+IN_A_FOLDER = tuple(f"history.{kind}{packed}" for kind in ("jsonl", "edn", "json", "txt") for packed in ("", ".gz"))
+"""Names of the history in a folder, the most complete first."""
+
+MOST_UNPACKED_BYTES = 4 << 30
+"""Maximal size after decompression, to protect the disk and the memory."""
+_BLOCK = 1 << 20
+_PACKED = {
+    "gzip": b"\x1f\x8b", "zstd": b"\x28\xb5\x2f\xfd", "lz4": b"\x04\x22\x4d\x18", "bzip2": b"BZh",
+    "xz": b"\xfd7zXZ\x00", "zip": b"PK\x03\x04",
+}  # fmt: skip
+_FOREIGN = {
+    b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1": "an old Excel workbook (.xls): save the sheet as CSV",
+    b"JEPSEN": "a binary file of a test of Jepsen's: check history.edn, which lies beside it",
+    b"PAR1": "a Parquet file: write it as CSV or as lines of JSON",
+    b"%PDF": "a PDF file: give the file that it was made from",
+    b"SQLite format 3\x00": "a SQLite database: give the history's own file",
+}
+_DAMAGE = (EOFError, OSError, zlib.error, lzma.LZMAError, zstandard.ZstdError, zipfile.BadZipFile, RuntimeError)
+
+
+@dataclass(slots=True)
+class Reading:
+    """The progress of reading a file."""
+
+    size: int = 0
+    done: int = 0
+
+    def share(self) -> float | None:
+        """Return the progress between 0 and 1, or None if it is unknown or complete."""
+        return self.done / self.size if self.size and self.done < self.size else None
+
+
+class HistorySource:
+    """The content of a history's file as UTF-8, to be read once. It is a context manager.
+
+    ``wrong`` describes damaged compression, after everything was read. Opening raises OSError, and InputError for kinds
+    of files that contain no history. Reading raises InputError if the content exceeds MOST_UNPACKED_BYTES or the free
+    memory.
+    """
+
+    def __init__(self, path: Path, reading: Reading | None = None) -> None:
+        self.wrong: str | None = None
+        self._path, self._reading = path, reading or Reading()
+        self._file = path.open("rb")
+        self._reading.size = path.stat().st_size
+        try:
+            magic = self._file.peek(16)[:16]
+            self._refuse(magic)
+            kind = next((name for name, start in _PACKED.items() if magic.startswith(start)), None)
+            self._blocks = as_utf8(self._plain() if kind is None else self._unpacked(kind))
+            self.head = next(self._blocks, b"")
+        except BaseException:
+            self._file.close()
+            raise
+        self._first: bytes | None = self.head
+
+    def __enter__(self) -> HistorySource:
+        """Return the source."""
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Close the file."""
+        self._file.close()
+
+    @property
+    def least_size(self) -> int:
+        """A lower bound of the complete text's size, from its beginning. It is far too low for compressed files."""
+        return int(self._reading.size * min(1.0, len(self.head) / min(self._reading.size or 1, _BLOCK)))
+
+    def read(self, size: int = -1) -> bytes:
+        """Return the next block for any positive ``size``, everything for -1, and b"" at the end."""
+        if size > 0:
+            return self._next()
+        parts = list(iter(self._next, b""))
+        check_memory(sum(map(len, parts)))
+        return b"".join(parts)
+
+    def _next(self) -> bytes:
+        if self._first:
+            first, self._first = self._first, None
+            return first
+        return next(self._blocks, b"")
+
+    def _refuse(self, magic: bytes) -> None:
+        magic = b"JEPSEN" if self._path.suffix == ".fressian" else magic
+        for start, what in _FOREIGN.items():
+            if magic.startswith(start):
+                raise InputError(f"{self._path} is {what}")
+
+    def _plain(self) -> Iterator[bytes]:
+        while block := self._file.read(min(_BLOCK, self._reading.size + 1)):  # a buffer of this size is allocated
+            self._reading.done += len(block)
+            check_memory()
+            yield block
+
+    def _unpacked(self, kind: str) -> Iterator[bytes]:
+        total = 0
+        try:
+            with self._unpacker(kind) as packed:
+                read = getattr(packed, "read1", packed.read)  # read() of a damaged file loses what came before
+                while block := read(_BLOCK):
+                    total += len(block)
+                    if total > MOST_UNPACKED_BYTES:
+                        gigabytes = MOST_UNPACKED_BYTES >> 30
+                        raise InputError(
+                            f"{self._path} unpacks to more than {gigabytes} GiB: unpack and split it by hand"
+                        )
+                    self._reading.done = self._file.tell()
+                    check_memory()
+                    yield block
+        except _DAMAGE as error:
+            self.wrong = f"the {kind} file is damaged ({error}); what came before is read"
+
+    def _unpacker(self, kind: str) -> BinaryIO:
+        file = self._file
+        if kind == "zstd":
+            unpacker = zstandard.ZstdDecompressor(max_window_size=1 << 27)
+            return cast(BinaryIO, unpacker.stream_reader(file, read_across_frames=True))
+        if kind == "lz4":
+            return cast(BinaryIO, lz4.frame.open(file, "rb"))
+        if kind == "zip":
+            return self._only_member()
+        if kind == "gzip":
+            return cast(BinaryIO, gzip.open(file, "rb"))
+        return cast(BinaryIO, bz2.open(file, "rb") if kind == "bzip2" else lzma.open(file, "rb"))
+
+    def _only_member(self) -> BinaryIO:
+        """Return the only file in a zip archive (macOS adds others), or the history among a test's files."""
+        archive = zipfile.ZipFile(self._file)
+        names = [one.filename for one in archive.infolist() if not one.is_dir()]
+        if "[Content_Types].xml" in names or "content.xml" in names:
+            raise InputError(f"{self._path} is a workbook or a document: save the sheet as CSV")
+        names = [name for name in names if not name.startswith("__MACOSX/") and not name.endswith(".DS_Store")]
+        known = [name for wanted in IN_A_FOLDER for name in names if name.rpartition("/")[2] == wanted]
+        if known and len({name.rpartition("/")[0] for name in known}) == 1:  # a test's folder
+            names = known[:1]
+        if len(names) != 1:
+            raise InputError(f"{self._path} holds {len(names)} files: unpack it, and name the history or its folder")
+        return cast(BinaryIO, archive.open(names[0]))
+
+
+_FLAT_OBJECT = re.compile(r"\{[^{}]*\}")
+_LINE = re.compile(r"\S.*")
+_FIELD_BYTES = 130
+"""Minimum size of an operation's field in memory, with a margin (156 to 230 bytes were measured)."""
+_TEXTS = 3  # the file is in memory as bytes, as text, and as a table
+
+
+def refuse_too_large(beginning: bytes, size: int) -> None:
+    """Raise InputError if the operations of a history of ``size`` bytes, of which this is the beginning, cannot fit.
+
+    Only objects with whole operations are estimated, as JSON, JSON5, Python or a log has them. Readers of other forms
+    take little more than the file. The estimate is low, so that no history is refused that fits: readers also look at
+    the memory.
+    """
+    head = text_of(beginning[:_HEAD_BYTES])
+    first = _first_operation(head)
+    if first is None:
+        return
+    begin = rf"\{{\s*[\"']?{re.escape(next(iter(first)))}\b" if "{" in head else r"\n"
+    operations = len(re.findall(begin, head)) * size / len(head)
+    check_memory(int(_TEXTS * size + operations * len(first) * _FIELD_BYTES))
+
+
+def _first_operation(head: str) -> dict[str, object] | None:
+    found, line = _FLAT_OBJECT.search(head), _LINE.search(head)
+    try:
+        row = mended_json(found[0]) if found is not None else None if line is None else in_line(line[0])
+    except ValueError:
+        return None
+    return row if isinstance(row, dict) and are_records(orjson.dumps(row, default=str).decode()) else None
+
+
+__all__ = ["FORMATS", "Format", "Reading", "detect", "histories_below", "is_history_folder", "read_history"]
+
+_HEAD_BYTES = 65536
+_JSON_OBJECT = re.compile(r"\{\s*[\"'\u201c-\u201f]")  # with whatever quotes
+_AS_JAVASCRIPT = re.compile(
+    r"\{\s*[A-Za-z_$][\w$]*\s*:\s*('[^'\n]*'|\"[^\"\n]*\"|[\w.+-]+)\s*,"
+)  # names without quotes
+_OVER_LINES = re.compile(r'\{\s*"[^"\n]*"\s*:\s*[^{}\n]*,\s*\n\s+"|\{\s*\n\s*"')  # an object a line would end there
+_LIST_INSIDE = re.compile(r'\{\s*"[^\n]*\[\s*\n')  # an object with a list: {"seed": 3, "history": [
+_JSON_ARRAY = re.compile(r"\[\s*\{\s*\"")
+_REMARKS = re.compile(r"(?<!\s)(?:\s*(?://|```)[^\n]*\n)+")  # from the first blank on, else it takes hours
+_GO_SOURCE = re.compile(r"(?:\s|//[^\n]*\n|/\*.*?\*/)*package\s+\w+\s*\n", re.DOTALL)
+_YAML = re.compile(r"(?:(?:---|#[^\n]*|\w+:)\s*\n)*\s*- (?:\{\s*)?\w+:\s")
+_GO_PRINTED = re.compile(r"\s*[\[&]*\{[A-Za-z]\w*:[^{},\n]*:\{")  # a struct in a struct; plain ones are read
+_RESULTS = re.compile(r"\s*\{(?:(?!:process\b|:f\s|:type\s).){0,2000}?:valid\?\s", re.DOTALL)
+_TIMELINE = re.compile(r"\s*<html>.{0,4000}?<div class=\"ops\">", re.DOTALL)
+_UNREAD = (
+    (_RESULTS, "is what a test of Jepsen's found, not its history: check history.edn, which lies beside it"),
+    (
+        _TIMELINE,
+        "is the timeline page of a test of Jepsen's, which may show a part of it: check history.edn of that test",
+    ),
+    (
+        _GO_SOURCE,
+        "is Go source, which raftmon does not run: write the history with Porcupine's VisualizePath and check that "
+        "page, or write its operations as lines of JSON (docs/histories.md)",
+    ),
+    (_YAML, "looks like YAML, which raftmon does not read: save it as JSON (yq -o json {path} > history.json)"),
+    (
+        _GO_PRINTED,
+        "looks like what Go prints with %+v, where nothing says how far a text goes: write its operations as lines of "
+        "JSON, with encoding/json (docs/histories.md)",
+    ),
+)
+"""Beginnings of files that are not supported, with a message that says what to do."""
+_EXAMPLES = (
+    'A history has a line of JSON for each operation, like {"client": "a", "op": "read", "key": "x", "value": 5, '
+    '"start": 10, "end": 12}, or a row of a table, like a,read,x,5,10,12 below client,op,key,value,start,end '
+    "(docs/histories.md)"
+)
+_OBJECTS = frozenset(("jsonl", "json", "edn"))
+_MAY_BE_OTHERS = _OBJECTS | {"csv"}
+_OWN = re.compile(rb'\{"index":\d+,"(?:time_ns":-?\d+,"process"|process":-?\d+,"f":"[^"]*","key")')
+"""A line written by raftmon, whose fields have their documented meaning."""
+_QUICKLY_READ = 1 << 20  # bytes
+_OF_A_RUN = ("history.jsonl", "history.jsonl.gz", "config.json")
+_OF_JEPSEN = {"results.edn", "test.jepsen", "test.fressian"}
+_DEEPEST = 4  # folders below the one that was named: store/NAME/TIME, and one that a zip put around them
+_MOST_FOLDERS = 10_000
+
+
+class Format(NamedTuple):
+    """A format of histories: its reader, and a description in one line."""
+
+    read: Callable[[BinaryIO], Events]
+    summary: str
+
+
+def _bytes(read: Callable[[bytes], Events]) -> Callable[[BinaryIO], Events]:
+    return lambda file: read(utf8_of(file.read()))
+
+
+def _text(read: Callable[[str], Events]) -> Callable[[BinaryIO], Events]:
+    def whole(file: BinaryIO) -> Events:
+        data = utf8_of(file.read())
+        text, foreign = decoded(data)
+        events = read(text)
+        if foreign is not None:
+            events.text(data)  # which says so
+        return events
+
+    return whole
+
+
+FORMATS: dict[str, Format] = {
+    "jsonl": Format(read_jsonl, "raftmon's own: one JSON event a line"),
+    "json": Format(read_json_array, "one JSON array of events"),
+    "edn": Format(_bytes(read_edn), "Jepsen's history.edn, Knossos' histories: EDN maps, one a line or in a vector"),
+    "jepsen-log": Format(_text(read_text_log), "Jepsen's text log or history.txt"),
+    "csv": Format(_text(read_csv), "a table of events or operations with a header (process, type, f, value, …)"),
+    "porcupine": Format(_text(read_porcupine), "Porcupine's visualisation (HTML, or the JSON in it) or operations"),
+    "etcd-robustness": Format(
+        _text(read_report), "a client's operations.json or watch.json of etcd's robustness tests"
+    ),
+    "append-kv": Format(_bytes(read_edn), "Porcupine's key-value files: EDN maps with get, put and append"),
+}
+_CELLS = re.compile(r"[^{}\[\]():,;|\t]*([,;|\t][^{}\[\]():,;|\t]*){2,}$|\w+[,;\t]\w+$")
+"""A row of any table."""
+
+
+def detect(head: bytes) -> str:
+    """Return the name of the format of a file that begins with ``head``, or ``jsonl`` if that is unclear."""
+    text = _REMARKS.sub("", text_of(head)).lstrip("\ufeff \t\r\n,")
+    if is_reported(text):
+        return "etcd-robustness"
+    if is_porcupine(text):
+        return "porcupine"
+    first = next((line for line in text.splitlines() if line.strip() and not line.lstrip().startswith(";")), "")
+    start = first.lstrip()
+    if _OVER_LINES.match(text) or _LIST_INSIDE.match(text):
+        return "json"
+    if _JSON_OBJECT.match(start) or _AS_JAVASCRIPT.match(start) or start in ("{", "{}"):
+        return "jsonl"
+    if _JSON_ARRAY.match(text):
+        return "json"
+    if is_table(text):
+        return "csv"
+    if start[:1] in ("{", "[", "(", "#"):
+        return "append-kv" if ":f :append" in text else "edn"
+    if any(word in text for word in (":invoke", ":ok", ":fail", ":info", "jepsen.util")):
+        return "jepsen-log"
+    return "csv" if _CELLS.match(start) or is_spaced(text) else "jsonl"  # its reader says which columns are missing
+
+
+def is_history_folder(path: Path) -> bool:
+    """Whether a folder is one history: of a run, of Jepsen's store, or a report of etcd's robustness tests."""
+    if is_robustness_report(path) or any((path / name).exists() for name in _OF_A_RUN):
+        return True
+    names = {one.name for one in path.iterdir()}
+    known = any(name in names for name in IN_A_FOLDER)
+    return known and (bool(names & _OF_JEPSEN) or all(name.startswith("history.") for name in names))
+
+
+def histories_below(folder: Path) -> Iterator[Path]:
+    """Yield the subfolders that are histories. Links are not followed, because ``latest`` is one."""
+    left = [(folder, 0)]
+    for _ in range(_MOST_FOLDERS):
+        if not left:
+            return
+        path, depth = left.pop()
+        try:
+            whole = depth > 0 and is_history_folder(path)
+            below = [one for one in path.iterdir() if one.is_dir() and not one.is_symlink() and one.name[0] != "."]
+        except OSError:
+            continue  # not readable
+        if whole:
+            yield path
+        elif depth < _DEEPEST:
+            left += [(one, depth + 1) for one in sorted(below, reverse=True)]
+
+
+def read_history(
+    path: Path | str,
+    format: str = "auto",
+    reading: Reading | None = None,
+    memory_mb: float | None = None,
+    read: str | None = None,
+) -> History:
+    """Return the history in a file or folder (a run's, one of Jepsen's store, a report of etcd's robustness tests).
+
+    Compressed files are decompressed. ``reading`` receives the progress. ``memory_mb`` limits the memory, by default to
+    what is free. ``read`` assigns roles to fields (``correction``).
+
+    Raises InputError if the file is missing, unreadable or too large, or if none of its lines is an event. All other
+    problems, such as an empty file, are in ``problems`` of the history.
+    """
+    path = Path(path)
+    if format != "auto" and format not in FORMATS:
+        raise InputError(f"unknown format {format!r} (available: auto, {', '.join(FORMATS)})")
+    try:
+        with uncollected(), bounded_memory(memory_mb, path), corrected(read, path):
+            return _read(path, format, reading)
+    except OSError as error:
+        raise InputError(f"{path} cannot be read: {error.strerror or error}") from error
+
+
+def _read(path: Path, format: str, reading: Reading | None) -> History:
+    folder = path if path.is_dir() else path.parent
+    if path.is_dir():
+        if is_robustness_report(path):
+            return _made(read_robustness(path), path, folder, "etcd-robustness", None)
+        path = next((path / name for name in IN_A_FOLDER if (path / name).exists()), path)
+        if path.is_dir():
+            raise InputError(f"{path} holds no {', '.join(IN_A_FOLDER)}; name a run's folder or a history")
+    with HistorySource(path, reading) as source:
+        if format == "auto":
+            head = text_of(source.head)
+            for begins, why in _UNREAD:
+                if begins.match(head):
+                    raise InputError(f"{path} {why.format(path=path)}")
+            format = detect(source.head[:_HEAD_BYTES])
+        read = FORMATS[format].read
+        if (given := correction()) is not None and format not in _MAY_BE_OTHERS:
+            raise InputError(f"{given.source} names fields, and {path}, read as {format}, has none")
+        if format in ("jsonl", "json") and (given or are_records(text_of(source.head[:_HEAD_BYTES]))):
+            read = _text(read_objects)
+        if format in _MAY_BE_OTHERS and source.least_size > _QUICKLY_READ:
+            refuse_too_large(source.head, source.least_size)
+        events = read(cast(BinaryIO, source))
+        printed = _AS_JAVASCRIPT.match(text_of(source.head[:_HEAD_BYTES]).lstrip())  # by a program, in its log
+        if (not len(events) or (printed and events.problems)) and format in _MAY_BE_OTHERS:
+            with HistorySource(path) as again:
+                others = _text(_read_otherwise)(cast(BinaryIO, again))
+            events = others if others.lines else events
+        events.own = given is None and _OWN.match(source.head) is not None
+        if not events.calls and not events.by_roles and format in _MAY_BE_OTHERS and not events.own:
+            events = read_events_again(events)
+        if not len(events) and format in _OBJECTS and (why := why_none(text_of(source.head[:_HEAD_BYTES]))):
+            events.problems.insert(0, Problem(1, why, READABLE))
+        return _made(events, path, folder, format, source.wrong)
+
+
+def _read_otherwise(text: str) -> Events:
+    """Return the events if they are inside one value or in the lines of a log. Otherwise ``lines`` is 0."""
+    framed = read_frame(text)
+    return framed if framed.lines else read_logged(text)
+
+
+def _made(events: Events, path: Path, folder: Path, format: str, wrong: str | None) -> History:
+    if wrong:
+        events.complain(None, wrong)
+    if events.marks and len(events):
+        what = f"{len(events.marks)} lines have neither a client nor a function, and were skipped"
+        events.note(events.marks[0], what)
+    for line in () if len(events) else events.marks[:1]:
+        events.complain(line, "an event without a process", READABLE)
+    if not len(events):
+        if events.lines and not events.others and any(problem.line is not None for problem in events.problems):
+            first = events.problems[0]
+            what = f"{path}: nothing in it is an event of a history (read as {format}); {first}"
+            read_as = f" Its fields were read as {events.read_as}: --read corrects that." if events.read_as else ""
+            raise InputError(f"{what}.{read_as} {_EXAMPLES}")
+        events.complain(None, "the file is empty" if not events.lines else "there is no event of a client in it")
+    meta = Meta(source=path, format=format, read_as=events.read_as)
+    config = folder / "config.json"
+    if config.is_file():
+        meta.folder = folder
+        meta.config = _config(config)
+    return pair(events, meta)
+
+
+def _config(path: Path) -> dict[str, object]:
+    try:
+        found = run_config(path, orjson.loads(path.read_bytes()))
+    except (OSError, orjson.JSONDecodeError):
+        return {}
+    return found if isinstance(found, dict) else {}

@@ -1,0 +1,198 @@
+"""Parses the texts that people's ``DescribeOperation`` writes under the operations on Porcupine's pages.
+
+The form is ``name(arguments) -> result``: ``get('x') -> 'y'``, ``put("x", "y") -> ok, rev: 5``, ``cas(1, 2) -> fail``,
+``Get(x) -> ("y", true)``, ``delete('x') -> error: timeout``. Texts in double quotes have Go's escapes (``%q``). Texts
+in single quotes have none (``'%s'``), so they end at a quote that can end an argument.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import dataclass
+from typing import Any
+
+from raftmon.driver.histories.functions import function_named
+from raftmon.driver.histories.readers.events import FAIL, INFO, OK
+
+_CALL = re.compile(r"\s*([A-Za-z][\w.-]*(?:\[\w+\])?)\s*\(")
+_SEPARATOR = re.compile(r"\s*(?:->|→|=>|⇒|=|:|,)?\s*")
+_NAME = re.compile(r"([A-Za-z][\w-]*)\s*(?:=(?!>)|:)\s*")
+_ANOTHER = re.compile(r"\s+[A-Za-z][\w-]*=(?!>)")  # ok=true present=false
+_DOUBLE = re.compile(r'"([^"\\]*(?:\\.[^"\\]*)*)"', re.DOTALL)
+_SINGLE = re.compile(r"'(.*?)'(?=\s*(?:[,)\]}]|=>|->|\([^']*$|$))", re.DOTALL)
+_ESCAPE = re.compile(r"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-7]{3}|.)", re.DOTALL)
+_ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "a": "\a", "b": "\b", "f": "\f", "v": "\v"}
+_CLOSES = {"(": ")", "[": "]", "{": "}"}
+_ABSENT = {"null", "nil", "none", "void", "<nil>", "<none>", "<absent>", "absent", "missing", "<missing>"} | {
+    "notfound", "errnokey", "errkeynotfound", "keynotfound", "nokey", "enoent", "not found", "key not found",
+}  # fmt: skip
+_DOUBT = re.compile(
+    r"\?|<?(unknown|indeterminate|info|pending|maybe|lost)\b|errmaybe|.*\b(err(or)?\b|time[- ]?d?[- ]?out|deadline|"
+    r"unavailable|refused|cancell?ed|reset|crash|no leader|closed)|err[A-Z]\w*|error",
+    re.IGNORECASE,
+)
+_EMPTY = re.compile(r"<?(err)?((the )?(queue|stack|heap)( is|:)? ?)?empty( ?(queue|stack|heap))?>?", re.IGNORECASE)
+_FAILED = frozenset(("fail", "failed", "failure", "aborted", "rejected"))
+
+
+class Text(str):
+    """A text that was in quotes."""
+
+    __slots__ = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Described:
+    """A call and its result: positional and named arguments, positional and named parts of the result."""
+
+    f: str
+    arguments: list[Any]
+    named: dict[str, Any]
+    answers: list[Any]
+    fields: dict[str, Any]
+
+    @property
+    def error(self) -> str:
+        """The error in the result: ``err: "…"``, or the last part that is named like one (ErrVersion)."""
+        message = next(
+            (self.fields[name] for name in ("err", "error") if self.fields.get(name) not in (None, "")), None
+        )
+        if message is not None:
+            return str(message)
+        return next((str(part) for part in reversed(self.answers) if str(part).startswith("Err")), "")
+
+    @property
+    def absent(self) -> bool:
+        """Whether the result means that the key does not exist."""
+        if False in [self.fields.get(name) for name in ("found", "present", "exists")] or self.error.lower() in _ABSENT:
+            return True
+        first = self.answers[0] if self.answers else ""
+        if isinstance(first, str) and not isinstance(first, Text) and first.lower() in _ABSENT:
+            return True
+        return first is None or (len(self.answers) == 2 and self.answers[1] is False)
+
+    @property
+    def empty(self) -> bool:
+        """Whether the result means that the queue or stack was empty: ``pop() -> empty``."""
+        first = self.answers[0] if self.answers else self.error
+        return isinstance(first, str) and not isinstance(first, Text) and _EMPTY.fullmatch(first) is not None
+
+    @property
+    def doubtful(self) -> bool:
+        """Whether the result is an error, a timeout, or an unknown outcome."""
+        if self.absent or self.error in ("ErrVersion", "ErrNoKey"):
+            return False
+        words = [word for word in self.answers if isinstance(word, str) and not isinstance(word, Text)]
+        return bool(self.error) or any(_DOUBT.match(word) for word in words)
+
+    def kind(self) -> int:
+        """Return OK, FAIL (it certainly had no effect) or INFO for an operation that changes data."""
+        if self.doubtful or self.fields.get("ok") is False:
+            return INFO
+        word = str(self.answers[0]).lower() if self.answers else ""
+        return FAIL if word in _FAILED else OK
+
+
+def says_nothing(text: str) -> bool:
+    """Whether a text means that there was nothing to read or remove: ``not found``, ``(empty)``."""
+    words = re.sub(r"[^a-z]+", " ", text.lower()).strip()
+    return words.replace(" ", "") in _ABSENT or _EMPTY.fullmatch(words) is not None
+
+
+def says_error(text: str) -> bool:
+    """Whether a text is an error that leaves the outcome unknown: ``connection refused``."""
+    return _DOUBT.match(text) is not None
+
+
+def call_in(text: str, place: int) -> tuple[str, list[Any], dict[str, Any], int] | None:
+    """Return name, arguments, named arguments and the end of the call at ``place``. Return None if there is no call."""
+    call = _CALL.match(text, place)
+    if call is None:
+        return None
+    arguments, named, end = _parts(text, call.end(), ")")
+    return None if end is None else (call[1], arguments, named, end)
+
+
+def described(text: str) -> Described | None:
+    """Parse a description. Return None if it does not have the usual form."""
+    call = call_in(text, 0)
+    if call is None:
+        return None
+    name, arguments, named, place = call
+    behind = _SEPARATOR.match(text, place)
+    assert behind is not None
+    answers, fields, _ = _parts(text, behind.end(), "")
+    if len(answers) == 1 and isinstance(answers[0], tuple):
+        answers = list(answers[0])
+    return Described(function_named(name), arguments, named, answers, fields)
+
+
+def _parts(text: str, place: int, close: str) -> tuple[list[Any], dict[str, Any], int | None]:
+    """Return the parts up to ``close``, the named ones (``rev: 5``), and the offset behind them or None."""
+    parts: list[Any] = []
+    named: dict[str, Any] = {}
+    while True:
+        while place < len(text) and text[place] in " \t\n,":
+            place += 1
+        if place >= len(text):
+            return parts, named, None if close else place
+        if text[place] == close:
+            return parts, named, place + 1
+        name = _NAME.match(text, place)
+        if name is not None:
+            place = name.end()
+        value, place = _part(text, place, close)
+        if name is None:
+            parts.append(value)
+        else:
+            named[name[1].lower()] = value
+
+
+def _part(text: str, place: int, close: str) -> tuple[Any, int]:
+    for pattern, unescape in ((_DOUBLE, True), (_SINGLE, False)):
+        quoted = pattern.match(text, place)
+        if quoted is not None:
+            return Text(_ESCAPE.sub(_escaped, quoted[1]) if unescape else quoted[1]), quoted.end()
+    opener = text[place : place + 1]
+    if opener in _CLOSES and opener:
+        parts, named, end = _parts(text, place + 1, _CLOSES[opener])
+        if end is not None:
+            return (tuple(parts) if opener == "(" else _whole(text[place:end], parts, named)), end
+    end = place
+    while end < len(text) and text[end] not in (",", close or "\0"):
+        end += 1
+        if text.startswith(("=>", "->"), end) or _ANOTHER.match(text, end):
+            break
+    word = text[place:end].strip()
+    end += 2 if text.startswith(("=>", "->"), end) else 0
+    return _plain(word), max(end, place + 1)
+
+
+def _whole(text: str, parts: list[Any], named: dict[str, Any]) -> Any:
+    """Parse a list or map as JSON, or else use its parts, because Go prints lists without commas."""
+    try:
+        return json.loads(text)
+    except ValueError:
+        pass
+    if named:
+        return named
+    if len(parts) == 1 and isinstance(parts[0], str) and not isinstance(parts[0], Text):
+        return [_plain(word) for word in parts[0].split()]
+    return parts
+
+
+def _escaped(match: re.Match[str]) -> str:
+    code = match[1]
+    if code[0] in "xuU" and len(code) > 1:
+        return chr(int(code[1:], 16))
+    return chr(int(code, 8)) if len(code) == 3 else _ESCAPES.get(code, code)
+
+
+def _plain(word: str) -> Any:
+    if word.lower() in _ABSENT and word.lower()[:3] not in ("err", "key", "nok", "not"):
+        return None
+    try:
+        return json.loads(word)
+    except ValueError:
+        return word

@@ -1,0 +1,10 @@
+"""Runs one client host: ``python -m raftmon.driver.run.clients CONFIG.json``. ClientFleet starts it; see host.py."""
+
+import sys
+from pathlib import Path
+
+from raftmon.driver.run.clients.host import run_host
+from raftmon.driver.run.clients.plan import HostConfig
+
+if __name__ == "__main__":
+    sys.exit(run_host(HostConfig.load(Path(sys.argv[1]))))

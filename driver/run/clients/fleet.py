@@ -1,0 +1,286 @@
+"""The client hosts of a run, as the driver controls them."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import subprocess
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import IO, Any
+
+import orjson
+
+from raftmon.adapters.hooks import hooks, nodes_needed
+from raftmon.adapters.registry import system
+from raftmon.driver.run.clients.latency import NodeCounts, percentile_ms
+from raftmon.driver.run.clients.plan import ClientPlan, HostConfig
+from raftmon.driver.workloads.registry import workload
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.plugins.user_code import UserCodeFailed
+from raftmon.setup.process.python_child import module_command, wait_until_ended
+from raftmon.setup.topology import NODE_NET, Host, Topology
+
+_TAIL_BYTES = 4096
+
+
+class HostProcess:
+    """The process of one client host, and its latest message of each kind (see host.py)."""
+
+    def __init__(self, config: HostConfig, process: subprocess.Popen[bytes], log: Path) -> None:
+        self.config, self.process, self.log = config, process, log
+        self.connected, self.done, self.ended = threading.Event(), threading.Event(), threading.Event()
+        self.latencies: Counter[int] = Counter()
+        self.lock = threading.Lock()
+        self._said: dict[str, dict[str, Any]] = {}
+        threading.Thread(target=self._read, name=f"read-{config.host}", daemon=True).start()
+
+    def said(self, event: str) -> dict[str, Any]:
+        """Return the latest message of this kind. Empty if there is none."""
+        return self._said.get(event, {})
+
+    def _read(self) -> None:
+        output: IO[bytes] | None = self.process.stdout
+        assert output is not None
+        reached = {"connected": self.connected, "done": self.done}
+        for line in output:
+            with contextlib.suppress(KeyError, TypeError, ValueError):  # output of an adapter
+                message = orjson.loads(line)
+                with self.lock:
+                    if message["event"] == "stats":
+                        counts = message["latencies"].items()
+                        message["latencies"] = Counter({int(number): count for number, count in counts})
+                        self.latencies.update(message["latencies"])
+                    self._said[message["event"]] = message
+                reached.get(message["event"], threading.Event()).set()
+        self.ended.set()
+        self.connected.set()
+
+    def tell(self, order: dict[str, Any]) -> None:
+        """Send an order. If the process is gone, this does nothing: ``check`` reports it."""
+        stream = self.process.stdin
+        assert stream is not None
+        with contextlib.suppress(OSError, ValueError):
+            stream.write(orjson.dumps(order) + b"\n")
+            stream.flush()
+
+    def check(self) -> None:
+        """Raise RaftmonError if the host failed or ended too early, and UserCodeFailed if the adapter caused it."""
+        if failed := self.said("error"):
+            if failed.get("users"):  # the message is complete without the log
+                raise UserCodeFailed(failed["error"])
+            raise RaftmonError(f"client host {self.config.host} failed: {failed['error']}{self._tail()}")
+        if self.ended.is_set() and not self.done.is_set():
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                self.process.wait(1)
+            status = self.process.returncode
+            raise RaftmonError(f"client host {self.config.host} ended with status {status}{self._tail()}")
+
+    def _tail(self) -> str:
+        try:
+            text = self.log.read_bytes()[-_TAIL_BYTES:].decode(errors="replace").strip()
+        except OSError:
+            return ""
+        return f"\nend of {self.log}:\n{text}" if text else f" (nothing in {self.log})"
+
+
+Launch = Callable[..., "subprocess.Popen[bytes]"]  # launch(host_name, argv, **popen_kwargs)
+_JOIN_SLACK_S = 5.0
+_BUSY_S = 30.0
+"""How much longer the last operations may take on an overloaded machine."""
+
+
+def host_configs(topology: Topology, folder: Path, plan: ClientPlan) -> list[HostConfig]:
+    """Return one configuration per client host. Raises InputError if the plan is impossible.
+
+    The plan's slots are distributed evenly over the topology's client hosts, and over the nodes that they use.
+    """
+    names = [host.name for host in topology.clients]
+    if not names or plan.slots < len(names):
+        raise InputError(f"{plan.slots} clients on {len(names)} client hosts: every host needs at least one client")
+    adapter = system(plan.system, plan.options)
+    if hooks(adapter).one_host and len(names) > 1:
+        raise InputError(f"the system {plan.system} lives inside one client host: use --client-hosts 1")
+    workload(plan.workload, plan.parameters)
+    nodes = topology.nodes
+    if not nodes:
+        if nodes_needed(adapter):
+            raise InputError(f"the system {plan.system} needs at least one node")
+        nodes = (Host(adapter.name, 0, NODE_NET),)  # for the history; no client connects to it
+    targets = plan.targets([node.name for node in nodes])
+    made = []
+    for number, name in enumerate(names):
+        slots = list(range(number, plan.slots, len(names)))
+        own = {slot: targets[slot % len(targets)] for slot in slots}
+        made.append(HostConfig(name, number, len(names), slots, own, nodes, str(folder), plan))
+    return made
+
+
+@dataclass(slots=True)
+class FleetStats:
+    """Operation counts, throughput and latencies of all clients.
+
+    ``ok_per_s``, ``p50_ms`` and ``p99_ms`` cover the last report of each client host (about 0.5 s). All other fields
+    cover the whole run. Latencies are those of ok operations, in ms; None if there were none. ``raised`` is the first
+    unexpected exception of an adapter, with its source location.
+    """
+
+    ok: int = 0
+    fail: int = 0
+    info: int = 0
+    ok_per_s: float = 0.0
+    p50_ms: float | None = None
+    p99_ms: float | None = None
+    all_p50_ms: float | None = None
+    all_p99_ms: float | None = None
+    nodes: dict[str, NodeCounts] = field(default_factory=dict)
+    open: int = 0
+    raised: str = ""
+
+
+class ClientFleet:
+    """The client hosts: call ``start``, ``wait_connected``, ``begin``, ``stats`` at any time, ``stop`` and ``join``.
+
+    ``folder`` is the run's, for the history and the hosts' own files. Every method may raise RaftmonError, with the end
+    of the failed host's log. ``close`` never raises.
+    """
+
+    def __init__(self, topology: Topology, folder: Path, plan: ClientPlan, launch: Launch) -> None:
+        self._folder, self._plan, self._launch = folder / "clients", plan, launch
+        self._configs = host_configs(topology, folder, plan)
+        self._hosts: list[HostProcess] = []
+        self._deadline_ns = 0
+
+    def start(self) -> None:
+        """Start the processes. They need some time to be ready, so the nodes may still be starting."""
+        self._folder.mkdir(parents=True, exist_ok=True)
+        for config in self._configs:
+            file, log = self._folder / f"{config.host}.json", self._folder / f"{config.host}.log"
+            config.save(file)
+            with log.open("ab") as errors:
+                process = self._launch(
+                    config.host,
+                    module_command("raftmon.driver.run.clients", str(file)),
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                    stderr=errors,
+                    env={**os.environ, "GRPC_ENABLE_FORK_SUPPORT": "0"},
+                )
+            self._hosts.append(HostProcess(config, process, log))
+
+    def wait_connected(self, check: Callable[[], None] = lambda: None) -> None:
+        """Connect all clients, and wait until each has received a response from its node.
+
+        The hosts' own timeout is ``connect_timeout_s``. ``check`` is called a few times per second and may raise.
+        """
+        limit_s = self._plan.connect_timeout_s + _JOIN_SLACK_S
+        end = time.monotonic() + limit_s
+        self._tell({"op": "connect"})
+        for host in self._hosts:
+            while not host.connected.wait(min(0.25, max(0.0, end - time.monotonic()))) and time.monotonic() < end:
+                check()
+            if not host.connected.is_set():
+                raise RaftmonError(f"client host {host.config.host} was not connected within {limit_s:g} s")
+            host.check()
+
+    def refusals(self) -> dict[str, str]:
+        """Return the errors of nodes that refuse clients, though others serve them. Call it once all are connected."""
+        return {
+            node: reason for host in self._hosts for node, reason in host.said("connected").get("refused", {}).items()
+        }
+
+    def left_out(self) -> list[str]:
+        """Return a message for each capability that the workload does without. Known once all clients are connected."""
+        return sorted({sentence for host in self._hosts for sentence in host.said("connected").get("left_out", ())})
+
+    def begin(self, at_ns: int, duration_s: float) -> None:
+        """Let all clients begin at ``at_ns`` (CLOCK_MONOTONIC), and end ``duration_s`` later."""
+        self._deadline_ns = at_ns + int(duration_s * 1e9)
+        self._tell({"op": "begin", "at_ns": at_ns, "duration_s": duration_s})
+
+    def stats(self) -> FleetStats:
+        """Return the results so far, which may be half a second old."""
+        self._check()
+        return self._counted()
+
+    def _counted(self) -> FleetStats:
+        total, recent, everything = FleetStats(), Counter[int](), Counter[int]()
+        for host in self._hosts:
+            with host.lock:
+                everything.update(host.latencies)
+                if stats := host.said("stats"):
+                    for name, counts in stats["nodes"].items():
+                        total.nodes.setdefault(name, NodeCounts()).add(NodeCounts(**counts))
+                    if stats["interval_s"]:
+                        total.ok_per_s += sum(stats["latencies"].values()) / stats["interval_s"]
+                    recent.update(stats["latencies"])
+                    total.raised = total.raised or stats["raised"]
+                total.open += host.said("done").get("open", 0)
+        for node in total.nodes.values():
+            total.ok, total.fail, total.info = total.ok + node.ok, total.fail + node.fail, total.info + node.info
+        total.p50_ms, total.p99_ms = percentile_ms(recent, (0.5, 0.99))
+        total.all_p50_ms, total.all_p99_ms = percentile_ms(everything, (0.5, 0.99))
+        return total
+
+    def stop(self) -> None:
+        """Start no more operations. Those in progress end within their timeout or stay open."""
+        self._deadline_ns = time.monotonic_ns()
+        self._tell({"op": "stop"})
+
+    def end_within(self, seconds: float) -> FleetStats:
+        """Stop, kill the hosts that have not ended after ``seconds``, and return the last counts. Never raises."""
+        end_s = time.monotonic() + seconds
+        with contextlib.suppress(RaftmonError):
+            self.stop()
+        for host in self._hosts:
+            host.ended.wait(max(0.0, end_s - time.monotonic()))
+        self.close()
+        return self._counted()
+
+    def join(self) -> FleetStats:
+        """Wait until all hosts have ended, kill those that do not, and return the last counts.
+
+        Raises RaftmonError if a host had not finished its work.
+        """
+        end_s = self._deadline_ns / 1e9 + self._plan.op_timeout_s + _JOIN_SLACK_S
+        for host in self._hosts:
+            host.ended.wait(max(0.1, end_s - time.monotonic()))
+            host.check()
+            try:
+                wait_until_ended(host.process, _JOIN_SLACK_S if host.done.is_set() else _BUSY_S)
+            except subprocess.TimeoutExpired:
+                if host.done.is_set():  # everything is written; only its library keeps the process alive
+                    host.process.kill()
+                    continue
+                self.close()
+                raise RaftmonError(f"client host {host.config.host} did not end in time and was killed") from None
+        return self.stats()
+
+    def close(self) -> None:
+        """Kill the processes that are still running. Never raises, and may be called twice."""
+        for host in self._hosts:
+            with contextlib.suppress(OSError):
+                if host.process.poll() is None:
+                    host.process.kill()
+                wait_until_ended(host.process, 5)
+            for stream in (host.process.stdin, host.process.stdout):
+                if stream is not None and host.ended.wait(1):
+                    with contextlib.suppress(OSError):
+                        stream.close()
+
+    def pids(self) -> Sequence[int]:
+        """Return the pids of the processes, in the order of the hosts."""
+        return [host.process.pid for host in self._hosts]
+
+    def _tell(self, order: dict[str, Any]) -> None:
+        self._check()
+        for host in self._hosts:
+            host.tell(order)
+
+    def _check(self) -> None:
+        for host in self._hosts:
+            host.check()

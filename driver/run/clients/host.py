@@ -1,0 +1,199 @@
+"""Runs one client host: its threads, and the JSON lines that it exchanges with the driver.
+
+It reads ``{"op": "connect"}``, ``{"op": "begin", "at_ns": …, "duration_s": …}`` and ``{"op": "stop"}`` from stdin. The
+end of stdin also means stop. It writes ``connected`` once, ``stats`` every 500 ms (counts since the start, and
+latencies since the last line), ``done`` at the end, and ``error`` if raftmon itself failed. Times are CLOCK_MONOTONIC,
+in ns.
+"""
+
+from __future__ import annotations
+
+import functools
+import gc
+import os
+import selectors
+import signal
+import sys
+import time
+import traceback
+from collections import Counter
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from raftmon.adapters.base import Definite
+from raftmon.adapters.hooks import hooks
+from raftmon.adapters.registry import system
+from raftmon.driver.histories.event_writer import EventWriter
+from raftmon.driver.run.clients.latency import NodeCounts
+from raftmon.driver.run.clients.plan import HostConfig
+from raftmon.driver.run.clients.worker import StartSignal, Worker
+from raftmon.driver.workloads.registry import workload
+from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, RaftmonError
+from raftmon.setup.plugins.user_code import compatible_call, place_in_user_code, with_place
+from raftmon.setup.process.limits import uncollected
+from raftmon.setup.topology import Topology
+
+FLUSH_S = 0.04
+_SOON_S = 0.004  # how long it waits for an order while clients connect, which delays the whole run
+STATS_NS = 500_000_000
+GRACE_S = 0.5  # added to the timeout of the operations
+_MAX_LINE = 1 << 16
+_FIND_THE_LEADER = " (a client that must look for the leader is told of all nodes: connect(node, timeout_s, topology))"
+
+
+def run_host(config: HostConfig) -> int:
+    """Run the client host that ``config`` describes, and return the exit status. End the process if a thread hangs."""
+    output = os.dup(1)
+    os.dup2(2, 1)  # an adapter's output goes to the log, not between the JSON lines
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the whole group; the driver decides when to stop
+    host = _Host(config, output)
+    try:
+        host.prepare()
+        status = host.run()
+    except RaftmonError as error:
+        host.say({"event": "error", "error": str(error), "users": error.exit_status == EXIT_USAGE})
+        status = error.exit_status
+    except Exception as error:
+        users = place_in_user_code(error) is not None
+        host.say({"event": "error", "error": with_place(error) if users else traceback.format_exc(), "users": users})
+        status = EXIT_USAGE if users else EXIT_INTERNAL
+    if any(worker.is_alive() for worker in host.workers):  # it hangs in C code, and cannot be joined
+        sys.stderr.flush()
+        os._exit(status)
+    return status
+
+
+class _Host:
+    """The main thread: reads orders, writes events, and reports statistics."""
+
+    def __init__(self, config: HostConfig, output: int) -> None:
+        self._config = config
+        self._output = output
+        self._writer = EventWriter(Path(config.folder) / "history.jsonl", config.host_number, config.hosts)
+        self._start_signal = StartSignal()
+        self.workers: list[Worker] = []
+        self._selector = selectors.DefaultSelector()
+        self._selector.register(0, selectors.EVENT_READ)
+        os.set_blocking(0, False)
+        self._input = b""
+        self._said_ns = time.monotonic_ns()
+        self._said_buckets: Counter[int] = Counter()
+        self._wanted = self._begun = False
+
+    def prepare(self) -> None:
+        """Make the clients, while the nodes are starting."""
+        config, plan = self._config, self._config.plan
+        adapter = system(plan.system, plan.options)
+        hooks(adapter).use_folder(Path(config.folder))
+        with uncollected():
+            hooks(adapter).client_class()  # imports its library
+        work, topology = workload(plan.workload, plan.parameters), Topology(tuple(config.nodes))
+        connect = {
+            node.name: functools.partial(compatible_call, adapter.connect, node, plan.op_timeout_s, topology=topology)
+            for node in config.nodes
+        }
+        self.workers = [Worker(config, slot, connect, work, self._writer, self._start_signal) for slot in config.slots]
+        gc.freeze()  # imports and set-up are not garbage
+        gc.set_threshold(50_000, 20, 100)
+
+    def say(self, message: dict[str, Any]) -> None:
+        """Send a line to the driver. If the driver is gone, the host stops."""
+        try:
+            line = orjson.dumps({"host": self._config.host, "time_ns": time.monotonic_ns(), **message})
+            os.write(self._output, line + b"\n")
+        except BrokenPipeError:
+            self._start_signal.stop()
+
+    def run(self) -> int:
+        while not self._wanted and not self._start_signal.stopped:
+            self._turn()  # the nodes may still be starting
+        for worker in self.workers:
+            worker.start()
+        if not self._wait_connected():
+            self.say({"event": "done", "open": 0})
+            return 0
+        refused = {one.node: one.refused for one in self.workers if one.refused}
+        left_out = sorted({sentence for one in self.workers for sentence in one.left_out})
+        self.say({"event": "connected", "refused": refused, "left_out": left_out})
+        grace_ns = int((self._config.plan.op_timeout_s + GRACE_S) * 1e9)
+        end_ns: int | None = None
+        while any(worker.is_alive() for worker in self.workers):
+            self._turn()
+            now_ns = time.monotonic_ns()
+            if end_ns is None and (
+                self._start_signal.stopped or (self._begun and now_ns >= self._start_signal.deadline_ns)
+            ):
+                end_ns = now_ns + grace_ns
+            if end_ns is not None and now_ns >= end_ns:
+                break  # operations in progress stay open in the history
+        self._start_signal.stop()
+        self._check_workers()
+        self._writer.flush()
+        self._send_stats()
+        self.say({"event": "done", "open": sum(worker.is_alive() for worker in self.workers)})
+        return 0
+
+    def _wait_connected(self) -> bool:
+        give_up_ns = time.monotonic_ns() + int(self._config.plan.connect_timeout_s * 1e9)
+        while not self._start_signal.stopped:
+            self._turn(_SOON_S)
+            waiting = [worker for worker in self.workers if not worker.connected.is_set()]
+            if not waiting:
+                return True
+            if time.monotonic_ns() >= give_up_ns:
+                first = waiting[0]
+                raise RaftmonError(
+                    f"client host {self._config.host}: {len(waiting)} of {len(self.workers)} clients got no answer in "
+                    f"{self._config.plan.connect_timeout_s:g} s; the first from {first.node}: {first.connect_error}"
+                    f"{_FIND_THE_LEADER if first.connect_error.startswith(Definite.__name__) else ''}"
+                )
+        return False
+
+    def _turn(self, patience_s: float = FLUSH_S) -> None:
+        """Wait for an order, at most until the next flush is due."""
+        if self._selector.get_map() and self._selector.select(patience_s):
+            self._read_orders()
+        elif not self._selector.get_map():
+            time.sleep(patience_s)
+        self._writer.flush()
+        self._check_workers()
+        if time.monotonic_ns() - self._said_ns >= STATS_NS:
+            self._send_stats()
+
+    def _read_orders(self) -> None:
+        data = os.read(0, _MAX_LINE)
+        if not data:
+            self._selector.unregister(0)
+            self._start_signal.stop()
+            return
+        *lines, self._input = (self._input + data).split(b"\n")
+        for line in lines:
+            order = orjson.loads(line)
+            if order["op"] == "connect":
+                self._wanted = True
+            elif order["op"] == "begin":
+                self._start_signal.open(order["at_ns"], order["at_ns"] + int(order["duration_s"] * 1e9))
+                self._begun = True
+            elif order["op"] == "stop":
+                self._start_signal.stop()
+
+    def _check_workers(self) -> None:
+        for worker in self.workers:
+            if worker.failure is not None:
+                raise worker.failure
+
+    def _send_stats(self) -> None:
+        nodes: dict[str, NodeCounts] = {}
+        buckets: Counter[int] = Counter()
+        for worker in self.workers:
+            nodes.setdefault(worker.node, NodeCounts()).add(worker.counts)
+            buckets.update(worker.buckets.copy())
+        fresh = {str(number): count for number, count in (buckets - self._said_buckets).items()}
+        self._said_buckets = buckets
+        now_ns = time.monotonic_ns()
+        interval_s = (now_ns - self._said_ns) / 1e9
+        self._said_ns = now_ns
+        raised = next((one.session.raised for one in self.workers if one.session.raised), "")
+        self.say({"event": "stats", "nodes": nodes, "latencies": fresh, "interval_s": interval_s, "raised": raised})

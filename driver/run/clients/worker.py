@@ -1,0 +1,300 @@
+"""A client thread: takes calls from its plan, executes each once, and records the outcome."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping
+from random import Random
+from types import MappingProxyType
+from typing import Any, NamedTuple
+
+from raftmon.adapters.base import Client, Definite, Indefinite
+from raftmon.driver.histories.event_writer import EventWriter, said, why_not_recordable
+from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.run.clients.latency import NodeCounts, bucket
+from raftmon.driver.run.clients.plan import HostConfig, arrivals_ns
+from raftmon.driver.workloads.base import Call, OperationResult, Workload, hooks, slot_random
+from raftmon.driver.workloads.registry import check_client, leave_out
+from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.user_code import with_place
+
+# A closed loop on a node that refuses at once would spin. The pause doubles with each consecutive refusal.
+FIRST_PAUSE_S = 0.001
+LAST_PAUSE_S = 0.05
+_SLICE_S = 0.1  # how long a sleeping thread may take to notice that it has to stop
+REFUSING_S = 3.0
+"""A node that refuses for this long while another serves clients does so by design, and not because of an election."""
+_AT_ONCE_S = 1.0
+
+
+def is_refusal(error: Exception, took_s: float) -> bool:
+    """Whether the error is a refusal by the node, and not the lack of a response."""
+    cause = error.__cause__
+    unheard = isinstance(cause, TimeoutError | EOFError) or (isinstance(cause, OSError) and cause.errno is not None)
+    return isinstance(error, Definite) and not unheard and took_s < _AT_ONCE_S
+
+
+class StartSignal:
+    """Starts and stops all threads of a host. Times are CLOCK_MONOTONIC ns."""
+
+    def __init__(self) -> None:
+        self._opened = threading.Event()
+        self._stopped = threading.Event()
+        self.begin_ns = 0
+        self.deadline_ns = 0
+
+    def open(self, begin_ns: int, deadline_ns: int) -> None:
+        """Let the threads begin at ``begin_ns``."""
+        self.begin_ns, self.deadline_ns = begin_ns, deadline_ns
+        self._opened.set()
+
+    def stop(self) -> None:
+        """Start no more operations."""
+        self._stopped.set()
+        self._opened.set()
+
+    @property
+    def stopped(self) -> bool:
+        """Whether ``stop`` was called."""
+        return self._stopped.is_set()
+
+    def wait_open(self) -> bool:
+        """Wait until ``open`` was called and its time has come. Return False if ``stop`` was called first."""
+        self._opened.wait()
+        return self.sleep_until(self.begin_ns)
+
+    def sleep_until(self, due_ns: int) -> bool:
+        """Sleep until ``due_ns``. Return False if ``stop`` was called first."""
+        while not self._stopped.is_set():
+            left_s = (due_ns - time.monotonic_ns()) / 1e9
+            if left_s <= 0:
+                return True
+            time.sleep(min(left_s, _SLICE_S))
+        return False
+
+
+class Ended(NamedTuple):
+    """How a call ended. Its key may have been chosen by the system.
+
+    ``seen`` was read, or found by a failed cas. ``served`` is whether the node did what was requested. ``error`` is
+    empty if it was successful.
+    """
+
+    call: Call
+    outcome: Outcome
+    seen: Any
+    served: bool
+    return_ns: int
+    error: str
+
+
+class Session:
+    """Executes calls on one node, each once, and records them under the process id ``process``.
+
+    After an unknown outcome, the process id grows by ``step``, and the connection is closed. ``where`` has further
+    fields of the beginning of each call. ``raised`` is the first exception that the adapter should have handled, with
+    its source location.
+    """
+
+    def __init__(
+        self, connect: Callable[[], Any], workload: Workload, writer: EventWriter, process: int, step: int,
+        where: Mapping[str, Any],
+    ) -> None:  # fmt: skip
+        self.process = process
+        self.raised = ""
+        self._connect, self._workload, self._put = connect, workload, writer.put
+        self._step, self._where = step, dict(where)
+        self._client: Any = None
+
+    def connect(self) -> Any:
+        """Return a new connection, which the next calls use."""
+        self._client = self._connect()
+        if hasattr(self._client, "process"):  # a client may need it for its own log
+            self._client.process = self.process
+        return self._client
+
+    def perform(self, call: Call, call_ns: int, more: Mapping[str, Any] = MappingProxyType({})) -> Ended:
+        """Execute a call that began at ``call_ns``. ``more`` are further fields of its beginning."""
+        f, key, process, asked = call.f, call.key, self.process, call
+        self._put(call_ns, process, "invoke", f, key, call.value, {**self._where, **more})
+        result: Any = call.value
+        seen: Any = None
+        outcome, served, extra = Outcome.OK, True, dict[str, Any]()
+        try:
+            result = seen = self._workload.perform(self._connected(), call)
+            if type(result) is OperationResult:
+                extra = result.extra or {}
+                if result.key is not None:  # chosen by the system: the plan needs it too
+                    key = result.key
+                    call = call._replace(key=key)
+                result = seen = result.value
+        except Definite as error:
+            outcome, served, extra = Outcome.FAIL, error.has_seen, {"error": said(error)}
+            if served:
+                seen = extra["seen"] = error.seen
+        except Exception as error:
+            usual = isinstance(error, Indefinite)
+            outcome, served = Outcome.INFO, False
+            extra = {"error": said(error) if usual else f"{type(error).__name__}: {said(error)}"}
+            if not self.raised and not isinstance(error, Indefinite | OSError | EOFError):
+                self.raised = f"{f}: {with_place(error)}"
+        return_ns = time.monotonic_ns()
+        wrong = why_not_recordable(result) or (why_not_recordable([key, extra]) if extra else None)
+        if wrong is not None:  # it may have happened, but its result is unknown
+            outcome, served, result, key = Outcome.INFO, False, asked.value, asked.key
+            extra = {"error": f"the adapter returned what no history can hold: {wrong}"}
+            self.raised = self.raised or f"{f}: {extra['error']}"
+        self._put(return_ns, process, outcome.value, f, key, result, extra)
+        if outcome is Outcome.INFO:
+            self.close()  # a late response must not reach the next operation
+            self.process += self._step
+        return Ended(call, outcome, seen, served, return_ns, "" if outcome is Outcome.OK else extra["error"])
+
+    def _connected(self) -> Any:
+        if self._client is not None:
+            return self._client
+        try:
+            return self.connect()
+        except Exception as error:
+            raise Definite(f"no connection, nothing was sent: {error}") from error
+
+    def close(self) -> None:
+        """Close the connection. A faulty adapter must not end the run, so this never raises."""
+        client, self._client = self._client, None
+        if client is not None:
+            with contextlib.suppress(Exception):
+                client.close()
+
+
+class Worker(threading.Thread):
+    """The thread of one slot. The process id of its ``session`` starts as ``slot``, and grows by ``total_slots``.
+
+    Only this thread writes ``counts`` and ``buckets`` (latencies). Others may read them at any time. ``connect`` has a
+    function for each node. ``refused`` is the node's error if it refuses clients while others serve them.
+    ``left_out`` describes what the workload leaves out, because the system's clients do not support it.
+    """
+
+    def __init__(
+        self, config: HostConfig, slot: int, connect: Mapping[str, Callable[[], Client]], workload: Workload,
+        writer: EventWriter, start_signal: StartSignal,
+    ) -> None:  # fmt: skip
+        super().__init__(name=f"slot-{slot}", daemon=True)
+        plan, self.slot, self.node = config.plan, slot, config.targets[slot]
+        self.counts = NodeCounts()
+        self.buckets: dict[int, int] = {}
+        self.connected = threading.Event()
+        self.failure: BaseException | None = None
+        self.connect_error = self.refused = ""
+        self.left_out: list[str] = []
+        where = {"node": self.node, "host": config.host}
+        self.session = Session(connect[self.node], workload, writer, slot, plan.slots, where)
+        self._others = [one for node, one in connect.items() if node != self.node]
+        self._workload, self._hooks, self._start_signal = workload, hooks(workload), start_signal
+        self._plan = workload.slot(slot, plan.slots, slot_random(plan.seed, slot))
+        self._arrivals: Iterator[int] | None = None
+        if plan.rate is not None:
+            random = Random(f"{plan.seed}/{slot}/arrivals")
+            self._arrivals = arrivals_ns(plan.arrival, plan.rate, slot, plan.slots, random)
+
+    def run(self) -> None:
+        """Run the thread. If raftmon itself fails, ``failure`` has the exception."""
+        try:
+            if self._first_connection() and self._start_signal.wait_open():
+                if self._arrivals is None:
+                    self._closed_loop()
+                else:
+                    self._open_loop(self._arrivals)
+            self.session.close()
+        except BaseException as error:
+            self.failure = error
+
+    def _first_connection(self) -> bool:
+        """Connect, and test the connection by reading a key that the workload does not use.
+
+        Reads change nothing, so this can be repeated. A node may refuse all clients by design, as followers of some
+        systems do. Another node must then serve them. Returns False if ``stop`` was called first.
+        """
+        refusing_since_s: float | None = None
+        while not self._start_signal.stopped:
+            asked_s = time.monotonic()
+            try:
+                self._try_out(self.session.connect())
+                self.connected.set()
+                return True
+            except InputError:
+                raise
+            except Exception as error:
+                usual = isinstance(error, Definite | Indefinite)  # an adapter's usual errors need no source location
+                self.connect_error = f"{type(error).__name__}: {error}" if usual else with_place(error)
+                self.session.close()
+                if not is_refusal(error, time.monotonic() - asked_s):
+                    refusing_since_s = None
+                elif refusing_since_s is None:
+                    refusing_since_s = asked_s
+                elif asked_s - refusing_since_s > REFUSING_S and self._served_elsewhere():
+                    self.refused = said(error)
+                    self.connected.set()
+                    return True
+                time.sleep(_SLICE_S)
+        return False
+
+    def _try_out(self, client: Client) -> None:
+        client.read("raftmon-connect")
+        check_client(self._workload, client)
+        self.left_out = leave_out(self._workload, client)
+        if self.slot == 0:
+            self._hooks.prepare(client)
+
+    def _served_elsewhere(self) -> bool:
+        for connect in self._others:
+            with contextlib.suppress(Exception), contextlib.closing(connect()) as client:
+                self._try_out(client)
+                return True
+        return False
+
+    def _closed_loop(self) -> None:
+        pause_s = 0.0
+        while not self._start_signal.stopped:
+            now_ns = time.monotonic_ns()
+            if now_ns >= self._start_signal.deadline_ns:
+                break
+            call = self._plan.next()
+            pause_ms = self._hooks.pause_ms(call)
+            if pause_ms > 0:
+                due_ns = now_ns + round(pause_ms * 1e6)
+                if due_ns >= self._start_signal.deadline_ns or not self._start_signal.sleep_until(due_ns):
+                    break
+                now_ns = time.monotonic_ns()
+            if self._one(call, now_ns, None):
+                pause_s = 0.0
+            else:
+                pause_s = min(max(FIRST_PAUSE_S, 2 * pause_s), LAST_PAUSE_S)
+                time.sleep(pause_s)
+
+    def _open_loop(self, arrivals: Iterator[int]) -> None:
+        for after_ns in arrivals:
+            due_ns = self._start_signal.begin_ns + after_ns
+            if due_ns >= self._start_signal.deadline_ns or not self._start_signal.sleep_until(due_ns):
+                break
+            now_ns = time.monotonic_ns()
+            if now_ns >= self._start_signal.deadline_ns:
+                break
+            self._one(self._plan.next(), now_ns, due_ns)
+
+    def _one(self, call: Call, call_ns: int, due_ns: int | None) -> bool:
+        """Execute one operation. Return whether the node served it (a cas that found another value counts)."""
+        ended = self.session.perform(call, call_ns, {} if due_ns is None else {"due_ns": due_ns})
+        counts = self.counts
+        if ended.outcome is Outcome.OK:
+            counts.ok += 1
+            counts.last_ok_ns = ended.return_ns
+            number = bucket(ended.return_ns - (call_ns if due_ns is None else due_ns))
+            self.buckets[number] = self.buckets.get(number, 0) + 1
+        elif ended.outcome is Outcome.FAIL:
+            counts.fail += 1
+        else:
+            counts.info += 1
+        self._plan.observe(ended.call, ended.outcome, ended.seen)
+        return ended.served

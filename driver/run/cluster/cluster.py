@@ -1,0 +1,352 @@
+"""A running cluster, with all operations of faults, tests and runs.
+
+Used by ``raftmon run`` and by the fixtures of the pytest plugin. It must be entered inside the sandbox.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import signal
+import time
+from collections.abc import Collection, Iterable, Sequence
+from pathlib import Path
+from typing import Any
+
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.capabilities import MoveLeader, capability
+from raftmon.adapters.hooks import hooks
+from raftmon.adapters.registry import system
+from raftmon.driver.run.cluster.lifecycle import StartedCluster
+from raftmon.driver.run.cluster.options import RULES, ClusterOptions, first_rules
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.control.client import MonitorClient
+from raftmon.monitor.message_rules.stage import Reach, reach_of
+from raftmon.setup.disks.disk import NodeDisk
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.process.node import NodeProcess, stands_still
+from raftmon.setup.topology import Link, Topology
+from raftmon.setup.util.eventlog import OTHER_DATA
+from raftmon.setup.util.waiting import eventually
+
+__all__ = ["Cluster", "ClusterOptions"]
+
+LEADS_S = 30.0
+"""Time limit for the election of the requested first leader."""
+HAND_OVER_S = 5.0
+
+
+class Cluster(StartedCluster):
+    """A cluster, as a context manager. Inside it, all nodes are ready. Thread-safe once entered."""
+
+    @classmethod
+    def star(
+        cls, folder: RunFolder, options: ClusterOptions, nodes: int, client_hosts: int = 1, spares: int = 0
+    ) -> Cluster:
+        """Return a cluster of ``options.system`` with equal links. Raises InputError."""
+        adapter = system(options.system, options.system_options)
+        topology = Topology.star(nodes, client_hosts, transparent=hooks(adapter).transparent)
+        return cls(topology.with_spares(spares), adapter, folder, options)
+
+    def _up(self) -> None:
+        super()._up()
+        if self.options.leader is not None:
+            self._have_lead(self.options.leader)
+
+    def hand_over(self, node: str, timeout_s: float) -> None:
+        """Make a node the leader: the leader hands over, or else a rule prevents the election of other nodes.
+
+        Raises RaftmonError (a NotInTime) if that fails, and InputError if rules cannot act on the system's messages.
+        """
+        if self.leader() == node:
+            return
+        if self.capability(MoveLeader) is not None:
+            self._have_lead(node, timeout_s)
+            return
+        monitor = self._need_monitor()
+        rules = zip(RULES, first_rules(node, len(self.topology.nodes), self.adapter), strict=True)
+        monitor.add_all([{"name": name, "rule": rule.partition(": ")[2]} for name, rule in rules])
+        try:
+            self._have_lead(node, timeout_s)
+        except BaseException:
+            for name in RULES:
+                monitor.remove(name)
+            raise
+
+    def _have_lead(self, node: str, timeout_s: float = LEADS_S) -> None:
+        """Wait until a node is the leader, by a handover or by ``first_rules``, which are then removed.
+
+        Some systems start with one node, which the others join. It is the first leader, and is paused until the other
+        node is the leader. Raises RaftmonError if that fails.
+        """
+        if self.capability(MoveLeader) is not None:
+            eventually(lambda: self._handed_over(node), f"that the others hand over to {node}", timeout_s)
+            return
+        found = eventually(self.leader, "that a node leads, and somebody can say which,", timeout_s)
+        if found != node:
+            self.pause(found)
+            try:
+                eventually(lambda: self.leader() == node, f"that {node} leads while {found} is paused", timeout_s)
+            finally:
+                self.resume(found)
+            eventually(lambda: self.leader() == node, f"that {node} leads with {found} back", timeout_s)
+        if self.monitor is not None:
+            for name in RULES:
+                self.monitor.remove(name)
+
+    def _handed_over(self, node: str) -> bool:
+        """Whether the node is the leader. Another leader is requested to hand over."""
+        found, system, hosts = self.leader(), self.capability(MoveLeader), self.topology
+        if found is not None and found != node:
+            with contextlib.suppress(Definite, Indefinite, RaftmonError):  # refused while the node is behind
+                system.move_leader(hosts.host(found), hosts.host(node), HAND_OVER_S)
+        return found == node
+
+    def add_rules(self, name: str, lines: Iterable[str]) -> None:
+        """Add rules atomically, between two packets. Their names are ``name``, ``name.2``, …"""
+        listed = list(lines)
+        names = [name if number == 1 else f"{name}.{number}" for number in range(1, len(listed) + 1)]
+        with self._lock:
+            self._rules.setdefault(name, []).extend(names)
+            self._need_monitor().add_all({"name": each, "rule": line} for each, line in zip(names, listed, strict=True))
+        self.log.info("rules added", name=name, rules=listed)
+
+    def remove_rules(self, name: str) -> None:
+        """Remove these rules, unless the user has removed them (``raftmon ctl heal``)."""
+        before = []
+        with self._lock:
+            for each in self._rules.pop(name, []):
+                try:
+                    self._need_monitor().remove(each)
+                except InputError:
+                    before.append(each)
+        self.log.info("rules removed", name=name, **({"before": before} if before else {}))
+
+    def begin_clock(self, at_ns: int) -> None:
+        """Set second 0 of the plan to ``at_ns`` (CLOCK_MONOTONIC), for rules such as ``drop @8s..13s``."""
+        if self.monitor is not None:
+            self.monitor.begin(at_ns)
+
+    def arm(self, trigger: str) -> str:
+        """Set a trigger that waits for an event on the wire, and return the trigger's name immediately.
+
+        ``message_rules/triggers.py`` lists the triggers. Raises InputError if the trigger is invalid.
+        """
+        return self._need_monitor().when(trigger)
+
+    def armed(self, name: str) -> dict[str, Any]:
+        """Return a trigger's ``state`` (waiting, fired, expired), its packet's time ``fired_ns``, and ``message``."""
+        return next(one for one in self._need_monitor().triggers() if one["name"] == name)
+
+    def acts(self) -> list[str]:
+        """Describe each effect of rules on nodes since the last call. A killed node stays down."""
+        if self.monitor is None:
+            return []
+        found = []
+        with self._lock:
+            new = self.monitor.acts()[self._acts_seen :]
+            self._acts_seen += len(new)
+            for act in new:
+                if act["what"] == "killed":
+                    self._down.add(act["node"])
+                    self._killed_by_rules.add(act["node"])
+                elif act["what"] == "paused":
+                    self._paused_by_rules.add(act["node"])
+                took_us = (act["done_ns"] - act["packet_ns"]) / 1000
+                found.append(f"{act['node']} {act['what']} by rule {act['rule']}, {took_us:.0f} us after the packet")
+                self.log.info(f"node {act['what']} by rule", **act)
+        return found
+
+    def revive(self) -> None:
+        """Start the nodes that rules killed, and resume those that they paused."""
+        self.acts()
+        for name, process in list(self._nodes.items()):
+            if name in self._killed_by_rules and not process.alive:
+                self.start(name)
+            elif name in self._paused_by_rules and process.alive:
+                process.resume()
+        self._killed_by_rules.clear()
+        self._paused_by_rules.clear()
+
+    def rule_counts(self, name: str) -> tuple[int, int]:
+        """Return how many packets matched the rules added under this name, and on how many of them the rules acted."""
+        rules = self._need_monitor().stats()["rules"]
+        counts = [rules[each] for each in self._rules.get(name, ()) if each in rules]
+        return sum(one["packets"] for one in counts), sum(one["hits"] for one in counts)
+
+    def message_reach(self, links: Collection[Link]) -> Reach:
+        """Return how many of the messages on these links could be read so far by rules on messages."""
+        return reach_of(self._need_monitor().stats(), links)
+
+    def flush_held(self) -> int:
+        """Deliver all delayed packets immediately, and return their number."""
+        return self._need_monitor().flush()
+
+    def _need_monitor(self) -> MonitorClient:
+        if self.monitor is None:
+            raise RaftmonError("this cluster runs without the monitor: nothing can be done to its links")
+        return self.monitor
+
+    def deaths(self) -> list[str]:
+        """Describe each node that exited by itself since the last call, and each of its programs that failed."""
+        found = []
+        for name, process in self._nodes.items():
+            for program, status in process.fallen().items():
+                if status:
+                    found.append(
+                        f"{program} of {name} ended by itself, with exit code {status}; {_last(process, program)}"
+                    )
+                    self.log.error("program died", node=name, program=program, exit_code=status)
+                    self._note_end(name, f"{program} of {name}")
+            if name in self._down or process.alive:
+                continue
+            self.acts()
+            if name in self._down:  # by a rule, just now
+                continue
+            self._down.add(name)
+            code = process.exit_codes[-1] if process.exit_codes else None
+            found.append(f"{name} ended by itself, with exit code {code}; {_last(process)}")
+            self.log.error("node died", node=name, exit_code=code, tail=process.tail())
+            self._note_end(name, name)
+        return found
+
+    def _note_end(self, node: str, program: str) -> None:
+        self._ended[program] = {"node": node, "program": program, "at_ns": time.monotonic_ns()}
+
+    def stayed_down(self) -> list[dict[str, Any]]:
+        """Return the reported ``deaths`` of programs that were not started again: ``node``, ``program``, ``at_ns``."""
+        return list(self._ended.values())
+
+    def kill(self, node: str, *, host: bool = True) -> None:
+        """Kill a node. Its packets are dropped from before SIGKILL until it is started again.
+
+        If ``host`` is false, its packets pass. The kernel then closes its connections, and the others notice that
+        immediately.
+        """
+        with self._lock:  # two faults may affect the same node
+            if host and self.monitor is not None and f"dead-{node}" not in self._rules:
+                self.add_rules(f"dead-{node}", [f"{node} -> * or * -> {node} drop"])
+        self._down.add(node)
+        self._nodes[node].kill()
+        self.log.info("node killed", node=node)
+
+    def stop(self, node: str, grace_s: float = 5.0) -> None:
+        """End a node with SIGTERM, as an operator does, and with SIGKILL after ``grace_s``."""
+        self._down.add(node)
+        self._nodes[node].stop(grace_s)
+        self.log.info("node stopped", node=node)
+
+    def start(self, node: str) -> None:
+        """Restart a dead node. It keeps its data."""
+        if self.monitor is not None:
+            self.remove_rules(f"dead-{node}")
+        self._started_ns[node] = time.monotonic_ns()
+        self._launch(node)
+        self._down.discard(node)
+        for program in [name for name, one in self._ended.items() if one["node"] == node]:
+            del self._ended[program]
+        self.log.info("node started", node=node)
+
+    def start_fresh(self, node: str, members: Sequence[str]) -> None:
+        """Start a node (or a spare) with an empty data folder, to join the cluster. ``members`` include it."""
+        if node in self._nodes:
+            self._nodes[node].kill()
+            for old in self._data[node].iterdir() if self._data[node].is_dir() else ():
+                shutil.rmtree(old) if old.is_dir() and not old.is_symlink() else old.unlink()
+        self._make_node(self.topology.host(node), self.topology.with_members(members))
+        self.has_other_data(node)
+        self.start(node)
+
+    def has_other_data(self, node: str) -> None:
+        """Record that a fault has changed the data of a stopped node, so that Raft's rules are not applied to it."""
+        self.log.info(OTHER_DATA, node=node)
+
+    def upgrade(self, node: str, spec: str) -> None:
+        """End a node (SIGTERM), and start another version of its server on the same data."""
+        self.start_as(node, spec, self._flags.get(node, ()))
+        self.log.info("node upgraded", node=node, server=spec)
+
+    def start_as(self, node: str, server: str | None, flags: Sequence[str], members: Sequence[str] = ()) -> None:
+        """Start a node with another server and additional flags. A running node is ended first (SIGTERM).
+
+        If ``server`` is None, the node keeps its server. The flags replace those of the last call. With ``members``,
+        the data folder is emptied, and the node joins them. Raises InputError if the system's adapter takes no flags.
+        """
+        self._down.add(node)
+        if node in self._nodes:
+            self._nodes[node].stop()
+        if server is not None:
+            self._servers[node] = server
+        self._flags[node] = tuple(flags)
+        if members:
+            self.start_fresh(node, members)
+            return
+        command = self._command(self.topology.host(node))
+        self._nodes[node].replace(command.argv, command.env, command.beside)
+        self.start(node)
+
+    def program(self, node: str) -> str | None:
+        """Return the first words of a running node's command line, as reported by the kernel, or None if it is down.
+
+        They follow PYTHONPATH if it is set, because nothing else distinguishes the versions of PySyncObj.
+        """
+        pid = self._nodes[node].pid
+        if pid is None:
+            return None
+        try:
+            words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+            settings = Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
+        except OSError:
+            return None
+        libraries = [word for word in settings if word.startswith(b"PYTHONPATH=")]
+        return " ".join(word.decode(errors="replace") for word in [*libraries, *words[:3]])
+
+    def processes(self, node: str) -> Sequence[int]:
+        """Return the process ids of a running node and of its descendants. Empty if the node is down."""
+        return self._nodes[node].pids
+
+    def disk(self, node: str) -> NodeDisk:
+        """Return the node's disk. Raises RaftmonError if this run has no simulated disks."""
+        if node not in self._disks:
+            raise RaftmonError(f"{node} has no disk of raftmon's in this run")
+        return self._disks[node]
+
+    def log_folder(self, node: str) -> Path:
+        """Return the node's data folder, which contains its write-ahead log."""
+        return self._data[node]
+
+    def pause(self, node: str) -> None:
+        """Send SIGSTOP to a node, or to the clients on a client host."""
+        if node in self._nodes:
+            self._nodes[node].pause()
+        self._signal_clients(node, signal.SIGSTOP)
+        self.log.info("node paused", node=node)
+
+    def resume(self, node: str) -> None:
+        """Send SIGCONT to a node, or to the clients on a client host."""
+        if node in self._nodes:
+            self._nodes[node].resume()
+        self._signal_clients(node, signal.SIGCONT)
+        self.log.info("node resumed", node=node)
+
+    def _clients_on(self, host: str) -> list[int]:
+        """Return the clients that run on a client host. Each leads its own process group."""
+        return [one.pid for one in self._launched.get(host, ()) if host not in self._nodes and one.poll() is None]
+
+    def _signal_clients(self, host: str, number: signal.Signals) -> None:
+        for pid in self._clients_on(host):
+            os.killpg(pid, number)
+
+    def stopped(self, name: str) -> bool:
+        """Whether every process of a node or client host is stopped (SIGSTOP)."""
+        pids = self._nodes[name].pids if name in self._nodes else self._clients_on(name)
+        return bool(pids) and all(map(stands_still, pids))
+
+    def capability(self, kind: type) -> Any:
+        """Return the adapter as an implementation of this optional capability, or None if it lacks the capability."""
+        return capability(self.adapter, kind)
+
+
+def _last(process: NodeProcess, beside: str | None = None) -> str:
+    return f"its last word: {process.last_word(beside)[:300]}"

@@ -1,0 +1,237 @@
+"""Determines the leader from recorded messages and from the nodes' own reports, and logs what the nodes report.
+
+The messages are those whose headers the recorder has scanned (``heads.json``), about 20 ms after the packets, or else
+those in ``messages.sqlite``. The nodes' reports are the capability ``Leader``. A node that was cut off may report that
+it is the leader long after it was replaced: ``raftmon timeline`` shows both views.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sqlite3
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import NamedTuple
+
+from raftmon.adapters.base import Adapter, Definite, Indefinite
+from raftmon.adapters.capabilities import Leader, Leadership, capability
+from raftmon.adapters.hooks import hooks
+from raftmon.monitor.raft.database.query import cluster_now, leader_heard
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.recorder.leader_board import read_heads, record_now_ns
+from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.user_code import with_place
+from raftmon.setup.topology import Host, Topology
+from raftmon.setup.util.eventlog import EventLog
+
+WIRE, STATUS = "wire", "status"
+SILENT_NS = 1_000_000_000
+"""A leader without a recorded message for this long no longer counts. Election timeouts are of this order.
+
+It is measured in the recorder's time, which lags on a busy machine."""
+
+
+class _Seen(NamedTuple):
+    node: str
+    term: int
+    witness: str
+
+
+class LeaderSeen(_Seen):
+    """A leader, its term (0 if the system has none), and the source of this information: ``wire`` or ``status``.
+
+    ``group`` is the term's Raft group, if it is known. It is not one of the three fields, which faults unpack.
+    """
+
+    group = ""
+
+
+class WireRecord:
+    """Determines the leader from the recorded messages of a live run. Thread-safe."""
+
+    def __init__(self, path: Path, clock_ns: Callable[[], int] = time.monotonic_ns) -> None:
+        self._path = path
+        self._clock_ns = clock_ns
+        self._own = threading.local()
+
+    def leader(self, since_ns: Mapping[str, int]) -> LeaderSeen | None:
+        """Return the leader of the only Raft group, if it sent a message within SILENT_NS and after ``since_ns[node]``.
+
+        ``since_ns`` has the nodes that may lead, and when each was started (CLOCK_MONOTONIC). None if nothing was
+        decoded yet, or if the system has several groups.
+        """
+        heads = read_heads(self._path.parent)
+        if heads is not None and heads.known:
+            leader = heads.leader
+            if leader is None or leader not in since_ns:
+                return None
+            heard = heads.heard_ns > max(since_ns[leader], record_now_ns(heads, self._clock_ns()) - SILENT_NS)
+            return LeaderSeen(leader, heads.term, WIRE) if heard else None
+        try:
+            connection = self._connection()
+            if connection is None:
+                return None
+            groups = cluster_now(connection)
+            if len(groups) != 1:
+                return None
+            ((group, state),) = groups.items()
+            leader = state["leader"]
+            if leader not in since_ns or state["nodes"].get(leader, {}).get("role") != "leader":
+                return None
+            term = int(state["nodes"][leader]["term"])
+            record_ns = record_now_ns(heads, self._clock_ns(), connection)
+            after_ns = max(since_ns[leader], record_ns - SILENT_NS)
+            heard = leader_heard(connection, group, leader, term, after_ns)
+        except sqlite3.Error:  # the recorder is completing the file, or its disk is full
+            return None
+        seen = LeaderSeen(leader, term, WIRE)
+        seen.group = group
+        return seen if heard else None
+
+    def _connection(self) -> sqlite3.Connection | None:
+        found: sqlite3.Connection | None = getattr(self._own, "connection", None)
+        if found is None and self._path.exists():
+            try:
+                found = self._own.connection = open_store(self._path)
+            except InputError:  # the file is being created
+                return None
+        return found
+
+
+def newest_leader(wire: LeaderSeen | None, statuses: Mapping[str, Leadership | None]) -> LeaderSeen | None:
+    """Return the leader of the newest term that the messages or the nodes show. In doubt, the messages decide.
+
+    The messages' leader does not count if a node reports a newer term, or if the leader itself reports that it is no
+    longer the leader. ``statuses`` has the reports of the nodes, None if a node did not respond.
+    """
+    views = {node: view for node, view in statuses.items() if view is not None}
+    leading = [LeaderSeen(node, view.term, STATUS) for node, view in views.items() if view.leads]
+    status = max(leading, key=lambda seen: seen.term, default=None)
+    if wire is None:
+        return status
+    if any(view.term > wire.term for view in views.values()):
+        return status
+    own = views.get(wire.node)
+    if own is not None and not own.leads and own.term >= wire.term:
+        return status
+    return wire
+
+
+def _leadership(answer: object) -> Leadership | None:
+    """Return the result of an adapter. A user's adapter may return a bool, or no term. Raises TypeError."""
+    if answer is None:
+        return None
+    leads, term = answer if isinstance(answer, tuple) and len(answer) == 2 else (answer, 0)
+    if not isinstance(answer, bool | tuple) or isinstance(leads, tuple) or not isinstance(term, int | None):
+        raise TypeError(f"{answer!r} was returned: return Leadership(leads, term), or None without an answer")
+    return Leadership(bool(leads), term or 0)
+
+
+class LeaderFinder:
+    """Determines the leader of a running cluster from messages and nodes. Thread-safe.
+
+    ``record`` is the run's ``messages.sqlite``. ``say`` is called with the first unexpected exception of the adapter's
+    ``leadership``, which counts as no response.
+    """
+
+    def __init__(self, topology: Topology, adapter: Adapter, record: Path, say: Callable[[str], None]) -> None:
+        self.topology, self.adapter = topology, adapter
+        self._say = say
+        self._wire = WireRecord(record)
+        self._started_ns: dict[str, int] = {}  # of nodes that were started again
+        self._said = False
+
+    def alive(self) -> Sequence[str]:
+        """Return the nodes whose process runs."""
+        raise NotImplementedError
+
+    def restarted(self) -> dict[str, int]:
+        """Return when each running node was restarted (CLOCK_MONOTONIC). Other nodes and spares are left out."""
+        alive = set(self.alive()).intersection(self.topology.node_names())
+        return {node: since_ns for node, since_ns in self._started_ns.items() if node in alive}
+
+    def leader(self) -> str | None:
+        """Return the current leader according to the recorded messages and the nodes themselves, or None."""
+        seen = self.find_leader()
+        return seen.node if seen else None
+
+    def find_leader(self, timeout_s: float = 1.0) -> LeaderSeen | None:
+        """Return the leader of the newest term, according to recorded messages and running nodes, or None.
+
+        The nodes are queried because the recording lags by about 0.1 s, and they may know more directly after a kill or
+        a partition. ``timeout_s`` is the time limit for each node.
+        """
+        alive = self.alive()
+        statuses = self.statuses(timeout_s)
+        if hooks(self.adapter).leader_is_asked:
+            return newest_leader(None, statuses)
+        # Read after the nodes' reports, because the recording lags. What a node sent before its restart does not count.
+        return newest_leader(self._wire.leader({node: self._started_ns.get(node, 0) for node in alive}), statuses)
+
+    def statuses(self, timeout_s: float) -> dict[str, Leadership | None]:
+        """Return each running node's report, or None if it did not respond. Empty without the capability Leader."""
+        asked: Leader | None = capability(self.adapter, Leader)
+        alive = set(self.alive())
+        nodes = [node for node in (*self.topology.nodes, *self.topology.spares) if node.name in alive]
+        if asked is None or not nodes:
+            return {}
+        with ThreadPoolExecutor(max_workers=len(nodes)) as pool:
+            views = pool.map(lambda node: self._view(asked, node, timeout_s), nodes)
+            return {node.name: view for node, view in zip(nodes, views, strict=True)}
+
+    def _view(self, asked: Leader, node: Host, timeout_s: float) -> Leadership | None:
+        try:
+            return _leadership(asked.leadership(node, timeout_s))
+        except Exception as error:  # many clients raise if the node is down
+            if not self._said and not isinstance(error, OSError | Definite | Indefinite):
+                self._said = True
+                self._say(f"leadership({node.name}) raised {with_place(error)}: it counts as no answer")
+            return None
+
+
+POLL_S = 0.5
+ANSWER_S = 0.4
+"""Time limit for a node's report. A node that exceeds it, such as a paused one, counts as silent."""
+
+Views = Mapping[str, Leadership | None]
+
+
+@contextlib.contextmanager
+def log_statuses(ask: Callable[[float], Views], log: EventLog, poll_s: float = POLL_S) -> Iterator[None]:
+    """Query the nodes every ``poll_s`` during a block, on a thread, and log changes as events ``status``.
+
+    ``ask`` takes a time limit in seconds, and returns each running node's report (``Cluster.statuses``). An event has
+    ``node``, ``term`` and ``role`` (leader or follower), or only ``node`` and the ``role`` silent.
+    """
+    over = threading.Event()
+
+    def watch() -> None:
+        before: Views = {}
+        while True:
+            try:
+                now = ask(ANSWER_S)
+            except Exception as error:  # the run does not depend on it
+                log.warning("status unknown", error=with_place(error))
+                now = {}
+            for node in dict.fromkeys((*before, *now)):
+                view = now.get(node)
+                if view == before.get(node):
+                    continue
+                if view is None:
+                    log.info("status", node=node, role="silent")
+                else:
+                    log.info("status", node=node, term=view.term, role="leader" if view.leads else "follower")
+            before = now
+            if over.wait(poll_s):
+                return
+
+    thread = threading.Thread(target=watch, name="status", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        over.set()
+        thread.join()

@@ -1,0 +1,295 @@
+"""Starts and stops a cluster: network, firewall, monitor, disks and nodes.
+
+``Cluster`` (cluster.py) adds the operations of faults and tests on a running cluster.
+
+If a fault needs it, each node's data folder (``NodeCommand.data``) is a FUSE filesystem. The node's output is not on
+it, so that a power cut does not remove it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Self
+
+from raftmon.adapters.base import Adapter, NodeCommand
+from raftmon.adapters.hooks import hooks
+from raftmon.adapters.readiness import Readiness, start_in_turn
+from raftmon.adapters.registry import system, with_server
+from raftmon.driver.checkers.peers import apart, apart_sentence
+from raftmon.driver.run.cluster.leadership import LeaderFinder
+from raftmon.driver.run.cluster.monitor_process import QUEUE_NUM, MonitorProcess
+from raftmon.driver.run.cluster.options import ClusterOptions, first_rules, spoken_codec
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.control.client import MonitorClient
+from raftmon.monitor.control.node_signals import start_ticks
+from raftmon.setup.disks.disk import NodeDisk
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.network.firewall import Firewall
+from raftmon.setup.process.limits import start_limit_s
+from raftmon.setup.process.node import NodeProcess
+from raftmon.setup.topology import Host, Topology
+from raftmon.setup.util.eventlog import EventLog, open_event_log
+
+if TYPE_CHECKING:
+    from raftmon.setup.network.namespaces import Network
+
+_LATE_S = 5.0
+"""An adapter may exceed the time limit of the start by this time, to report whether a node is ready."""
+
+
+def said_apart(cluster: StartedCluster) -> str:
+    """Describe which nodes have exchanged no data, without a full stop.
+
+    Return an empty text if there are none, if they need not communicate, or if no monitor is between them.
+    """
+    nodes = cluster.topology.node_names()
+    if cluster.monitor is None or len(nodes) < 2 or not hooks(cluster.adapter).peers_talk:
+        return ""
+    groups = apart(nodes, cluster.monitor.stats()["links"], cluster.folder.path / "packets.pcapng")
+    return apart_sentence(groups) if len(groups) > 1 else ""
+
+
+class StartedCluster(LeaderFinder):
+    """Starts a cluster as a context manager. Inside it, all nodes are ready. Thread-safe once entered.
+
+    ``meanwhile`` is called after the start of the nodes' processes, before any of them is ready. ``network`` may be set
+    before the start to one that exists: it stays when the cluster ends.
+    """
+
+    topology: Topology
+
+    def __init__(
+        self,
+        topology: Topology,
+        adapter: Adapter,
+        folder: RunFolder,
+        options: ClusterOptions,
+        say: Callable[[str], None] = lambda _text: None,
+    ) -> None:
+        if options.leader is not None:
+            first = first_rules(options.leader, len(topology.nodes), adapter)
+            options = replace(options, rules=(*first, *options.rules))
+        super().__init__(topology, adapter, folder.path / "messages.sqlite", say)
+        self.folder = folder
+        self.options = options
+        self.log: EventLog = open_event_log(folder.events, "driver")
+        self.monitor: MonitorClient | None = None
+        self.network: Network | None = None
+        self.meanwhile: Callable[[], None] = lambda: None
+        self._stack = ExitStack()
+        self._nodes: dict[str, NodeProcess] = {}
+        self._servers = dict(options.servers)
+        self._flags: dict[str, tuple[str, ...]] = {}
+        self._adapters: dict[tuple[str | None, tuple[str, ...]], Adapter] = {}
+        self._data: dict[str, Path] = {}
+        self._launched: dict[str, list[subprocess.Popen[bytes]]] = {}
+        self._monitor_process = MonitorProcess(folder, options, self.log, self._kill_nodes)
+        self._rules: dict[str, list[str]] = {}
+        self._disks: dict[str, NodeDisk] = {}
+        self._mounted = ExitStack()
+        self._down: set[str] = set()
+        self._ended: dict[str, dict[str, Any]] = {}  # programs that ended by themselves, until their node starts again
+        self._killed_by_rules: set[str] = set()
+        self._paused_by_rules: set[str] = set()
+        self._acts_seen = 0
+        self._lock = threading.RLock()
+
+    def __enter__(self) -> Self:
+        try:
+            self._up()
+        except BaseException as error:
+            self.__exit__(type(error), error, error.__traceback__)
+            raise
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        died = self._monitor_process.why_died(error)
+        self._stack.close()
+        if died is not None:
+            raise RaftmonError(died) from error
+
+    def _up(self) -> None:
+        if not self.topology.nodes:
+            self.meanwhile()
+            return
+        if self.options.monitored:
+            codec = spoken_codec(self.adapter, self.options.codecs)
+            read = self.adapter.name if codec is None else codec.name
+            self._monitor_process.launch(self.topology, read)  # its start takes as long as the network's
+        try:
+            # pyroute2 takes a tenth of a second to import, in which the monitor starts
+            from raftmon.setup.network.namespaces import Network
+
+            if self.network is None:
+                self.network = self._stack.enter_context(Network(self.topology))
+            if self.options.monitored:
+                traffic = self.options.client_traffic
+                self._stack.enter_context(
+                    Firewall(self.topology, QUEUE_NUM, client_traffic=traffic, wanted_clients=True)
+                )
+        finally:
+            self._stack.callback(self._monitor_process.stop)
+        if self.options.monitored:
+            self.monitor = self._monitor_process.wait_until_ready()
+        self._say(f"{len(self.topology.nodes)} namespaces, monitor up; starting {self.adapter.name}")
+        self._stack.push(self._mounted)  # unmounted once the nodes have ended; their files stay, at the same paths
+        for node in self.topology.nodes:
+            self._make_node(node)
+        self._stack.callback(self._stop_nodes)
+        start_in_turn(
+            self.adapter,
+            self.topology.nodes,
+            lambda node: self._launch(node.name),
+            start_limit_s(self.options.start_timeout_s),
+            lambda _node: self._check_nodes(),
+            self._say,
+        )
+        self.meanwhile()
+        self.wait_ready()
+
+    def _adapter_of(self, node: str) -> Adapter:
+        """Return the adapter that starts a node: with its own server and flags if it has any."""
+        spec, flags = self._servers.get(node), self._flags.get(node, ())
+        if spec is None and not flags:
+            return self.adapter
+        if (spec, flags) not in self._adapters:  # one for all nodes with that server: an adapter may keep a thread
+            options = dict(self.options.system_options)
+            if spec is not None:
+                options = with_server(self.system, spec, options)
+            if flags:
+                options["server_flags"] = [*options.get("server_flags", ()), *flags]
+            self._adapters[spec, flags] = system(self.system, options)
+        return self._adapters[spec, flags]
+
+    def serves(self, node: str, timeout_s: float) -> bool:
+        """Whether a node reports within ``timeout_s`` that it is ready."""
+        return self._adapter_of(node).ready(self.topology.host(node), self.topology, timeout_s)
+
+    def _command(self, node: Host, topology: Topology | None = None) -> NodeCommand:
+        """Return how to start a node. A relative path of its data is relative to the node's folder."""
+        folder = self.folder.node(node.name)
+        command = self._adapter_of(node.name).command(node, self.topology if topology is None else topology, folder)
+        if not isinstance(command, NodeCommand):
+            raise InputError(
+                f"the adapter {self.adapter.name}: command returned {type(command).__name__}: return "
+                "NodeCommand(argv, data, env), from raftmon.systems"
+            )
+        return replace(command, data=folder / command.data)
+
+    def _make_node(self, node: Host, topology: Topology | None = None) -> None:
+        command = self._command(node, topology)
+        self._data[node.name] = command.data
+        network = self.network
+        assert network is not None
+
+        if self.options.disks and node.name not in self._disks:
+            disk = NodeDisk(command.data, f"{self.options.seed} {node.name}")
+            disk.open()
+            self._mounted.callback(disk.close)
+            self._disks[node.name] = disk
+        folder, popen = self.folder.node(node.name), partial(network.popen, node.name)
+        self._nodes[node.name] = NodeProcess(node.name, command.argv, command.env, folder, popen, beside=command.beside)
+
+    def _launch(self, node: str) -> None:
+        """Start the node's process, and report its pid to the monitor, because rules may kill or pause it."""
+        process = self._nodes[node]
+        process.start()
+        pid = process.pid
+        if self.monitor is not None and pid is not None:
+            with contextlib.suppress(OSError, InputError):  # it has ended already
+                self.monitor.node(node, pid, start_ticks(pid))
+
+    def _kill_nodes(self) -> None:
+        """Kill all nodes after the monitor's death, so that no phase waits for nodes without a network."""
+        for node in list(self._nodes.values()):
+            node.kill()
+
+    def _stop_nodes(self) -> None:
+        for process in self._nodes.values():  # the descendants of 64 busy nodes take long to find on two processors
+            process.freeze()
+        with ThreadPoolExecutor(max_workers=len(self._nodes)) as pool:
+            # SIGKILL: a graceful end (etcd hands its leadership over, and waits) would delay the verdict by seconds.
+            list(pool.map(lambda process: process.kill(), self._nodes.values()))
+
+    def wait_ready(self, timeout_s: float | None = None) -> None:
+        """Wait until every node is ready. Raises RaftmonError with the end of the node's log if one is not.
+
+        The default of ``timeout_s`` is in the options.
+        """
+        deadline = time.monotonic() + (start_limit_s(self.options.start_timeout_s) if timeout_s is None else timeout_s)
+        readiness = Readiness(self.adapter, self.topology)
+
+        def serves(node: Host) -> bool:
+            self._check_nodes()
+            return readiness.ask(node, 1.0, max(1.0, deadline - time.monotonic()) + _LATE_S)
+
+        def advice(node: Host) -> str:
+            return readiness.advice(node, self._between()) + self._ruled()
+
+        for node in self.topology.nodes:
+            self._nodes[node.name].wait_ready(
+                partial(serves, node), max(1.0, deadline - time.monotonic()), advice=partial(advice, node)
+            )
+
+    def _ruled(self) -> str:
+        """Return a clause about rules that may keep a node from being ready, or an empty text."""
+        if self.monitor is None:
+            return ""
+        with contextlib.suppress(OSError, RaftmonError):
+            rules = self.monitor.stats()["rules"]
+            acted = [f"{name} on {one['hits']:,} packets" for name, one in rules.items() if one["hits"]]
+            if acted:
+                return f"; meanwhile rules acted ({', '.join(acted)}): with @0s.. a rule begins with the clients' work"
+        return ""
+
+    def _between(self) -> str:
+        with contextlib.suppress(OSError, RaftmonError):
+            if found := said_apart(self):
+                return f"{found}; each must listen on its own address, and reach the others at their presented ones"
+        return ""
+
+    def _check_nodes(self) -> None:
+        """Raise RaftmonError if the monitor or a started node has ended, because the others would wait in vain."""
+        self.check_alive()
+        for node in self._nodes.values():
+            if not node.alive and node.exit_codes:
+                node.wait_ready(lambda: True, 0.0)
+
+    @property
+    def system(self) -> str:
+        """Return the adapter's name, or the path of its file."""
+        return self.options.system or self.adapter.name
+
+    @property
+    def monitor_pid(self) -> int | None:
+        """Return the monitor's process id, or None if there is no monitor."""
+        return self._monitor_process.pid
+
+    def alive(self) -> Sequence[str]:
+        """Return the nodes whose process runs."""
+        return [name for name, process in list(self._nodes.items()) if process.alive]
+
+    def launch(self, host: str, argv: Sequence[str], **keywords: Any) -> subprocess.Popen[bytes]:
+        """Start a process on a host of this cluster, or on this machine if the system has no nodes."""
+        if self.network is None:
+            return subprocess.Popen(argv, **keywords)
+        process = self.network.popen(host, argv, **keywords)
+        self._launched.setdefault(host, []).append(process)
+        return process
+
+    def check_alive(self) -> None:
+        """Raise RaftmonError if the monitor died."""
+        if (died := self._monitor_process.why_died()) is not None:
+            raise RaftmonError(died)

@@ -1,0 +1,208 @@
+"""The monitor's process: starts and stops it, and reports why it died."""
+
+from __future__ import annotations
+
+import contextlib
+import subprocess
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from raftmon.driver.run.cluster.options import ClusterOptions
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.config import MonitorConfig
+from raftmon.monitor.control.client import MonitorClient, MonitorGone, wait_until_ready
+from raftmon.monitor.fidelity import DRIVER, MONITOR, PERIOD_NS, RECORDER, Heartbeats, Pulse
+from raftmon.monitor.message_rules.triggers import split_waiting
+from raftmon.monitor.recorder.process import finish_bound_s
+from raftmon.setup.errors import EXIT_USAGE, InputError, RaftmonError
+from raftmon.setup.process.python_child import how_it_ended, module_command, wait_until_ended
+from raftmon.setup.topology import Topology
+from raftmon.setup.util.eventlog import EventLog
+
+QUEUE_NUM = 0
+READY_TIMEOUT_S = 60.0
+STOP_TIMEOUT_S = 10.0
+"""Time limit for the end of the monitor, in addition to the time in which its recorder completes the files."""
+
+STILL_S = 10.0
+"""A monitor without a heartbeat for this long is killed. A control request may take as long."""
+
+_MOMENT_NS = 1_000_000_000
+_TAIL = 2000
+_END_S = 10.0  # between the monitor's last response and its end
+
+
+class MonitorProcess:
+    """The monitor's process. Call ``launch``, ``wait_until_ready`` and ``stop`` once each.
+
+    ``on_death`` is called on its own thread if the process ends unexpectedly. A thread sends the driver's heartbeat,
+    and checks those of monitor and recorder.
+    """
+
+    def __init__(
+        self, folder: RunFolder, options: ClusterOptions, log: EventLog, on_death: Callable[[], None] = lambda: None
+    ) -> None:
+        self._folder = folder
+        self._options = options
+        self._log = log
+        self._on_death = on_death
+        self._process: subprocess.Popen[bytes] | None = None
+        self._client: MonitorClient | None = None
+        self._wanted = False  # whether it is ready and was not told to end
+        self._beats: Heartbeats | None = None
+        self._hung_s = 0.0
+        self._ended = threading.Event()
+        self._beating = threading.Thread(target=self._beat, name="heartbeat", daemon=True)
+
+    def launch(self, topology: Topology, system: str) -> None:
+        """Start the process, which needs no network yet. ``system`` is the system or codec that it decodes."""
+        path = self._folder.path / "monitor-config.json"
+        path.write_bytes(self._config(topology, system).to_json())
+        self._beats = Heartbeats.new()
+        shared = self._beats.descriptor
+        with self._log_file.open("ab") as errors:
+            self._process = subprocess.Popen(
+                [*module_command("raftmon.monitor"), str(path), str(shared)],
+                stdin=subprocess.DEVNULL,
+                stdout=errors,
+                stderr=errors,
+                pass_fds=(shared,),
+            )
+        self._beating.start()
+
+    @property
+    def pid(self) -> int | None:
+        """Return the process id, or None before ``launch``."""
+        return None if self._process is None else self._process.pid
+
+    def wait_until_ready(self) -> MonitorClient:
+        """Wait until all rules are in force and all triggers armed, and return the connection.
+
+        Raises InputError for a rule that is impossible on this system, and RaftmonError if the monitor does not start.
+        """
+        process = self._process
+        assert process is not None, "launch it first"
+        try:
+            client = self._client = wait_until_ready(
+                self._folder.control_socket, "driver", READY_TIMEOUT_S, lambda: process.poll() is None
+            )
+        except RaftmonError as error:
+            reason = self._log_file.read_text().strip().rpartition("raftmon monitor: ")[2]
+            if process.poll() is None or not reason:
+                raise
+            if process.returncode == EXIT_USAGE:  # a rule that is impossible on this system: the user's to change
+                raise InputError(reason) from None
+            raise RaftmonError(f"the monitor ended while it was starting: {reason[-_TAIL:]}") from error
+        self._wanted = True
+        threading.Thread(target=self._watch, args=(process,), name="monitor-death", daemon=True).start()
+        for line in self._options.rules:  # triggers are armed before the first node starts
+            if split_waiting(line) is not None:
+                client.add(line)
+        return client
+
+    def _config(self, topology: Topology, system: str) -> MonitorConfig:
+        options = self._options
+        return MonitorConfig.of_topology(
+            topology,
+            self._folder.path,
+            monotonic_ns=time.monotonic_ns(),
+            wall_ns=time.time_ns(),
+            queue=QUEUE_NUM,
+            control=str(self._folder.control_socket),
+            seed=options.seed,
+            rules=tuple(line for line in options.rules if split_waiting(line) is None),
+            scripts=options.scripts,
+            codecs=options.codecs,
+            strict=options.strict,
+            record=options.record,
+            decode=system if options.record else None,
+            leave_to_kernel=True,
+            wanted_clients=not options.client_traffic,
+        )
+
+    def stop(self) -> None:
+        """Let the monitor complete its files and end. Kill it if that takes too long."""
+        self._wanted = False
+        process, client = self._process, self._client
+        if process is None:
+            return
+        if process.poll() is None:
+            try:
+                if client is None:  # it was never ready
+                    process.terminate()
+                else:
+                    client.stop()
+            except RaftmonError:
+                process.terminate()
+        try:
+            wait_until_ended(process, STOP_TIMEOUT_S + finish_bound_s(self._folder.path))
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()
+        self._ended.set()
+        self._beating.join()
+        if self._beats is not None:
+            self._beats.close()
+        if client is not None:
+            client.close()
+
+    def why_died(self, error: BaseException | None = None) -> str | None:
+        """Return why the monitor ended unexpectedly, or None if it did not.
+
+        If ``error``, which was just raised, shows that the monitor is ending, wait for its end first.
+        """
+        process = self._process
+        if process is None or not self._wanted:
+            return None
+        if isinstance(error, MonitorGone):
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.wait(_END_S)
+        code = process.poll()
+        if code is None:
+            return None
+        if self._hung_s:
+            how = f"had not moved for {self._hung_s:.0f} s (stopped, starved or hung) and was killed"
+        else:
+            how = how_it_ended(code)
+        yours = [Path(script).name for script in self._options.scripts]
+        blame = f" Your rules run inside it: {', '.join(yours)}." if yours else ""
+        tail = self._log_file.read_text(errors="replace")[-_TAIL:].strip()
+        return (
+            f"the monitor {how} in the middle of the run; from then on the cluster was cut off.{blame} "
+            f"The end of monitor.log: {tail or '(empty)'}"
+        )
+
+    def _beat(self) -> None:
+        """Send the driver's heartbeat, and check those of monitor and recorder. This runs in a thread.
+
+        A monitor that does not respond is killed, so that all waiting threads are informed, and its recorder completes
+        the files. If this thread was delayed itself, the monitor may have been, too, and gets more time.
+        """
+        beats, process = self._beats, self._process
+        assert beats is not None
+        assert process is not None
+        pulse = Pulse(beats, DRIVER, (MONITOR, RECORDER))
+        looked_ns = patient_until_ns = 0
+        while not self._ended.wait(PERIOD_NS / 2e9):
+            now_ns = time.monotonic_ns()
+            if now_ns - looked_ns > _MOMENT_NS:
+                patient_until_ns = now_ns + _MOMENT_NS
+            looked_ns = now_ns
+            pulse(now_ns)
+            still_s = beats.quiet_ns(MONITOR, now_ns) / 1e9
+            if still_s > STILL_S and not self._hung_s and now_ns > patient_until_ns:
+                self._hung_s = still_s
+                self._log.error("monitor hung", still_s=round(still_s, 1))
+                process.kill()
+
+    @property
+    def _log_file(self) -> Path:
+        return self._folder.path / "monitor.log"
+
+    def _watch(self, process: subprocess.Popen[bytes]) -> None:
+        process.wait()
+        if self._wanted:
+            self._log.error("monitor died", status=process.returncode)
+            self._on_death()

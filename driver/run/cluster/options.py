@@ -1,0 +1,76 @@
+"""The options of a cluster besides its topology and system, with the rules and the codec that follow from them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from raftmon.adapters.capabilities import MoveLeader
+from raftmon.adapters.hooks import hooks
+from raftmon.monitor.raft.codecs.base import Codec
+from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
+from raftmon.setup.errors import InputError
+from raftmon.setup.process.limits import START_S
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterOptions:
+    """How a cluster is monitored, and how its adapter is created.
+
+    - ``rules``: one-line rules in force from the start; ``scripts``: paths of rule files; ``codecs``: paths of codecs
+    - ``monitored``: False uses no queue at all (for baselines; only with a transparent topology)
+    - ``disks``: whether the nodes' data are on raftmon's own filesystem
+    - ``servers``: node -> its own server (a specification or a path), for mixed clusters
+    - ``leader``: the node that is the leader when the cluster is entered; None for any
+    - ``system``, ``system_options``: how to create the adapter in other processes; by default the adapter's own name
+    """
+
+    seed: str = "0"
+    monitored: bool = True
+    client_traffic: bool = False
+    rules: tuple[str, ...] = ()
+    scripts: tuple[str, ...] = ()
+    codecs: tuple[str, ...] = ()
+    strict: bool = False
+    record: bool = True
+    disks: bool = False
+    servers: Mapping[str, str] = field(default_factory=dict)
+    start_timeout_s: float = START_S
+    leader: str | None = None
+    system: str = ""
+    system_options: Mapping[str, Any] = field(default_factory=dict)
+
+
+RULES = ("first-leader", "first-leader-refused")
+"""The names of the rules that ``first_rules`` returns."""
+
+
+def first_rules(node: str, nodes: int, adapter: object) -> tuple[str, ...]:
+    """Return the rules by which only this node can win an election. Empty if leaders can hand over.
+
+    The others' requests still reach the node, so its next term is newer than theirs. Its links are not silent either,
+    which some systems take for broken connections. Raises InputError if the cluster has no such node, or only one.
+    """
+    names = [f"n{number}" for number in range(1, nodes + 1)]
+    if node not in names:
+        raise InputError(f"leader {node!r}: there is no such node (available: {', '.join(names)})")
+    if nodes == 1:
+        raise InputError("a cluster of one node has no other leader: leave leader out")
+    if isinstance(adapter, MoveLeader):
+        return ()
+    rivals = ",".join(name for name in names if name != node)
+    requests, answers = RULES
+    return (
+        f"{requests}: {rivals}->{rivals} (MsgVote or MsgPreVote) drop",
+        f"{answers}: {node}->{rivals} (MsgVoteResp or MsgPreVoteResp) drop",
+    )
+
+
+def spoken_codec(adapter: object, codecs: Iterable[str] = ()) -> Codec | None:
+    """Return the codec for messages between an adapter's nodes, or None if there is none.
+
+    ``adapter`` may be its class. ``codecs`` are the names and paths from ``--codec``. Raises InputError if one of them
+    does not exist or cannot be loaded.
+    """
+    return codec_of(getattr(adapter, "name", None), all_codecs(codecs), hooks(adapter).speaks)

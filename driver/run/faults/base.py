@@ -1,0 +1,406 @@
+"""The common parts of faults: their interface, properties and options, the selection of nodes, and receipts.
+
+Each fault checks whether it is possible on a cluster, starts, and heals itself. Selectors of the nodes that it affects
+are ``leader one follower minority majority all all-but-one nK``.
+"""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from random import Random
+from typing import Any, Literal, NamedTuple, Protocol, cast
+
+from raftmon.adapters.base import Adapter
+from raftmon.adapters.capabilities import Downgrade, Leader, Learners, Members, WriteAheadLog, capability
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.monitor.raft.codecs.base import Codec
+from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.user_code import with_place
+from raftmon.setup.topology import Link, Topology
+from raftmon.setup.util.waiting import until
+
+
+class Receipt(NamedTuple):
+    """Evidence from packets, processes or nodes on a fault's effect: the verdict, and the reason.
+
+    *Confirmed*: it was observed. *Mismatch*: it was not as it should have been. *Inconclusive*: nothing was affected,
+    or that could not be checked.
+    """
+
+    verdict: Literal["confirmed", "mismatch", "inconclusive"]
+    sentence: str
+
+    def to_json(self) -> dict[str, str]:
+        """Return the receipt for results.json."""
+        return self._asdict()
+
+
+def receipt_of(fault: Any, target: Target) -> Receipt:
+    """Return the fault's receipt. Call it just before the fault is healed. It never raises."""
+    ask = getattr(fault, "receipt", None)
+    if ask is None:
+        return Receipt("inconclusive", "this fault has nothing to show for itself")
+    try:
+        found: Receipt = ask(target)
+    except Exception as error:  # a failed receipt must not end the run
+        return Receipt("inconclusive", f"it could not be asked for: {with_place(error)}")
+    return found
+
+
+def of_rules(target: Target, name: str, what: str = "stopped", noun: str = "packets") -> Receipt:
+    """Return the receipt of rules on links, from the monitor's counters of matched packets and of those acted on."""
+    matched, acted = target.rule_counts(name)
+    if not matched:
+        return Receipt("inconclusive", "nothing was sent on those links while it was on")
+    if not acted:
+        return Receipt("mismatch", f"{matched:,} {noun} met it and none was {what}")
+    return Receipt("confirmed", f"{acted:,} of {matched:,} {noun} {what}")
+
+
+class Unavailable(Exception):
+    """The fault is impossible at the moment. The message is the reason, which is logged, and the run continues."""
+
+
+@dataclass(frozen=True, slots=True)
+class Effect:
+    """The effect of a fault: a description, and the affected nodes and links."""
+
+    sentence: str
+    nodes: tuple[str, ...] = ()
+    links: frozenset[Link] = frozenset()
+
+
+Target = Cluster
+"""A running cluster, as faults see it. Each fault runs on its own thread."""
+
+
+class Fault(Protocol):
+    """A fault. It is started once and stopped once."""
+
+    name: str
+
+    def available(self, target: Target) -> str | None:
+        """Return None if the fault is possible on this cluster, and the reason otherwise."""
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Start the fault. Raises Unavailable if that is impossible at the moment."""
+
+    def stop(self, target: Target) -> None:
+        """Heal everything that ``start`` did. This must be safe even if ``start`` failed midway."""
+
+
+def why_unavailable(fault: Fault, target: Target) -> str | None:
+    """Return the reason why a fault is unavailable, or None.
+
+    The method ``available`` of a user's fault may also return True, or False without a reason.
+    """
+    answer: object = fault.available(target)
+    if answer is False:
+        return "its method available returned False"
+    return None if answer is True or not answer else str(answer)
+
+
+def started(fault: Fault, target: Target, random: Random) -> Effect:
+    """Start a fault, and return its effect.
+
+    The method ``start`` of a user's fault may also return text, or None. Raises TypeError for anything else.
+    """
+    effect: object = fault.start(target, random)
+    if effect is None or isinstance(effect, str):
+        return Effect(effect or f"{fault.name} began")
+    if not isinstance(effect, Effect):
+        raise TypeError(f"start returned {type(effect).__name__}: return Effect(sentence, nodes), from raftmon.faults")
+    return effect
+
+
+class Background:
+    """Runs a function in a thread. It must return soon after ``over`` is set. ``end`` raises its exception."""
+
+    def __init__(self, name: str) -> None:
+        self.over = threading.Event()
+        self._name = name
+        self._thread: threading.Thread | None = None
+        self._failure: Exception | None = None
+
+    def begin(self, work: Callable[[], None]) -> None:
+        """Start the thread."""
+
+        def done() -> None:
+            try:
+                work()
+            except Exception as error:  # raised by ``end``, on a thread that can report it
+                self._failure = error
+
+        self._thread = threading.Thread(target=done, name=self._name, daemon=True)
+        self._thread.start()
+
+    def repeat(self, every_s: float, work: Callable[[], None]) -> None:
+        """Start the thread, and call ``work`` after each ``every_s`` seconds until ``over`` is set."""
+
+        def again() -> None:
+            while not self.over.wait(every_s):
+                work()
+
+        self.begin(again)
+
+    def wait(self, within_s: float | None = None) -> None:
+        """Wait until the work has ended, for at most ``within_s`` seconds."""
+        if self._thread is not None:
+            self._thread.join(within_s)
+
+    def end(self, within_s: float | None = 20.0) -> None:
+        """Set ``over``, and wait until the work has ended. Raises the exception of the work, if there was one."""
+        self.over.set()
+        self.wait(within_s)
+        if self._failure is not None:
+            raise self._failure
+
+
+ELECTION_S = 5.0
+"""How long a fault on the leader waits for a leader."""
+
+ROLES = ("leader", "follower")
+"""Selectors that need to know the leader."""
+
+SELECTORS = ("leader", "one", "follower", "minority", "majority", "all", "all-but-one")
+
+
+def how_to_name_it(system: str) -> str:
+    """Return what a user can do if the leader of a system cannot be determined."""
+    return (
+        f"give the adapter of {system} a method leadership(node, timeout_s) (docs/adapters.md), or --codec FILE.py "
+        "that reads its Raft messages (docs/raft.md)"
+    )
+
+
+def need_leader(target: Target, wait_s: float | None = None) -> str:
+    """Return the leader. During an election, wait for it, by default for ELECTION_S. Raises Unavailable after that."""
+    wait_s = ELECTION_S if wait_s is None else wait_s
+    if (leader := until(target.leader, wait_s, 0.02)) is not None:
+        return leader
+    asked = target.capability(Leader) is not None
+    how = "" if asked else f", as only its messages could tell: {how_to_name_it('this system')}"
+    raise Unavailable(f"nobody led the cluster for {wait_s:g} s, or nobody could say who{how}")
+
+
+def select(selector: str, target: Target, random: Random) -> tuple[str, ...]:
+    """Return the nodes that a selector refers to now, in the topology's order. Raises Unavailable if there is none."""
+    nodes: Sequence[str] = target.topology.node_names()
+    if selector in nodes:
+        return (selector,)
+    if selector == "all":
+        return tuple(nodes)
+    if selector == "leader":
+        return (need_leader(target),)
+    if selector == "follower":
+        leader = need_leader(target)
+        others = [node for node in nodes if node != leader]
+        if not others:
+            raise Unavailable("a cluster of one node has no follower")
+        return (random.choice(others),)
+    if selector == "all-but-one":
+        if len(nodes) < 2:
+            raise Unavailable("a cluster of one node has no others")
+        spared = random.choice(list(nodes))
+        return tuple(node for node in nodes if node != spared)
+    if selector == "one":
+        return (random.choice(list(nodes)),)
+    count = len(nodes) // 2 + 1 if selector == "majority" else (len(nodes) - 1) // 2
+    if count == 0:
+        raise Unavailable(f"a cluster of {len(nodes)} has no minority that it can lose")
+    chosen = set(random.sample(list(nodes), count))
+    return tuple(node for node in nodes if node in chosen)
+
+
+_LACKING: dict[type, str] = {
+    Downgrade: "this system has no operation downgrade (capability Downgrade)",
+    Learners: "this system has no members that join as learners",
+    Members: "this system has no members that can be changed while it runs",
+    WriteAheadLog: "this system does not say where its log lies",
+}
+
+
+class OnNodes:
+    """Base class of faults on the nodes that a selector chooses. ``needs`` are capabilities of the system.
+
+    The thread ``_work`` ends with the fault.
+    """
+
+    needs: tuple[type, ...] = ()
+
+    def __init__(self, name: str, node: str) -> None:
+        self.name = name
+        self._selector = node
+        self._work = Background(name)
+
+    def available(self, target: Target) -> str | None:
+        """See ``Fault``. The cluster must have nodes, and the system what the fault needs."""
+        for kind in self.needs:
+            if target.capability(kind) is None:
+                return _LACKING.get(kind, f"this system has no operation {self.name} (capability {kind.__name__})")
+        return None if target.topology.nodes else "this system has no nodes of its own"
+
+    def stop(self, target: Target) -> None:
+        """End the thread, if there is one. Raises its exception, if there was one."""
+        self._work.end()
+
+    def _select_alive(self, target: Target, random: Random) -> tuple[str, ...]:
+        """Return the selected nodes that are alive. Raises Unavailable if there are none."""
+        nodes = tuple(node for node in select(self._selector, target, random) if node in target.alive())
+        if not nodes:
+            raise Unavailable(f"no node that {self._selector} means is alive")
+        return nodes
+
+    def _effect(self, nodes: Sequence[str], verb: str, words: str = "") -> Effect:
+        """Return the effect ``VERB NODES (SELECTOR)WORDS``."""
+        return Effect(f"{verb}{', '.join(nodes)} ({self._selector}){words}", tuple(nodes))
+
+
+_ONE_NODE = ("one", "leader", "follower")
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedCluster:
+    """A planned cluster, with the properties that faults check.
+
+    ``codec`` decodes the messages between its nodes. It is None if they cannot be decoded.
+    """
+
+    topology: Topology
+    adapter: Adapter
+    codec: Codec | None
+
+    def capability(self, kind: type) -> Any:
+        return capability(self.adapter, kind)
+
+    @property
+    def leaderless(self) -> bool:
+        """Whether the leader cannot be determined: nodes do not report it, and their messages cannot be decoded."""
+        return self.codec is None and self.capability(Leader) is None
+
+    @property
+    def followed(self) -> bool:
+        """Whether messages are decoded as they pass, so that triggers can wait for them, and rules can act on them."""
+        return self.codec is not None and (self.codec.editable or self.codec.unit is not None)
+
+
+@dataclass(frozen=True, slots=True)
+class FaultOption:
+    """One option of a fault, ``NAME(option=value)``.
+
+    ``selects`` is ``node`` if the value must select a single node, ``nodes`` for any selector, ``server`` for a
+    server's specification, and otherwise empty. ``parse(fault, option, text)`` returns the value, and raises InputError
+    if the text is invalid. By default, the value is the text.
+    """
+
+    default: str
+    help: str
+    selects: str = ""
+    parse: Callable[[str, str, str], Any] = lambda _fault, _option, text: text
+
+    def value(self, fault: str, option: str, text: str, nodes: tuple[str, ...]) -> Any:
+        """Return the value. Raises InputError if the text is invalid."""
+        self.check(fault, option, text, nodes)
+        return self.parse(fault, option, text)
+
+    def check(self, fault: str, option: str, value: str, nodes: tuple[str, ...]) -> None:
+        """Raise InputError if the value is missing, or selects no node or too many."""
+        if self.selects == "server":
+            if not value:
+                raise InputError(f"--fault {fault}: say to which server: {fault}({option}=etcd@3.5.30)")
+            return
+        if not self.selects or value in nodes or value in _ONE_NODE:
+            return
+        if self.selects == "node" and value in SELECTORS:
+            raise InputError(
+                f"--fault {fault}: {option}={value} is more than one node: use one, leader, follower or a name"
+            )
+        if value not in SELECTORS:
+            known = ", ".join((*(_ONE_NODE if self.selects == "node" else SELECTORS), *nodes))
+            raise InputError(f"--fault {fault}: {option}={value} selects no node (available: {known})")
+
+
+@dataclass(frozen=True, slots=True)
+class FaultKind:
+    """The properties of one kind of fault, and how to create it.
+
+    - ``make``: called with the fault's name and each option by name; returns a new Fault, or raises InputError
+    - ``random``: whether ``--fault random`` draws it: a quorum must have a chance to recover by itself
+    - ``window``: its default times, as fractions of the run; None for the middle third
+    - ``least_nodes``: the smallest number of nodes with which it makes sense; ``spares``: further hosts that it needs
+    - ``client_traffic``: whether the traffic of clients must pass through the monitor
+    - ``disks``: whether it needs raftmon's own filesystem
+    - ``messages``: the action on single messages that it needs (``hold``, ``drop``); empty if it needs none
+    - ``leader``: whether it needs to know the leader, whatever its options are
+    - ``hard``: what it requires of a system: ``crash`` or ``power-cut`` (``AdapterHooks.survives``), ``damage`` (nodes
+      may stop permanently), ``unclear`` (it is unknown whether the system has to survive it); empty if every cluster
+      with a connected majority has to serve again
+    """
+
+    make: Callable[..., Fault]
+    summary: str
+    options: Mapping[str, FaultOption] = field(default_factory=dict)
+    random: bool = False
+    window: tuple[float, float] | None = None
+    least_nodes: int = 1
+    spares: int = 0
+    client_traffic: bool = False
+    disks: bool = False
+    messages: str = ""
+    leader: bool = False
+    hard: str = ""
+
+    def asks_for_leader(self, options: Mapping[str, str]) -> bool:
+        """Whether the fault needs to know the leader, in general or because of an option's value."""
+        values = (str(options.get(name, known.default)) for name, known in self.options.items())
+        return self.leader or any(role in re.split(r"\W+", value) for value in values for role in ROLES)
+
+    def why_not(self, name: str, nodes: int) -> str | None:
+        """Return the reason why the fault is impossible with this number of nodes, or None."""
+        least = self.least_nodes
+        return None if nodes >= least else f"{name} needs at least {least} nodes; this cluster has {nodes}"
+
+    def unavailable(self, name: str, fault: Fault, target: Target) -> str | None:
+        """Return the reason why a fault of this kind is impossible on a cluster, or None."""
+        return self.why_not(name, len(target.topology.nodes)) or why_unavailable(fault, target)
+
+    def check(self, name: str, options: Mapping[str, str], cluster: PlannedCluster, when: str | None) -> str | None:
+        """Return the reason why the fault is impossible on this cluster.
+
+        None means that it is possible, or that this is only known during the run. ``when`` is the fault's trigger.
+        Raises InputError as ``made`` does.
+        """
+        nodes = cluster.topology.node_names()
+        fault = self.made(name, options, nodes)
+        try:
+            reason = self.unavailable(name, fault, cast(Target, cluster))
+        except AttributeError:  # the fault needs something that only a running cluster has
+            reason = None
+        if reason is not None:
+            return reason
+        if cluster.leaderless and self.asks_for_leader(options):
+            return f"nobody can say who leads: {how_to_name_it(cluster.adapter.name)}"
+        codec = cluster.codec if cluster.followed else None
+        if codec is None and (when or self.messages):
+            what = "it acts on single messages" if self.messages else "@when waits for a message as it passes"
+            return f"{what}: use a system whose messages raftmon edits (docs/raft.md), without --no-record" + (
+                "" if self.messages else ", or give the fault a time such as @5s..8s"
+            )
+        if codec is not None and (why := codec.refuses.get(self.messages)) is not None:
+            return f"{self.messages} is impossible with {codec.name}: {why}"
+        return None
+
+    def made(self, name: str, options: Mapping[str, str], nodes: tuple[str, ...]) -> Fault:
+        """Return a new fault. Raises InputError if an option is unknown or its value is invalid."""
+        for option in options:
+            if option not in self.options:
+                known = ", ".join(self.options) or "none"
+                raise InputError(f"--fault {name} has no option {option!r}; it has {known}")
+        values = {
+            option: known.value(name, option, options.get(option, known.default), nodes)
+            for option, known in self.options.items()
+        }
+        return self.make(name, **values)

@@ -1,0 +1,485 @@
+"""The table of built-in faults, with parsers of their options.
+
+To add a fault, write its class, and a row in ``FAULTS``. A parser gets the names of the fault and the option, and the
+text. It raises InputError if the text is invalid.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from raftmon.adapters.hooks import CRASH, DAMAGE, POWER_CUT, UNCLEAR
+from raftmon.driver.quantities import duration_s
+from raftmon.driver.run.faults.base import ROLES, SELECTORS, Fault, FaultKind, FaultOption
+from raftmon.driver.run.faults.clocks import CLOCKS, ClockFault
+from raftmon.driver.run.faults.disks import BriefPowerCut, DiskFault, PowerCut, bit_flip, wal_damage
+from raftmon.driver.run.faults.links import BadLinks, Cut, Intermittent, Jam, MessageFault, Partition
+from raftmon.driver.run.faults.membership import JoinAsLearners, MemberFault
+from raftmon.driver.run.faults.nodes import DutyCycle, Kill, KillN, Pause, PauseClients, Restart, Throttle
+from raftmon.driver.run.faults.versions import ApiFault, EnableDowngrade, RollingDowngrade, RollingUpgrade, Upgrade
+from raftmon.setup.disks.disk import OPERATIONS, Behaviour
+from raftmon.setup.errors import InputError
+
+
+def seconds(name: str, option: str, text: str) -> float:
+    """Parse a duration such as ``500ms``, and return it in seconds. Raises InputError."""
+    return duration_s(text, f"--fault {name}({option}=)")
+
+
+def _often(name: str, option: str, text: str) -> float:
+    if (every_s := seconds(name, option, text)) < 0.05:
+        raise InputError(f"--fault {name}: {option}={text} is too often: give 50ms or more")
+    return every_s
+
+
+def whole(name: str, option: str, text: str) -> int:
+    """Parse a non-negative integer. Raises InputError."""
+    if not text.isdigit():
+        raise InputError(f"--fault {name}: {option}={text} is not a whole number")
+    return int(text)
+
+
+def whole_if_given(name: str, option: str, text: str) -> int | None:
+    """Parse a non-negative integer, or return None for an empty text. Raises InputError."""
+    return whole(name, option, text) if text else None
+
+
+def chance(name: str, option: str, text: str) -> float:
+    """Parse a probability such as ``0.1`` or ``10%``, and return a number from 0 to 1. Raises InputError."""
+    try:
+        number = float(text.removesuffix("%")) / (100 if text.endswith("%") else 1)
+    except ValueError:
+        number = -1.0
+    if not 0 <= number <= 1:
+        raise InputError(f"--fault {name}: {option}={text} is no chance: give 0 to 1, or a percentage")
+    return number
+
+
+def part(name: str, option: str, text: str) -> float:
+    """Parse a share from 1% to below 100%, and return it as a number. Raises InputError."""
+    if not 0.01 <= (share := chance(name, option, text)) < 1:
+        raise InputError(f"--fault {name}: {option}={text}: give 1% to 99%")
+    return share
+
+
+def _calls(name: str, text: str) -> tuple[str, ...]:
+    found = tuple(part.strip() for part in text.replace("+", ",").split(","))
+    for call in found:
+        if call not in OPERATIONS:
+            raise InputError(f"--fault {name}: a disk has no call {call!r} (available: {', '.join(OPERATIONS)})")
+    return found
+
+
+HOW = {"how": FaultOption("drop", "drop (silence) or reject (resets)")}
+WHERE = FaultOption("all", "nodes whose links are affected", "nodes")
+NODE = {"node": FaultOption("follower", "the affected node", "node")}
+DISK = {"node": FaultOption("one", "nodes whose disks are affected", "nodes")}
+CLOCK_NODE = {"node": FaultOption("one", "nodes whose clocks are affected", "nodes")}
+WHICH_CLOCK = FaultOption("wall", "wall, monotonic or both")
+BYTES = FaultOption(
+    "", "bytes at the end of the log (default: 256 to truncate, one bit of the last 4096 to flip)", parse=whole_if_given
+)
+_EVERY = {"every": FaultOption("", "repeat it after this time until the fault ends")}
+
+_VERBS: dict[str, tuple[Callable[[str, str], Fault], str]] = {
+    "kill": (Kill, "SIGKILL, restarted when the fault ends:"),
+    "pause": (Pause, "SIGSTOP, SIGCONT when the fault ends:"),
+    "restart": (Restart, "SIGKILL and immediate restart:"),
+}
+_RANDOM_NODE_FAULTS = ("kill-leader", "kill-one", "pause-leader", "pause-one", "restart-one")
+
+
+def on_node(fault: Callable[[str, str], Fault], selector: str) -> Callable[..., Fault]:
+    """Return a function that creates the fault for the nodes of this selector."""
+    return lambda name: fault(name, selector)
+
+
+def node_kinds(names: tuple[str, ...]) -> dict[str, FaultKind]:
+    """Return the rows of kill, pause, restart and defragment for every selector and every node."""
+    kinds = {}
+    for selector in (*SELECTORS, *names):
+        of_role = selector in ROLES
+        for verb, (fault, words) in _VERBS.items():
+            name = f"{verb}-{selector}"
+            kinds[name] = FaultKind(
+                on_node(fault, selector),
+                f"{words} {selector}",
+                random=name in _RANDOM_NODE_FAULTS,
+                leader=of_role,
+                hard="" if verb == "pause" else CRASH,
+            )
+        kinds[f"defragment-{selector}"] = FaultKind(
+            _api("defragment", selector), f"defragments the database: {selector}", _EVERY, leader=of_role
+        )
+    return kinds
+
+
+def on_member(fault: Callable[[str, str], Fault], summary: str) -> FaultKind:
+    """Return the row of a fault that changes one member through the leader."""
+    return FaultKind(fault, summary, NODE, least_nodes=2, leader=True, hard=DAMAGE)
+
+
+def _api(operation: str, selector: str = "leader") -> Callable[..., Fault]:
+    def make(name: str, node: str = selector, every: str = "") -> Fault:
+        return ApiFault(name, operation, node, _often(name, "every", every) if every else None)
+
+    return make
+
+
+def api_kind(operation: str, summary: str, node: str | None, selects: str = "node", least_nodes: int = 1) -> FaultKind:
+    """Return the row of an operation of the system's own API. If ``node`` is None, the fault needs the leader."""
+    asked = {} if node is None else {"node": FaultOption(node, "the node it is asked of", selects)}
+    return FaultKind(_api(operation), summary, {**asked, **_EVERY}, leader=node is None, least_nodes=least_nodes)
+
+
+def partition(summary: str, *, least_nodes: int = 2, **properties: Any) -> FaultKind:
+    """Return the row of a partition from ``PARTITIONS``. ``properties`` are further fields of FaultKind."""
+    return FaultKind(Partition, summary, HOW, least_nodes=least_nodes, **properties)
+
+
+def intermittent(summary: str) -> FaultKind:
+    """Return the row of an intermittent partition."""
+    help = "how long the cut lasts, and the pause before the next (default: --mtbf)"
+    options = {"mtbf": FaultOption("1s", help, parse=seconds), **HOW}
+    return FaultKind(
+        lambda name, mtbf, how: Intermittent(name, mtbf, how), summary, options, least_nodes=2, leader=True
+    )
+
+
+def links(summary: str, action: str, *, where: FaultOption = WHERE, random: bool = False, **options: str) -> FaultKind:
+    """Return the row of a fault that adds a rule to links.
+
+    ``action`` is the rule's action, with the names of options in braces. Each option is given as ``default: help``.
+    """
+    split = {name: text.partition(": ") for name, text in options.items()}
+    known = {name: FaultOption(default, help) for name, (default, _, help) in split.items()}
+    return FaultKind(
+        lambda name, where, **values: BadLinks(name, action.format(**values), where),
+        summary,
+        {**known, "where": where},
+        random=random,
+        least_nodes=2,
+    )
+
+
+def messages(action: str, summary: str) -> FaultKind:
+    """Return the row of a fault on one kind of message."""
+    return FaultKind(
+        lambda name, kind, where: MessageFault(name, action, kind, where),
+        summary,
+        {"kind": FaultOption("MsgAppResp", "the kind, by etcd's name or the Raft paper's"), "where": WHERE},
+        least_nodes=2,
+        messages=action,
+    )
+
+
+def slow_disk(name: str, node: str, delay: str, jitter: str, calls: str) -> Fault:
+    """Return a fault that slows down disk calls."""
+    delay_ms = seconds(name, "delay", delay) * 1000
+    jitter_ms = seconds(name, "jitter", jitter) * 1000
+    slowed: dict[str, Any] = {f"{call}_ms": delay_ms for call in _calls(name, calls)}
+    behaviour = Behaviour(jitter_ms=jitter_ms, **slowed)
+    return DiskFault(name, node, behaviour, f"{calls} take {delay} longer")
+
+
+def disk_error(name: str, node: str, calls: str, count: int, **options: str) -> Fault:
+    """Return a fault that lets disk calls fail with the probability ``chance``."""
+    share = options["chance"]
+    failing = Behaviour(fail=_calls(name, calls), fail_chance=chance(name, "chance", share), fail_count=count)
+    return DiskFault(name, node, failing, f"{calls} fail ({share})")
+
+
+def _offset(name: str, by: str) -> float:
+    sign = -1 if by.startswith("-") else 1
+    return sign * seconds(name, "by", by.lstrip("+-"))
+
+
+def _which_clock(name: str, clock: str, forward: bool) -> str:
+    if clock not in CLOCKS:
+        raise InputError(f"--fault {name}: clock={clock} is no clock (available: {', '.join(CLOCKS)})")
+    if clock != "wall" and not forward:
+        raise InputError(f"--fault {name}: a monotonic clock never goes back: give clock=wall, or a time forward")
+    return clock
+
+
+def clock_jump(name: str, node: str, by: str, clock: str) -> Fault:
+    """Return a fault that shifts clocks by a fixed time."""
+    offset_s = _offset(name, by)
+    return ClockFault(name, node, lambda _s: offset_s, f"{offset_s:+g} s", _which_clock(name, clock, offset_s >= 0))
+
+
+def clock_drift(name: str, node: str, rate: str, clock: str) -> Fault:
+    """Return a fault that makes clocks run faster or slower."""
+    share = (-1 if rate.startswith("-") else 1) * chance(name, "rate", rate.lstrip("+-"))
+    words = f"{share:+.3%} of the time that goes by"
+    return ClockFault(name, node, lambda s: s * share, words, _which_clock(name, clock, share >= 0))
+
+
+def clock_strobe(name: str, node: str, by: str, every: str) -> Fault:
+    """Return a fault that makes clocks jump back and forth."""
+    offset_s, every_s = _offset(name, by), _often(name, "every", every)
+    words = f"to and fro by {offset_s:+g} s every {every}"
+    return ClockFault(name, node, lambda s: offset_s * (int(s / every_s) % 2 == 0), words)
+
+
+def stutter(name: str, node: str, least: str, most: str, pause: str) -> Fault:
+    """Return a fault that pauses nodes at random."""
+    least_s, most_s = seconds(name, "least", least), seconds(name, "most", most)
+    pause_s = seconds(name, "pause", pause)
+    if not 0 < least_s <= most_s or not pause_s > 0:
+        raise InputError(f"--fault {name}: give least above 0, most at least as long, and pause above 0")
+    return DutyCycle(
+        name,
+        node,
+        lambda random: random.uniform(least_s, most_s),
+        lambda random: random.expovariate(1 / pause_s),
+        f"paused for {least} to {most}, about every {pause}",
+    )
+
+
+FAULTS: dict[str, FaultKind] = {
+    "mute": partition("drops what the leader sends: it hears all and is heard by nobody", leader=True),
+    "deaf": partition("drops what the leader is sent: it is heard by all and hears nobody", leader=True),
+    "star": partition("every node reaches only the leader", least_nodes=3, leader=True),
+    "chain": partition(
+        "every node reaches only its neighbors in a chain; the leader is at one end", least_nodes=3, leader=True
+    ),
+    "cut": FaultKind(
+        Cut,
+        "cuts the links that are named; `leader` and `follower` are chosen when it starts",
+        {"links": FaultOption("n1<->n2", "n1->n2 one way, leader<->n2 both ways, with + between several"), **HOW},
+        least_nodes=2,
+    ),
+    "jam": FaultKind(
+        Jam, "queues every packet and delivers all of them when the fault ends", {"where": WHERE}, least_nodes=2
+    ),
+    "hold-messages": messages("hold", "holds one kind of Raft message and delivers it when the fault ends"),
+    "lose-messages": messages("drop", "loses one kind of Raft message; all others pass"),
+    "throttle": FaultKind(
+        Throttle,
+        "lets a node run only a share of the time (control group, else SIGSTOP and SIGCONT ten times a second)",
+        {
+            "node": FaultOption("one", "the nodes", "nodes"),
+            "share": FaultOption("20%", "of the processor", parse=part),
+            "by": FaultOption("auto", "cgroup (a quota; where one can be made), signals, or auto"),
+        },
+    ),
+    "stutter": FaultKind(
+        stutter,
+        "pauses a node at random times for random lengths",
+        {
+            "node": FaultOption("one", "the nodes", "nodes"),
+            "least": FaultOption("10ms", "the shortest pause"),
+            "most": FaultOption("500ms", "the longest pause"),
+            "pause": FaultOption("500ms", "mean time between pauses"),
+        },
+    ),
+    "clock-jump": FaultKind(
+        clock_jump,
+        "sets a node's clock forward or back, and right again when the fault ends",
+        {**CLOCK_NODE, "by": FaultOption("1h", "how far; back with -"), "clock": WHICH_CLOCK},
+        hard=UNCLEAR,
+    ),
+    "clock-shift": FaultKind(
+        clock_jump,
+        "the same for the whole run, by little: a node whose clock is wrong",
+        {**CLOCK_NODE, "by": FaultOption("500ms", "how far; back with -"), "clock": WHICH_CLOCK},
+        window=(0.0, 1.0),
+        hard=UNCLEAR,
+    ),
+    "clock-drift": FaultKind(
+        clock_drift,
+        "lets a node's clock run faster or slower",
+        {**CLOCK_NODE, "rate": FaultOption("10%", "how much faster; slower with -"), "clock": WHICH_CLOCK},
+        hard=UNCLEAR,
+    ),
+    "clock-strobe": FaultKind(
+        clock_strobe,
+        "sets a node's wall clock to and fro",
+        {
+            **CLOCK_NODE,
+            "by": FaultOption("5s", "how far; back with -"),
+            "every": FaultOption("200ms", "time between changes"),
+        },
+        hard=UNCLEAR,
+    ),
+    "pause-client": FaultKind(
+        lambda name, host: PauseClients(name, host),
+        "SIGSTOP of the clients, SIGCONT when the fault ends",
+        {"host": FaultOption("one", "the client host: one, all or its name")},
+    ),
+    "upgrade": FaultKind(
+        Upgrade,
+        "ends a node and starts another version of its server on the same data, for good",
+        {"node": FaultOption("one", "the node", "node"), "to": FaultOption("", "the server: etcd@3.5.30", "server")},
+        hard=UNCLEAR,
+    ),
+    "rolling-upgrade": FaultKind(
+        RollingUpgrade,
+        "upgrades node after node, each when the one before serves again, the leader last",
+        {"to": FaultOption("", "the server: etcd@3.5.30", "server")},
+        window=(0.2, 0.9),
+        hard=UNCLEAR,
+    ),
+    "downgrade": FaultKind(
+        EnableDowngrade,
+        "allows a downgrade through the API, so that older servers can take over; cancelled when the fault ends",
+        {"to": FaultOption("", "the line of versions before: 3.6")},
+        hard=UNCLEAR,
+    ),
+    "rolling-downgrade": FaultKind(
+        RollingDowngrade,
+        "allows a downgrade, waits until the nodes' data are ready, and puts an older version there, node after node",
+        {"to": FaultOption("", "the server: etcd@3.6.17", "server")},
+        window=(0.2, 0.9),
+        hard=UNCLEAR,
+    ),
+    "compact": api_kind("compact", "compacts old revisions through the API", "leader"),
+    "defragment": api_kind("defragment", "defragments a node's database through the API", "leader", "nodes"),
+    "enable-authentication": api_kind("enable-authentication", "enables authentication through the API", None),
+    "move-leader": api_kind(
+        "move-leader", "asks the leader to hand its leadership to another node", None, least_nodes=2
+    ),
+    "snapshot": api_kind("snapshot", "saves a snapshot of a node's store through the API", "one"),
+    "full-partition": partition("isolates the leader from all other nodes", random=True, leader=True),
+    "full-partition-one": partition("isolates one node from all others"),
+    "partial-partition": partition(
+        "cuts the leader off from one follower; both still reach the rest", random=True, leader=True
+    ),
+    "halves": partition("splits the cluster into two halves", random=True),
+    "majority-ring": partition("every node reaches a majority, no two nodes the same one", least_nodes=4),
+    "bridge": partition("two halves, connected by one node", least_nodes=3),
+    "one-way": partition("drops what the leader sends; it still receives", random=True, leader=True),
+    "client-from-node": partition("cuts the clients off from one node", least_nodes=1, client_traffic=True),
+    "slow-links": links(
+        "delays packets on every link",
+        "delay {delay} ±{jitter}",
+        random=True,
+        delay="100ms: delay",
+        jitter="10ms: jitter: ± this much",
+    ),
+    "lossy-links": links("drops packets at random on every link", "loss {loss}", random=True, loss="10%: the share"),
+    "duplicated-packets": links("duplicates packets on every link", "duplicate {share}", share="10%: the share"),
+    "reordered-packets": links(
+        "reorders packets on every link",
+        "reorder {time} {share}",
+        share="10%: the share of packets held back",
+        time="20ms: how long they are",
+    ),
+    "rate-limit": links("limits the bandwidth of every link", "rate {rate}", rate="512kbit: bits a second"),
+    "leader": FaultKind(
+        on_node(Kill, "leader"),
+        "reckon's: SIGKILL of the leader half-way through the run, never restarted",
+        window=(0.5, 1.0),
+        leader=True,
+        hard=CRASH,
+    ),
+    "leader-recovery": FaultKind(
+        on_node(Kill, "leader"),
+        "reckon's: SIGKILL of the leader, restarted after a third of the run",
+        leader=True,
+        hard=CRASH,
+    ),
+    "kill-n": FaultKind(
+        lambda name, n: KillN(name, n),
+        "SIGKILL of the first n nodes for the whole run",
+        {"n": FaultOption("1", "number of nodes", parse=whole)},
+        window=(0.0, 1.0),
+        hard=CRASH,
+    ),
+    "intermittent-partial": intermittent("link between the leader and one follower, cut and healed every mtbf"),
+    "intermittent-full": intermittent("one follower, isolated and healed every mtbf"),
+    "member-add": FaultKind(
+        lambda name: MemberFault(name, leaves=False, joins=True),
+        "adds a member, removed when the fault ends",
+        spares=1,
+        leader=True,
+        hard=DAMAGE,
+    ),
+    "member-remove": on_member(MemberFault, "removes a member, added again (empty) when the fault ends"),
+    "member-replace": on_member(partial(MemberFault, joins=True), "replaces a member by an empty one"),
+    "join-as-learners": FaultKind(
+        JoinAsLearners,
+        "replaces every follower by an empty member that joins as a learner and is promoted",
+        least_nodes=2,
+        window=(0.1, 0.7),
+        leader=True,
+        hard=DAMAGE,
+    ),
+    "wal-truncate": FaultKind(
+        wal_damage, "SIGKILL, truncate the write-ahead log, restart", {**NODE, "bytes": BYTES}, hard=DAMAGE
+    ),
+    "wal-flip": FaultKind(
+        wal_damage,
+        "SIGKILL, flip a bit at the end of the write-ahead log, restart",
+        {**NODE, "bytes": BYTES},
+        hard=DAMAGE,
+    ),
+    "wal-unsynced": FaultKind(
+        lambda name, node: BriefPowerCut(name, node, 0.0, 0.0),
+        "SIGKILL, drop what the node had not synced, restart",
+        NODE,
+        disks=True,
+        hard=POWER_CUT,
+    ),
+    "bit-flip": FaultKind(
+        bit_flip,
+        "SIGKILL, flip one bit of a file in the data folder, restart",
+        {
+            **NODE,
+            "file": FaultOption("*", "file of the data folder; * and ? are wildcards"),
+            "byte": FaultOption("", "offset of the byte (by default any that was written)", parse=whole_if_given),
+        },
+        hard=DAMAGE,
+    ),
+    "power-cut": FaultKind(
+        PowerCut,
+        "kills nodes and loses everything they had not synced",
+        {
+            **DISK,
+            "keep": FaultOption("0", "probability that an unsynced page reached the disk", parse=chance),
+            "torn": FaultOption("0", "probability that it did so partially (torn)", parse=chance),
+        },
+        disks=True,
+        hard=POWER_CUT,
+    ),
+    "slow-disk": FaultKind(
+        slow_disk,
+        "slows disk operations down",
+        {
+            **DISK,
+            "delay": FaultOption("20ms", "delay"),
+            "jitter": FaultOption("0ms", "jitter: ± this much"),
+            "calls": FaultOption("write,fsync", "affected operations"),
+        },
+        disks=True,
+    ),
+    "full-disk": FaultKind(
+        lambda name, node, room: DiskFault(name, node, Behaviour(), "full", room),
+        "the disk is full (ENOSPC)",
+        {**DISK, "room": FaultOption("0", "bytes of free space left", parse=whole)},
+        disks=True,
+        hard=DAMAGE,
+    ),
+    "disk-error": FaultKind(
+        disk_error,
+        "disk operations fail with EIO",
+        {
+            **DISK,
+            "calls": FaultOption("fsync", "affected operations"),
+            "chance": FaultOption("100%", "probability that a call fails"),
+            "count": FaultOption("0", "maximum number of failures (0: no limit)", parse=whole),
+        },
+        disks=True,
+        hard=DAMAGE,
+    ),
+    "slow-node": links(
+        "delays packets on all links of one node",
+        "delay {delay}",
+        where=FaultOption("one", "the affected node", "nodes"),
+        delay="100ms: delay",
+    ),
+}
+"""The built-in faults, except those that ``node_kinds`` creates for each node."""

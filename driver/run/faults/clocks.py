@@ -1,0 +1,130 @@
+"""Faults of clocks: a node's wall clock jumps, drifts, or jumps back and forth while the node runs.
+
+They change what the node reads, in its own memory (``setup/process/clocks.py``), and not the machine's clock. A node
+that is killed and restarted during the fault gets the same clock.
+
+- Wall clock: a system that uses it for ordering or expiry may misbehave. Raft does not read it. The heal corrects it.
+- Monotonic clock (``clock=monotonic`` or ``both``): timers and leases expire early. Programs rely on this clock never
+  going back, so after the heal it stays ahead until the node is restarted.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from random import Random
+
+from raftmon.adapters.capabilities import NodeClock
+from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable
+from raftmon.setup.process.clocks import ClockError, ShiftedClocks, why_not_clocks
+
+CLOCKS = ("wall", "monotonic", "both")
+_TICK_S = 0.02
+_ASK_S = 2.0
+_REMEMBERED = 100
+_CLOSE_S = 1.6  # an HTTP date has a resolution of one second
+
+
+class ClockFault(OnNodes):
+    """Shifts the clocks of the selected nodes by ``offset_s(seconds since the start)``, which may be negative."""
+
+    def __init__(
+        self, name: str, node: str, offset_s: Callable[[float], float], words: str, clock: str = "wall"
+    ) -> None:
+        super().__init__(name, node)
+        self._offset_s = offset_s
+        self._words = words
+        self._clock = clock
+        self._nodes: tuple[str, ...] = ()
+        self._clocks: dict[int, ShiftedClocks] = {}
+        self._started_s = 0.0
+        self._applied: deque[float] = deque(maxlen=_REMEMBERED)  # a strobe may change between request and response
+        self._lock = threading.Lock()
+        self._failure: ClockError | None = None
+
+    def available(self, target: Target) -> str | None:
+        """See ``Fault``. The machine must support shifted clocks, and the cluster must have nodes."""
+        return super().available(target) or why_not_clocks()
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Shift the clocks. A thread maintains the shift. Raises Unavailable if a node's clocks cannot be shifted."""
+        self._nodes = self._select_alive(target, random)
+        self._started_s = time.monotonic()
+        try:
+            self._apply(target)
+        except ClockError as error:
+            raise Unavailable(str(error)) from error
+        self._work.repeat(_TICK_S, partial(self._keep, target))
+        return self._effect(self._nodes, f"{self._clock} clock of ", f": {self._words}")
+
+    def _apply(self, target: Target) -> None:
+        """Write the current offset into every process of the nodes, including new ones."""
+        with self._lock:
+            offset_s = self._offset_s(time.monotonic() - self._started_s)
+            self._applied.append(offset_s)
+            offset_ns = int(offset_s * 1e9)
+            wall_ns = 0 if self._clock == "monotonic" else offset_ns
+            monotonic_ns = 0 if self._clock == "wall" else offset_ns
+            for node in self._nodes:
+                for pid in target.processes(node):
+                    if pid not in self._clocks:
+                        self._clocks[pid] = ShiftedClocks(pid)
+                    self._clocks[pid].shift(wall_ns, monotonic_ns)
+
+    def _keep(self, target: Target) -> None:
+        try:
+            self._apply(target)
+            self._failure = None
+        except ClockError as error:  # a process that is starting or ending; reported if it persists
+            self._failure = error
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt that is confirmed if the nodes' time, as reported or in their memory, is shifted."""
+        if self._failure is not None:
+            return Receipt("mismatch", str(self._failure))
+        asks = target.capability(NodeClock) if self._clock != "monotonic" else None
+        shifts, wrong = [], False
+        for node in self._nodes:
+            if node not in target.alive():
+                shifts.append(f"{node} is down")
+                continue
+            said_s = None if asks is None else asks.node_time(target.topology.host(node), _ASK_S)
+            if said_s is not None:
+                ahead_s = said_s - time.time()
+                close = any(abs(ahead_s - applied_s) <= _CLOSE_S for applied_s in list(self._applied))
+                wrong |= not close
+                at = time.strftime("%H:%M:%S", time.gmtime(time.time() + ahead_s))
+                shifts.append(f"{node} said it was {at} when it was {time.strftime('%H:%M:%S', time.gmtime())} (UTC)")
+            else:
+                adding = [self._adds(pid) for pid in target.processes(node)]
+                wrong |= not adding or None in adding
+                ahead = ", ".join(f"{shift:+.3f} s" for shift in adding if shift is not None)
+                shifts.append(f"{node} reads {ahead or 'the time unchanged'} (by its memory; it was not asked)")
+        return Receipt("mismatch" if wrong else "confirmed", "; ".join(shifts))
+
+    def _adds(self, pid: int) -> float | None:
+        clocks = self._clocks.get(pid)
+        try:
+            found = clocks.reads_shifted() if clocks is not None else None
+        except ClockError:
+            return None
+        return None if found is None else found[1 if self._clock == "monotonic" else 0] / 1e9
+
+    def stop(self, target: Target) -> None:
+        """Correct the wall clocks. Monotonic clocks stay ahead."""
+        try:
+            self._work.end()
+        finally:
+            self._restore(target)
+
+    def _restore(self, target: Target) -> None:
+        for pid, clocks in list(self._clocks.items()):
+            if self._clock == "wall":
+                clocks.restore()
+            elif any(pid in target.processes(node) for node in self._nodes):
+                found = clocks.reads_shifted()
+                clocks.shift(0, found[1] if found else 0)
+            del self._clocks[pid]

@@ -1,0 +1,369 @@
+"""Faults of disks: lost power, slow, full and failing disks, and damaged files (docs/faults.md).
+
+All but damaged files need raftmon's own filesystem for the nodes' data (``setup/disks``). A run has it if one of its
+faults needs it.
+
+A node is restarted on a damaged file immediately. If it dies of the damage, the damage is undone when the fault ends.
+An inverted bit is also undone if the node runs without serving. PySyncObj, for example, has no checksums, and retries
+an unreadable entry forever, without ever listening to its peers.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from pathlib import Path, PurePosixPath
+from random import Random
+from typing import Any, NamedTuple
+
+from raftmon.adapters.capabilities import WriteAheadLog
+from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, select
+from raftmon.driver.run.faults.nodes import Kill, NodeFault, Restart
+from raftmon.setup.disks.disk import Behaviour, why_not
+from raftmon.setup.disks.pages import CutShare
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.util.waiting import until
+
+REFUSAL_S = 2.0
+"""How long a node is observed after its start on a damaged file, to see whether it exits."""
+SERVES_S = 15.0
+"""How long a running node may take to become ready (a JVM on a busy machine) before the damage counts as the reason."""
+_CHUNK = 1 << 20
+_MOST_BYTES = 1 << 30
+_MOST_KEPT_BYTES = 256 << 20
+
+
+class Bit(NamedTuple):
+    """An inverted bit: the byte at offset ``place`` was ``good`` and became ``bad``."""
+
+    path: Path
+    place: int
+    good: int
+    bad: int
+
+    def __str__(self) -> str:
+        bit = (self.good ^ self.bad).bit_length() - 1
+        return f"bit {bit} of byte {self.place} of {self.path.name} inverted"
+
+    @property
+    def there(self) -> bool:
+        """Whether the file still has the damaged byte."""
+        return self.path.exists() and byte_at(self.path, self.place) == self.bad
+
+    def give_back(self) -> None:
+        """Restore the good byte, unless the node has overwritten the damaged one since."""
+        if self.there:
+            with self.path.open("r+b") as file:
+                file.seek(self.place)
+                file.write(bytes([self.good]))
+
+
+class Undamaged(NamedTuple):
+    """The content of a file before the damage: its written part, and its size including reserved space."""
+
+    path: Path
+    content: bytes
+    size: int
+
+    @classmethod
+    def of(cls, path: Path, end: int) -> Undamaged:
+        """Return a copy of the file's first ``end`` bytes."""
+        with path.open("rb") as file:
+            return cls(path, file.read(end), path.stat().st_size)
+
+    def give_back(self) -> None:
+        """Restore the file of a node that died of the damage.
+
+        The node may first have repaired the file by truncating it at the damage, as etcd does, and may have died of
+        that.
+        """
+        for file in self.path.parent.glob("*.broken"):  # files that the system's own repair has moved away
+            file.unlink()
+        with self.path.open("wb") as out:
+            out.write(self.content)
+            out.truncate(self.size)
+
+
+def byte_at(path: Path, place: int) -> int:
+    """Return the byte at offset ``place``, or -1 if the file is shorter."""
+    with path.open("rb") as file:
+        file.seek(place)
+        found = file.read(1)
+    return found[0] if found else -1
+
+
+def flip(path: Path, end: int, random: Random, count: int) -> Bit:
+    """Invert a random bit of the ``count`` bytes before offset ``end``, and return it."""
+    place = random.randrange(max(0, end - count), end)
+    good = byte_at(path, place)
+    with path.open("r+b") as file:
+        file.seek(place)
+        file.write(bytes([good ^ (1 << random.randrange(8))]))
+    return Bit(path, place, good, byte_at(path, place))
+
+
+def truncate(path: Path, end: int, _random: Random, count: int) -> str:
+    """Remove the last ``count`` written bytes, and return a description."""
+    os.truncate(path, max(0, end - count))
+    return f"the last {min(count, end)} bytes of {path.name} cut off"
+
+
+_DAMAGE: dict[str, tuple[Callable[[Path, int, Random, int], str | Bit], int]] = {
+    "wal-truncate": (truncate, 256),
+    "wal-flip": (flip, 4096),
+}
+"""For each fault on the log, the function that damages it, and on how many of its last bytes by default."""
+
+
+def written_bytes(path: Path) -> int:
+    """Return the offset at which the written part of a file ends. Many logs are preallocated with zero bytes."""
+    with path.open("rb") as file:
+        end = file.seek(0, os.SEEK_END)
+        while end > 0:
+            start = max(0, end - _CHUNK)
+            file.seek(start)
+            kept = file.read(end - start).rstrip(b"\0")
+            if kept:
+                return start + len(kept)
+            end = start
+    return 0
+
+
+def files_of(folder: Path, pattern: str) -> list[Path]:
+    """Return the non-empty files of a data folder whose relative path matches (``*.db``, ``member/snap/db``).
+
+    They are sorted by the size of their written part, the largest last. A pattern without a slash is matched with the
+    file's name at any depth.
+    """
+    found = [path for path in folder.rglob("*") if path.is_file() and not path.is_symlink()]
+    named = [path for path in found if PurePosixPath(path.relative_to(folder)).match(pattern)]
+    sized = [(written_bytes(path), str(path), path) for path in named if path.stat().st_size <= _MOST_BYTES]
+    return [path for size, _, path in sorted(sized) if size]
+
+
+def comes_up(target: Target, node: str) -> bool:
+    """Start the node. Return whether it still runs after ``REFUSAL_S``."""
+    target.start(node)
+    return not until(lambda: node not in target.alive(), REFUSAL_S)
+
+
+def serves(target: Target, node: str) -> bool:
+    """Whether the node runs and reports that it is ready. A running node has ``SERVES_S`` to become ready."""
+    until(lambda: node not in target.alive() or target.serves(node, 1.0), SERVES_S)
+    return node in target.alive() and target.serves(node, 1.0)
+
+
+def revive(target: Target, nodes: Sequence[str]) -> None:
+    """Make all nodes serve after their disks are healthy again: start dead nodes, and restart those that do not serve.
+
+    A server may exit some time after a failed call. nats-server keeps running without JetStream.
+    """
+    waiting, started = list(nodes), set[str]()
+
+    def all_serve() -> bool:
+        for node in list(waiting):
+            if node not in target.alive() and node not in started:
+                started.add(node)
+                target.start(node)
+            elif target.serves(node, 1.0):
+                waiting.remove(node)
+        return not waiting
+
+    if not until(all_serve, SERVES_S):
+        for node in waiting:
+            if node in target.alive():
+                target.kill(node)
+            target.start(node)
+
+
+Harm = Callable[[Path, int, Random], "str | Bit"]
+
+
+class DamagedFile(OnNodes):
+    """Kills a node, damages one of its files, and restarts it.
+
+    ``file`` is a pattern of files in the data folder, of which the largest is damaged, or None for the write-ahead log.
+    ``harm(path, end, random)`` damages the written part, which ends at ``end``. It returns the inverted bit, or a
+    description of another damage.
+    """
+
+    def __init__(self, name: str, node: str, harm: Harm, file: str | None = None) -> None:
+        super().__init__(name, node)
+        self._harm, self._file, self._what = harm, file, "log" if file is None else "file"
+        self.needs = (WriteAheadLog,) if file is None else ()
+        self._node: str | None = None
+        self._saved: Undamaged | None = None
+        self._done: str | Bit = ""
+        self._changed = self._refused = False
+        self._serves: bool | None = None
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Kill the node, damage its file, and restart it. Raises Unavailable if the node is already dead."""
+        (node,) = select(self._selector, target, random)
+        if node not in target.alive():
+            raise Unavailable(f"{node} is dead already")
+        self._node = node
+        target.kill(node)
+        folder = target.log_folder(node)
+        files = files_of(folder, self._file) if self._file else target.capability(WriteAheadLog).log_files(folder)
+        if not files or not (end := written_bytes(files[-1])):
+            missing = f"no file that matches {self._file!r} under {folder.name}" if self._file else "nothing to its log"
+            raise Unavailable(f"{node} has written {missing}")
+        path = files[-1]
+        self._saved = Undamaged.of(path, end) if self._file is None or end <= _MOST_KEPT_BYTES else None
+        size = path.stat().st_size
+        self._done = self._harm(path, end, random)
+        self._changed = isinstance(self._done, Bit) or path.stat().st_size < size
+        target.has_other_data(node)
+        self._refused = not comes_up(target, node)
+        came = "it died on that" if self._refused else "it came up on that"
+        return self._effect((node,), "killed ", f", {self._done}; {came}")
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt that is confirmed if the file had changed when the node started, with the consequence."""
+        done, node = self._done, self._node
+        if node is None or not done:
+            return Receipt("inconclusive", f"no {self._what} was damaged")
+        if not self._changed:
+            return Receipt("mismatch", str(done))
+        self._serves = serves(target, node)
+        came = "serves" if self._serves else "lives and does not serve" if node in target.alive() else "died of it"
+        if not isinstance(done, Bit):
+            return Receipt("confirmed", f"{done}; {node} {came}")
+        came += ", and has written that place again" if self._serves and not done.there else ""
+        change = f"byte {done.place} of {done.path.name} was {done.good:#04x} and became {done.bad:#04x}"
+        return Receipt("confirmed", f"{change}; {node} {came}")
+
+    def stop(self, target: Target) -> None:
+        """Repair the file of a node that died, or that does not serve since a bit was inverted, and restart it.
+
+        If the node died without having served, the complete file is restored. Otherwise only the damaged bit is,
+        because the node may have written other data since. Raises RaftmonError if the node does not start on that
+        either.
+        """
+        node, bit = self._node, self._done if isinstance(self._done, Bit) else None
+        if node is None:
+            return
+        if node in target.alive():
+            self._serves = self._serves or bit is None or serves(target, node)
+            if self._serves:
+                return
+        if node in target.alive() and bit is not None:
+            target.kill(node)
+            bit.give_back()
+        elif self._saved is not None and (self._refused or self._serves is False):
+            self._saved.give_back()  # it never served, so no promise of its own is lost
+        elif bit is not None:  # it served before it died, so data written since then must be kept
+            bit.give_back()
+        if not comes_up(target, node):
+            raise RaftmonError(f"{node} does not start on its undamaged {self._what} either")
+
+
+def wal_damage(name: str, node: str, bytes: int | None = None) -> DamagedFile:
+    """Return the fault that damages the last ``bytes`` bytes of a node's log."""
+    damage, default = _DAMAGE[name]
+    count = default if bytes is None else bytes
+    if count < 1:
+        raise InputError(f"--fault {name}: bytes is {count}: give at least 1")
+    return DamagedFile(name, node, lambda path, end, random: damage(path, end, random, count))
+
+
+def bit_flip(name: str, node: str, file: str, byte: int | None) -> DamagedFile:
+    """Return the fault that inverts one bit of ``byte`` (an offset), or of any written byte."""
+    parts = PurePosixPath(file).parts
+    if not parts or file.startswith("/") or ".." in parts:
+        raise InputError(f"--fault {name}: file is {file!r}: give a file of the node's data folder, such as *.wal")
+
+    def harm(path: Path, end: int, random: Random) -> Bit:
+        if byte is None:
+            return flip(path, end, random, end)
+        if byte >= end:
+            raise Unavailable(f"{path.name} has {end} written bytes: there is no byte {byte}")
+        return flip(path, byte + 1, random, 1)
+
+    return DamagedFile(name, node, harm, file)
+
+
+class _OnDisks(NodeFault):
+    def available(self, target: Target) -> str | None:
+        """See ``Fault``. The machine must support raftmon's filesystem, and the cluster must have nodes."""
+        return super().available(target) or why_not()
+
+
+class PowerCut(_OnDisks, Kill):
+    """Kills nodes and removes their unsynced data. They are restarted when the fault ends."""
+
+    def __init__(self, name: str, node: str, keep: float, torn: float) -> None:
+        super().__init__(name, node)
+        self._how = CutShare(keep, torn)
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Cut the power of the selected nodes that are alive. All are killed before the first disk is changed."""
+        nodes = self._select_alive(target, random)
+        for node in nodes:
+            self._hit.append(node)
+            target.kill(node)
+        losses = [f"{node} {_lost(target.disk(node).cut(self._how))}" for node in nodes]
+        return self._effect(nodes, "power cut of ", f": {'; '.join(losses)}")
+
+
+class BriefPowerCut(Restart, PowerCut):
+    """Kills nodes, removes their unsynced data, and restarts them immediately."""
+
+
+def _lost(receipt: dict[str, Any]) -> str:
+    files = [one for one in receipt["files"] if one["lost_bytes"]]
+    if not files and not receipt["entries"]:
+        return "lost nothing: all it had written was synced"
+    most = sorted(files, key=lambda one: -one["lost_bytes"])[:3]
+    names = ", ".join(f"{one['lost_bytes']:,} B of {one['name']}" for one in most)
+    more = f" and {len(files) - len(most)} more files" if len(files) > len(most) else ""
+    entries = f"{len(receipt['entries'])} changes of directory entries" if receipt["entries"] else ""
+    return "lost " + " and ".join(part for part in (names + more, entries) if part)
+
+
+class DiskFault(_OnDisks):
+    """Changes the behaviour of the selected nodes' disks while the fault lasts.
+
+    ``room_bytes`` is the free space that remains on each disk when the fault begins, or None for no limit.
+    """
+
+    def __init__(self, name: str, node: str, behaviour: Behaviour, words: str, room_bytes: int | None = None) -> None:
+        super().__init__(name, node)
+        self._behaviour = behaviour
+        self._words = words
+        self._room_bytes = room_bytes
+        self._before: dict[str, int] = {}
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Change the behaviour of the selected nodes' disks."""
+        nodes = select(self._selector, target, random)
+        for node in nodes:
+            disk = target.disk(node)
+            chosen = self._behaviour
+            if self._room_bytes is not None:
+                chosen = Behaviour(full_bytes=disk.usage()["used_bytes"] + self._room_bytes)
+            self._before[node] = self._met(target, node)
+            self._hit.append(node)
+            disk.behave(chosen)
+        return self._effect(nodes, "disk of ", f": {self._words}")
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt with the number of calls that were slowed, failed, or found no space."""
+        met = {node: self._met(target, node) - before for node, before in self._before.items()}
+        if not sum(met.values()):
+            return Receipt("inconclusive", "no call of such a kind was made while it was on")
+        words = ", ".join(f"{count:,} calls of {node}" for node, count in met.items() if count)
+        return Receipt("confirmed", f"{words} met it")
+
+    @staticmethod
+    def _met(target: Target, node: str) -> int:
+        counts = target.disk(node).usage()
+        return sum(int(counts[name]) for name in ("failed", "delayed", "refused"))
+
+    def stop(self, target: Target) -> None:
+        """Restore the disks, and restart nodes that died or stopped serving."""
+        hit, self._hit = self._hit, []
+        for node in hit:
+            target.disk(node).behave(Behaviour())
+        revive(target, hit)

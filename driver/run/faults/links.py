@@ -1,0 +1,322 @@
+"""Faults on links: partitions, bad networks, and rules on one kind of Raft message.
+
+They only add rules to directed links, and remove them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from random import Random
+
+from raftmon.driver.run.faults import grudges
+from raftmon.driver.run.faults.base import (
+    Background,
+    Effect,
+    Receipt,
+    Target,
+    Unavailable,
+    need_leader,
+    of_rules,
+    select,
+)
+from raftmon.monitor.message_rules.stage import Reach, unread_words
+from raftmon.monitor.raft.message import KINDS, PAPER_NAMES, kinds_named
+from raftmon.monitor.rules.language import ruleset_from_items
+from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.registry import unknown
+from raftmon.setup.topology import Link
+
+_JAM_S = 600
+_ROLES = ("follower", "leader")
+_ACTED = {
+    "delay": "delayed", "loss": "lost", "duplicate": "duplicated", "reorder": "reordered", "rate": "held to the rate",
+}  # fmt: skip
+"""For each rule action, what happened to the packets on which it acted."""
+_BECAME = {"hold": "held until the heal", "drop": "lost"}
+"""For each rule action, what happens to single messages."""
+
+Grudge = Callable[[Target, Random], frozenset[Link]]
+
+
+def _shuffled(target: Target, random: Random) -> list[str]:
+    nodes = list(target.topology.node_names())
+    random.shuffle(nodes)
+    return nodes
+
+
+def _leader_first(target: Target, random: Random) -> list[str]:
+    leader = need_leader(target)
+    return [leader, *(node for node in _shuffled(target, random) if node != leader)]
+
+
+def _leader_and_others(target: Target) -> tuple[list[str], list[str]]:
+    leader = need_leader(target)
+    return [leader], [node for node in target.topology.node_names() if node != leader]
+
+
+def _isolated(selector: str, target: Target, random: Random) -> frozenset[Link]:
+    (node,) = select(selector, target, random)
+    return grudges.isolate(node, target.topology.node_names())
+
+
+def _partial(target: Target, random: Random) -> frozenset[Link]:
+    return grudges.between([need_leader(target)], select("follower", target, random))
+
+
+PARTITIONS: Mapping[str, Grudge] = {
+    "full-partition": partial(_isolated, "leader"),
+    "full-partition-one": partial(_isolated, "one"),
+    "partial-partition": _partial,
+    "halves": lambda target, random: grudges.halves(_shuffled(target, random)),
+    "majority-ring": lambda target, random: grudges.majority_ring(_shuffled(target, random)),
+    "bridge": lambda target, random: grudges.bridge(_shuffled(target, random)),
+    "one-way": lambda target, _random: grudges.one_way(*_leader_and_others(target)),
+    "mute": lambda target, _random: grudges.one_way(*_leader_and_others(target)),
+    "deaf": lambda target, _random: grudges.one_way(*reversed(_leader_and_others(target))),
+    "star": lambda target, random: grudges.star(_leader_first(target, random)),
+    "chain": lambda target, random: grudges.chain(_leader_first(target, random)),
+    "client-from-node": lambda target, random: grudges.between(
+        select("one", target, random), [client.name for client in target.topology.clients]
+    ),
+}
+"""For each partition, the function that returns the links to cut."""
+_INTERMITTENT: Mapping[str, Grudge] = {
+    "intermittent-partial": _partial,
+    "intermittent-full": partial(_isolated, "follower"),
+}
+
+
+class _RulesOnLinks:
+    """Base class of faults that add rules to links. ``_rules`` is the name of the rules in force, or None."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self._rules: str | None = None
+
+    def available(self, _target: Target) -> str | None:
+        return None
+
+    def _put(self, target: Target, random: Random, links: frozenset[Link], action: str) -> None:
+        self._rules = f"fault-{self.name}-{random.getrandbits(32):08x}"
+        target.add_rules(self._rules, [self._line(text, action) for text in grudges.conditions(links)])
+
+    def _line(self, links: str, action: str) -> str:
+        return f"{links} {action}"
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt with the number of packets that the rules stopped."""
+        return of_rules(target, self._rules or "")
+
+    def stop(self, target: Target) -> None:
+        """Remove the rules."""
+        if self._rules:
+            target.remove_rules(self._rules)
+            self._rules = None
+
+
+class Partition(_RulesOnLinks):
+    """Cuts the links that ``grudge`` returns, by default those of ``PARTITIONS``.
+
+    ``how`` is ``drop`` (silence) or ``reject`` (resets and unreachables).
+    """
+
+    def __init__(self, name: str, how: str = "drop", grudge: Grudge | None = None) -> None:
+        super().__init__(name)
+        if how not in ("drop", "reject"):
+            raise InputError(f"--fault {name}: how={how} is not known: use drop or reject")
+        self._how = how
+        self._grudge = grudge or {**PARTITIONS, **_INTERMITTENT}[name]
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Cut the links. They are cut when this returns."""
+        links = self._grudge(target, random)
+        if not links:
+            raise Unavailable(f"{self.name} cuts nothing in a cluster of {len(target.topology.nodes)}")
+        self._put(target, random, links, self._how)
+        nodes = tuple(sorted({end for link in links for end in (link.source, link.target)}))
+        return Effect(f"cut {grudges.in_words(links)}", nodes, links)
+
+
+class Intermittent(Partition):
+    """Cuts and restores links in turn until the fault ends. Each cut and each pause lasts ``mtbf_s`` seconds.
+
+    These are reckon's ``intermittent-partial`` (the leader and one follower) and ``intermittent-full`` (one follower
+    and all others) of HAOC 2021. The nodes are chosen once, at the start, and stay the same if the leader changes.
+    """
+
+    def __init__(self, name: str, mtbf_s: float, how: str = "drop") -> None:
+        if not mtbf_s > 0:
+            raise InputError(f"--fault {name}: mtbf is {mtbf_s:g} s: give more than 0")
+        super().__init__(name, how)
+        self.cuts = 0
+        self._mtbf_s = mtbf_s
+        self._work = Background(name)
+        self._matched = 0
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Cut the links for the first time, and start the thread that restores and cuts them in turn."""
+        effect = super().start(target, random)
+        self.cuts = 1
+        self._work.repeat(self._mtbf_s, partial(self._come_and_go, target, self._rules or "", effect.links))
+        return replace(effect, sentence=f"cut and joined {grudges.in_words(effect.links)} every {self._mtbf_s:g} s")
+
+    def _come_and_go(self, target: Target, name: str, links: frozenset[Link]) -> None:
+        if self._rules is not None:
+            self._matched += target.rule_counts(name)[1]
+            self._rules = None
+            target.remove_rules(name)
+        else:
+            target.add_rules(name, [self._line(text, self._how) for text in grudges.conditions(links)])
+            self._rules = name
+            self.cuts += 1
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt with the total number of packets that the cuts stopped."""
+        stopped = self._matched + (target.rule_counts(self._rules)[1] if self._rules is not None else 0)
+        if not stopped:
+            return Receipt("inconclusive", f"{self.cuts} cuts; nothing was sent on those links while they were on")
+        return Receipt("confirmed", f"{stopped:,} packets stopped in {self.cuts} cuts")
+
+    def stop(self, target: Target) -> None:
+        """Restore the links permanently. Raises the thread's exception, if there was one."""
+        try:
+            self._work.end(None)
+        finally:
+            super().stop(target)
+
+
+class Cut(Partition):
+    """Cuts the given links: ``n1->n2`` for one direction, ``n1<->n3`` for both, separated by +.
+
+    ``leader`` and ``follower`` are replaced by nodes that are chosen at the start. ``follower`` is the same node in all
+    links.
+    """
+
+    def __init__(self, name: str, links: str, how: str = "drop") -> None:
+        super().__init__(name, how, grudge=self._chosen)
+        self._links = frozenset(_named_links(name, links))
+        self._ends = {end for link in self._links for end in (link.source, link.target)}
+
+    def available(self, target: Target) -> str | None:
+        """See ``Fault``. Raises InputError if a link refers to an unknown host."""
+        known = {host.name for host in target.topology.hosts()} | set(_ROLES)
+        if strange := self._ends - known:
+            there = ", ".join(sorted(known))
+            raise InputError(f"--fault {self.name}: there is no host {min(strange)} (available: {there})")
+        return None
+
+    def _chosen(self, target: Target, random: Random) -> frozenset[Link]:
+        chosen: dict[str, str] = {}
+        if not self._ends.isdisjoint(_ROLES):
+            (leader,), others = _leader_and_others(target)
+            chosen = {"leader": leader, "follower": random.choice(others)}
+        links = frozenset(Link(*(chosen.get(end, end) for end in (link.source, link.target))) for link in self._links)
+        if any(link.source == link.target for link in links):
+            raise Unavailable(f"{chosen['leader']} leads: there is no link to itself")
+        return links
+
+
+def _named_links(name: str, text: str) -> list[Link]:
+    found = []
+    for word in text.split("+"):
+        both, arrow = word.partition("<->"), word.partition("->")
+        left, right = (both[0], both[2]) if both[1] else (arrow[0], arrow[2])
+        if not arrow[1] or not left.strip() or not right.strip():
+            raise InputError(f"--fault {name}: links={text}: write n1->n2 or n1<->n2, with + between several")
+        link = Link(left.strip(), right.strip())
+        found += [link, link.reverse] if both[1] else [link]
+    return found
+
+
+class BadLinks(_RulesOnLinks):
+    """Adds one rule to every selected link: delay, loss, duplication, reordering or rate.
+
+    ``where`` selects nodes (all their links, in both directions), or is ``all``. Raises InputError if the rule language
+    does not have the action.
+    """
+
+    def __init__(self, name: str, action: str, where: str = "all") -> None:
+        try:
+            ruleset_from_items([f"a->b {action}"], ("a", "b"))
+        except InputError as error:
+            raise InputError(f"--fault {name}: {error}") from error
+        super().__init__(name)
+        self._action = self._words = action
+        self._where = where
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Add the rule to the links."""
+        chosen = select(self._where, target, random)
+        links = frozenset(
+            link for link in target.topology.peer_links() if link.source in chosen or link.target in chosen
+        )
+        self._put(target, random, links, self._action)
+        where = "every link" if len(chosen) == len(target.topology.nodes) else f"all links of {', '.join(chosen)}"
+        return Effect(f"{where}: {self._words}", chosen, links)
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt with the number of packets on which the rule acted."""
+        return of_rules(target, self._rules or "", _ACTED[self._action.split()[0]])
+
+
+class Jam(BadLinks):
+    """Queues all packets between nodes, and delivers them in order when the fault ends, like a stalled network."""
+
+    def __init__(self, name: str, where: str = "all") -> None:
+        # Unordered, so that packets sent after the heal do not wait for queued ones. All are due in the order of their
+        # arrival.
+        super().__init__(name, f"delay {_JAM_S}s unordered", where)
+        self._words = "packets queued until the heal"
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt with the number of queued packets."""
+        return of_rules(target, self._rules or "", "queued")
+
+    def stop(self, target: Target) -> None:
+        """Remove the rules, and deliver all queued packets."""
+        if self._rules:
+            super().stop(target)
+            target.flush_held()
+
+
+class MessageFault(BadLinks):
+    """Loses or holds one kind of message that the selected nodes send or receive. All others pass.
+
+    ``action`` is ``hold`` or ``drop``. ``kind`` is a message kind, by etcd's name or the Raft paper's. Raises
+    InputError if it is unknown.
+    """
+
+    def __init__(self, name: str, action: str, kind: str, where: str = "all") -> None:
+        if not (kinds := kinds_named(kind)):
+            raise unknown("message kind", kind, (*KINDS, *PAPER_NAMES))
+        super().__init__(name, action, where)
+        self._kind = kinds[0] if len(kinds) == 1 else f"({' or '.join(kinds)})"
+        self._words = f"{kind} {_BECAME[action]}"
+        self._links: frozenset[Link] = frozenset()
+        self._before = Reach()
+
+    def _line(self, links: str, action: str) -> str:
+        return f"{self._kind} and ({links}) {action}"
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Add the rule to the links."""
+        effect = super().start(target, random)
+        self._links, self._before = effect.links, target.message_reach(effect.links)
+        return effect
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt with the number of affected messages, and of those that could not be read."""
+        reach = target.message_reach(self._links).since(self._before)
+        found = of_rules(target, self._rules or "", _BECAME[self._action], "messages of that kind")
+        if reach.blind:
+            return Receipt("mismatch", f"{unread_words(reach)} while it was on, so it could act on none")
+        if reach.short:
+            counts = f"{reach.read:,} of at least {reach.read + reach.unread:,} messages"
+            return Receipt("mismatch", f"it could act on {counts}, and the others passed: {found.sentence}")
+        if reach.unread:
+            return Receipt(found.verdict, f"{found.sentence}; {unread_words(reach)}")
+        if found.verdict == "inconclusive" and reach.read:
+            return Receipt("inconclusive", f"none of the {reach.read:,} messages that passed is of that kind")
+        return found

@@ -1,0 +1,228 @@
+"""Faults that add, remove and replace members through the system's own operations while clients work.
+
+Requests go to a node that stays. A request is repeated only if the system reported that it certainly had no effect
+(etcd refuses changes until all members have been connected for 5 s). If the result is unknown, the list of members
+decides.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from functools import partial
+from random import Random
+from typing import Any
+
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.capabilities import Learners, Members
+from raftmon.adapters.hooks import hooks
+from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, need_leader, select
+from raftmon.setup.errors import RaftmonError
+from raftmon.setup.topology import Host, node_at
+
+_ONE_S = 80.0
+"""How long it may take until one node has left, joined and got its vote."""
+_PROMOTE_S = 40.0
+
+
+class MemberFault(OnNodes):
+    """Changes one member. When the fault ends, the cluster has the same members as before.
+
+    A member leaves, and joins again immediately if it ``joins``. Unless one ``leaves``, a spare host joins. A node that
+    leaves is killed. One that joins has an empty disk.
+    """
+
+    needs = (Members,)
+
+    def __init__(self, name: str, node: str = "", *, leaves: bool = True, joins: bool = False) -> None:
+        super().__init__(name, node)
+        self._leaves, self._joins = leaves, joins
+        self._node: str | None = None
+        self._is_member = leaves
+
+    def available(self, target: Target) -> str | None:
+        """See ``Fault``. The cluster must have a host for a node that is added."""
+        if not self._leaves and not target.topology.spares:
+            return "this run has no host for a further node"
+        return super().available(target)
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Change the member."""
+        members, used = MemberChanges(target), target.alive()
+        spares = (host.name for host in target.topology.spares if host.name not in used)
+        node = select(self._selector, target, random)[0] if self._leaves else next(spares, None)
+        if node is None:
+            raise Unavailable("every spare host is in use")
+        self._node = node
+        if self._leaves:
+            members.remove(node)
+            self._is_member = False
+        if self._joins:
+            try:
+                members.add(node)
+            except Exception as error:  # a member that was added and did not start has to be removed, too
+                self._is_member = not self._leaves and not isinstance(error, Unavailable)
+                raise
+            self._is_member = True
+        if not self._leaves:
+            return Effect(f"added {node} to the members", (node,))
+        if self._joins:
+            return self._effect((node,), "replaced ", " by a new member with an empty disk")
+        return self._effect((node,), "removed ", " from the members")
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt that is confirmed if a running node reports the changed members."""
+        if self._node is None:
+            return Receipt("inconclusive", "no change was made")
+        names = MemberChanges(target).names("" if self._is_member else self._node)
+        right = (self._node in names) == self._is_member
+        return Receipt("confirmed" if right else "mismatch", f"the members are {', '.join(sorted(names))}")
+
+    def stop(self, target: Target) -> None:
+        """Add or remove the node, if it was a member before and is none, or the other way round."""
+        if self._node is not None and self._is_member != self._leaves:
+            change = MemberChanges(target).add if self._leaves else MemberChanges(target).remove
+            change(self._node)
+            self._is_member = self._leaves
+
+
+class JoinAsLearners(OnNodes):
+    """Replaces every follower, one after the other, by a learner with an empty disk, and promotes it.
+
+    kubeadm and most operators let members join like this.
+    """
+
+    needs = (Learners, Members)
+
+    def __init__(self, name: str) -> None:
+        super().__init__(name, "all")
+        self._left: list[str] = []
+        self._promoted: list[str] = []
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Start a thread that replaces one follower after the other."""
+        leader = need_leader(target)
+        self._left = [node for node in target.topology.node_names() if node != leader]
+        followers = tuple(self._left)
+        self._work.begin(partial(self._replace_all, MemberChanges(target)))
+        return Effect(f"lets {', then '.join(followers)} join anew as learners", followers)
+
+    def _replace_all(self, members: MemberChanges) -> None:
+        while self._left:
+            node = self._left[0]
+            members.remove(node)
+            members.add(node, learner=True)
+            members.promote(node, _PROMOTE_S)
+            self._promoted.append(self._left.pop(0))
+
+    def stop(self, target: Target) -> None:
+        """Wait until every follower has a vote. Raises the error that stopped the thread."""
+        self._work.end(len(self._left) * _ONE_S)
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt that is confirmed if every follower was promoted."""
+        self._work.wait(len(self._left) * _ONE_S)
+        if self._left:
+            return Receipt("mismatch", f"{', '.join(self._left)} did not join as learners and get promoted")
+        return Receipt("confirmed", f"{', '.join(self._promoted)} joined as learners and were promoted")
+
+
+CHANGE_S = 20.0
+"""How long a change is retried before it counts as refused."""
+JOIN_S = 60.0
+"""As ``CHANGE_S``, for a node that must start and copy the others' data before it is added."""
+ASK_S = 5.0
+PAUSE_S = 0.25
+VOTER, LEARNER = "voter", "learner"
+
+
+class MemberChanges:
+    """Changes the members of one cluster. Each method raises Unavailable if the system refuses."""
+
+    def __init__(self, target: Target) -> None:
+        self._target = target
+
+    def names(self, but: str = "") -> list[str]:
+        """Return the names of the members, as reported by a node other than ``but``."""
+        return list(self._asked(lambda system, through: system.members(through, ASK_S), but))
+
+    def roles(self) -> dict[str, str]:
+        """Return ``voter`` or ``learner`` for each member, by node. A system without learners has only voters."""
+        nodes = list(map(_node, self.names()))
+        without: set[str] = set()
+        if isinstance(self._target.capability(Members), Learners):  # one may have reported its name since then
+            without = self._asked(lambda system, through: set(map(_node, system.learners(through, ASK_S))))
+        return {node: LEARNER if node in without else VOTER for node in nodes}
+
+    def remove(self, node: str) -> None:
+        """Remove a node from the members, and kill it."""
+        host, system = self._target.topology.host(node), self._target.capability(Members)
+        self._change(node, lambda through: system.remove_member(through, host, ASK_S), lambda names: node not in names)
+        self._target.kill(node)
+
+    def add(self, node: str, *, learner: bool = False, start: bool = True) -> None:
+        """Add a node, as a ``learner`` without a vote. Unless ``start`` is false, start it with an empty disk."""
+        host, system = self._target.topology.host(node), self._target.capability(Members)
+        before = self.names(node)
+        known = {host.name for host in self._target.topology.hosts()}
+        started = sorted({*(name for name in map(_node, before) if name in known), node})
+        running = hooks(system).joins_running
+        if running and start:
+            self._target.start_fresh(node, started)
+        ask = system.add_learner if learner else system.add_member
+        self._change(
+            node,
+            lambda through: ask(through, host, ASK_S),
+            lambda names: len(names) > len(before),
+            JOIN_S if running and start else None,
+        )
+        if not running and start:
+            self._target.start_fresh(node, started)
+
+    def promote(self, node: str, timeout_s: float) -> None:
+        """Make a learner a voter, as soon as the system allows it."""
+        host, system = self._target.topology.host(node), self._target.capability(Members)
+        self._change(
+            node,
+            lambda through: system.promote(through, host, ASK_S),
+            lambda _names: self.roles().get(node) == VOTER,
+            timeout_s,
+        )
+
+    def _through(self, but: str) -> Host:
+        """Return the node that receives the request: the leader, or another node if ``but`` is the leader."""
+        leader = need_leader(self._target, CHANGE_S)  # the last change may have removed it
+        alive = [name for name in self._target.alive() if name != but]
+        if not alive:
+            raise Unavailable("no other node is alive to carry the change out")
+        return self._target.topology.host(leader if leader in alive else alive[0])
+
+    def _asked(self, ask: Callable[[Any, Host], Any], but: str = "") -> Any:
+        system = self._target.capability(Members)
+        return _repeated(lambda: ask(system, self._through(but)), CHANGE_S, "no node reported who the members are")
+
+    def _change(
+        self, node: str, ask: Callable[[Host], None], done: Callable[[list[str]], bool], timeout_s: float | None = None
+    ) -> None:
+        limit_s, why = CHANGE_S if timeout_s is None else timeout_s, "the system refused to change its members"
+        _repeated(lambda: ask(self._through(node)), limit_s, why, lambda: done(self.names(node)))
+
+
+def _repeated(ask: Callable[[], Any], limit_s: float, why: str, happened: Callable[[], bool] = lambda: False) -> Any:
+    """Repeat a request until it succeeds, or ``happened`` after an unknown outcome. Raises Unavailable with ``why``."""
+    deadline = time.monotonic() + limit_s
+    while True:
+        try:
+            return ask()
+        except (Definite, Indefinite, RaftmonError) as error:
+            if not isinstance(error, Definite) and happened():
+                return None
+            if time.monotonic() > deadline:
+                raise Unavailable(f"{why}: {error}") from error
+            time.sleep(PAUSE_S)
+
+
+def _node(member: str) -> str:
+    """Return the node's name for a member that is listed by its address, as in etcd before the member's first start."""
+    address = member.rpartition("//")[2].rpartition(":")[0] if "//" in member else ""
+    return node_at(address) if address else member

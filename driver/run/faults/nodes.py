@@ -1,0 +1,404 @@
+"""Faults on processes: nodes are killed, restarted, paused or throttled, and clients paused.
+
+``throttle`` leaves nodes a share of the CPU time, and ``stutter`` pauses them at random. With a control group's quota,
+all threads run until the node has used its share of each period of 0.1 s, and then wait. The node is slow throughout.
+That needs root, or a delegated group: v2 an ancestor of this process's group that delegates the controller ``cpu``
+(systemd: ``Delegate=cpu``), v1 the hierarchy of ``cpu``.
+
+Elsewhere, SIGSTOP and SIGCONT in turn simulate a machine whose CPU is taken away for some time (a noisy neighbour, a
+virtual machine with steal time), however little the node needs.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import secrets
+import time
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from random import Random
+
+from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, select
+from raftmon.setup.errors import InputError
+
+
+class NodeFault(OnNodes):
+    """Base class of faults on the processes of nodes. ``_hit`` are the affected nodes."""
+
+    def __init__(self, name: str, node: str) -> None:
+        super().__init__(name, node)
+        self._hit: list[str] = []
+
+    def available(self, target: Target) -> str | None:
+        """See ``Fault``. The cluster must have enough nodes for the selector."""
+        count = len(target.topology.nodes)
+        if self._selector == "minority" and 0 < count < 3:
+            return f"a cluster of {count} has no minority that it can lose"
+        if self._selector == "follower" and count == 1:
+            return "a cluster of one node has no follower"
+        return super().available(target)
+
+
+def _of_all(nodes: Sequence[str], verb: str, running: Sequence[str], effect: str) -> Receipt:
+    if not nodes:
+        return Receipt("inconclusive", f"no node was {verb}")
+    if running:
+        return Receipt("mismatch", f"{', '.join(running)} ran although {verb}")
+    return Receipt("confirmed", f"{', '.join(nodes)} {effect} until the heal")
+
+
+class Kill(NodeFault):
+    """Kills nodes with SIGKILL, and drops their packets. They restart on their own data when the fault ends."""
+
+    verb = "killed"
+
+    def _chosen(self, target: Target, random: Random) -> Sequence[str]:
+        return select(self._selector, target, random)
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Kill the selected nodes that are alive."""
+        nodes = self._chosen(target, random)
+        for node in nodes:
+            if node in target.alive():
+                self._hit.append(node)
+                target.kill(node)
+        return self._effect(nodes, f"{self.verb} ")
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt that is confirmed if the nodes have no processes."""
+        return _of_all(self._hit, "killed", [node for node in self._hit if node in target.alive()], "had no process")
+
+    def stop(self, target: Target) -> None:
+        """Restart every node that was killed."""
+        while self._hit:
+            target.start(self._hit[-1])
+            self._hit.pop()
+
+
+class KillN(Kill):
+    """Kills the first ``count`` nodes in the topology's order, as reckon's ``kill-n`` does."""
+
+    def __init__(self, name: str, count: int) -> None:
+        super().__init__(name, f"the first {count}")
+        self._count = count
+
+    def available(self, target: Target) -> str | None:
+        """See ``Fault``. The cluster must have at least ``count`` nodes."""
+        nodes = len(target.topology.nodes)
+        return f"{self.name} shall kill {self._count} nodes; this cluster has {nodes}" if nodes < self._count else None
+
+    def _chosen(self, target: Target, _random: Random) -> Sequence[str]:
+        return target.topology.node_names()[: self._count]
+
+
+class Restart(Kill):
+    """Kills nodes with SIGKILL, and restarts them immediately."""
+
+    verb = "restarted"
+    _again: tuple[str, ...] = ()
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Kill all selected nodes, then restart them."""
+        effect = super().start(target, random)
+        self._again = tuple(self._hit)
+        self.stop(target)
+        return effect
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt that is confirmed if the nodes were killed and run again."""
+        if not self._again:
+            return Receipt("inconclusive", "no node was alive to be restarted")
+        down = [node for node in self._again if node not in target.alive()]
+        if down:
+            return Receipt("mismatch", f"{', '.join(down)} did not come up again")
+        return Receipt("confirmed", f"{', '.join(self._again)} ended by SIGKILL and run again as new processes")
+
+
+class Pause(NodeFault):
+    """Stops nodes with SIGSTOP until the fault ends. They do not notice that time has passed."""
+
+    def _pause(self, target: Target, names: Sequence[str]) -> None:
+        for name in names:
+            self._hit.append(name)
+            target.pause(name)
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Stop the processes of the selected nodes."""
+        nodes = select(self._selector, target, random)
+        self._pause(target, nodes)
+        return self._effect(nodes, "paused ")
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt that is confirmed if all threads are stopped (state T in /proc)."""
+        return _of_all(self._hit, "paused", [node for node in self._hit if not target.stopped(node)], "stood still")
+
+    def stop(self, target: Target) -> None:
+        """Let the processes continue."""
+        while self._hit:
+            target.resume(self._hit[-1])
+            self._hit.pop()
+
+
+class PauseClients(Pause):
+    """Stops client hosts with SIGSTOP until the fault ends. The selector is ``one``, ``all`` or a host's name."""
+
+    def available(self, target: Target) -> str | None:
+        """See ``Fault``. Raises InputError if there is no client host with the given name."""
+        names = [host.name for host in target.topology.clients]
+        if not names:
+            return "there are no client hosts"
+        if self._selector not in ("one", "all", *names):
+            raise InputError(
+                f"--fault {self.name}: there is no client host {self._selector} (available: {', '.join(names)})"
+            )
+        return None
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Stop the selected client hosts."""
+        names = [host.name for host in target.topology.clients]
+        if self._selector != "all":
+            names = [random.choice(names) if self._selector == "one" else self._selector]
+        self._pause(target, names)
+        return Effect(f"paused the clients on {', '.join(names)}", tuple(names))
+
+
+_PREFIX = "raftmon-"
+_PERIOD_US = 100_000
+_LEAVE_S = 2.0
+_OLD_S = 3600.0
+
+
+@dataclass(frozen=True, slots=True)
+class CpuParent:
+    """The folder in which groups can be created, the version of control groups, and this process's current group."""
+
+    folder: Path
+    version: int
+    own: Path
+
+
+def cpu_parent(
+    own_groups: str | None = None, mounts: str | None = None, writable: bool | None = None
+) -> CpuParent | None:
+    """Return where this process may create a group with a CPU quota, or None.
+
+    Tests pass the contents of ``/proc/self/cgroup`` and ``/proc/self/mounts``, and whether folders are writable.
+    """
+    groups = Path("/proc/self/cgroup").read_text() if own_groups is None else own_groups
+    lines = (Path("/proc/self/mounts").read_text() if mounts is None else mounts).splitlines()
+
+    def may(folder: Path) -> bool:
+        return (
+            os.access(folder, os.W_OK) and os.access(folder / "cgroup.procs", os.W_OK) if writable is None else writable
+        )
+
+    for line in groups.splitlines():
+        _, controllers, path = line.split(":", 2)
+        version = 1 if controllers else 2
+        if version == 1 and "cpu" not in controllers.split(","):
+            continue
+        for mount in lines:
+            _, where, kind, options, *_ = mount.split()
+            if version == 1 and kind == "cgroup" and "cpu" in options.split(","):
+                own = Path(where) / path.lstrip("/")
+                if may(own):
+                    return CpuParent(own, 1, own)
+            if version == 2 and kind == "cgroup2":
+                own = Path(where) / path.lstrip("/")
+                for above in (own, *own.parents):
+                    if not above.is_relative_to(where):
+                        break
+                    if "cpu" in _text(above / "cgroup.subtree_control").split() and may(above):
+                        return CpuParent(above, 2, own)
+    return None
+
+
+def _text(path: Path) -> str:
+    try:
+        return path.read_text()
+    except OSError:
+        return ""
+
+
+class CpuGroup:
+    """A new control group under ``parent``. Raises OSError if the kernel refuses it."""
+
+    def __init__(self, parent: CpuParent, name: str) -> None:
+        self._parent = parent
+        _remove_old(parent.folder)
+        self.folder = parent.folder / f"{_PREFIX}{secrets.token_hex(8)}-{name}"  # two sandboxes have the same pids
+        self.folder.mkdir()
+
+    def limit(self, share: float, processors: int) -> None:
+        """Limit all processes of the group together to ``share`` of the time of ``processors`` CPUs."""
+        quota_us = max(1000, int(share * processors * _PERIOD_US))
+        if self._parent.version == 2:
+            (self.folder / "cpu.max").write_text(f"{quota_us} {_PERIOD_US}")
+        else:
+            (self.folder / "cpu.cfs_period_us").write_text(str(_PERIOD_US))
+            (self.folder / "cpu.cfs_quota_us").write_text(str(quota_us))
+
+    def take(self, pids: Iterable[int]) -> None:
+        """Move processes into the group. Processes that have ended are skipped."""
+        here = set(self.pids())
+        for pid in set(pids) - here:
+            with contextlib.suppress(ProcessLookupError):
+                (self.folder / "cgroup.procs").write_text(str(pid))
+
+    def pids(self) -> list[int]:
+        """Return the processes in the group."""
+        return [int(line) for line in _text(self.folder / "cgroup.procs").split()]
+
+    def throttled(self) -> tuple[int, float]:
+        """Return (periods in which the quota was used up, seconds for which processes had to wait)."""
+        counters = dict(line.split() for line in _text(self.folder / "cpu.stat").splitlines())
+        waited_s = int(counters.get("throttled_usec", 0)) / 1e6 + int(counters.get("throttled_time", 0)) / 1e9
+        return int(counters.get("nr_throttled", 0)), waited_s
+
+    def close(self) -> None:
+        """Move the group's processes to the driver's group, and remove the group. Raises OSError if that fails."""
+        deadline = time.monotonic() + _LEAVE_S
+        while True:
+            for pid in self.pids():
+                with contextlib.suppress(ProcessLookupError):
+                    (self._parent.own / "cgroup.procs").write_text(str(pid))
+            try:
+                self.folder.rmdir()
+                return
+            except FileNotFoundError:
+                return
+            except OSError:
+                if time.monotonic() > deadline:
+                    raise
+                time.sleep(0.01)
+
+
+def _remove_old(folder: Path) -> None:
+    """Remove the empty groups of killed drivers. A young one may be another run's that has yet to fill it."""
+    for old in folder.glob(f"{_PREFIX}*"):
+        with contextlib.suppress(OSError):
+            if time.time() - old.stat().st_mtime > _OLD_S:
+                old.rmdir()
+
+
+PERIOD_S = 0.1
+WAYS = ("auto", "cgroup", "signals")
+_KEEP_S = 0.05
+
+
+class DutyCycle(OnNodes):
+    """Stops and continues nodes in turn. ``off_s`` and ``on_s`` draw the length of each period, in seconds."""
+
+    def __init__(
+        self, name: str, node: str, off_s: Callable[[Random], float], on_s: Callable[[Random], float], words: str
+    ) -> None:
+        super().__init__(name, node)
+        self._off_s, self._on_s = off_s, on_s
+        self._words = words
+        self._nodes: tuple[str, ...] = ()
+        self._pauses = 0
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Start the thread that stops and continues the nodes."""
+        self._nodes = select(self._selector, target, random)
+        self._work.begin(partial(self._stop_and_go, target, random))
+        return self._effect(self._nodes, "", f": {self._words}")
+
+    def _stop_and_go(self, target: Target, random: Random) -> None:
+        while not self._work.over.is_set():
+            try:
+                for node in self._nodes:
+                    target.pause(node)
+                self._pauses += 1
+                self._work.over.wait(self._off_s(random))
+            finally:
+                for node in self._nodes:
+                    target.resume(node)
+            self._work.over.wait(self._on_s(random))
+
+    def receipt(self, _target: Target) -> Receipt:
+        """Return a receipt that is confirmed if there was at least one pause."""
+        if self._pauses:
+            return Receipt("confirmed", f"{', '.join(self._nodes)} stopped {self._pauses} times")
+        return Receipt("inconclusive", "it was over before the first pause")
+
+
+class Throttle(OnNodes):
+    """Limits the selected nodes to ``share`` of the CPU time. ``by`` is one of ``WAYS``."""
+
+    def __init__(self, name: str, node: str, share: float, by: str) -> None:
+        if by not in WAYS:
+            raise InputError(f"--fault {name}: by={by} is unknown (available: {', '.join(WAYS)})")
+        super().__init__(name, node)
+        self._share, self._way = share, by
+        self._duty: DutyCycle | None = None
+        self._groups: dict[str, CpuGroup] = {}
+
+    def available(self, target: Target) -> str | None:
+        """See ``Fault``. With ``by=cgroup``, it must be possible to create a control group."""
+        if target.topology.nodes and self._way == "cgroup" and cpu_parent() is None:
+            return (
+                "no control group with a processor quota can be made here (it takes root, or Delegate=cpu of systemd)"
+            )
+        return super().available(target)
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Limit the nodes by a control group, or by signals if that is requested or no control group can be created."""
+        parent = cpu_parent() if self._way != "signals" else None
+        if parent is None:
+            return self._by_signals(target, random)
+        nodes = select(self._selector, target, random)
+        processors = len(os.sched_getaffinity(0))
+        try:
+            for node in nodes:
+                self._groups[node] = CpuGroup(parent, f"{node}-{random.getrandbits(32):08x}")
+                self._groups[node].limit(self._share, processors)
+            self._take(target)
+        except OSError:
+            self._leave()
+            if self._way == "cgroup":
+                raise
+            return self._by_signals(target, random)
+        self._work.repeat(_KEEP_S, partial(self._take, target))  # a restarted node keeps its share
+        return self._effect(nodes, "", f": {self._share:.0%} of the processor (control group)")
+
+    def _by_signals(self, target: Target, random: Random) -> Effect:
+        off_s, on_s = PERIOD_S * (1 - self._share), PERIOD_S * self._share
+        words = f"{self._share:.0%} of the processor (SIGSTOP and SIGCONT)"
+        self._duty = DutyCycle(self.name, self._selector, lambda _random: off_s, lambda _random: on_s, words)
+        return self._duty.start(target, random)
+
+    def _take(self, target: Target) -> None:
+        """Add the nodes' processes to the control groups, unless they are there already."""
+        for node, group in self._groups.items():
+            group.take(target.processes(node))
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt with the time that the kernel made the nodes wait, or with the number of pauses."""
+        if self._duty is not None:
+            return self._duty.receipt(target)
+        throttled = {node: group.throttled() for node, group in self._groups.items()}
+        if not sum(count for count, _ in throttled.values()):
+            return Receipt("inconclusive", "the nodes never used their share up")
+        words = ", ".join(
+            f"{node} waited {wait_s:.2f} s in {count} periods" for node, (count, wait_s) in throttled.items()
+        )
+        return Receipt("confirmed", f"{words} of 0.1 s, by the kernel's count")
+
+    def stop(self, target: Target) -> None:
+        """Remove the limit. Raises the thread's exception, if there was one."""
+        if self._duty is not None:
+            self._duty.stop(target)
+        try:
+            super().stop(target)
+        finally:
+            self._leave()
+
+    def _leave(self) -> None:
+        while self._groups:
+            node = next(iter(self._groups))
+            self._groups[node].close()
+            del self._groups[node]

@@ -1,0 +1,75 @@
+"""Registry of faults: the built-in ones (``makers``), entry points of ``raftmon.faults``, and ``.py`` files."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Mapping
+from typing import Any
+
+from raftmon.adapters.hooks import UNCLEAR
+from raftmon.driver.run.faults.base import Fault, FaultKind, FaultOption
+from raftmon.driver.run.faults.builtin import FAULTS, node_kinds
+from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.registry import first_line, kinds_of
+
+__all__ = ["catalogue", "fault_kind", "fault_kinds", "make_fault", "random_faults"]
+
+
+def _of_class(name: str, thing: Any) -> FaultKind:
+    """Return the row of a user's fault. The parameters of its class become options, except the name."""
+    parameters = list(inspect.signature(thing).parameters.values())[1:]
+    for one in parameters:
+        if one.default is one.empty:
+            raise InputError(f"the fault {name}: its parameter {one.name} has no default; options need one")
+    options = {one.name: FaultOption(str(one.default), "") for one in parameters}
+    return FaultKind(thing, first_line(thing), options, hard=UNCLEAR)
+
+
+_OTHER_WORDS: Mapping[str, str] = {
+    **dict.fromkeys(("partition", "netsplit", "split"), "halves, full-partition or partial-partition"),
+    **dict.fromkeys(("partition-halves", "partition-random-halves"), "halves"),
+    **dict.fromkeys(("partition-node", "partition-random-node"), "full-partition-one"),
+    **dict.fromkeys(("ring", "partition-ring", "partition-majorities-ring"), "majority-ring"),
+    **dict.fromkeys(("isolate", "isolate-leader"), "full-partition"),
+    **dict.fromkeys(("kill", "crash", "kill-node", "crash-leader"), "kill-leader, kill-one or kill-n1"),
+    **dict.fromkeys(("pause", "stop", "pause-node", "sigstop"), "pause-leader, pause-one or pause-n1"),
+    **dict.fromkeys(("restart", "restart-node"), "restart-leader, restart-one or restart-n1"),
+    **dict.fromkeys(("clock", "clock-skew", "skew", "bump"), "clock-shift or clock-jump"),
+    **dict.fromkeys(("delay", "latency", "slow"), "slow-links or slow-node"),
+    **dict.fromkeys(("loss", "packet-loss", "flaky"), "lossy-links"),
+    **dict.fromkeys(("bandwidth", "rate"), "rate-limit"),
+    **dict.fromkeys(("disk-full", "enospc"), "full-disk"),
+    **dict.fromkeys(("member", "membership"), "member-add, member-remove or member-replace"),
+}
+"""Names that other tools and users have for faults, and raftmon's names for them."""
+
+_VERBS = ("available", "start", "stop")
+_KINDS = kinds_of(FaultKind, "raftmon.faults", "docs/faults.md", _VERBS, _of_class)
+
+
+def catalogue(nodes: tuple[str, ...] = ()) -> dict[str, FaultKind]:
+    """Return every built-in fault for a cluster with these nodes, by name."""
+    return {**node_kinds(nodes), **FAULTS}
+
+
+def fault_kinds(nodes: tuple[str, ...] = ()) -> dict[str, FaultKind]:
+    """Return every fault by name, including those of installed packages."""
+    return _KINDS.rows(catalogue(nodes))
+
+
+def fault_kind(name: str, nodes: tuple[str, ...] = ()) -> FaultKind:
+    """Return the row of a fault, by name or ``.py`` path. Raises InputError with the available names."""
+    meant = _OTHER_WORDS.get(name.lower().replace("_", "-"))
+    if meant is not None and name not in _KINDS.names(catalogue(nodes)):
+        raise InputError(f"unknown fault {name!r}: here it is {meant} (`raftmon list faults` has all of them)")
+    return _KINDS.find(name, catalogue(nodes), ", none, random, or FILE.py")
+
+
+def random_faults() -> tuple[str, ...]:
+    """Return the names from which ``--fault random`` draws."""
+    return tuple(name for name, kind in catalogue().items() if kind.random)
+
+
+def make_fault(name: str, options: Mapping[str, str], nodes: tuple[str, ...]) -> Fault:
+    """Return a new fault with this name. Raises InputError if the name or an option is unknown."""
+    return fault_kind(name, nodes).made(name, options, nodes)

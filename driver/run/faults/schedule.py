@@ -1,0 +1,264 @@
+"""Converts ``--fault`` text (or a TOML file) to a list of planned faults: a pure function of configuration and seed.
+
+none
+kill-leader                             at its own time, spread evenly over the run
+partial-partition@10s..20s              from second 10 to second 20 of the workload
+partial-partition@10s..                 from second 10 on
+kill-leader@75%..85%                    as fractions of the workload's duration
+slow-links(delay=100ms)@5s..10s         with options; the name of the first one may be omitted
+compact@every 500ms                     repeatedly for the whole run (faults with the option ``every``)
+compact,move-leader@every 500ms         both: it applies to preceding faults that have no time and can be repeated
+kill-leader@when(MsgSnap -> n3)..3s     for 3 s after this message (message_rules/triggers.py lists triggers)
+schedule.toml                           [[fault]] name = "kill-leader", start = "5s", stop = "9s"
+                                        [[fault]] name = "kill-leader", when = "term > 5", for = "3s"
+random                                  drawn by the seed; --mtbf is the mean time between them
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from random import Random
+from typing import Any
+
+from raftmon.driver.quantities import duration_s, parts_of, plain_number, toml_table
+from raftmon.driver.run.faults.base import FaultKind
+from raftmon.monitor.message_rules.triggers import parse_trigger
+from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.registry import whole_path
+
+_ENTRY = re.compile(
+    r"(?P<name>[A-Za-z][\w-]*|[^()@,]+\.py(?::\w+)?)(?:\((?P<options>[^()]*)\))?"
+    r"(?:@when\((?P<when>.*)\)\.\.(?P<for>[^()]+)|@every\s+(?P<every>[^@,]+)|@(?!when\()(?!every\b)(?P<start>[^.@,]+(?:\.\d+)?[^.@,]*)\.\.(?P<stop>.*))?"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedFault:
+    """A planned fault, with times in seconds since the start of the workload.
+
+    With ``when``, the fault starts when that trigger fires. Then ``start_s`` is 0, when the wait begins, and ``stop_s``
+    is the fault's duration. ``asked_stop_s`` is the requested end if the workload ends before it, and otherwise None.
+    """
+
+    name: str
+    start_s: float
+    stop_s: float
+    options: Mapping[str, str] = field(default_factory=dict)
+    when: str | None = None
+    asked_stop_s: float | None = field(default=None, compare=False)
+
+    @property
+    def cut_short(self) -> str:
+        """Return a message if the workload ends before the fault should. Empty otherwise."""
+        if self.asked_stop_s is None:
+            return ""
+        ends = f"it was to last until {self.asked_stop_s:g} s, and clients work for {self.stop_s:g} s"
+        return f"{self.name} will be cut short: {ends} (--duration)"
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the fault for config.json. ``when`` is included only if there is a trigger."""
+        found = asdict(self)
+        del found["asked_stop_s"]
+        if self.when is None:
+            del found["when"]
+        return found
+
+
+def with_whole_paths(text: str, folder: Path | None = None) -> str:
+    """Return the text of ``--fault`` with absolute paths of the files in it, so that it works in any folder."""
+    if text.endswith(".toml"):
+        return os.path.abspath(text)
+    if ".py" not in text:
+        return text
+    names = [match["name"] if (match := _ENTRY.fullmatch(word)) else "" for word in parts_of(text)]
+    return ",".join(
+        whole_path(name, folder) + word[len(name) :] for name, word in zip(names, parts_of(text), strict=True)
+    )
+
+
+def _every_shared(words: Sequence[str], kind_of: Callable[[str], FaultKind]) -> list[str]:
+    """Apply ``@every`` to the faults before it: ``a,b,c@every 500ms`` repeats all three.
+
+    It applies to those directly before it that have no time and can be repeated.
+    """
+    shared: list[str] = []
+    every: str | None = None
+    for word in reversed(words):
+        match = _ENTRY.fullmatch(word)
+        if match and match["every"] is not None:
+            every = match["every"].strip()
+        elif every and match and match["start"] is match["when"] is None and "every" in kind_of(match["name"]).options:
+            if "every" not in _options(match["options"], word, kind_of(match["name"])):
+                word = f"{word}@every {every}"
+        else:
+            every = None
+        shared.append(word)
+    return shared[::-1]
+
+
+def _moment(text: str, run_s: float, what: str) -> float:
+    text = text.strip()
+    if text.endswith("%"):
+        try:
+            return float(text[:-1]) / 100 * run_s
+        except ValueError:
+            raise InputError(f"--fault {what}: {text!r} is not a time: write 10s or 50%") from None
+    return duration_s(text, f"--fault {what}")
+
+
+def _options(text: str | None, what: str, kind: FaultKind) -> dict[str, str]:
+    options: dict[str, str] = {}
+    for part in filter(None, (text or "").split(",")):
+        name, equals, value = part.partition("=")
+        if not equals:
+            if part.strip() in kind.options:
+                raise InputError(f"--fault {what}: the option {part.strip()!r} has no value: write (name=value)")
+            if options or not kind.options:
+                why = "write (name=value)" if kind.options else "this fault has no options"
+                raise InputError(f"--fault {what}: {part.strip()!r} is no option with a value: {why}")
+            name, value = next(iter(kind.options)), part
+        options[name.strip()] = value.strip()
+    return options
+
+
+def check_triggers(faults: Sequence[PlannedFault], hosts: Sequence[str]) -> None:
+    """Raise InputError for the first fault whose trigger cannot be read or names none of ``hosts``."""
+    for fault in faults:
+        if fault.when is not None:
+            try:
+                parse_trigger(fault.when, hosts)
+            except InputError as error:
+                raise InputError(f"--fault {fault.name}: {error}") from error
+
+
+def _spread(index: int, count: int, run_s: float, kind: FaultKind) -> tuple[float, float]:
+    """Return the start and stop of a fault without times.
+
+    A single fault gets the middle third of the run. Several get equal shares of the time from 25% to 90%.
+    """
+    if kind.window is not None:
+        return kind.window[0] * run_s, kind.window[1] * run_s
+    if count == 1:
+        return run_s / 3, 2 * run_s / 3
+    share = 0.65 * run_s / count
+    start = 0.25 * run_s + index * share
+    return start, start + 0.7 * share
+
+
+def _planned(
+    name: str, options: dict[str, str], times: Mapping[str, Any], usual: tuple[float, float], run_s: float, what: str
+) -> PlannedFault:
+    """Return a fault with its ``start`` and ``stop``, or ``when`` and ``for``. ``usual`` are start and stop in s."""
+    if times.get("when"):
+        when = str(times["when"]).strip().removeprefix("when ").strip()
+        return PlannedFault(name, 0.0, min(_moment(str(times["for"]), run_s, what), run_s), options, when)
+    start_s = _moment(str(times["start"]), run_s, what) if times.get("start") else usual[0]
+    stop_s = _moment(str(times["stop"]), run_s, what) if times.get("stop") else max(usual[1], start_s)
+    if not 0 <= start_s <= stop_s:
+        raise InputError(f"--fault {name}: it would stop at {stop_s:g} s, before its start")
+    if start_s >= run_s:
+        raise InputError(f"--fault {name}: it would start at {start_s:g} s, after the workload's {run_s:g} s")
+    return PlannedFault(name, start_s, min(stop_s, run_s), options, asked_stop_s=stop_s if stop_s > run_s else None)
+
+
+def _from_toml(path: Path, kind_of: Callable[[str], FaultKind], run_s: float) -> list[PlannedFault]:
+    entries = toml_table(path, "--fault", "schedule").get("fault")
+    if not isinstance(entries, list):
+        raise InputError(f"--fault {path}: it has no [[fault]] entries")
+    planned = []
+    for number, entry in enumerate(entries, 1):
+        what = f"{path}, [[fault]] {number}"
+        if "name" not in entry:
+            raise InputError(f"--fault {what}: it has no name")
+        for word, other in (("when", "for"), ("for", "when")):
+            if word in entry and other not in entry:
+                raise InputError(f'--fault {what}: {word} needs {other}: write when = "term > 5" and for = "3s"')
+        if "when" in entry and ("start" in entry or "stop" in entry):
+            raise InputError(f"--fault {what}: it has a trigger and a time: leave out when and for, or start and stop")
+        usual = _spread(number - 1, len(entries), run_s, kind_of(str(entry["name"])))
+        options = {k: str(v) for k, v in entry.items() if k not in ("name", "start", "stop", "when", "for")}
+        planned.append(_planned(entry["name"], options, entry, usual, run_s, what))
+    return planned
+
+
+def _random_plan(known: Sequence[str], run_s: float, mtbf_s: float, random: Random) -> list[PlannedFault]:
+    """Return random faults, one after another.
+
+    The gaps are exponential with mean ``mtbf_s`` (Poisson arrivals). Each fault lasts between 1 s and ``mtbf_s``.
+    """
+    planned = []
+    now = min(random.expovariate(1 / mtbf_s), run_s / 3)  # so that a short run has a fault, too
+    while now < 0.9 * run_s:
+        last = min(now + random.uniform(1.0, max(1.0, mtbf_s)), 0.95 * run_s)
+        planned.append(PlannedFault(random.choice(list(known)), round(now, 3), round(last, 3)))
+        now = last + random.expovariate(1 / mtbf_s)
+    return planned
+
+
+def fault_and_options(text: str, kind_of: Callable[[str], FaultKind]) -> tuple[str, dict[str, str]]:
+    """Parse ``NAME`` or ``NAME(option=value)``, and return the name and the options. Raises InputError."""
+    match = _ENTRY.fullmatch(text.strip())
+    if not match or any(match[part] is not None for part in ("when", "every", "start")):
+        raise InputError(f"the fault {text!r} is not understood: write NAME or NAME(option=value), without a time")
+    return match["name"], _options(match["options"], text, kind_of(match["name"]))
+
+
+def plan_faults(
+    text: str,
+    kind_of: Callable[[str], FaultKind],
+    run_s: float,
+    *,
+    seed: str = "0",
+    mtbf_s: float = 5.0,
+    random_from: Sequence[str] = (),
+) -> list[PlannedFault]:
+    """Parse the text of ``--fault``, and return the faults in the order of their start. Raises InputError.
+
+    ``kind_of`` returns the row for a name, or raises InputError. ``random`` draws from the names ``random_from``.
+    Whether the hosts in triggers exist is not checked here: see ``check_triggers``.
+    """
+    text = text.strip()
+    if text in ("", "none"):
+        return []
+    if text.endswith(".toml"):
+        planned = _from_toml(Path(text), kind_of, run_s)
+        check_triggers(planned, ())
+        return sorted(planned, key=lambda fault: fault.start_s)
+    if text == "random":
+        return _random_plan(random_from, run_s, mtbf_s, Random(f"{seed}/faults"))
+    words = _every_shared([word for word in parts_of(text) if word], kind_of)
+    planned = []
+    for index, word in enumerate(words):
+        match = _ENTRY.fullmatch(word)
+        if not match:
+            raise InputError(
+                f"--fault: {word!r} is not understood: write NAME, NAME@10s..20s, NAME@when(TRIGGER)..3s or "
+                "NAME(option=value)"
+            )
+        kind = kind_of(match["name"])
+        options, usual = _options(match["options"], word, kind), _spread(index, len(words), run_s, kind)
+        if match["every"] is not None:
+            if "every" not in kind.options:
+                raise InputError(f"--fault {word}: {match['name']} is not done again and again: give it @START..STOP")
+            options["every"], usual = match["every"].strip(), (0.0, run_s)
+        elif match["start"] is not None:
+            usual = 0.0, run_s
+        planned.append(_planned(match["name"], options, match.groupdict(), usual, run_s, word))
+    check_triggers(planned, ())
+    return sorted(planned, key=lambda fault: fault.start_s)
+
+
+def fault_text(fault: PlannedFault) -> str:
+    """Return a planned fault as the text of ``--fault``, which ``plan_faults`` can parse. Times are rounded to ms."""
+    options = ",".join(f"{name}={value}" for name, value in fault.options.items())
+    start = f"{plain_number(fault.start_s, 3)}s" if fault.when is None else f"when({fault.when})"
+    return f"{fault.name}{f'({options})' if options else ''}@{start}..{plain_number(fault.stop_s, 3)}s"
+
+
+def schedule_text(faults: Sequence[PlannedFault]) -> str:
+    """Return the faults as the text of ``--fault``, separated by commas, or ``none``."""
+    return ",".join(map(fault_text, faults)) or "none"

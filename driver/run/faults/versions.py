@@ -1,0 +1,269 @@
+"""Upgrades and downgrades while the cluster runs, and faults that call the system's own API.
+
+Upgrades are permanent, so there is no heal. If a node refuses to start on the data, the run reports that it exited by
+itself. A downgrade is an upgrade to an older server. Some systems require that the cluster enables it first:
+``downgrade`` only does that, and cancels it when the fault ends. ``rolling-downgrade`` also replaces the servers.
+
+An operation of the API (compact, defragment, move the leader, save a snapshot) runs once, or every ``every`` seconds.
+There is nothing to heal. One that the system refuses is counted and reported, and does not fail the run.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Callable
+from functools import partial
+from random import Random
+from typing import Any
+
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.capabilities import Authentication, Compact, Defragment, Downgrade, MoveLeader, Snapshot
+from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, need_leader, select
+from raftmon.setup.binaries.servers import resolve
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.util.waiting import until
+
+Operation = Callable[[Any, Target, str, Random], str]
+
+
+def _on_nodes(call: str) -> Operation:
+    """Return the operation that calls this method of the adapter for each selected node."""
+
+    def operate(system: Any, target: Target, selector: str, random: Random) -> str:
+        hosts = map(target.topology.host, select(selector, target, random))
+        return "; ".join(str(getattr(system, call)(host, CALL_S)) for host in hosts)
+
+    return operate
+
+
+def _move_leader(system: Any, target: Target, _selector: str, random: Random) -> str:
+    leader = need_leader(target)
+    others = [node for node in target.topology.node_names() if node != leader and node in target.alive()]
+    if not others:
+        raise Unavailable("there is no other node that lives")
+    to = random.choice(others)
+    return str(system.move_leader(target.topology.host(leader), target.topology.host(to), CALL_S))
+
+
+OPERATIONS: dict[str, tuple[type, Operation]] = {
+    "compact": (Compact, _on_nodes("compact")),
+    "defragment": (Defragment, _on_nodes("defragment")),
+    "enable-authentication": (Authentication, _on_nodes("enable_authentication")),
+    "move-leader": (MoveLeader, _move_leader),
+    "snapshot": (Snapshot, _on_nodes("snapshot")),
+}
+"""For each operation, the capability that it needs, and the function that runs it and returns a description."""
+
+
+class ApiFault(OnNodes):
+    """Runs one API operation, once or every ``every_s`` seconds. ``node`` selects the node that receives it."""
+
+    def __init__(self, name: str, operation: str, node: str, every_s: float | None) -> None:
+        super().__init__(name, node)
+        kind, self._operation = OPERATIONS[operation]
+        self.needs = (kind,)
+        self._every_s = every_s
+        self._done: list[str] = []
+        self._refused: list[str] = []
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Run the operation once. If it is to be repeated, a thread does that."""
+        self._once(target, random)
+        if self._every_s is not None:
+            self._work.repeat(self._every_s, partial(self._once, target, random))
+            return Effect(f"{self.name} every {self._every_s:g} s; first: {self._last()}")
+        return Effect(f"{self.name}: {self._last()}")
+
+    def _last(self) -> str:
+        return self._done[-1] if self._done else f"refused: {self._refused[-1]}"
+
+    def _once(self, target: Target, random: Random) -> None:
+        try:
+            self._done.append(self._operation(target.capability(self.needs[0]), target, self._selector, random))
+        except (RaftmonError, Unavailable, Definite, Indefinite) as error:
+            self._refused.append(str(error))
+
+    def receipt(self, _target: Target) -> Receipt:
+        """Return a receipt that is confirmed if the system reported success."""
+        refused = f"; {len(self._refused)} refused, the last: {self._refused[-1]}" if self._refused else ""
+        if self._done:
+            return Receipt("confirmed", f"done {len(self._done)} times, the last: {self._done[-1]}{refused}")
+        return Receipt("mismatch" if self._refused else "inconclusive", f"never done{refused}")
+
+
+SERVES_S = 30.0
+"""How long a node may take to serve again."""
+RECEIPT_S = 15.0
+"""How long the receipt waits until a node serves. A JVM on a busy machine takes seconds to start."""
+CALL_S = 10.0
+READY_S = 40.0
+"""How long the nodes may take to rewrite their data. etcd checks every few seconds whether it has to."""
+
+
+class Upgrade(OnNodes):
+    """Upgrades one node immediately and permanently."""
+
+    def __init__(self, name: str, node: str, to: str) -> None:
+        super().__init__(name, node)
+        self._to = to
+        self._before: dict[str, str | None] = {}
+        """The program of each upgraded node before its upgrade."""
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Upgrade the node."""
+        (node,) = select(self._selector, target, random)
+        self._upgrade(target, node)
+        return self._effect((node,), "upgraded ", f" to {self._to}")
+
+    def _upgrade(self, target: Target, node: str) -> None:
+        before = target.program(node)
+        target.upgrade(node, self._to)
+        self._before[node] = before
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt that is confirmed if the node runs a different program than before, and serves."""
+        if not self._before:
+            return Receipt("inconclusive", "no node was upgraded")
+        for node, before in self._before.items():
+            now = target.program(node)
+            if now is None:
+                return Receipt("mismatch", f"{node} does not run since its upgrade")
+            if now == before:
+                return Receipt("mismatch", f"{node} runs the same program as before: {now}")
+            if not target.serves(node, RECEIPT_S):
+                return Receipt("mismatch", f"{node} runs {self._to} and does not serve")
+        verb = "serves" if len(self._before) == 1 else "serve"
+        return Receipt("confirmed", f"{', '.join(self._before)} {verb} with {self._to}")
+
+
+class RollingUpgrade(Upgrade):
+    """Upgrades all nodes, one after the other. The node that is the leader at the start comes last."""
+
+    def __init__(self, name: str, to: str) -> None:
+        super().__init__(name, "all", to)
+        self._left: list[str] = []
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Start the thread that upgrades the nodes."""
+        leader = target.leader()
+        self._left = sorted(target.topology.node_names(), key=lambda node: node == leader)
+        order = tuple(self._left)
+        self._work.begin(partial(self._go_on, target))
+        return Effect(f"upgrades {', then '.join(order)} to {self._to}", order)
+
+    def prepare(self, target: Target) -> None:
+        """Prepare the cluster before the first upgrade, on the fault's own thread. Raises RaftmonError."""
+
+    def _go_on(self, target: Target) -> None:
+        self.prepare(target)
+        while self._left:
+            node = self._left[0]
+            self._upgrade(target, node)
+            self._left.pop(0)
+            until(partial(target.serves, node, 1.0), SERVES_S, 0.1)
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt that is confirmed if every node runs the other program, and serves."""
+        self._work.wait(self._longest_s())
+        if self._left:
+            return Receipt("mismatch", f"{', '.join(self._left)} not upgraded")
+        return super().receipt(target)
+
+    def _longest_s(self) -> float:
+        return len(self._left) * (SERVES_S + 10.0)
+
+    def stop(self, target: Target) -> None:
+        """Wait until every node is upgraded. Raises the thread's exception, if there was one."""
+        self._work.end(self._longest_s())
+
+
+def _any_node(target: Target) -> str | None:
+    return target.leader() or next(iter(target.alive()), None)
+
+
+def _enable(target: Target, version: str) -> str:
+    """Enable the downgrade through the leader, or through any running node if there is no leader.
+
+    Return the system's description. Raises Unavailable if no node runs, or with the system's reason if it refuses.
+    """
+    if (through := _any_node(target)) is None:
+        raise Unavailable("no node lives that could be asked")
+    system = target.capability(Downgrade)
+    try:
+        return str(system.enable_downgrade(target.topology.host(through), version, CALL_S))
+    except (Definite, Indefinite) as error:
+        raise Unavailable(f"a downgrade to {version} was refused: {error}") from error
+
+
+def _versions(target: Target) -> dict[str, str | None]:
+    system = target.capability(Downgrade)
+    return {node: system.data_version(target.topology.host(node), 1.0) for node in target.alive()}
+
+
+def _line_of(spec: str) -> str:
+    """Return the line, such as ``3.6``, of ``etcd@3.6.17`` or of the version that a binary reports."""
+    found = re.search(r"(\d+\.\d+)", spec.partition("@")[2]) or re.search(r"(\d+\.\d+)", resolve(spec).version)
+    if found is None:
+        raise InputError(f"{spec} does not say which version it is: name it as etcd@3.6.17")
+    return found[1]
+
+
+class EnableDowngrade(OnNodes):
+    """Enables a downgrade, and cancels it when the fault ends."""
+
+    needs = (Downgrade,)
+
+    def __init__(self, name: str, to: str) -> None:
+        if not re.fullmatch(r"\d+\.\d+", to):
+            raise InputError(f"--fault {name}(to={to}): give the line of versions before, such as {name}(to=3.6)")
+        super().__init__(name, "all")
+        self._to = to
+        self._enabled = False
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Enable the downgrade."""
+        sentence = _enable(target, self._to)
+        self._enabled = True
+        return Effect(f"downgrade enabled: {sentence}", tuple(target.topology.node_names()))
+
+    def receipt(self, target: Target) -> Receipt:
+        """Return a receipt that is confirmed if the data of every node are ready for the older version."""
+        if not self._enabled:
+            return Receipt("inconclusive", "no downgrade was enabled")
+        found = _versions(target)
+        versions = ", ".join(f"{node} {version or 'unknown'}" for node, version in found.items())
+        return Receipt(
+            "confirmed" if set(found.values()) == {self._to} else "inconclusive",
+            f"the nodes' data are of version: {versions}",
+        )
+
+    def stop(self, target: Target) -> None:
+        """Cancel the downgrade, unless older servers have completed it."""
+        enabled, self._enabled = self._enabled, False
+        if enabled and (through := _any_node(target)) is not None:
+            with contextlib.suppress(Definite):  # no downgrade is in progress
+                target.capability(Downgrade).cancel_downgrade(target.topology.host(through), CALL_S)
+
+
+class RollingDowngrade(RollingUpgrade):
+    """Enables the downgrade, waits until the nodes' data are ready, and starts older servers, the leader last."""
+
+    needs = (Downgrade,)
+
+    def __init__(self, name: str, to: str) -> None:
+        super().__init__(name, to)
+        self._version = ""
+
+    def start(self, target: Target, random: Random) -> Effect:
+        """Enable the downgrade. A thread replaces the servers."""
+        self._version = _line_of(self._to)
+        asked = _enable(target, self._version)
+        effect = super().start(target, random)
+        return Effect(f"{asked}, then {effect.sentence.replace('upgrades', 'downgrades', 1)}", effect.nodes)
+
+    def prepare(self, target: Target) -> None:
+        """Wait until the data of all nodes are ready. Raises RaftmonError if that takes longer than ``READY_S``."""
+        if not until(lambda: set(_versions(target).values()) == {self._version}, READY_S, 0.2):
+            versions = ", ".join(f"{node} {version}" for node, version in _versions(target).items())
+            raise RaftmonError(f"the nodes' data are not of {self._version} after {READY_S:g} s: {versions}")

@@ -1,0 +1,279 @@
+"""Worker threads that start and heal the planned faults while clients work.
+
+There is one thread per fault. A fault that was started is always healed when its time is over or the run ends.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import TimeoutError as FutureTimeout
+from dataclasses import dataclass, fields
+from functools import partial
+from random import Random
+from typing import Any, cast
+
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.cluster.health import quorum_answers
+from raftmon.driver.run.cluster.leadership import LeaderSeen
+from raftmon.driver.run.faults.base import Effect, Fault, Receipt, Target, Unavailable, receipt_of, started
+from raftmon.driver.run.faults.registry import fault_kind, make_fault, random_faults
+from raftmon.driver.run.faults.schedule import PlannedFault, plan_faults
+from raftmon.setup.plugins.user_code import with_place
+
+HEALTH_LEAD_NS = 700_000_000
+"""How long before a fault the cluster's health is checked."""
+RECOVERY_LIMIT_S = 15.0
+"""How long after the heal a quorum may take to answer before the cluster counts as not recovered."""
+
+_QUORUM_S = 0.5
+
+TRIGGER_POLL_S = 0.005
+"""How often the monitor is asked whether a trigger has fired. On average, half of it is added to the reaction time."""
+
+
+@dataclass(slots=True)
+class FaultRecord:
+    """The result of one planned fault. Times are CLOCK_MONOTONIC, or None if that point was not reached.
+
+    ``start_ns`` is when its start began, and ``in_force_ns`` when the start was complete. In between, the fault may
+    have waited for a leader. ``leader_witness`` is the source that named the leader (``wire`` or ``status``), if the
+    fault needed it. ``triggered_ns`` is when the triggering packet reached the monitor, and ``reaction_ms`` is the time
+    from then until the fault was in force. ``hard`` is ``FaultKind.hard``.
+    """
+
+    planned: PlannedFault
+    start_ns: int | None = None
+    in_force_ns: int | None = None
+    stop_ns: int | None = None
+    effect: Effect | None = None
+    unavailable: str | None = None
+    error: str | None = None
+    health_before: bool | None = None
+    health_after: bool | None = None
+    recovered_ms: float | None = None
+    leader_witness: str | None = None
+    triggered_ns: int | None = None
+    trigger_message: str | None = None
+    reaction_ms: float | None = None
+    receipt: Receipt | None = None
+    hard: str = ""
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the record for results.json."""
+        planned, effect = self.planned, self.effect or Effect("")
+        own = {one.name: getattr(self, one.name) for one in fields(self) if one.name not in ("planned", "effect")}
+        return {
+            "name": planned.name,
+            "options": dict(planned.options),
+            "planned_s": [planned.start_s, planned.stop_s],
+            "when": planned.when,
+            "did": self.effect and effect.sentence,
+            "nodes": list(effect.nodes),
+            "links": sorted(map(str, effect.links)),
+            **own,
+            "receipt": self.receipt and self.receipt.to_json(),
+        }
+
+
+class _LeaderNoted:
+    """The cluster as seen by one fault. ``witness`` is the source that last named the leader, or None.
+
+    If a fault waits for a leader, it gives up when the run is ``over``, because its effect would not be observed.
+    """
+
+    def __init__(self, target: Target, find: Callable[[], LeaderSeen | None], over: threading.Event) -> None:
+        self._target, self._find, self._over = target, find, over
+        self._waited = False
+        self.witness: str | None = None
+
+    def leader(self) -> str | None:
+        seen = self.find_leader()
+        return seen.node if seen else None
+
+    def find_leader(self) -> LeaderSeen | None:
+        seen = self._find()
+        self.witness = seen.witness if seen else None
+        self._waited |= seen is None
+        if self._waited and self._over.is_set():
+            raise Unavailable("the run ended before anybody led the cluster")
+        return seen
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._target, name)
+
+
+class FaultWorkers:
+    """All worker threads of a run. They log to the cluster's log. ``on_change`` is called with each event."""
+
+    def __init__(
+        self, target: Target, planned: Sequence[PlannedFault], seed: str,
+        on_change: Callable[[str], None] = lambda _text: None,
+    ) -> None:  # fmt: skip
+        self.target, self.log, self.records = target, target.log, list[FaultRecord]()
+        self._planned, self._seed, self._on_change = planned, seed, on_change
+        self._names = target.topology.node_names()
+        self._threads: list[threading.Thread] = []
+        self._over, self._hurried = threading.Event(), threading.Event()
+
+    def make(self, planned: PlannedFault) -> Fault:
+        """Return a new fault."""
+        return make_fault(planned.name, planned.options, self._names)
+
+    def find_leader(self) -> LeaderSeen | None:
+        """Return the leader for a fault that starts."""
+        return self.target.find_leader()
+
+    def healthy(self) -> bool:
+        """Whether a quorum serves requests."""
+        return quorum_answers(self.target, _QUORUM_S)
+
+    @classmethod
+    def played(
+        cls, cluster: Cluster, faults: str, seconds: float, seed: str, *, hurry: bool = False
+    ) -> list[FaultRecord]:
+        """Run the faults of a ``--fault`` text for ``seconds``, and return their records.
+
+        ``hurry`` is as in ``end``. Raises InputError if the text is invalid.
+        """
+        kind_of = partial(fault_kind, nodes=cluster.topology.node_names())
+        planned = plan_faults(faults, kind_of, seconds, seed=seed, random_from=random_faults())
+        workers = cls(cluster, planned, seed)
+        workers.begin(time.monotonic_ns())
+        try:
+            time.sleep(seconds)  # the duration is what the caller requests
+        finally:
+            workers.end(hurry=hurry)
+        return workers.records
+
+    def begin(self, at_ns: int) -> None:
+        """Start the threads. ``at_ns`` is second 0 of the plan."""
+        self.target.begin_clock(at_ns)
+        for number, planned in enumerate(self._planned):
+            record = FaultRecord(planned, hard=fault_kind(planned.name, self._names).hard)
+            self.records.append(record)
+            thread = threading.Thread(
+                target=self._work, args=(number, record, at_ns), name=f"fault-{number}-{planned.name}", daemon=True
+            )
+            self._threads.append(thread)
+            thread.start()
+
+    def end(self, timeout_s: float = 60.0, *, hurry: bool = False) -> None:
+        """Heal all remaining faults, and wait for every thread. In a ``hurry``, do not wait for a recovery."""
+        if hurry:
+            self._hurried.set()
+        self._over.set()
+        deadline = time.monotonic() + timeout_s
+        for thread in self._threads:
+            thread.join(max(0.0, deadline - time.monotonic()))
+        for record, thread in zip(self.records, self._threads, strict=True):
+            if thread.is_alive():
+                record.error = f"it was not healed within {timeout_s:g} s"
+
+    def _wait_until(self, at_ns: int) -> bool:
+        """Wait until ``at_ns`` and return True, or return False if the run ends before."""
+        return not self._over.wait(max(0.0, (at_ns - time.monotonic_ns()) / 1e9))
+
+    def _work(self, number: int, record: FaultRecord, at_ns: int) -> None:
+        planned = record.planned
+        with self._reported(record):
+            fault = self.make(planned)
+            if reason := fault_kind(planned.name, self._names).unavailable(planned.name, fault, self.target):
+                raise Unavailable(reason)
+        if record.error or record.unavailable:
+            return
+        start_ns = at_ns + round(planned.start_s * 1e9)
+        # The health check takes time, so it is done before the fault starts, and does not delay it.
+        looked = self._wait_until(start_ns - HEALTH_LEAD_NS)
+        record.health_before = self._look(start_ns) if looked else None
+        if not self._wait_until(start_ns):
+            record.unavailable = "the run ended before its time came"
+            return
+        with self._reported(record):
+            if planned.when is not None:
+                self._await_trigger(planned.when, record)
+            self._start(fault, number, record)
+            # A fault that had to wait, for example for an election, still lasts as long as planned, if the run does.
+            self._wait_until(time.monotonic_ns() + round((planned.stop_s - planned.start_s) * 1e9))
+        self._heal(fault, record)
+
+    @contextlib.contextmanager
+    def _reported(self, record: FaultRecord) -> Iterator[None]:
+        """Record and report why a fault is unavailable or failed. That does not end the run."""
+        planned = record.planned
+        try:
+            yield
+        except Unavailable as why:
+            record.unavailable = str(why)
+            self._say("fault unavailable", planned, f"{planned.name} cannot be done: {why}")
+        except Exception as error:
+            record.error = with_place(error)
+            self._say("fault failed", planned, f"{planned.name} failed: {record.error}")
+
+    def _look(self, start_ns: int) -> bool | None:
+        """Whether the cluster is healthy, or None if the check takes longer than the fault can wait (64 busy nodes)."""
+        pool = ThreadPoolExecutor(1)
+        left_ns = max(start_ns - time.monotonic_ns(), HEALTH_LEAD_NS)
+        try:
+            return pool.submit(self.healthy).result(left_ns / 1e9)
+        except FutureTimeout:
+            return None
+        finally:
+            pool.shutdown(wait=False)
+
+    def _start(self, fault: Fault, number: int, record: FaultRecord) -> None:
+        planned = record.planned
+        random = Random(f"{self._seed}/fault/{number}/{planned.name}")
+        record.start_ns = time.monotonic_ns()
+        seen = _LeaderNoted(self.target, self.find_leader, self._over)
+        record.effect = started(fault, cast(Target, seen), random)
+        record.in_force_ns = time.monotonic_ns()
+        fields: dict[str, Any] = {"effect": record.effect.sentence}
+        record.leader_witness = seen.witness
+        if record.leader_witness is not None:
+            fields["leader_witness"] = record.leader_witness
+        if record.triggered_ns is not None:
+            record.reaction_ms = fields["reaction_ms"] = (time.monotonic_ns() - record.triggered_ns) / 1e6
+        self._say("fault started", planned, record.effect.sentence, **fields)
+
+    def _await_trigger(self, trigger: str, record: FaultRecord) -> None:
+        """Return when the trigger has fired. Raises Unavailable if the run or the wait ends before."""
+        name = self.target.arm(trigger)
+        self.log.info("fault waits", fault=record.planned.name, sentence=f"when {trigger}", trigger=name)
+        while (found := self.target.armed(name))["state"] == "waiting":
+            if self._over.wait(TRIGGER_POLL_S):
+                raise Unavailable(f"its moment never came: the run ended before: when {trigger}")
+        if found["state"] != "fired":
+            raise Unavailable(f"its moment never came in the time it was given: when {trigger}")
+        record.triggered_ns, record.trigger_message = found["fired_ns"], found["message"]
+        sentence = f"when {trigger}: {found['message']}"
+        self._say("fault triggered", record.planned, sentence, packet_ns=record.triggered_ns)
+
+    def _heal(self, fault: Fault, record: FaultRecord) -> None:
+        planned = record.planned
+        if record.effect is not None:
+            record.receipt = receipt_of(fault, self.target)
+        try:
+            fault.stop(self.target)
+        except Exception as error:
+            record.error = f"it could not be healed: {with_place(error)}"
+            self._say("fault not healed", planned, f"{planned.name}: {record.error}")
+            return
+        if record.effect is None:
+            return
+        record.stop_ns = time.monotonic_ns()
+        receipt = {"receipt": record.receipt.verdict, "shown_by": record.receipt.sentence} if record.receipt else {}
+        self._say("fault healed", planned, f"{planned.name} healed", **receipt)
+        give_up_ns = record.stop_ns + round(RECOVERY_LIMIT_S * 1e9)
+        while not record.health_after and time.monotonic_ns() < give_up_ns and not self._hurried.is_set():
+            record.health_after = self.healthy()
+        if record.health_after:
+            record.recovered_ms = (time.monotonic_ns() - record.stop_ns) / 1e6
+        self.log.info("health after fault", fault=planned.name, healthy=record.health_after)
+
+    def _say(self, event: str, planned: PlannedFault, sentence: str, **fields: Any) -> None:
+        self.log.info(event, fault=planned.name, sentence=sentence, **fields)
+        self._on_change(sentence)

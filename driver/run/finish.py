@@ -1,0 +1,141 @@
+"""The end of a run: check what was recorded, save the results, draw the report, remove data that is not needed.
+
+The nodes leave hundreds of megabytes of preallocated files. After a valid verdict, all but their output (``*.log``) is
+removed, unless the user wants to keep it. After another verdict, zeros become holes, and all files read as before.
+
+Checkers, numpy and the report take a quarter of a second to import. ``phases`` imports this module while clients work.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import shutil
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from raftmon.driver.analysis.report.report import write_report
+from raftmon.driver.analysis.results.results import Results, RunFacts
+from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.checkers.base import Valid
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.run.faults.base import Effect
+from raftmon.driver.run.faults.schedule import PlannedFault
+from raftmon.driver.run.faults.worker import FaultRecord
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder, json_objects
+from raftmon.setup.util.eventlog import EventLog
+
+
+def conclude(folder: RunFolder, facts: RunFacts, log: EventLog, *, keep_data: bool) -> Results:
+    """Check a run that ended, save its results, and return them. Remove a valid run's data unless ``keep_data``."""
+    results = judge_run(folder, facts)
+    folder.save(RESULTS, results.to_json())
+    try:
+        write_report(folder.path)
+    except Exception as error:  # the verdict stands without it
+        log.error("no report", error=f"{type(error).__name__}: {error}")
+    tidy(folder, valid=results.valid is Valid.YES, keep=keep_data, hurry=facts.interrupted)
+    return results
+
+
+_BEGINS = {"node killed": "kill", "node paused": "pause"}
+_ENDS = {"node started": "kill", "node resumed": "pause"}
+_DID = {"kill": "killed", "pause": "paused"}
+
+
+def note_session(folder: RunFolder, facts: RunFacts) -> None:
+    """Complete an interactive session's facts: nodes that the user killed or paused, and its beginning.
+
+    If no clients were started, it begins with the first recorded operation, or the first of these actions.
+    """
+    folder.history.touch()  # there may have been no operation
+    records = _records(folder, [(one["start_ns"], one["in_force_ns"]) for one in facts.faults if one["in_force_ns"]])
+    if facts.began_ns is None:
+        moments = [record.start_ns for record in records if record.start_ns is not None]
+        facts.began_ns = min([*moments, *read_history(folder.path).columns.call_ns.tolist()], default=None)
+    facts.faults = [*facts.faults, *(record.to_json() for record in records)]
+
+
+def _records(folder: RunFolder, starts: Sequence[tuple[int, int]]) -> list[FaultRecord]:
+    """Return what the user did. ``starts`` are the times (from, until) in which faults, not users, affected nodes."""
+    found: list[FaultRecord] = []
+    open_: dict[tuple[str, str], FaultRecord] = {}
+    with folder.events.open("rb") as lines:
+        for event in json_objects(lines):
+            name, node, time_ns = str(event.get("event")), str(event.get("node")), int(event.get("time_ns", 0))
+            if (what := _BEGINS.get(name)) is not None and (what, node) not in open_:
+                if any(begin <= time_ns <= end for begin, end in starts):
+                    continue
+                record = FaultRecord(PlannedFault(f"{what}-{node}", 0.0, 0.0), time_ns, time_ns)
+                record.effect = Effect(f"{_DID[what]} {node}", (node,))
+                found.append(record)
+                open_[what, node] = record
+            elif (what := _ENDS.get(name)) is not None and (what, node) in open_:
+                open_.pop((what, node)).stop_ns = time_ns
+    return found
+
+
+_CHUNK = 1 << 16
+_LEAST = 1 << 20
+_KEEP_SIZE, _PUNCH_HOLE = 1, 2
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def tidy(folder: RunFolder, *, valid: bool, keep: bool, hurry: bool = False) -> None:
+    """Remove the nodes' data, or replace its zeros by holes, unless in a ``hurry``. Never raises."""
+    if hurry:
+        return
+    nodes = folder.path / "nodes"
+    with contextlib.suppress(OSError):
+        if valid and not keep:
+            remove_node_data(nodes)
+        else:
+            for path in nodes.rglob("*"):
+                if path.is_file() and not path.is_symlink():
+                    _make_sparse(path)
+
+
+def remove_node_data(nodes: Path) -> None:
+    """Remove everything in the nodes' folders except their logs (``*.log``)."""
+    for node in nodes.iterdir() if nodes.is_dir() else ():
+        for path in node.iterdir() if node.is_dir() and not node.is_symlink() else ():
+            if path.is_dir() and not path.is_symlink():
+                shutil.rmtree(path, ignore_errors=True)
+            elif path.suffix != ".log":
+                path.unlink(missing_ok=True)
+
+
+def _make_sparse(path: Path) -> None:
+    """Replace zeros by holes. Small files, and filesystems without holes, are left unchanged.
+
+    ``fallocate --dig-holes`` leaves blocks that were allocated and never written, and some systems have many of them.
+    """
+    if path.stat().st_size < _LEAST:
+        return
+    with path.open("r+b") as file:
+        for start, stop in _regions(file.fileno(), path.stat().st_size):
+            where = ctypes.c_int64(start), ctypes.c_int64(stop - start)
+            if _libc.fallocate(file.fileno(), _KEEP_SIZE | _PUNCH_HOLE, *where) != 0:
+                return
+
+
+def _regions(descriptor: int, size: int) -> Iterator[tuple[int, int]]:
+    """Yield (start, stop) of regions that read as zeros: holes of lseek(2), or written zeros."""
+    offset = 0
+    while offset < size:
+        try:
+            data = os.lseek(descriptor, offset, os.SEEK_DATA)
+        except OSError:  # nothing but holes from here on
+            data = size
+        if data > offset:
+            yield offset, data
+        offset = data
+        end = os.lseek(descriptor, offset, os.SEEK_HOLE) if offset < size else size
+        while offset < end:
+            chunk = os.pread(descriptor, min(_CHUNK, end - offset), offset)
+            if not chunk:
+                return
+            if not chunk.strip(b"\0"):
+                yield offset, offset + len(chunk)
+            offset += len(chunk)

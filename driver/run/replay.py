@@ -1,0 +1,145 @@
+"""Repeats a recorded run: reads its configuration from a folder, and writes it as options of ``raftmon run``.
+
+The folder may be untrusted. Code in it (rules files, an adapter or workload in Python, a server binary that is not from
+raftmon's own cache) is executed only if the user allows it. Every value must have its documented type. The workload
+gets the recorded parameters, whatever their current defaults are.
+"""
+
+from __future__ import annotations
+
+import re
+import types
+from collections.abc import Mapping
+from dataclasses import fields, replace
+from pathlib import Path
+from typing import Any, Union, get_args, get_origin, get_type_hints
+
+import orjson
+
+from raftmon.driver.quantities import plain_number
+from raftmon.driver.run.config import RunConfig
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.driver.storage.trust import check_code
+from raftmon.driver.workloads.registry import workload_kind
+from raftmon.setup.binaries.servers import cache_folder
+from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.registry import is_file
+
+_FAULT_FILE = re.compile(r"[^()@,]+\.py(?=[(@,:]|$)")
+
+_STARTS = re.compile(
+    r"/|cmd|command|exec|eval|agent|module|plugin|preload|init|OnError|OnOutOfMemory|class-?path|-cp\b|-jar\b", re.I
+)
+"""Flags of servers that can start a program, load code or name a file (Redis, MariaDB, Java)."""
+
+PLAN = "plan.json"
+_BEFORE_THERE_WAS: Mapping[str, Mapping[str, Any]] = {
+    "lease": {"leases": 1},
+    "lock": {"long": 0.0},
+    "set": {"at_once": 1},
+    "watch": {"slow": 0.0},
+}
+"""Workload -> what a parameter is in runs that were recorded before there was such a parameter, if not its default."""
+
+
+def replayed(folder: RunFolder, *, trusted: bool) -> RunConfig:
+    """Return the configuration of the run in ``folder``, including its seed.
+
+    Raises InputError if it is unreadable or invalid, or if it would execute code without ``trusted``.
+    """
+    found = folder.load(CONFIG)
+    value = found.get("config") if isinstance(found, dict) else None
+    if not isinstance(value, dict):
+        raise InputError(f"--replay: {folder.path} has no {CONFIG} that can be read: name the folder of a whole run")
+    if isinstance(scenario := found.get("scenario"), str):
+        command = f"raftmon reproduce {found.get('where', scenario)}"
+        raise InputError(f"--replay: {folder.path} played a scenario: {command} plays it")
+    where = f"--replay: {folder.path / CONFIG}"
+    hints = get_type_hints(RunConfig)
+    for field in fields(RunConfig):
+        if field.name in value and not _is(value[field.name], hints[field.name]):
+            given = str(value[field.name])[:60]
+            raise InputError(f"{where}: {field.name} is {given!r}, which no run of raftmon writes")
+    config = RunConfig.from_json(value)
+    check_code(code_of(config), where, trusted=trusted)
+    plan = folder.load(PLAN)
+    parameters = plan.get("workload") if isinstance(plan, dict) else found.get("workload")
+    return _with_parameters(config, parameters) if isinstance(parameters, Mapping) else config
+
+
+def _with_parameters(config: RunConfig, recorded: Mapping[str, Any]) -> RunConfig:
+    """Return the configuration with the recorded parameters of the workload, if their defaults have changed."""
+    known = workload_kind(config.workload).parameters()
+    today = {name: one.default for name, one in known.items()} | config.workload_parameters()
+    then = {**_BEFORE_THERE_WAS.get(config.workload, {}), **recorded}
+    changed = {
+        name: value
+        for name, value in then.items()
+        if name in today and today[name] != value and isinstance(value, str | int | float)
+    }
+    given = [option for option in config.workload_options if option.partition("=")[0].strip() not in changed]
+    options = (*given, *(f"{name}={value}" for name, value in changed.items()))
+    return replace(config, workload_options=options) if changed else config
+
+
+def code_of(config: RunConfig) -> list[str]:
+    """Return the files that a run executes and raftmon did not download itself, and flags that refer to files."""
+    kinds = (*config.codecs, config.system, config.workload, config.topology)
+    found = [*config.scripts, *(name for name in kinds if is_file(name))]
+    found += [name.strip() for name in _FAULT_FILE.findall(config.faults)]
+    for server in (config.adapter_options().get("server"), *config.servers.values()):
+        if server is not None and not Path(server).resolve().is_relative_to(cache_folder().resolve()):
+            found.append(str(server))
+    options = [value for name, value in config.options.items() if name != "server"]
+    given = [word for value in options for word in (value if isinstance(value, list) else [value])]
+    return found + [word for word in (*config.server_flags, *given) if isinstance(word, str) and _STARTS.search(word)]
+
+
+def _is(value: Any, hint: Any) -> bool:
+    """Whether a JSON value has the type of a RunConfig's field."""
+    if get_origin(hint) in (Union, types.UnionType):
+        return any(_is(value, one) for one in get_args(hint))
+    if get_origin(hint) is tuple:
+        return isinstance(value, list) and all(isinstance(one, str) for one in value)
+    if get_origin(hint) is dict:
+        return isinstance(value, Mapping)
+    if hint is float:
+        return isinstance(value, int | float) and not isinstance(value, bool)
+    if hint is int:
+        return isinstance(value, int) and not isinstance(value, bool)
+    return isinstance(value, hint)
+
+
+_OPTIONS = {
+    "codecs": "codec", "faults": "fault", "monitored": "no-monitor", "record": "no-record", "rules": "rule",
+    "scripts": "rules", "server_flags": "server-flag", "workload_options": "workload-option",
+}  # fmt: skip
+"""Field of RunConfig -> option of ``raftmon run``, if its name is another one."""
+_UNITS = {"_s": "s", "_ms": "ms", "_percent": "%"}
+"""How a field's name ends -> the unit of the option's value."""
+
+
+def options_of(config: RunConfig) -> list[str]:
+    """Return the options of ``raftmon run`` that create this configuration, including the seed, without defaults."""
+    plain = RunConfig()
+    servers = [f"{node}={spec}" for node, spec in config.servers.items()]
+    servers += [config.server] if config.server is not None else []
+    found = ["--server", ",".join(servers)] if servers else []
+    for field in fields(RunConfig):
+        name, value = field.name, getattr(config, field.name)
+        if name in ("server", "servers", "options", "seed") or value == getattr(plain, name):
+            continue
+        ending = next((ending for ending in _UNITS if name.endswith(ending)), "")
+        option = f"--{_OPTIONS.get(name, name.removesuffix(ending).replace('_', '-'))}"
+        if isinstance(value, bool):
+            found.append(option)
+        elif isinstance(value, tuple):
+            found += [f"{option}={one}" for one in value]  # it may begin with a dash
+        else:
+            found += [option, f"{plain_number(value)}{_UNITS[ending]}" if ending else f"{value}"]
+    for name, value in config.options.items():
+        if name == "lie" and isinstance(value, list):
+            found.append(f"--lie={','.join(value)}")
+        elif name != "lie_seed":  # it is the seed
+            found.append(f"--system-option={name}={value if isinstance(value, str) else orjson.dumps(value).decode()}")
+    return [*found, "--seed", config.seed]

@@ -1,0 +1,332 @@
+"""One run, phase by phase. Whatever happens, what was seen is saved and what was started is taken down.
+
+prepare -> cluster up -> clients connected -> work and faults -> heal -> last reads -> cluster down -> verdict
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import os
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from importlib import import_module
+from pathlib import Path
+from random import Random
+from threading import Thread
+
+from raftmon.adapters.capabilities import Leader
+from raftmon.adapters.hooks import SURVIVES, hooks
+from raftmon.adapters.registry import system
+from raftmon.driver.analysis.results.results import LeaderAt, Results, RunFacts
+from raftmon.driver.checkers.base import Valid
+from raftmon.driver.run.clients.fleet import ClientFleet
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.cluster.health import await_quorum, await_restarted, quorum_answers
+from raftmon.driver.run.cluster.leadership import log_statuses
+from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
+from raftmon.driver.run.config import RunConfig
+from raftmon.driver.run.faults.worker import FaultWorkers
+from raftmon.driver.run.final_reads import MOST_S, ask_stores, read_back
+from raftmon.driver.run.interruption import END_S, Interruption
+from raftmon.driver.run.plan import RunPlan, make_plan
+from raftmon.driver.run.screen import RunScreen
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.driver.workloads.registry import workload
+from raftmon.setup.errors import InputError, RaftmonError, is_full
+from raftmon.setup.plugins.user_code import UserCodeFailed, place_in_user_code, with_place
+from raftmon.setup.util.eventlog import open_event_log
+from raftmon.setup.util.waiting import until
+
+_LITTLE_MB = 256.0
+"""With less than this free, the disk may be why a server or the recorder failed: etcd takes 64 MB a node."""
+
+
+def said_of(error: BaseException, folder: RunFolder) -> str:
+    """Return the message for an error, with the free disk space if that may be the reason."""
+    free_mb = folder.free_bytes / 1e6
+    text = str(error) or type(error).__name__
+    if is_full(error) and free_mb > _LITTLE_MB:  # another disk: standard output's, say; or a limit of this user
+        left = f"{free_mb:,.0f} MB are free in {folder.path}"
+        return f"what the run writes finds no room ({error}), and it ended there; {left}"
+    if is_full(error):
+        text = f"the disk is full ({error}), and the run ended there"
+    elif not isinstance(error, RaftmonError) or isinstance(error, InputError) or free_mb > _LITTLE_MB:
+        return text
+    return (
+        f"{text}\nonly {free_mb:.1f} MB are free on the disk that holds {folder.path} (etcd takes 64 MB a node for its "
+        "log at once): make room, or give --store a folder on another disk"
+    )
+
+
+def await_leader(cluster: Cluster, timeout_s: float) -> LeaderAt | None:
+    """Wait for a leader, and return it. None if the system cannot report it, or if there is none in time."""
+    if cluster.capability(Leader) is None or not cluster.topology.nodes:
+        return None
+    seen = until(cluster.find_leader, timeout_s)
+    return None if seen is None else LeaderAt(seen.node, seen.term, seen.group)
+
+
+LEAD_S = 0.1
+"""From the order to begin until second 0: long enough for every client host to hear of it."""
+LEADER_S = 20.0
+"""How long a cluster may take to have a leader, before the work and after the heal."""
+HURRY_S = 2.0
+"""How long each step after the work may take in a run that was interrupted; together they stay below END_S."""
+
+
+Interact = Callable[[Cluster, RunPlan], Callable[[RunFolder, RunFacts], None] | None]
+"""Gets the live cluster and the run's plan. It may return a function that completes the folder and the facts."""
+
+
+def run(
+    config: RunConfig, store: Path, progress: RunScreen, interact: Interact | None = None, *, in_memory: bool = False
+) -> tuple[RunFolder, Results]:
+    """Execute a run, and return its folder and results. See ``Run``."""
+    return Run(config, store, progress, interact, in_memory=in_memory).run()
+
+
+class Run:
+    """One run. Its methods are the phases, and ``run`` executes them in order.
+
+    ``interact`` replaces clients and faults: see ``Interact``. With ``in_memory``, the nodes do not wait for disks.
+    Raises InputError if the run is impossible.
+    """
+
+    def __init__(
+        self,
+        config: RunConfig,
+        store: Path,
+        progress: RunScreen,
+        interact: Interact | None = None,
+        *,
+        in_memory: bool = False,
+    ) -> None:
+        self._adapter = system(config.system, config.adapter_options())
+        self._plan = make_plan(config, self._adapter)
+        self._config = self._plan.config
+        self._progress = progress
+        self._interact, self._in_memory = interact, in_memory
+        self._facts = RunFacts()
+        self._fleet: ClientFleet  # made with the cluster
+        self._workers: FaultWorkers | None = None
+        self._folder = RunFolder.create(store, config.run_name)
+        self._log = open_event_log(self._folder.events, "driver")
+
+    def run(self) -> tuple[RunFolder, Results]:
+        """Execute every phase, and return the folder and the results.
+
+        Must be called inside the sandbox if the system has nodes. Raises InputError if the run is impossible; then
+        nothing is kept. Raises RaftmonError if raftmon failed; then the folder has everything so far, and
+        ``results.json`` the error.
+        """
+        with Interruption(self._leave_at_once) as interruption:
+            try:
+                self._prepare()
+                finish = None
+                with self._cluster_up() as cluster:
+                    if self._interact is not None:
+                        self._progress.phase("the cluster is ready")
+                        with interruption.at_prompt():
+                            finish = self._interact(cluster, self._plan)
+                        self._facts.interrupted = interruption.came
+                    else:
+                        with self._clients_connected(cluster) as fleet:
+                            self._work_and_heal(cluster, fleet)
+                        self._final_reads(cluster)
+                self._log.info("cluster down")
+                if finish is not None:
+                    finish(self._folder, self._facts)
+                if self._interact is not None:
+                    from raftmon.driver.run.finish import note_session
+
+                    note_session(self._folder, self._facts)
+            except BaseException as error:
+                self._give_up(error)
+                raise
+            return self._folder, self._verdict()
+
+    def _prepare(self) -> None:
+        """Save the plan before anything happens."""
+        self._folder.reserve()
+        started: dict[str, object] = {"monotonic_ns": time.monotonic_ns(), "wall_ns": time.time_ns(), "format": 1}
+        if not hooks(self._adapter).peers_talk:
+            started["peers_talk"] = False
+        if promises := hooks(self._adapter).promises:
+            started["promises"] = dict(promises)
+        if tuple(survives := hooks(self._adapter).survives) != SURVIVES:
+            started["survives"] = list(survives)
+        if (needed := hooks(self._adapter).needs_majority) is not None:
+            started["needs_majority"] = needed
+        self._folder.save(CONFIG, {**self._plan.to_json(), **started})
+        (self._folder.path / "plan.json").write_bytes(self._plan.to_bytes())
+        self._folder.announce()
+        self._log.info("run started", config=self._config.to_json())
+        for fault in self._plan.faults:
+            if fault.cut_short:
+                self._progress.event(fault.cut_short)
+
+    @contextlib.contextmanager
+    def _cluster_up(self) -> Iterator[Cluster]:
+        self._progress.phase("starting the cluster")
+        plan, config = self._plan, self._config
+        cluster = Cluster(plan.topology, self._adapter, self._folder, plan.cluster_options, self._progress.event)
+        with contextlib.ExitStack() as stack:
+            if self._in_memory:
+                stack.enter_context(nodes_in_memory(self._folder, keep=True))
+            if self._interact is None:  # the client hosts start while the nodes do
+                fleet = ClientFleet(plan.topology, self._folder.path, config.client_plan(), cluster.launch)
+                self._fleet = stack.enter_context(contextlib.closing(fleet))
+                cluster.meanwhile = self._fleet.start
+            yield stack.enter_context(cluster)
+            if self._interact is None:
+                self._progress.phase("taking the cluster down")
+
+    @contextlib.contextmanager
+    def _clients_connected(self, cluster: Cluster) -> Iterator[ClientFleet]:
+        """Yield the client hosts. Each client has had a response from its node."""
+        self._facts.leader_before = await_leader(cluster, LEADER_S)
+        self._facts.health_before = quorum_answers(cluster, self._config.op_timeout_s)
+        self._progress.phase("connecting clients")
+        self._fleet.wait_connected(check=cluster.check_alive)
+        for node, reason in self._fleet.refusals().items():
+            self._log.warning("node refuses clients", node=node, said=reason)
+            self._progress.event(f"{node} refuses clients while others serve them: {reason[:200]}")
+        for sentence in self._fleet.left_out():
+            self._log.warning("workload leaves out", sentence=sentence)
+            self._progress.event(sentence)
+        with log_statuses(cluster.statuses, self._log):
+            yield self._fleet
+
+    def _work_and_heal(self, cluster: Cluster, fleet: ClientFleet) -> None:
+        """Run clients and faults until the clients have ended and the faults are healed."""
+        config, facts = self._config, self._facts
+        workers = self._workers = FaultWorkers(cluster, self._plan.faults, config.seed, self._progress.event)
+        facts.began_ns = begin_ns = time.monotonic_ns() + round(LEAD_S * 1e9)
+        self._progress.began(begin_ns)
+        self._progress.phase("working")
+        fleet.begin(begin_ns, config.duration_s)
+        self._log.info("workload began", begin_ns=begin_ns)
+        workers.begin(begin_ns)
+        # There is time for it now. On a thread, as Ctrl-C must not meet the main one in the middle of an import.
+        Thread(target=import_module, args=("raftmon.driver.run.finish",), daemon=True).start()
+        try:
+            self._watch(cluster, fleet, begin_ns)
+        except RaftmonError:
+            fleet.stop()  # or the clients would go on until the workload's end
+            raise
+        except KeyboardInterrupt:
+            facts.interrupted = True
+            self._log.info("interrupted")
+            self._progress.event(f"interrupted: the run ends within {END_S:g} s; once more, and it is given up at once")
+            fleet.stop()
+        finally:
+            self._progress.phase("healing")
+            workers.end(HURRY_S if facts.interrupted else 60.0, hurry=facts.interrupted)
+            stats = fleet.end_within(HURRY_S) if facts.interrupted else fleet.join()
+            facts.clients = dataclasses.asdict(stats)
+            facts.ended_ns = time.monotonic_ns()
+            cluster.revive()
+            self._log.info("workload ended", end_ns=facts.ended_ns)
+
+    def _watch(self, cluster: Cluster, fleet: ClientFleet, begin_ns: int) -> None:
+        """Report progress and deaths twice a second until the work is over. Raises RaftmonError if raftmon failed."""
+        duration_s = self._config.duration_s
+        end_ns = begin_ns + round(duration_s * 1e9)
+        reported: set[str] = set()
+        while time.monotonic_ns() < end_ns:
+            cluster.check_alive()
+            for act in cluster.acts():
+                self._progress.event(act)
+            self._note_deaths(cluster)
+            self._facts.clients = dataclasses.asdict(fleet.stats())
+            if (raised := self._facts.clients["raised"]) and raised not in reported:
+                reported.add(raised)
+                self._log.warning("client raised", said=raised)
+                self._progress.event(f"a client raised what is neither Definite nor Indefinite, in {raised}")
+            self._progress.work((time.monotonic_ns() - begin_ns) / 1e9, duration_s, self._facts.clients)
+            time.sleep(min(0.5, max(0.0, (end_ns - time.monotonic_ns()) / 1e9)))
+
+    def _note_deaths(self, cluster: Cluster) -> None:
+        for death in cluster.deaths():
+            self._progress.event(death)
+            self._facts.deaths.append(death)
+
+    def _final_reads(self, cluster: Cluster) -> None:
+        """Determine the leader and the data of every node after the last heal, briefly for an interrupted run."""
+        plan, config, hurry = self._plan, self._config, self._facts.interrupted
+        op_timeout_s = min(config.op_timeout_s, HURRY_S / 2) if hurry else config.op_timeout_s
+        if plan.topology.nodes:
+            self._progress.phase("last reads")
+            after = self._facts.leader_after = await_leader(cluster, HURRY_S / 2 if hurry else LEADER_S)
+            if after is not None and after != self._facts.leader_before:  # nobody asks them any more, as in the work
+                self._log.info("status", node=after.leader, term=after.term, role="leader")
+            patience_s = 0.0 if hurry else config.start_timeout_s
+            self._facts.health_after = await_quorum(cluster, patience_s, op_timeout_s, self._progress.event)
+            if self._facts.health_after and not hurry:
+                await_restarted(cluster, patience_s, op_timeout_s, self._progress.event)
+        self._facts.final_reads = read_back(
+            cluster,
+            workload(config.workload, config.workload_parameters()),
+            op_timeout_s,
+            random=Random(f"{config.seed} last reads"),
+            say=self._progress.event,
+            most_s=HURRY_S if hurry else MOST_S,
+        )
+        self._note_deaths(cluster)
+        self._facts.stayed_down, self._facts.running = cluster.stayed_down(), list(cluster.alive())
+        if not hurry:
+            ask_stores(cluster, op_timeout_s)
+
+    def _verdict(self) -> Results:
+        self._folder.withdraw()
+        self._progress.phase("judging")
+        from raftmon.driver.run.finish import conclude
+
+        try:
+            results = conclude(self._folder, self._known(), self._log, keep_data=self._config.keep_data)
+        except KeyboardInterrupt as error:
+            self._give_up(error)
+            raise
+        self._log.info("run ended", valid=results.valid.value)
+        self._folder.hand_over()
+        return results
+
+    def _give_up(self, error: BaseException) -> None:
+        """Save what is known of a failed run, or remove a run that was refused as impossible.
+
+        Raises the exception that replaces ``error``, if there is one.
+        """
+        self._folder.withdraw()
+        self._facts.interrupted |= isinstance(error, KeyboardInterrupt)
+        if isinstance(error, InputError) and self._interact is None and self._facts.began_ns is None:
+            self._folder.remove()
+            self._folder.hand_over()  # the store: latest may be new
+            return
+        self._log.error("run failed", error=f"{type(error).__name__}: {error}", trace=traceback.format_exc())
+        ours = isinstance(error, RaftmonError) or not isinstance(error, Exception) or is_full(error)
+        users = not ours and place_in_user_code(error) is not None
+        reason = with_place(error) if users else said_of(error, self._folder)
+        results = Results(Valid.UNKNOWN, self._known(), error=reason)
+        with contextlib.suppress(OSError):  # a disk that was full before the run began
+            self._folder.save(RESULTS, results.to_json())
+        self._folder.hand_over()
+        if isinstance(error, RaftmonError) or users or is_full(error):
+            kind = UserCodeFailed if users else type(error) if isinstance(error, RaftmonError) else RaftmonError
+            raise kind(f"{reason}\nwhat was recorded is in {self._folder.path}") from error
+
+    def _leave_at_once(self, why: str) -> None:
+        """Save what is known just before the process ends. This runs in a signal handler, so it must take no lock."""
+        reason = f"interrupted, and given up at once ({why}); what was recorded is in {self._folder.path}"
+        os.write(2, f"\nraftmon: {reason}\n".encode())
+        self._facts.interrupted = True
+        if not (self._folder.path / RESULTS).exists():
+            self._folder.save(RESULTS, Results(Valid.UNKNOWN, self._known(), error=reason).to_json())
+        self._folder.withdraw()
+        self._folder.hand_over()
+
+    def _known(self) -> RunFacts:
+        if self._workers is not None:
+            self._facts.faults = [record.to_json() for record in self._workers.records]
+        return self._facts

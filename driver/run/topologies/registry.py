@@ -1,0 +1,361 @@
+"""Topologies: the hosts, and the quality of each directed link, which rules implement. Pure.
+
+A star with equal links, distant sites as in reckon, entry points of ``raftmon.topologies``, a ``.py`` or a ``.toml``
+file (docs/topologies.md).
+
+``wan`` has the mean round trips in ms between ten regions of AWS: "Latency Between AWS Global Regions" (2017), from
+https://acomputerscientistlearnsaws.blogspot.com/2017/04/aws-regions.html. The latency of each direction is half of the
+mean of both measured directions.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from raftmon.driver.quantities import latency_ms, loss_percent, plain_number, rate_kbit_s, toml_table
+from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.registry import is_file, kinds_of
+from raftmon.setup.topology import Link, Topology
+
+MAX_LATENCY_MS = 60_000.0
+
+
+@dataclass(frozen=True, slots=True)
+class Quality:
+    """One direction of a link: one-way latency and jitter (± uniform) in ms, loss in %, rate in kbit/s.
+
+    ``rate_kbit_s`` None means no limit. Raises InputError if a value is impossible.
+    """
+
+    latency_ms: float = 0.0
+    jitter_ms: float = 0.0
+    loss_percent: float = 0.0
+    rate_kbit_s: float | None = None
+
+    def __post_init__(self) -> None:
+        for name, value, most in (
+            ("latency", self.latency_ms, MAX_LATENCY_MS),
+            ("jitter", self.jitter_ms, MAX_LATENCY_MS),
+            ("loss", self.loss_percent, 100.0),
+        ):
+            if not 0 <= value <= most:
+                raise InputError(f"a link's {name} is {value:g}: give 0 to {most:g} ({'%' if most == 100 else 'ms'})")
+        if self.jitter_ms > self.latency_ms:
+            raise InputError(
+                f"a link's jitter is {self.jitter_ms:g} ms and its latency {self.latency_ms:g} ms: "
+                "no packet can arrive before it was sent"
+            )
+        if self.rate_kbit_s is not None and self.rate_kbit_s <= 0:
+            raise InputError(f"a link's rate is {self.rate_kbit_s:g} kbit/s: give more than 0")
+
+    @property
+    def perfect(self) -> bool:
+        """Whether the link needs no rules."""
+        return self == PERFECT
+
+    def actions(self) -> list[tuple[str, str]]:
+        """Return (name for the rule, action of the rule language) pairs, in the order in which packets meet them."""
+        found = []
+        if self.loss_percent:
+            found.append(("loss", f"loss {plain_number(self.loss_percent)}%"))
+        if self.rate_kbit_s is not None:
+            found.append(("rate", f"rate {plain_number(self.rate_kbit_s)}kbit"))
+        if self.latency_ms:
+            jitter = f" ±{plain_number(self.jitter_ms)}ms" if self.jitter_ms else ""
+            found.append(("latency", f"delay {plain_number(self.latency_ms)}ms{jitter}"))
+        return found
+
+
+PERFECT = Quality()
+
+
+@dataclass(frozen=True, slots=True)
+class Placement:
+    """A topology with the quality of its links and, if it has sites, the site of each host.
+
+    ``rules`` are one-line rules for the monitor. If ``client_traffic`` is true, clients' links have a quality too, so
+    their packets have to go through the queue.
+    """
+
+    topology: Topology
+    rules: tuple[str, ...] = ()
+    client_traffic: bool = False
+    sites: Mapping[str, str] = field(default_factory=dict)
+
+
+def link_rules(topology: Topology, qualities: Mapping[Link, Quality]) -> tuple[tuple[str, ...], bool]:
+    """Return (rules, whether clients' links are among them) for all links that are not perfect.
+
+    Links of the same quality share a rule, in which each link has its own state (buckets, order).
+    """
+    clients = {host.name for host in topology.clients}
+    alike: dict[tuple[str, str], list[Link]] = {}
+    for link, quality in qualities.items():
+        for action in quality.actions():
+            alike.setdefault(action, []).append(link)
+    rules = []
+    for number, (named, links) in enumerate(sorted(alike.items()), 1):
+        rules.append(f"{named[0]}-{number}: {_joined(links)} {named[1]}")
+    touched = {end for links in alike.values() for link in links for end in (link.source, link.target)}
+    return tuple(rules), bool(touched & clients)
+
+
+def _joined(links: Iterable[Link]) -> str:
+    """Return a condition such as ``n1->n2,n3 or n2->n1``. The links are sorted, and grouped by source."""
+    targets: dict[str, list[str]] = {}
+    for link in sorted(links, key=str):
+        targets.setdefault(link.source, []).append(link.target)
+    return " or ".join(f"{source}->{','.join(ends)}" for source, ends in targets.items())
+
+
+_ROUND_TRIP_MS: Mapping[str, tuple[float, ...]] = {
+    "virginia": (),
+    "oregon": (87.83,),
+    "ireland": (80.535, 137),
+    "tokyo": (145.3, 89.13, 212.4),
+    "frankfurt": (88.64, 159.5, 19.555, 236.55),
+    "singapore": (216.7, 161.4, 238.55, 73.8, 325.9),
+    "sydney": (229.85, 162.05, 309.6, 103.9, 323.35, 175.35),
+    "california": (72.185, 19.33, 153.2, 102.5, 166.6, 173.95, 157.65),
+    "seoul": (177.5, 118.25, 242.4, 31.38, 265.75, 71.58, 134, 132.05),
+    "sao-paulo": (119.5, 182.7, 191.3, 256.8, 194.9, 328.1, 322.5, 192.7, 286.3),
+}
+"""The mean round trip in ms from each region to those before it, in the order in which ``--topology wan`` uses them."""
+REGIONS = tuple(_ROUND_TRIP_MS)
+
+
+def one_way_ms(a: str, b: str) -> float:
+    """Return half of the mean round trip between two regions, or 0 if they are the same."""
+    first, second = sorted((REGIONS.index(a), REGIONS.index(b)))
+    return 0.0 if a == b else round(_ROUND_TRIP_MS[REGIONS[second]][first] / 2, 3)
+
+
+def regions(count: int, names: Sequence[str] = ()) -> tuple[str, ...]:
+    """Return the sites of ``count`` nodes: ``names``, or else the first ones of REGIONS.
+
+    Raises InputError if a region is unknown or repeated, or if the number is wrong.
+    """
+    for name in names:
+        if name not in REGIONS:
+            raise InputError(f"--topology wan: unknown region {name!r} (available: {', '.join(REGIONS)})")
+    chosen = tuple(names) or REGIONS[:count]
+    if len(set(chosen)) != len(chosen):
+        raise InputError(f"--topology wan: a region is named twice in {', '.join(chosen)}")
+    if len(chosen) != count:
+        raise InputError(
+            f"--topology wan has one node a site: {count} nodes but {len(chosen)} regions; "
+            f"change --nodes, or name the regions (wan:{','.join(REGIONS[:3])}), or write a topology file"
+        )
+    return chosen
+
+
+def all_links(topology: Topology) -> list[Link]:
+    """Return every directed link between two nodes, or between a node and a client host."""
+    clients = {host.name for host in topology.clients}
+    hosts = list(topology.hosts())
+    return [
+        Link(a.name, b.name)
+        for a in hosts
+        for b in hosts
+        if a is not b and not (a.name in clients and b.name in clients)
+    ]
+
+
+def place_simple(topology: Topology, quality: Quality, _argument: str = "") -> Placement:
+    """Return a placement in which every link, including those of clients, has this quality in each direction."""
+    rules, client_traffic = link_rules(topology, dict.fromkeys(all_links(topology), quality))
+    return Placement(topology, rules, client_traffic)
+
+
+def place_wan(topology: Topology, quality: Quality, argument: str = "") -> Placement:
+    """Return a placement with a node and a client host per site. Links inside a site are perfect.
+
+    ``argument`` names the regions, separated by commas. By default, they are the first ones of REGIONS. If ``quality``
+    has a latency, it applies between all sites. Otherwise latencies are those between regions. Jitter, loss and rate
+    are always those of ``quality``. A spare host is at the site of the node with the same position in the order.
+    """
+    names = [part.strip() for part in argument.split(",")] if argument else []
+    at_same_distance = quality.latency_ms > 0
+    count = len(topology.nodes)
+    where = tuple(f"site{n}" for n in range(1, count + 1)) if at_same_distance else regions(count, names)
+    groups = (topology.nodes, topology.spares, topology.clients)
+    sites = {host.name: where[place % count] for group in groups for place, host in enumerate(group)}
+    qualities = {}
+    for link in all_links(topology):
+        a, b = sites[link.source], sites[link.target]
+        if a == b:
+            qualities[link] = PERFECT
+        elif at_same_distance:
+            qualities[link] = quality
+        else:
+            qualities[link] = Quality(one_way_ms(a, b), quality.jitter_ms, quality.loss_percent, quality.rate_kbit_s)
+    rules, client_traffic = link_rules(topology, qualities)
+    return Placement(topology, rules, client_traffic, sites)
+
+
+__all__ = ["TOPOLOGIES", "TopologyKind", "place", "topology_kind", "topology_kinds"]
+
+_TOML = "FILE.toml"
+
+
+@dataclass(frozen=True, slots=True)
+class TopologyKind:
+    """One row of the table of topologies.
+
+    - ``place(topology, quality, argument)``: a pure function; ``topology`` has the hosts, ``quality`` comes from the
+      options ``--link-…``, ``argument`` is the text after the colon of ``NAME:ARGUMENT``
+    - ``argument``: a placeholder for that text; empty if there can be none
+    - ``client_host_a_node``: whether there are as many client hosts as nodes, whatever ``--client-hosts`` is
+    """
+
+    place: Callable[[Topology, Quality, str], Placement]
+    summary: str
+    argument: str = ""
+    client_host_a_node: bool = False
+
+
+TOPOLOGIES: dict[str, TopologyKind] = {
+    "simple": TopologyKind(place_simple, "a star of identical links (--link-latency, --link-jitter, --link-loss)"),
+    "wan": TopologyKind(
+        place_wan,
+        "one node and one client host per region, with measured latencies; wan:ireland,tokyo,oregon picks regions",
+        "REGION,…",
+        client_host_a_node=True,
+    ),
+}
+
+
+_KINDS = kinds_of(TopologyKind, "raftmon.topologies", "docs/topologies.md")
+
+
+def topology_kinds() -> dict[str, TopologyKind]:
+    """Return every topology's row by name, including those of installed packages."""
+    return _KINDS.rows(TOPOLOGIES)
+
+
+def topology_kind(name: str) -> TopologyKind:
+    """Return the row of a topology, by name (without an argument) or ``.py`` path. Raises InputError if unknown."""
+    return _KINDS.find(name, TOPOLOGIES, f", {_TOML}, or FILE.py")
+
+
+def place(
+    name: str, nodes: int, client_hosts: int, *, transparent: bool, quality: Quality | None = None, spares: int = 0
+) -> Placement:
+    """Return the topology ``name`` with its links: a pure function of its arguments (and of the file, if it is one).
+
+    ``wan`` has as many client hosts as nodes, a TOML file has its own numbers. ``spares`` is the number of hosts for
+    nodes that may be added later. Raises InputError if the name is unknown or the topology impossible.
+    """
+    quality = quality or Quality()
+    if name.endswith(".toml"):
+        if not quality.perfect:
+            raise InputError("--link-… options go with simple and wan: a topology file says what its links are like")
+        return place_file(Path(name), transparent=transparent, spares=spares)
+    word, _, argument = (name, "", "") if is_file(name) else name.partition(":")
+    kind = topology_kind(word)
+    if argument and not kind.argument:
+        raise InputError(f"--topology {name}: {word} takes nothing behind a colon")
+    hosts = Topology.star(nodes, nodes if kind.client_host_a_node else client_hosts, transparent=transparent)
+    return kind.place(hosts.with_spares(spares), quality, argument)
+
+
+_QUALITY: dict[str, tuple[str, Callable[[object], float]]] = {
+    "latency": ("latency_ms", latency_ms),
+    "jitter": ("jitter_ms", latency_ms),
+    "loss": ("loss_percent", loss_percent),
+    "rate": ("rate_kbit_s", rate_kbit_s),
+}
+_TABLES = {
+    "": ("links", "site", "link"),
+    "site": ("name", "nodes", "clients", "inside"),
+    "link": ("from", "to", "one_way", *_QUALITY),
+}
+
+
+def place_file(path: Path, *, transparent: bool, spares: int = 0) -> Placement:
+    """Return the topology in a file, which also sets the numbers of hosts. Raises InputError if it is invalid."""
+    table = toml_table(path, "--topology")
+    _known(table, _TABLES[""], f"{path}")
+    sites, inside = _sites(_list(table, "site", path), path)
+    nodes, clients = (sum(name[0] == kind for hosts in sites.values() for name in hosts) for kind in "nc")
+    if not nodes or not clients:
+        raise InputError(f"--topology {path}: its sites have no nodes or no clients: give [[site]] nodes and clients")
+    topology = Topology.star(nodes, clients, transparent=transparent).with_spares(spares)
+    with_nodes = [hosts for hosts in sites.values() if hosts and hosts[0][0] == "n"]
+    for place, spare in enumerate(topology.spares):  # at the site of the node with the same position in the order
+        with_nodes[place % len(with_nodes)].append(spare.name)
+    default = _quality(table.get("links", {}), PERFECT, f"{path}, [links]")
+    of_host = {name: site for site, hosts in sites.items() for name in hosts}
+    qualities = {}
+    for link in all_links(topology):
+        a, b = of_host[link.source], of_host[link.target]
+        qualities[link] = inside[a] if a == b else default
+    for number, entry in enumerate(_list(table, "link", path), 1):
+        what = f"{path}, [[link]] {number}"
+        _known(entry, _TABLES["link"], what)
+        for link in _between(entry, {**{name: [name] for name in of_host}, **sites}, what):
+            if link in qualities:
+                qualities[link] = _quality(entry, qualities[link], what)
+    rules, client_traffic = link_rules(topology, qualities)
+    return Placement(topology, rules, client_traffic, of_host)
+
+
+def _list(table: Mapping[str, Any], name: str, path: Path) -> list[dict[str, Any]]:
+    entries = table.get(name, [])
+    if not isinstance(entries, list):
+        raise InputError(f"--topology {path}: write [[{name}]], as there may be several")
+    return entries
+
+
+def _known(table: Mapping[str, Any], names: tuple[str, ...], what: str) -> None:
+    for name in table:
+        if name not in names:
+            raise InputError(f"--topology {what}: unknown {name!r} (available: {', '.join(names)})")
+
+
+def _sites(entries: list[dict[str, Any]], path: Path) -> tuple[dict[str, list[str]], dict[str, Quality]]:
+    """Return the hosts of each site, nodes first, and the quality of its inner links."""
+    sites: dict[str, list[str]] = {}
+    inside: dict[str, Quality] = {}
+    numbers = {"nodes": itertools.count(1), "clients": itertools.count(1)}
+    for number, entry in enumerate(entries, 1):
+        what = f"{path}, [[site]] {number}"
+        _known(entry, _TABLES["site"], what)
+        counts = {kind: entry.get(kind, 0) for kind in numbers}
+        if any(type(count) is not int or count < 0 for count in counts.values()):
+            raise InputError(f"--topology {what}: nodes and clients are whole numbers of 0 or more")
+        name = str(entry.get("name", f"site{number}"))
+        if name in sites:
+            raise InputError(f"--topology {what}: there is another site {name!r}")
+        sites[name] = [f"{kind[0]}{next(numbers[kind])}" for kind, count in counts.items() for _ in range(count)]
+        inside[name] = _quality(entry.get("inside", {}), PERFECT, f"{what}, inside")
+    return sites, inside
+
+
+def _between(entry: Mapping[str, Any], hosts: Mapping[str, list[str]], what: str) -> list[Link]:
+    """Return the links that an entry describes. ``hosts`` has those of each site, and each host by its own name."""
+    ends = []
+    for side in ("from", "to"):
+        if (name := str(entry.get(side, ""))) not in hosts:
+            there = ", ".join(hosts)
+            raise InputError(f"--topology {what}: {side} = {name!r} is neither a site nor a host (available: {there})")
+        ends.append(hosts[name])
+    links = [Link(a, b) for a in ends[0] for b in ends[1] if a != b]
+    return links if entry.get("one_way") else [*links, *(link.reverse for link in links)]
+
+
+def _quality(table: Any, base: Quality, what: str) -> Quality:
+    """Return ``base`` with the values that a table overrides."""
+    if not isinstance(table, Mapping):
+        raise InputError(f"--topology {what}: write a table with {', '.join(_QUALITY)}")
+    _known(table, (*_QUALITY, "from", "to", "one_way"), what)
+    try:
+        return replace(
+            base, **{field: parse(table[name]) for name, (field, parse) in _QUALITY.items() if name in table}
+        )
+    except InputError as error:
+        raise InputError(f"--topology {what}: {error}") from error

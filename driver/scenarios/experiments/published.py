@@ -1,0 +1,282 @@
+"""The published experiments: which links are cut, what is measured, and how runs are repeated on several systems."""
+
+from __future__ import annotations
+
+import itertools
+import sqlite3
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, fields
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from raftmon.adapters.registry import system_kind, system_names, with_server
+from raftmon.driver.analysis.results.statistics import newest_term
+from raftmon.driver.histories.history import NEVER, History
+from raftmon.driver.histories.outages import longest_silence_ms
+from raftmon.driver.trials.pools import side_by_side
+from raftmon.driver.trials.worker_process import kept
+from raftmon.monitor.raft.database.query import busiest_group
+from raftmon.setup.binaries.servers import resolve
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.plugins.registry import unknown
+from raftmon.setup.process.limits import START_S
+
+
+@dataclass(frozen=True, slots=True)
+class CutWindow:
+    """The times of an experiment (CLOCK_MONOTONIC, ns): from the cut to its heal, and the end of the work."""
+
+    cut_ns: int
+    heal_ns: int
+    end_ns: int
+
+
+@dataclass(frozen=True, slots=True)
+class Measured:
+    """The results of one run.
+
+    - ``outage_ms``, ``outage_after_ms``: the longest time in which no client got an answer, while links were cut and
+      after the heal. ``worst_node_ms``: the same for the clients of the worst node, while links were cut
+    - ``answered``: the operations that succeeded while links were cut. ``first_answer_ms``: from the heal to the first
+      success
+    - ``terms``, ``terms_after``: the increase of the newest term while links were cut, and after the heal
+    - ``elections``, ``won``: candidacies that began after the cut, and those that won. ``leaders``: how often a node
+      became the leader in that time
+    """
+
+    outage_ms: float
+    outage_after_ms: float
+    worst_node_ms: float
+    answered: int
+    first_answer_ms: float
+    terms: int
+    terms_after: int
+    elections: int
+    won: int
+    leaders: int
+
+    @classmethod
+    def from_json(cls, row: Mapping[str, Any]) -> Measured:
+        """Return the results in such a row, or in a row of a CSV file. Raises KeyError or ValueError for other rows."""
+        values: dict[str, Any] = {one.name: _NUMBERS[str(one.type)](row[one.name]) for one in fields(cls)}
+        return cls(**values)
+
+
+_NUMBERS: Mapping[str, Callable[[Any], float]] = {"float": float, "int": int}
+MEASURES = tuple(one.name for one in fields(Measured))
+
+
+def successes(history: History) -> dict[str, NDArray[np.int64]]:
+    """Return the sorted times at which operations succeeded, by the node that served them."""
+    columns = history.columns
+    succeeded = (columns.outcome == 0) & (columns.return_ns != NEVER)
+    found: dict[str, NDArray[np.int64]] = {}
+    for node in sorted({node for node, _host in columns.places if node}):
+        places = [code for code, (name, _host) in enumerate(columns.places) if name == node]
+        found[node] = np.sort(columns.return_ns[succeeded & np.isin(columns.place, places)])
+    return found
+
+
+def measure(by_node: Mapping[str, NDArray[np.int64]], window: CutWindow, wire: sqlite3.Connection) -> Measured:
+    """Return the results from the clients' observations (see ``successes``) and the message database."""
+    none = np.array([], dtype=np.int64)
+    times = np.sort(np.concatenate([none, *by_node.values()]))
+    after = times[times >= window.heal_ns]
+    first_ns = min(int(after[0]), window.end_ns) if len(after) else window.end_ns
+    group = busiest_group(wire)
+    before, healed, ended = (newest_term(wire, group, at) for at in (window.cut_ns, window.heal_ns, window.end_ns))
+    span = (group, window.cut_ns, window.end_ns)
+    elections = "SELECT count(*), count(winner) FROM elections WHERE grp = ? AND start_ns BETWEEN ? AND ?"
+    started, won = wire.execute(elections, span).fetchone()
+    leaders = "SELECT count(*) FROM changes WHERE grp = ? AND time_ns BETWEEN ? AND ? AND what = 'leader'"
+    return Measured(
+        outage_ms=longest_silence_ms(times, window.cut_ns, window.heal_ns),
+        outage_after_ms=longest_silence_ms(times, window.heal_ns, window.end_ns),
+        worst_node_ms=max(
+            (longest_silence_ms(one, window.cut_ns, window.heal_ns) for one in by_node.values()), default=0.0
+        ),
+        answered=int(((times >= window.cut_ns) & (times <= window.heal_ns)).sum()),
+        first_answer_ms=(first_ns - window.heal_ns) / 1e6,
+        terms=healed - before,
+        terms_after=ended - healed,
+        elections=started,
+        won=won,
+        leaders=wire.execute(leaders, span).fetchone()[0],
+    )  # fmt: skip
+
+
+HAOC = 'Jensen, Howard, Mortier, "Examining Raft\'s behaviour during partial network failures", HAOC 2021'
+OMNI = 'Ng, Haridi, Carbone, "Omni-Paxos: Breaking the Barriers of Partial Connectivity", EuroSys 2023'
+HOWARD = 'Howard, Abraham, "Raft does not Guarantee Liveness in the face of Network Faults", 2020'
+CLOUDFLARE = 'Lianza, Snook, "A Byzantine failure in the real world", Cloudflare 2020'
+RAFT = 'Ongaro, Ousterhout, "In Search of an Understandable Consensus Algorithm", USENIX ATC 2014'
+ONE_WAY = "one-way partitions, as in Jepsen's and reckon's tests"
+SLOW = 'Gunawi and others, "Fail-Slow at Scale", FAST 2018'
+RING = "Jepsen's majorities-ring"
+THREE_VOTERS = {"dqlite": "dqlite-demo makes three of the nodes voters, however many there are"}
+"""Systems whose clusters of five have no majority of three, and why."""
+
+
+class Step(NamedTuple):
+    """A fault for a part of the time, from the share ``begin`` (and ``late_s`` seconds) to the share ``end``.
+
+    ``fault`` is one of ``--fault``, or the links that are cut: ``L1`` is the leader's to the first other node, and
+    ``12`` that between the first two others.
+    """
+
+    fault: str
+    begin: float = 0.0
+    end: float = 1.0
+    late_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Experiment:
+    """An experiment: its name, the size of the cluster, and what is done to it."""
+
+    name: str
+    nodes: int
+    title: str
+    source: str
+    steps: tuple[Step, ...]
+
+
+_ONE_FOLLOWER = "L2 L3 L4 23 24 34"  # only the links of the first follower remain
+EXPERIMENTS: tuple[Experiment, ...] = (
+    Experiment("haoc21", 3, "the leader cannot reach one follower; both reach the third node", HAOC, (Step("L1"),)),
+    Experiment(
+        "cloudflare-2020", 3, "the same link, cut for 2 s and joined for 2 s, again and again", CLOUDFLARE,
+        (Step("intermittent-partial(mtbf=2s)"),),
+    ),
+    Experiment("chained", 5, "every node reaches its neighbors only; the leader is in the middle", OMNI,
+               (Step("L1 L4 13 14 23 24"),)),
+    Experiment("quorum-loss", 5, "only the links of one follower remain", OMNI, (Step(_ONE_FOLLOWER),)),
+    Experiment(
+        "constrained-election", 5, "the leader is cut off; only one follower, whose log is behind, reaches the others",
+        OMNI, (Step("L1"), Step(_ONE_FOLLOWER, late_s=0.6)),
+    ),
+    Experiment("howard-abraham-1", 5, "links 1-2, 1-3, 2-3, 2-4 and 3-5 remain, and 3 leads", HOWARD,
+               (Step("L3 13 14 24 34"),)),
+    Experiment("howard-abraham-2", 5, "the leader reaches one follower only; all others reach each other", HOWARD,
+               (Step("L2 L3 L4"),)),
+    Experiment("mute-leader", 3, "nothing that the leader sends arrives", ONE_WAY, (Step("mute"),)),
+    Experiment("deaf-leader", 3, "nothing that the leader is sent arrives", ONE_WAY, (Step("deaf"),)),
+    Experiment("fail-slow-leader", 3, "300 ms more on all links of the leader", SLOW,
+               (Step("slow-node(delay=300ms,where={leader})"),)),
+    Experiment("figure-8", 5, "a leader is cut off, then its successor, and the first comes back (order of Figure 8)",
+               RAFT, (Step("full-partition", end=0.5), Step("full-partition", begin=0.5))),
+    Experiment("disjoint-majorities", 5, "every node reaches a majority, no two nodes the same one", RING,
+               (Step("majority-ring"),)),
+)  # fmt: skip
+
+
+def experiment(name: str) -> Experiment:
+    """Return the experiment with this name. Raises InputError with the available names."""
+    for one in EXPERIMENTS:
+        if one.name == name:
+            return one
+    raise InputError(f"unknown experiment {name!r} (available: {', '.join(one.name for one in EXPERIMENTS)}, all)")
+
+
+def why_not(row: Experiment, system: str) -> str | None:
+    """Return why an experiment is meaningless on a system, or None if it can be run."""
+    return THREE_VOTERS.get(system) if row.nodes > 3 else None
+
+
+def fault_text(row: Experiment, leader: str, nodes: Sequence[str], start_s: float, stop_s: float) -> str:
+    """Return the schedule in the syntax of ``--fault``, for a cluster whose leader is ``leader``."""
+    names = dict(zip("L1234", (leader, *(node for node in nodes if node != leader)), strict=False))
+    faults = []
+    for fault, begin, end, late_s in row.steps:
+        if all(len(word) == 2 for word in fault.split()):
+            fault = f"cut(links={'+'.join(f'{names[word[0]]}<->{names[word[1]]}' for word in fault.split())})"
+        from_s, to_s = (start_s + share * (stop_s - start_s) for share in (begin, end))
+        faults.append(f"{fault.format(leader=leader)}@{from_s + late_s:g}s..{to_s:g}s")
+    return ",".join(faults)
+
+
+RUN_S = 180.0
+"""The time limit for one run, in addition to the experiment itself."""
+
+
+@dataclass(frozen=True, slots=True)
+class Contender:
+    """A version of a system. ``label`` is its name in tables."""
+
+    label: str
+    system: str
+    server: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class ExperimentResult:
+    """One run: its results, or why it could not be set up.
+
+    ``busy_percent`` is the share of its time in which a process on the machine waited for a CPU (the kernel's pressure
+    stall information). None if the kernel does not report it.
+    """
+
+    scenario: str
+    system: str
+    round: int
+    verdict: str
+    measured: Measured | None
+    why: str = ""
+    run: str = ""
+    busy_percent: float | None = None
+
+
+def contender(text: str) -> Contender:
+    """Parse ``etcd-pre-vote@3.5.30``. Raises InputError if the system is unknown, or its Raft messages are not read."""
+    name, at, version = text.partition("@")
+    if name not in system_names():
+        raise unknown("system", name, system_names(), where="raftmon list systems")
+    kind = system_kind(name)
+    if kind.server is None or not kind.raft_is_read:
+        raise InputError(f"--systems {name}: raftmon reads no Raft messages of it, so nothing can be compared")
+    if not at:
+        return Contender(f"{name}@{resolve(kind.server).spec.partition('@')[2]}", name, None)
+    return Contender(text, name, f"{kind.server}@{version}")
+
+
+def play_all(
+    wanted: Iterable[tuple[Experiment, Contender, int]], seed: int, store: Path, cut_s: float, after_s: float,
+    jobs: int, stop_after_s: float | None = None, start_timeout_s: float = START_S,
+) -> Iterator[ExperimentResult]:  # fmt: skip
+    """Run each (experiment, system, round), ``jobs`` at a time, and yield the results as the runs end.
+
+    No run starts after ``stop_after_s`` seconds. A run that could not be set up next to others is repeated alone (see
+    ``side_by_side``).
+    """
+    began = time.monotonic()
+    in_time = itertools.takewhile(lambda _: stop_after_s is None or time.monotonic() - began <= stop_after_s, wanted)
+    played = side_by_side(
+        in_time,
+        lambda: jobs,
+        lambda job: _play(*job, seed, store, cut_s, after_s, start_timeout_s),
+        spoiled=lambda _, row: row.measured is None,
+    )
+    return (row for _, row in played)
+
+
+def _play(
+    row: Experiment, on: Contender, number: int, seed: int, store: Path, cut_s: float, after_s: float, start_s: float
+) -> ExperimentResult:
+    order = {
+        "experiment": row.name, "system": on.system, "server": on.server, "seed": str(seed + number),
+        "store": str(store), "cut_s": cut_s, "after_s": after_s, "start_s": start_s,
+    }  # fmt: skip
+    try:
+        with_server(on.system, on.server, {})  # found or fetched here, because the sandbox has no network
+        with kept("raftmon.driver.scenarios.experiments.worker") as process:
+            found = process.ask(order, RUN_S - START_S + start_s + cut_s + after_s)
+    except RaftmonError as error:
+        return ExperimentResult(row.name, on.label, number, "not set up", None, str(error)[:300])
+    return ExperimentResult(
+        row.name, on.label, number, found["verdict"], Measured.from_json(found), found["broken"] or "", found["run"],
+        found["busy_percent"],
+    )  # fmt: skip

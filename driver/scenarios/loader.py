@@ -1,0 +1,137 @@
+"""Scenarios with their programs: ours by name, a user's from a ``.py`` file."""
+
+from __future__ import annotations
+
+import enum
+import importlib
+import importlib.util
+import pkgutil
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+from raftmon import adapters
+from raftmon.adapters.registry import SYSTEMS
+from raftmon.driver.scenarios.scenario import Scenario, as_name
+from raftmon.driver.scenarios.stage import Stage
+from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.loader import load_module
+from raftmon.setup.plugins.names import by_name
+from raftmon.setup.plugins.registry import is_file, unknown, whole_path
+
+AFFECTED, CONTROL = "affected", "control"
+Play = Callable[[Stage], str | None]
+
+
+class AttemptOutcome(enum.StrEnum):
+    """The result of an attempt."""
+
+    SHOWN = "shown"
+    NOT_SHOWN = "not shown"
+    NOT_SET_UP = "could not be set up"
+
+
+@dataclass(frozen=True, slots=True)
+class Loaded:
+    """A scenario and its program; ``where`` loads it again in another process.
+
+    ``data`` are the variables of its module. ``folder`` is that of a user's file.
+    """
+
+    scenario: Scenario
+    play: Play
+    where: str
+    data: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    folder: Path | None = None
+
+    @property
+    def affected(self) -> str:
+        """Return the version to show the bug on by default. A system without versions has its own name instead."""
+        scenario = self.scenario
+        return scenario.affected[0] if scenario.affected else _plain_name(scenario.system)
+
+    def server(self, version: str) -> str | None:
+        """Return the server of a ``version``, as ``raftmon servers`` takes it. None for a user's own system."""
+        own = is_file(self.scenario.system) and version == _plain_name(self.scenario.system)
+        return None if own else version
+
+
+def _plain_name(system: str) -> str:
+    """``redis_sentinel`` of ``./redis_sentinel.py``."""
+    return system.rsplit("/", 1)[-1].partition(".py")[0]
+
+
+def _loaded(module: ModuleType, where: str, name: str, system: str = "") -> Loaded:
+    """Return the scenario of a module. ``name`` and ``system`` are those of a scenario that has none itself."""
+    scenario, data = getattr(module, "SCENARIO", None), vars(module)
+    play = data.get("play", _play_program(data) if "PROGRAM" in data else None)
+    if not isinstance(scenario, Scenario) or not callable(play):
+        raise InputError(f"{where} is no scenario: it needs SCENARIO = Scenario(...) and def play(stage)")
+    if bool(scenario.fixed_in) != bool(scenario.fixed_source) or not isinstance(scenario.fixed_in, tuple | list):
+        raise InputError(
+            f"{where}: fixed_in is a tuple of releases, and fixed_source the address where the project says so: give "
+            "both or neither"
+        )
+    if not (scenario.system or system):
+        raise InputError(f"{where} names no system: write Scenario(system=...)")
+    kind = SYSTEMS.get(scenario.system or system)
+    page = kind.promised.source if scenario.promise and kind and kind.promised else ""
+    scenario = replace(
+        scenario, name=scenario.name or as_name(name), system=scenario.system or system,
+        promise_source=scenario.promise_source or page,
+    )  # fmt: skip
+    return Loaded(scenario, play, where, data)
+
+
+def _play_program(data: Mapping[str, Any]) -> Play:
+    """Return ``play`` for a module that has none, but a program over the server's API (docs/search.md)."""
+
+    def play(stage: Stage) -> str | None:
+        """Play ``PROGRAM``, or on the control ``CONTROL`` if that has other steps (``control_without``)."""
+        control = data["CONTROL"] if stage.scenario.control_without else None
+        found: str | None = by_name("raftmon.scenario:play_program")(stage, data["PROGRAM"], control)
+        return found
+
+    return play
+
+
+def _known_bugs() -> Iterator[str]:
+    for system in pkgutil.iter_modules(adapters.__path__, f"{adapters.__name__}."):
+        spec = importlib.util.find_spec(f"{system.name}.bugs") if system.ispkg else None
+        if spec is not None:
+            yield from (one.name for one in pkgutil.iter_modules(spec.submodule_search_locations, f"{spec.name}."))
+
+
+def scenarios() -> dict[str, Loaded]:
+    """Return the scenarios of raftmon by name."""
+    found = {}
+    for name in sorted(_known_bugs(), key=lambda one: one.rpartition(".")[2]):
+        *_, system, _, module = name.split(".")
+        loaded = _loaded(importlib.import_module(name), name, module, system)
+        found[loaded.scenario.name] = replace(loaded, where=loaded.scenario.name)
+    return found
+
+
+def by_any_name() -> dict[str, Loaded]:
+    """Return the scenarios of raftmon by name and by former name."""
+    found = scenarios()
+    return found | {old: one for one in found.values() for old in one.scenario.formerly}
+
+
+def load_scenario(name: str) -> Loaded:
+    """Return a scenario, given its name, a former name, or a ``.py`` file. Raises InputError if there is none."""
+    if name.endswith(".py"):
+        path = Path(name).resolve()
+        if not path.is_file():
+            raise InputError(f"there is no file {name}: name a scenario (raftmon reproduce --list) or a .py file")
+        loaded, folder = _loaded(load_module(Path(name), "scenario"), str(path), path.stem), path.parent
+        own = loaded.scenario
+        paths: dict[str, Any] = {name: whole_path(getattr(own, name), folder) for name in ("system", "workload")}
+        paths |= {name: tuple(whole_path(one, folder) for one in getattr(own, name)) for name in ("codecs", "rules")}
+        return replace(loaded, scenario=replace(own, **paths), folder=folder)
+    known = by_any_name()
+    if name not in known:
+        raise unknown("scenario", name, scenarios(), ", or a .py file", "raftmon reproduce --list")
+    return known[name]

@@ -1,0 +1,134 @@
+"""A scenario: a short program that reproduces a known bug on a cluster.
+
+A file of your own has ``SCENARIO = Scenario(...)`` and ``def play(stage)``. ``play`` returns a description of
+the anomaly if the bug showed, else None. It raises ``CouldNotSetUp`` if the conditions of the bug could not be
+reproduced. The history contains the operations of ``stage.client``, and ``stage.judge`` checks it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from raftmon.setup.process.limits import START_S
+
+
+def scenario_source(
+    of: str, fields: Iterable[tuple[str, Any]], play: Iterable[str], uses: str = "", data: Iterable[str] = ()
+) -> str:
+    """Return the text of a scenario file.
+
+    ``of`` says where the scenario came from, ``fields`` are those of ``Scenario``, and ``play`` are the lines that play
+    it. They may call ``uses``, a function of ``raftmon.scenario``, and name what the lines of ``data`` define.
+    """
+    return "\n".join((
+        f'"""{of}"""',
+        "",
+        f"from raftmon.scenario import Scenario{f', {uses}' if uses else ''}",
+        "",
+        "SCENARIO = Scenario(",
+        *(f"    {name}={value!r}," for name, value in fields),
+        ")",
+        "",
+        *((*data, "") if data else ()),
+        "",
+        "def play(stage):",
+        *(f"    {line}" for line in play),
+        "",
+    ))  # fmt: skip
+
+
+def as_name(text: str) -> str:
+    """Return the name of a scenario about ``text``: lower case, with hyphens."""
+    return re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-")
+
+
+def in_short(sentence: str, most: int = 200) -> str:
+    """Return the sentence, shortened to ``most`` characters."""
+    return sentence if len(sentence) <= most else sentence[: most - 1] + "…"
+
+
+BEYOND_TCP = "not with TCP alone"
+"""How ``Scenario.needs`` begins if messages must overtake each other on one TCP connection, or come twice."""
+
+NO_FIX = "no fix promised"
+
+
+class CouldNotSetUp(Exception):
+    """The conditions of the bug could not be reproduced; the message says which and why."""
+
+
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """What a scenario reproduces, and where: ``title`` in a few words, ``sources`` (addresses of reports).
+
+    ``name`` is by default that of its file, and ``system`` that of the folder in ``adapters`` with raftmon's own ones.
+
+    The cluster has ``nodes`` nodes and ``client_hosts`` hosts of clients.
+    ``system`` may be an adapter's ``.py`` file, and ``codecs`` are files that read its messages; their paths, and those
+    of a ``workload`` and of ``rules`` files, are seen from the scenario's own folder.
+    ``affected`` and ``control`` are server specifications (``etcd@3.4.23``), the default one first; a system of one's
+    own needs none. Where every version that can be had is affected, ``control`` is empty and ``why_no_control`` says
+    so. ``options`` are the adapter's; ``control_options`` are added on the control, where a setting mends it: without a
+    ``control``, that is the affected version with these.
+    ``control_without`` names what ``play`` leaves out on the control, by ``stage.on_control``.
+    ``disks``, ``client_traffic`` and ``spares`` say what its faults need (FaultKind).
+    ``leader`` is the node that is to lead when it begins: until then nobody else's vote requests arrive.
+    ``start_timeout_s`` is how long the nodes may take to start.
+    ``alone`` keeps its attempts from being made beside others (``--jobs``), where load would change what comes of them.
+    ``seen`` is what a client or the wire shows, ``needs`` the events required; it begins with "not with TCP alone" if
+    no real network can cause them.
+    ``fixed_in`` has the releases with the fix as the project says, the first of each line (``("3.4.38", "3.5.22")``);
+    ``fixed_source`` is the address of the project's own text: a change log, pull request, commit or its source. Without
+    both, the project has promised no fix. ``fixed`` is what else is known, such as a setting that avoids the bug.
+    ``formerly`` has the scenario's earlier names, which stay accepted.
+    ``promise`` is what the system's documentation promises there, or that it promises nothing, in your own words;
+    ``promise_source`` is the address of that very page, by default the one with all that the system promises.
+    """
+
+    name: str = ""
+    system: str = ""
+    title: str = ""
+    seen: str = ""
+    needs: str = ""
+    affected: tuple[str, ...] = ()
+    control: tuple[str, ...] = ()
+    fixed: str = ""
+    why_no_control: str = ""
+    nodes: int = 3
+    disks: bool = False
+    client_traffic: bool = False
+    spares: int = 0
+    workload: str = "register"
+    options: Mapping[str, Any] = field(default_factory=dict)
+    control_options: Mapping[str, Any] = field(default_factory=dict)
+    leader: str | None = None
+    alone: bool = False
+    sources: tuple[str, ...] = ()
+    codecs: tuple[str, ...] = ()
+    rules: tuple[str, ...] = ()
+    client_hosts: int = 1
+    start_timeout_s: float = START_S
+    promise: str = ""
+    promise_source: str = ""
+    fixed_in: tuple[str, ...] = ()
+    fixed_source: str = ""
+    formerly: tuple[str, ...] = ()
+    control_without: str = ""
+
+    @property
+    def beyond_tcp(self) -> bool:
+        """Whether no real network can cause what the bug needs."""
+        return self.needs.startswith(BEYOND_TCP)
+
+    @property
+    def fix(self) -> str:
+        """Return the releases with the fix, according to the project, and further notes (see ``fix_in_words``)."""
+        return fix_in_words(self.fixed_in, self.fixed)
+
+
+def fix_in_words(releases: Sequence[str], otherwise: str) -> str:
+    """Return ``3.4.38, 3.5.22`` or ``no fix promised``, and after a semicolon what else is known."""
+    return "; ".join(filter(None, (", ".join(releases) or NO_FIX, otherwise)))

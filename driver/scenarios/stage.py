@@ -1,0 +1,365 @@
+"""The argument of a scenario's ``play``: the cluster, its monitor, recorded clients, client hosts and checkers."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import shutil
+import time
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.capabilities import Learners, Members, Native
+from raftmon.driver.analysis.results.statistics import newest_term, outages
+from raftmon.driver.analysis.results.verdict import check_history, judged
+from raftmon.driver.analysis.results.wire import new_violations
+from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.faults.base import Effect, Unavailable
+from raftmon.driver.run.faults.membership import MemberChanges
+from raftmon.driver.run.faults.schedule import with_whole_paths
+from raftmon.driver.run.faults.worker import FaultWorkers
+from raftmon.driver.run.final_reads import ask_stores, read_back
+from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
+from raftmon.driver.testing.clients_fixture import TestClients
+from raftmon.driver.testing.cluster_fixture import RecordedClient, TestCluster, TestMonitor
+from raftmon.driver.workloads.registry import workload as make_workload
+from raftmon.monitor.raft.database.query import busiest_group
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.recorder.leader_board import caught_up
+from raftmon.setup.binaries.servers import ServerMissing
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.plugins.names import by_name
+from raftmon.setup.plugins.registry import whole_path
+from raftmon.setup.plugins.user_code import with_place
+from raftmon.setup.util.waiting import MISTAKES, NotInTime, attempt, eventually, until
+
+if TYPE_CHECKING:
+    from raftmon.adapters.etcd.api import EtcdApi
+
+T = TypeVar("T")
+
+ETCD_CLIENT_PORT = 2379
+_READ_S = 5.0
+_STORES_S = 2.0
+_LOOK_AGAIN_S = 0.1
+_AT_ONCE = (*MISTAKES, CouldNotSetUp, ServerMissing)
+"""Exceptions that are raised immediately, because waiting does not help."""
+
+
+class Stage:
+    """The cluster of one attempt. The pytest fixtures have the same methods."""
+
+    def __init__(
+        self, scenario: Scenario, cluster: Cluster, seed: str, folder: Path | None = None, *, on_control: bool = False
+    ) -> None:
+        self.scenario = scenario
+        self.inner = cluster
+        self.on_control = on_control
+        self.cluster = TestCluster(cluster)
+        self.monitor = TestMonitor(self.cluster)
+        self.clients = TestClients(self.cluster, seed)
+        self._seed = seed
+        self._folder = folder
+        self._ended: dict[str, str] = {}
+        self._stack = contextlib.ExitStack()
+        self._stack.callback(self.cluster.close)
+        self._stack.callback(self.monitor.close)
+
+    def close(self) -> None:
+        """Close every client."""
+        self._stack.close()
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        """The nodes' names."""
+        return self.cluster.nodes
+
+    def client(self, node: str, timeout_s: float = 5.0) -> RecordedClient:
+        """Return a new client of a node. The history records its operations."""
+        return self.cluster.recorded(node, timeout_s)
+
+    def etcd(self, node: str, timeout_s: float = 5.0) -> EtcdApi:
+        """Return a client for etcd's own API at a node."""
+        if not self.inner.adapter.name.startswith("etcd"):
+            raise RaftmonError(f"{self.inner.adapter.name} has no etcd API: use stage.client")
+        api = by_name("raftmon.adapters.etcd.api:EtcdApi")
+        made: EtcdApi = api(f"{self.inner.topology.host(node).address}:{ETCD_CLIENT_PORT}", timeout_s)
+        self._stack.callback(made.close)
+        return made
+
+    def beside_server(self, program: str) -> str:
+        """Return the path of a program next to the server, such as etcdctl. Raises CouldNotSetUp if it is missing."""
+        topology, folder = self.inner.topology, self.inner.folder.path
+        server = Path(self.inner.adapter.command(topology.nodes[0], topology, folder).argv[0])
+        found = shutil.which(program, path=str(server.parent))
+        if found is None:
+            raise CouldNotSetUp(f"there is no {program} beside {server}")
+        return found
+
+    def judge(self, workload: str | None = None) -> list[Result]:
+        """Check the history so far, and return the results of the workload's checkers."""
+        name = workload or self.scenario.workload
+        return check_history(self.inner.folder, name)
+
+    def violation(self, invariant: str | None = None) -> str | None:
+        """Return a description of the first message that violated this rule of Raft (default: any rule), or None."""
+        found = new_violations(self.inner.folder.path)()
+        return next((str(one) for one in found if invariant in (None, one.rule)), None)
+
+    def ask_wire(self, query: str, *values: object) -> Any:
+        """Return the first column of the first row of an SQL query on the messages (docs/messages.md), or None."""
+        caught_up(self.inner.folder.path)
+        with contextlib.closing(open_store(self.inner.folder.path / "messages.sqlite")) as record:
+            row = record.execute(query, values).fetchone()
+        return row[0] if row is not None else None
+
+    def delivered(self) -> int:
+        """Return how many messages raftmon itself has delivered so far: held, delayed, repeated and forged ones.
+
+        Only etcd, and other systems that accept a message on a separate connection, are counted (docs/raft.md).
+        """
+        return int(self.monitor.stats()["messages"]["sent"])
+
+    def term(self) -> int:
+        """Return the newest term of the recorded messages, or 0."""
+        caught_up(self.inner.folder.path)
+        with contextlib.closing(open_store(self.inner.folder.path / "messages.sqlite")) as record:
+            return newest_term(record, busiest_group(record), time.monotonic_ns())
+
+    def outage_ms(self, from_ns: int, to_ns: int) -> float:
+        """Return the longest time without a response to any client, between two times (CLOCK_MONOTONIC).
+
+        It is 0 if that is less than 500 ms. Working clients are included once their ``with`` block has ended.
+        """
+        found = outages(read_history(self.inner.folder.path), from_ns, to_ns)
+        return max((one["ms"] for one in found), default=0.0)
+
+    def until_wire(self, ask: Callable[[], T | None], timeout_s: float = 3.0) -> T | None:
+        """See ``within``. The default time suffices for ``ask_wire``, since messages are recorded with a delay."""
+        return self.within(ask, timeout_s)
+
+    def within(self, ask: Callable[[], T | None], timeout_s: float) -> T | None:
+        """Return the first true result of ``ask`` within a time, or None. Exceptions are treated as by ``until``."""
+        return until(lambda: attempt(ask, _AT_ONCE)[0], timeout_s) or None
+
+    def anomaly(self, workload: str | None = None) -> str | None:
+        """Return the message of the first checker whose result is *invalid*, or None."""
+        return next((one.sentence for one in self.judge(workload) if one.valid is Valid.NO), None)
+
+    def work_under(
+        self, faults: str, seconds: float, workload: str | None = None, seed: str | None = None, **options: Any
+    ) -> list[str]:
+        """Run clients for ``seconds`` under faults (as for ``--fault``). Return a sentence for each fault.
+
+        ``options`` are those of ``clients.working``: ``clients``, ``rate``, ``pin``, ``op_timeout_s``, the workload's.
+        Files of faults and workloads are seen from the scenario's folder.
+        """
+        workload = whole_path(workload or self.scenario.workload, self._folder)
+        faults = with_whole_paths(faults, self._folder)
+        with self.clients.working(workload, **{"at_least": 0, **options}):
+            records = FaultWorkers.played(self.inner, faults, seconds, seed or self._seed)
+        return [record.effect.sentence for record in records if record.effect is not None]
+
+    def read_back(self, workload: str | None = None) -> None:
+        """Read the workload's data through every node, as the last phase of a run does: its keys, or its queues."""
+        name = make_workload(whole_path(workload or self.scenario.workload, self._folder))
+        read_back(self.inner, name, _READ_S)
+
+    def broken(self, *checkers: str, workload: str | None = None) -> str | None:
+        """Return the message of the first of these checkers (default: all) whose result is *invalid*, or None."""
+        folder, topology = self.inner.folder, self.inner.topology
+        ask_stores(self.inner, _STORES_S)
+        caught_up(folder.path)
+        history, name = read_history(folder.path), workload or self.scenario.workload
+        results = judged(folder, history, name, topology.node_names(), trusted=True, live=True)
+        found = (one for one in results if one.valid is Valid.NO and (not checkers or one.checker in checkers))
+        return next((one.sentence for one in found), None)
+
+    def leader(self, timeout_s: float = 30.0) -> str:
+        """Wait for a leader, and return its name."""
+        return self.cluster.leader(timeout_s)
+
+    def until(self, ask: Callable[[], Any], what: str, timeout_s: float = 30.0) -> Any:
+        """Return the first true result of ``ask``. Raises CouldNotSetUp that says ``what`` did not come true.
+
+        An exception of ``ask``, such as a client's, counts as *not yet*; mistakes such as a NameError are raised.
+        """
+        last: Exception | None = None
+
+        def asked() -> Any:
+            nonlocal last
+            answer, last = attempt(ask, _AT_ONCE)
+            return answer
+
+        try:
+            return eventually(asked, what, timeout_s)
+        except NotInTime as error:
+            why = f" ({with_place(last)})" if last is not None else ""
+            raise CouldNotSetUp(f"{error}{why}") from error
+
+    def write(self, node: str, key: str, value: Any, timeout_s: float = 30.0) -> None:
+        """Write through a node until an attempt is acknowledged. Raises CouldNotSetUp if none is within the time."""
+        client = self.client(node)
+
+        def done() -> bool:
+            client.write(key, value)
+            return True
+
+        self.until(done, f"a write through {node}", timeout_s)
+
+    def read(self, node: str, key: str, timeout_s: float = 30.0) -> None:
+        """Read through a node until an attempt is answered. Raises CouldNotSetUp if none is within the time."""
+        client = self.client(node)
+        self.until(lambda: [client.read(key)], f"a read through {node}", timeout_s)
+
+    def nobody_answers(self, seconds: float = 60.0, key: str = "x") -> str | None:
+        """Return None as soon as a node answers a read, or after ``seconds`` a message with the last error of each.
+
+        Use it for bugs that make a cluster unavailable, after all faults have ended. The history records the reads.
+        """
+        clients = {node: self.client(node, 2.0) for node in self.nodes}
+        words = dict.fromkeys(self.nodes, "nothing")
+        deadline = time.monotonic() + seconds
+        while time.monotonic() < deadline:
+            for node, client in clients.items():
+                try:
+                    client.read(key)
+                except (Definite, Indefinite) as error:
+                    words[node] = str(error)
+                else:
+                    return None
+            time.sleep(0.2)
+        reasons = "; ".join(f"{node} says: {word}" for node, word in words.items())
+        return f"no node answered a read for {seconds:g} s; {reasons}"
+
+    def wait(self, seconds: float) -> None:
+        """Sleep. Use it only if the bug depends on a duration, and ``until`` otherwise."""
+        time.sleep(seconds)
+
+    @contextlib.contextmanager
+    def paused(self, *nodes: str) -> Iterator[None]:
+        """Stop nodes (SIGSTOP) for the length of a ``with`` block."""
+        self.cluster.pause(*nodes)
+        try:
+            yield
+        finally:
+            self.cluster.resume(*nodes)
+
+    def address(self, node: str) -> str:
+        """Return the IP address at which clients reach a node."""
+        return self.inner.topology.host(node).address
+
+    def peer_address(self, node: str) -> str:
+        """Return the IP address at which the other nodes reach a node, through the monitor."""
+        return self.inner.topology.host(node).presented
+
+    def native(self, node: str, timeout_s: float = 5.0) -> Any:
+        """Return a new official client of a node, which records no history. Raises CouldNotSetUp if there is none."""
+        system = self.inner.adapter
+        if not isinstance(system, Native):
+            raise CouldNotSetUp(
+                f"the adapter {system.name} has no native client: use stage.client, or connect to stage.address"
+            )
+        made = system.native(self.inner.topology.host(node), timeout_s)
+        if callable(close := getattr(made, "close", None)):
+            self._stack.callback(attempt, close, ())  # it may fail: the node is dead
+        return made
+
+    def start(self, node: str, *, server: str | None = None, flags: Sequence[str] = (), empty: bool = False) -> None:
+        """Start a node, or restart it (SIGTERM). Returns as soon as its process runs.
+
+        ``server`` is another version (``etcd@3.6.4``) or a path, which the node keeps from then on; ``flags`` are added
+        to the command line of this start. If ``empty``, the node loses its data and joins the others.
+        """
+        self._ended.pop(node, None)
+        members = sorted({node, *self._known_members()}) if empty else ()
+        self.inner.start_as(node, server, flags, members)
+
+    def why_down(self, node: str, timeout_s: float = 40.0) -> str | None:
+        """Return None as soon as a node serves clients. Otherwise return its last output, or that the time is over."""
+        deadline = time.monotonic() + timeout_s
+        while True:
+            if (words := self.ended(node)) is not None:
+                return words
+            with contextlib.suppress(Exception):  # it cannot answer yet
+                if self.inner.serves(node, 1.0):
+                    return None
+            if time.monotonic() > deadline:
+                return f"{node} does not serve after {timeout_s:g} s"
+            time.sleep(_LOOK_AGAIN_S)
+
+    def ended(self, node: str) -> str | None:
+        """Return the last output of a node that ended by itself and is down, else None."""
+        for words in self.inner.deaths():
+            nodes = (name for name in self.cluster.nodes if re.search(rf"(^| of ){name} ended", words))
+            self._ended.setdefault(next(nodes, ""), words)
+        return None if node in self.inner.alive() else self._ended.get(node)
+
+    def hand_over(self, node: str, timeout_s: float = 30.0) -> None:
+        """Make a node the leader, by a transfer or by preventing the election of others. Raises CouldNotSetUp."""
+        try:
+            self.inner.hand_over(node, timeout_s)
+        except (NotInTime, InputError) as error:  # InputError: no rule can act on this system's votes
+            raise CouldNotSetUp(f"{node} cannot be made the leader: {error}") from error
+
+    def leads(self, node: str) -> bool:
+        """Whether a node itself says that it is the leader, which a leader that is cut off may do for a while."""
+        status = self.inner.statuses(1.0).get(node)
+        return status is not None and status.leads
+
+    def fault(self, text: str) -> contextlib.AbstractContextManager[Effect]:
+        """Return a fault for the length of a ``with`` block, such as ``power-cut(node=all)``."""
+        return self.cluster.fault(with_whole_paths(text, self._folder))
+
+    def members(self) -> dict[str, str]:
+        """Return ``voter`` or ``learner`` for each member of the cluster, by its node, as the leader knows them."""
+        return self._changing("list").roles()
+
+    def add(self, node: str, *, learner: bool = False, start: bool = True) -> None:
+        """Add a node to the cluster, and start it with an empty disk.
+
+        The node was removed before, or is one of the scenario's ``spares`` (n4 in a cluster of three). A ``learner``
+        has no vote until it is promoted. Unless ``start``, the node becomes a member but does not run.
+        """
+        members = self._changing("add", learners=learner)
+        self._ended.pop(node, None)
+        with _refused():
+            members.add(node, learner=learner, start=start)
+
+    def promote(self, node: str, timeout_s: float = 40.0) -> None:
+        """Give a learner a vote, as soon as the system allows it."""
+        with _refused():
+            self._changing("promote", learners=True).promote(node, timeout_s)
+
+    def remove(self, node: str) -> None:
+        """Remove a node from the cluster, and kill it."""
+        with _refused():
+            self._changing("remove").remove(node)
+
+    def _changing(self, what: str, *, learners: bool = False) -> MemberChanges:
+        missing = next((kind for kind in (Members, Learners) if self.inner.capability(kind) is None), None)
+        if missing is Members or (learners and missing is Learners):
+            name, whom = self.inner.adapter.name, "learners" if learners else "members"
+            raise CouldNotSetUp(f"the adapter {name} cannot {what} {whom} (capability {missing.__name__})")
+        return MemberChanges(self.inner)
+
+    def _known_members(self) -> Sequence[str]:
+        """Return the members that are nodes of this cluster; all its nodes if the system does not report them."""
+        if self.inner.capability(Members) is not None:
+            with contextlib.suppress(Unavailable, RaftmonError):
+                known = {host.name for host in self.inner.topology.hosts()}
+                return [name for name in self.members() if name in known]
+        return self.cluster.nodes
+
+
+@contextlib.contextmanager
+def _refused() -> Iterator[None]:
+    """Turn a refusal of the system into CouldNotSetUp."""
+    try:
+        yield
+    except Unavailable as error:
+        raise CouldNotSetUp(str(error)) from error

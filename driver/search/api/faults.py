@@ -1,0 +1,314 @@
+"""The nodes of a cluster that runs programs, and the faults of programs.
+
+The cluster has a monitor in a scenario, and none in a search.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence, Set
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import TypeVar
+
+from raftmon.adapters.api_spec import Api
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.faults.base import Unavailable
+from raftmon.driver.run.faults.membership import MemberChanges
+from raftmon.driver.search.api.program import ALL_NODES, FaultStep
+from raftmon.setup.errors import InputError
+from raftmon.setup.topology import Host
+from raftmon.setup.util.waiting import attempt
+
+_Result = TypeVar("_Result")
+_MOST_LINES = 4
+_SETTLE_S, _ASK_S = 30.0, 2.0
+
+
+class Nodes:
+    """The nodes and their faults. ``stops`` counts how often each was stopped, as older clients are then useless."""
+
+    def __init__(self, cluster: Cluster, api: Api) -> None:
+        self.cluster, self.api = cluster, api
+        api.adapter = cluster.adapter
+        self.hosts = cluster.topology.nodes
+        self.names = cluster.topology.node_names()
+        self.other: str | None = None
+        """The release to which ``upgrade`` changes a node, or None."""
+        self.stops: Counter[str] = Counter()
+        self.away: set[str] = set()
+        """The nodes that are cut off from the others."""
+        self.alarmed = False
+        """Whether a node has returned an alarm."""
+        self._down: set[str] = set()
+        self._paused: set[str] = set()
+        self._read: dict[Path, int] = {}
+        self.logged()
+
+    def host(self, name: str) -> Host:
+        """Return the node with this name."""
+        return self.cluster.topology.host(name)
+
+    def sound(self, name: str) -> bool:
+        """Whether a node runs and is neither paused nor isolated."""
+        return name not in self._down | self._paused | self.away and name in self.cluster.alive()
+
+    def runs(self, name: str) -> bool:
+        """Whether a node's process runs and is not paused."""
+        return name not in self._down | self._paused
+
+    def end(self, *names: str, gently: bool = False) -> None:
+        """End nodes at the same time: with SIGKILL, or with SIGTERM if ``gently``."""
+        running = [name for name in names if name not in self._down]
+        self.stops.update(running)
+        for name in running:
+            self.resume(name)
+        self._down.update(running)
+        self.each(self.cluster.stop if gently else self.cluster.kill, running)
+
+    def start(self, *names: str) -> None:
+        """Restart the nodes that are down. They keep their data."""
+        down = [name for name in names if name in self._down]
+        self.each(self.cluster.start, down)
+        self._down.difference_update(down)
+
+    def pause(self, name: str) -> None:
+        """Stop a node's processes with SIGSTOP."""
+        if self.runs(name):
+            self.cluster.pause(name)
+            self._paused.add(name)
+
+    def resume(self, name: str) -> None:
+        """Let a paused node continue."""
+        if name in self._paused:
+            self.cluster.resume(name)
+            self._paused.discard(name)
+
+    def cut(self, name: str) -> None:
+        """Drop all packets between a node and the other nodes. Clients can still reach it."""
+        self.isolate(self.away | {name})
+
+    def isolate(self, away: Set[str]) -> None:
+        """Cut these nodes off, as ``cut`` does, and join all others."""
+        links = self.cluster.topology.peer_links()
+        before, after = ({link for link in links if {link.source, link.target} & ends} for ends in (self.away, away))
+        self.away = set(away)
+        if before == after:
+            return
+        if self.cluster.monitor is None:
+            assert self.cluster.network is not None
+            self.cluster.network.join(before - after)
+            self.cluster.network.cut(after - before)
+            return
+        self.cluster.remove_rules("away")
+        if after:
+            self.cluster.add_rules("away", [f"{' or '.join(sorted(map(str, after)))} drop"])
+
+    def heal(self, *names: str) -> None:
+        """End all faults on these nodes, or on all nodes if none is given."""
+        chosen = names or self.names
+        for name in chosen:
+            self.resume(name)
+        self.isolate(self.away - set(chosen))
+        self.start(*chosen)
+
+    def each(self, do: Callable[[str], _Result], names: Sequence[str] | None = None) -> list[_Result]:
+        """Call a function for these nodes, or for all nodes, at the same time. Return the results in this order."""
+        chosen = self.names if names is None else names
+        with ThreadPoolExecutor(max(len(chosen), 1)) as pool:
+            return list(pool.map(do, chosen))
+
+    def upgrade(self, *names: str) -> None:
+        """Stop nodes with SIGTERM, and start the release ``other`` on their data. Raises Unavailable if it is None."""
+        if (other := self.other) is None:
+            raise Unavailable("the program names no other release")
+        self.end(*names, gently=True)
+        self.each(lambda name: self.cluster.upgrade(name, other), names)
+        self._down.difference_update(names)
+
+    def wipe(self, name: str) -> None:
+        """Kill a node, and restart it as the same member with an empty disk."""
+        self.end(name)
+        self.cluster.start_fresh(name, self.names)
+        self._down.discard(name)
+
+    def replace(self, name: str) -> None:
+        """Remove a member, and add it again with an empty disk. Raises Unavailable if the system refuses.
+
+        Wait until it serves: a member that is killed before it has joined may rightly refuse to start.
+        """
+        self.resume(name)
+        self.stops[name] += 1
+        changes = MemberChanges(self.cluster)
+        changes.remove(name)
+        changes.add(name)
+        self._down.discard(name)
+        self.settles(name)
+
+    def ready(self, name: str, timeout_s: float) -> bool:
+        """Whether a node serves clients within ``timeout_s``."""
+        return self.api.ready(self.cluster.adapter, self.host(name), self.cluster.topology, timeout_s)
+
+    def settles(self, *names: str) -> bool:
+        """Wait until the sound ones of these nodes serve. Return whether all of them do."""
+        served = self.waits(lambda ask_s: all(self.ready(name, ask_s) for name in names if self.sound(name)))
+        return served and all(map(self.sound, names))
+
+    def waits(self, holds_within: Callable[[float], bool]) -> bool:
+        """Whether a condition holds in time after a fault. An alarm ends the wait, and so does a node's own end."""
+        deadline = time.monotonic() + _SETTLE_S
+        while not holds_within(_ASK_S):
+            ended = {*self.names} - self._down - {*self.cluster.alive()}
+            if time.monotonic() > deadline or ended or self.alarmed or self.alarms():
+                return False
+        return True
+
+    def alarms(self) -> list[str]:
+        """Return the alarms of the sound nodes. A node that does not serve may not return its own."""
+
+        def of(name: str) -> list[str]:
+            return attempt(lambda: [f"{name}: {alarm}" for alarm in self.api.alarms(self.host(name))], ())[0] or []
+
+        found = [text for texts in self.each(of, [*filter(self.sound, self.names)]) for text in texts]
+        self.alarmed = self.alarmed or bool(found)
+        return found
+
+    def ranked(self) -> list[str]:
+        """Return the names of all nodes, with the leader of the newest term first."""
+        leadership = {
+            name: self.api.leads(self.cluster.adapter, self.host(name)) for name in self.names if self.runs(name)
+        }
+        leader = max(leadership, key=lambda name: leadership[name], default=self.names[0])
+        return [leader, *(name for name in self.names if name != leader)]
+
+    def deaths(self) -> list[str]:
+        """Return a message for each node that has ended by itself since the last call."""
+        found = self.cluster.deaths()
+        self._down.update(name for name in self.names if name not in self.cluster.alive())
+        return found
+
+    def logged(self) -> list[str]:
+        """Return the alarming log lines (``Api.alarming``) since the last call, at most four per file."""
+        found = []
+        for name in self.names:
+            for path in sorted(self.cluster.folder.node(name).glob("*.log")):
+                with path.open("rb") as file:
+                    file.seek(self._read.get(path, 0))
+                    text = file.read()
+                self._read[path] = self._read.get(path, 0) + len(text)
+                lines = [
+                    line for line in text.decode(errors="replace").splitlines() if re.search(self.api.alarming, line)
+                ]
+                found += [f"{name}: {line[:300]}" for line in lines[:_MOST_LINES]]
+        return found
+
+
+_WAIT_S = 2.0
+_FLAPS_S = (0.4, 1.0, 2.0)
+
+Order = Sequence[str]
+
+
+def _restart(some: slice, *, gently: bool = False) -> Callable[[Nodes, Order], None]:
+    """Return a fault that ends the selected nodes at the same time, and then heals all nodes."""
+
+    def restart(nodes: Nodes, order: Order) -> None:
+        nodes.end(*order[some], gently=gently)
+        nodes.heal()
+
+    return restart
+
+
+def _roll(nodes: Nodes, order: Order) -> None:
+    """Restart one node after another, as in a rolling restart. Each must serve before the next one stops."""
+    for name in order:
+        nodes.end(name, gently=True)
+        nodes.heal(name)
+        if not nodes.settles(name):
+            break
+    nodes.heal()
+
+
+def _flap(nodes: Nodes, order: Order) -> None:
+    nodes.end(order[0])
+    for pause_s in _FLAPS_S:
+        nodes.start(order[0])
+        time.sleep(pause_s)
+        nodes.end(order[0])
+    nodes.heal()
+
+
+def _swap(nodes: Nodes, order: Order) -> None:
+    """Kill a running node, and heal the others."""
+    nodes.end(order[0])
+    nodes.heal(*order[1:])
+
+
+def _settle(nodes: Nodes, order: Order) -> None:
+    nodes.settles(*order)
+
+
+FAULTS: Mapping[str, Callable[[Nodes, Order], None]] = {
+    "kill": lambda nodes, order: nodes.end(order[0]),
+    "stop": lambda nodes, order: nodes.end(order[0], gently=True),
+    "pause": lambda nodes, order: nodes.pause(order[0]),
+    "cut": lambda nodes, order: nodes.cut(order[0]),
+    "start": lambda nodes, order: nodes.heal(order[0]),
+    "restart": _restart(slice(1)),
+    "restart-all": _restart(slice(None)),
+    "stop-all": _restart(slice(None), gently=True),
+    "restart-others": _restart(slice(1, None)),
+    "restart-rest": lambda nodes, order: _restart(slice(None))(nodes, [*filter(nodes.sound, order)]),
+    "roll": _roll,
+    "flap": _flap,
+    "swap": _swap,
+    "upgrade": lambda nodes, order: nodes.upgrade(order[0]),
+    "upgrade-all": lambda nodes, order: nodes.upgrade(*order),
+    "wipe": lambda nodes, order: nodes.wipe(order[0]),
+    "replace": lambda nodes, order: nodes.replace(order[0]),
+    "heal": lambda nodes, _order: nodes.heal(),
+    "settle": _settle,
+    "wait": lambda _nodes, _order: time.sleep(_WAIT_S),
+}
+
+ENDS_WELL = FAULTS.keys() - {"kill", "stop", "pause", "cut", "start", "swap", "settle", "wait"}
+"""The faults after which all nodes run again."""
+RENEWING = frozenset({"wipe", "replace"})
+"""The faults after which a node copies its data from the others, which must all run. A leader is never wiped."""
+AWAY = frozenset({"kill", "stop", "pause", "cut"})
+"""The faults after which a node is down, paused or isolated."""
+
+
+def check_fault(fault: FaultStep, operations: Mapping[str, float]) -> None:
+    """Raise InputError if there is no fault or operation of this kind."""
+    if fault.kind not in FAULTS and fault.kind not in operations:
+        raise InputError(f"there is no fault {fault.kind!r} in a program, only {', '.join([*FAULTS, *operations])}")
+
+
+def apply_fault(fault: FaultStep, nodes: Nodes) -> str:
+    """Execute a fault or an operation of the system. Return a line for the trace."""
+    if fault.kind in RENEWING:
+        nodes.heal()
+        _settle(nodes, nodes.names)
+    if fault.kind in ALL_NODES:  # no leader is looked for: a crash right after a response finds what was not written
+        FAULTS[fault.kind](nodes, nodes.names)
+        return fault.kind
+    ranked = nodes.ranked()
+    chosen = ranked[-1] if fault.kind == "wipe" else _chosen(fault, nodes, ranked)
+    if fault.kind in FAULTS:
+        FAULTS[fault.kind](nodes, [chosen, *(name for name in ranked if name != chosen)])
+    else:
+        nodes.api.operate(fault.kind, nodes.host(chosen), nodes.hosts)
+    return f"{fault.kind} {chosen} (leader: {ranked[0]})"
+
+
+def _chosen(fault: FaultStep, nodes: Nodes, ranked: Sequence[str]) -> str:
+    """Return the node to which a fault applies: a sound node, or one that is not if the fault is ``start``."""
+    if fault.node in nodes.names:
+        return fault.node
+    fitting = [name for name in ranked if nodes.sound(name) == (fault.kind != "start")] or ranked
+    role, _, number = fault.node.partition(" ")
+    rank = 0 if role == "leader" else int(number or 1)
+    return fitting[rank % len(fitting)]

@@ -1,0 +1,242 @@
+"""An object of a program with its client, which sends the requests of its steps and checks the responses."""
+
+from __future__ import annotations
+
+import contextlib
+import select
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from raftmon.adapters.api_spec import RECREATE, ApiClient, ApiObject, Call, NotDone, Overtaken
+from raftmon.adapters.base import Definite
+from raftmon.driver.search.api.faults import Nodes
+from raftmon.driver.search.api.findings import FindingKind, short
+from raftmon.driver.search.api.model import PossibleStates
+from raftmon.driver.search.api.program import RequestStep
+
+_TRIES = 6
+_CREATE_TRIES = 20
+_CREATE_PAUSE_S = 0.3
+_LOOK_AGAIN_S = 0.05
+_SETTLED_S = 12.0
+"""How long after the last fault a request without a response may still take effect, because servers retry it."""
+_PART_S, _STEP_S = 6.0, 0.4
+"""Maximum time for an object's requests between two faults, and per step if these are many."""
+_MOST_UNKNOWN = 3
+"""After this many requests without a response, an object waits for the next fault. Each takes its full timeout."""
+
+
+class ProgramObject:
+    """An object, used by one thread at a time. It is only used and checked while ``made``, i.e. if it surely exists.
+
+    If it is ``wary``, its client leaves a node that is paused or cut off.
+    """
+
+    def __init__(
+        self, nodes: Nodes, target: ApiObject, number: int, found: Callable[[FindingKind, str], None],
+        note: Callable[[str], None], *, wary: bool,
+    ) -> None:  # fmt: skip
+        self.target, self.name, self.number, self.shape = target, target.name, number, target.shape
+        self.states = PossibleStates(nodes.api, nodes.api.begin(target.shape))
+        self.made = False
+        self._api, self._nodes, self._found, self._note, self._wary = nodes.api, nodes, found, note, wary
+        self._client: ApiClient | None = None
+        self._node = nodes.names[number % len(nodes.names)]
+        self._life = 0  # ``Nodes.stops`` of the client's node when it connected
+        self._sent = 0
+        self._unknown = 0
+        self._tired = False
+        self._until = float("inf")
+        self._healed_s: float | None = None
+
+    def connected(self) -> ApiClient:
+        """Return a client of a node that serves. Raises NotDone if there is none within ``Api.finds_s``."""
+        nodes = self._nodes
+        if self._client is not None:
+            ended = self._life != nodes.stops[self._node] or _hung_up(self._client)
+            if ended or (self._wary and not nodes.sound(self._node)):
+                self.leave()
+        deadline = time.monotonic() + self._api.finds_s
+        why: Exception | None = None
+        while self._client is None:
+            first = self.number % len(nodes.names)
+            turn = [*nodes.names[first:], *nodes.names[:first]]
+            for name in [name for name in turn if nodes.sound(name)] or turn:
+                try:
+                    self._life = nodes.stops[name]
+                    self._client, self._node = self._api.connect(nodes.host(name), self.target), name
+                    break
+                except Exception as error:
+                    why = error
+            else:
+                if time.monotonic() > deadline:
+                    raise NotDone(f"no node serves: {type(why).__name__}: {why}")
+                time.sleep(_LOOK_AGAIN_S)
+        self._learn()
+        return self._client
+
+    def _learn(self) -> None:
+        """Update the model with events that the client has noticed, such as the end of its session."""
+        for request in self.target.kept.pop("happened", ()):
+            now_s = time.time()
+            self.states.after((request, {}), None, now_s, now_s)
+
+    def leave(self) -> None:
+        """Close the client."""
+        client, self._client = self._client, None
+        if client is not None:
+            with contextlib.suppress(Exception):
+                client.close()
+
+    def create(self) -> None:
+        """Create the object on the servers. If that fails, ``made`` stays false."""
+        why: Exception | None = None
+        for _ in range(_CREATE_TRIES):
+            try:
+                self._api.create(self.connected(), self.target)
+            except Exception as error:
+                why = error
+                self.leave()
+                time.sleep(_CREATE_PAUSE_S)
+            else:
+                self.made = True
+                self._rest()
+                return
+        self._note(f"{self.name} could not be created: {type(why).__name__}: {why}")
+
+    def remove(self) -> None:
+        """Delete the object if possible, and close the client."""
+        with contextlib.suppress(Exception):
+            if self.made:
+                self._api.remove(self.connected(), self.target)
+        self.leave()
+
+    def disturbed(self, *, healed: bool) -> None:
+        """Record a fault. If ``healed``, all nodes run again, and open requests soon take effect or never will."""
+        self._healed_s = time.time() if healed else None
+
+    def play(self, steps: Sequence[RequestStep]) -> Sequence[RequestStep]:
+        """Send the requests of steps, until too many have no response or the time is over. Return the begun steps."""
+        self._tired, self._unknown = False, 0
+        self._until = time.monotonic() + max(_PART_S, _STEP_S * len(steps))
+        begun = 0
+        while begun < len(steps) and self.made and not self._tired and time.monotonic() <= self._until:
+            self.step(steps[begun])
+            begun += 1
+        self._rest()
+        return steps[:begun]
+
+    def _rest(self) -> None:
+        if (rest := getattr(self._client, "rest", None)) is not None:
+            rest()
+
+    def recreate(self, step: RequestStep) -> None:
+        """Delete the object, and create it again with the same name. It must not contain old data."""
+        began_s = time.time()
+        try:
+            client = self.connected()
+            self._api.remove(client, self.target)
+            self.target.shape = {**self.target.shape, **step.arguments}
+            self._api.create(client, self.target)
+        except Exception as error:
+            self.made = False  # the old object, the new one or none may exist
+            self.leave()
+            self._note(f"{self.name} {RECREATE} -> unknown: {type(error).__name__}: {short(error)}")
+            return
+        self.states = PossibleStates(self._api, self._api.begin(self.target.shape))
+        self._note(f"{self.name} {step} -> done ({time.time() - began_s:.2f} s, {self._node})")
+
+    def step(self, step: RequestStep) -> None:
+        """Send the requests of one step, and check the responses. Requests that had no effect are repeated."""
+        if step.request == RECREATE:
+            self.recreate(step)
+            return
+        began_s, calls = time.time(), self._calls(step)
+        responses: list[Any] = []
+        result, sent, overtaken = "not done", 0, False
+        for attempt in range(_TRIES):
+            try:
+                client = self.connected()
+            except NotDone as error:
+                self._tired, result = True, f"not done: {error}"
+                break
+            try:
+                for response in _responses(client, calls[len(responses) :], self._until):
+                    responses.append(response)
+                result = short(responses[-1])
+                break
+            except (NotDone, Definite) as error:
+                result = f"not done: {error}"
+                self.leave()
+                time.sleep(_LOOK_AGAIN_S * 2**attempt)
+            except Exception as error:
+                result = f"unknown after {len(responses)}: {type(error).__name__}: {short(error)}"
+                sent = len(calls) if _asks_many(client) else len(responses) + 1
+                overtaken = isinstance(error, Overtaken)
+                self.leave()
+                break
+        self._judge(step, calls, responses, began_s)
+        if overtaken:
+            self.states.judged = False
+        if result.startswith("unknown"):
+            self._without_response(step, calls[len(responses) : sent])
+        asked = f"{step.request} {short(dict(calls[0][1]))}{f' x {step.times}' if step.times > 1 else ''}"
+        self._note(f"{self.name} {asked} -> {result} ({time.time() - began_s:.2f} s, {self._node})")
+
+    def _calls(self, step: RequestStep) -> list[Call]:
+        """Return the requests of a step with their values, which fit the state expected at that time."""
+        state = self.states.one if step.times == 1 else self._api.copied(self.states.one)
+        calls: list[Call] = []
+        for _ in range(step.times):
+            self._sent += 1
+            calls.append((step.request, self._api.fill(state, step.request, dict(step.arguments), self._sent)))
+            if step.times > 1 and self._api.model is not None:
+                self._api.model(state, *calls[-1], None)
+        return calls
+
+    def _judge(self, step: RequestStep, calls: Sequence[Call], responses: Sequence[Any], began_s: float) -> None:
+        """Check responses with the model. Reads through an isolated node are skipped, as they may be old."""
+        if self._api.requests[step.request].reads and self._node in self._nodes.away:
+            return
+        now_s = time.time()
+        if responses and self._healed_s is not None and began_s - self._healed_s > _SETTLED_S:
+            self.states.settle()
+            self._healed_s = None
+        for call, response in zip(calls, responses, strict=False):
+            if (text := self.states.after(call, response, began_s, now_s)) is not None:
+                self._found(FindingKind.RESPONSE, text)
+                return
+
+    def _without_response(self, step: RequestStep, calls: Sequence[Call]) -> None:
+        kind = self._api.requests[step.request]
+        if kind.risky:
+            self.made = False
+        elif not kind.reads:
+            self.states.lost(calls)
+        self._unknown += 1
+        self._tired = self._unknown >= _MOST_UNKNOWN
+
+
+def _asks_many(client: ApiClient) -> bool:
+    return hasattr(client, "ask_many")
+
+
+def _responses(client: ApiClient, calls: Sequence[Call], until: float) -> Iterator[Any]:
+    """Yield the responses to requests. They are sent together if the client has ``ask_many``, else until a deadline."""
+    if len(calls) > 1 and _asks_many(client):
+        yield from client.ask_many(calls)  # type: ignore[attr-defined]
+    else:
+        for number, call in enumerate(calls):
+            if number and time.monotonic() > until:
+                return
+            yield client.ask(*call)
+
+
+def _hung_up(client: ApiClient) -> bool:
+    """Whether the server has closed the client's connection. False if the client has no ``socket``."""
+    if (socket := getattr(client, "socket", None)) is None:
+        return False
+    poll = select.poll()
+    poll.register(socket, select.POLLRDHUP | select.POLLHUP | select.POLLERR)
+    return bool(poll.poll(0))

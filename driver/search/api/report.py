@@ -1,0 +1,296 @@
+"""Writes a finding as a scenario file, and as a report for the issue tracker of the system.
+
+Writes a program as a script for an issue tracker. It needs the server and its official client, but not raftmon.
+"""
+
+from __future__ import annotations
+
+import importlib.metadata
+import inspect
+import platform
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator, Mapping
+from itertools import groupby
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from raftmon.adapters.api_spec import RECREATE, Api, ApiScript
+from raftmon.driver.scenarios.loader import Loaded
+from raftmon.driver.scenarios.runner import Reproduced
+from raftmon.driver.scenarios.scenario import as_name, in_short, scenario_source
+from raftmon.driver.search.api.causes import is_private
+from raftmon.driver.search.api.findings import FindingKind
+from raftmon.driver.search.api.program import FaultStep, Program, RequestStep, Step, program_of
+from raftmon.driver.search.api.spec_loader import declared_api
+from raftmon.driver.search.api.triage import FoundProgram
+from raftmon.driver.storage.atomic_write import written_whole
+from raftmon.setup.binaries.servers import resolve
+from raftmon.setup.errors import InputError
+from raftmon.setup.process.sandbox import sandboxed
+
+MOST_LINES = 50
+CLIENTS = "python"
+"""The folder beside a server with the client libraries that raftmon has installed for it. ``java`` has its runtime."""
+_LONGEST_S, _TAIL_OF_ERROR = 240.0, 1000
+_HEAD = """# Needs {needs}.
+import glob, os, signal, subprocess, tempfile, time
+HOME, NODES, OBJECTS, RUN, made = tempfile.mkdtemp(), {nodes}, "{objects}", {{}}, []
+{client}
+def sure(call):  # until the servers can do it
+    while True:
+        try: return call()
+        except Exception: time.sleep(0.5)
+def start(*ns):
+    for n in ns: RUN[n] = RUN.get(n) or subprocess.Popen(command(n), stdout=open(f"{{HOME}}/{{n}}.log", "a"), stderr=-2)
+    sure(connect)
+def end(*nodes, how="kill"):
+    for one in [RUN.pop(n) for n in nodes]: getattr(one, how)(); one.wait()
+    if len(RUN) > len(NODES) / 2: sure(connect)
+"""
+_TAIL = """until = time.time() + 30  # the servers have half a minute to agree
+while time.time() < until and not time.sleep(1):
+    found = [held(n) for n in NODES]
+    wrong = [s for s in OBJECTS if {wrong}]
+    if not wrong: break
+for n, one in zip(NODES, found): print(f"server {{n}} has", dict(sorted(one.items())))
+print(f"{{len(wrong)}} of {{len(OBJECTS)}} are wrong" + {expected!r}, flush=True)
+for one in RUN.values(): one.kill()
+os._exit(bool(wrong))
+"""
+_FAULTS: Mapping[str, tuple[str, ...]] = {
+    "kill": ("end({node})",), "stop": ('end({node}, how="terminate")',), "start": ("start({node})",),
+    "restart": ("end({node})", "start(*NODES)"), "restart-all": ("end(*NODES)", "start(*NODES)"),
+    "stop-all": ('end(*NODES, how="terminate")', "start(*NODES)"), "heal": ("start(*NODES)",),
+    "roll": ("for n in NODES:", '    end(n, how="terminate")', "    start(n)"), "wait": ("time.sleep(2)",),
+    "settle": ("sure(connect)",), "pause": ("RUN[{node}].send_signal(signal.SIGSTOP)",),
+}  # fmt: skip
+"""The lines of the faults that only need signals and processes."""
+
+
+class RanScript(NamedTuple):
+    """A script and its output. ``shows`` is whether it found something wrong, ``finished`` whether it ended."""
+
+    text: str
+    printed: str
+    shows: bool
+    finished: bool
+
+    @property
+    def outcome(self) -> str:
+        """What the script did, as the predicate of a sentence."""
+        if not self.finished:
+            return "failed before it had a result"
+        return "showed the fault" if self.shows else "did not show the fault this time, which may be a race"
+
+
+def script_of(api: Api, program: Program, first: int = 1, options: Mapping[str, Any] | None = None) -> str:
+    """Return the script of a short program whose objects are equal. ``first`` is the server that acts as the leader.
+
+    ``options`` are the adapter's. Raises InputError if the system declares no scripts, or if a step has no line.
+    """
+    parts = api.script
+    if parts is None:
+        raise InputError("this system declares no scripts (Api.script), so there is no report")
+    nodes = tuple(range(1, program.nodes + 1))
+    lines, expected = _script_lines(api, parts, program, [*nodes[first - 1 :], *nodes[: first - 1]])
+    wrong, report = "any(one[s] != found[0][s] for one in found)", ""
+    if expected is not None:
+        wrong = f"any(one[s] != {expected!r} for one in found)"
+        report = f": by the documentation, each has {expected!r}"
+    client = parts.client or Path(inspect.getfile(type(api))).with_name("script.txt").read_text()
+    flags = list(parts.flags({**api.options(program.settings), **(options or {})}))
+    head = _HEAD.format(needs=parts.needs, client=client.strip(), nodes=nodes, objects="ABCDEFGH"[: program.copies])
+    if "FLAGS" in client:
+        head += f"FLAGS = {flags!r}\n"
+    return "\n".join([head + "start(*NODES)", *lines, _TAIL.format(wrong=wrong, expected=report)])
+
+
+def _script_lines(api: Api, parts: ApiScript, program: Program, order: list[int]) -> tuple[list[str], Any]:
+    """Return the lines of the steps, and the expected contents of each server. They are None without a model."""
+    shape = dict(program.objects[0])
+    state, create = api.begin(shape), parts.create(shape)
+    found = [f"for s in OBJECTS: sure(lambda: ({create}, made.append(s)))"] if create else []
+    paused = any(step.kind == "pause" for step in program.faults)
+    for is_fault, steps in groupby(program.steps, lambda step: isinstance(step, FaultStep)):
+        if is_fault:
+            found += [line for step in steps for line in _fault(parts, step, order, paused)]
+            continue
+        lines = [_request(api, parts, state, shape, step) for step in steps if isinstance(step, RequestStep)]
+        one = len(lines) == 1 and not lines[0].startswith("for ")
+        found += [f"for s in OBJECTS: {lines[0]}"] if one else ["for s in OBJECTS:", *(f"    {line}" for line in lines)]
+    return found, parts.expected(state)
+
+
+def _request(api: Api, parts: ApiScript, state: dict[str, Any], shape: dict[str, Any], step: RequestStep) -> str:
+    arguments: Mapping[str, Any] = {}
+    if step.request == RECREATE:
+        shape.update(step.arguments)
+        state.clear()
+        state.update(api.begin(shape))
+        arguments = shape
+    else:
+        for number in range(step.times):
+            arguments = api.copied(dict(api.fill(state, step.request, dict(step.arguments), number + 1)))
+            if api.model is not None:
+                api.model(state, step.request, arguments, parts.response(state, step.request, arguments))
+    line = parts.line(step.request, arguments, step.times)
+    if line is None:
+        raise InputError(f"the official client has no line for {step}, so there is no report")
+    return f"for number in range(1, {step.times + 1}): {line}" if step.times > 1 else line
+
+
+def _fault(parts: ApiScript, step: Step, order: list[int], paused: bool) -> Iterator[str]:
+    assert isinstance(step, FaultStep)
+    lines = {**_FAULTS, **{name: (line,) for name, line in parts.operations.items()}}
+    if paused:
+        lines["heal"] = ("for one in RUN.values(): one.send_signal(signal.SIGCONT)", *lines["heal"])
+    if step.kind not in lines:
+        raise InputError(f"a script without raftmon cannot do {step}, so there is no report")
+    role, _, number = step.node.partition(" ")
+    node = order[(0 if role == "leader" else int(number or 1)) % len(order)]
+    yield from (line.replace("{node}", str(node)) for line in lines[step.kind])
+
+
+def run_script(text: str, server: Path) -> RanScript:
+    """Run a script in a sandbox with ``server`` on the PATH. Return its output."""
+    with tempfile.TemporaryDirectory() as folder:
+        script = Path(folder) / "script.py"
+        script.write_text(text)
+        own = server.parent
+        environment = {
+            "PATH": f"{own}:{own}/java/bin:{own}/usr/bin:/usr/local/bin:/usr/bin:/bin",
+            "PYTHONPATH": str(own / CLIENTS), "TMPDIR": folder, "HOME": folder,
+        }  # fmt: skip
+        try:
+            done = subprocess.run(
+                sandboxed([sys.executable, "-P", str(script)]), cwd=folder, env=environment, capture_output=True,
+                text=True, timeout=_LONGEST_S, check=False,
+            )  # fmt: skip
+        except subprocess.TimeoutExpired:
+            return RanScript(text, f"It did not end within {_LONGEST_S:.0f} s.", False, False)
+    finished = " are wrong" in done.stdout
+    printed = done.stdout if finished else f"{done.stdout}{done.stderr[-_TAIL_OF_ERROR:]}"
+    return RanScript(text, printed.strip(), finished and done.returncode == 1, finished)
+
+
+def tried_scripts(
+    api: Api, program: Program, server: Path, options: Mapping[str, Any] | None = None, *, once: bool = False
+) -> RanScript:
+    """Run the script with each server as the leader until the finding shows. Return the last run."""
+    for first in range(1, program.nodes + 1):
+        ran = run_script(script_of(api, program, first, options), server)
+        if ran.shows or (once and ran.finished):
+            break
+    return ran
+
+
+def write_scenario(found: FoundProgram, of: str, fields: Mapping[str, Any], target: Path) -> None:
+    """Write a finding as a scenario file. ``of`` is its origin, and ``fields`` are more fields of ``Scenario``."""
+    all_fields = {
+        "name": as_name(target.stem), "title": str(found.kind), "seen": in_short(found.text),
+        "needs": "; ".join(map(str, found.program.steps)), "nodes": found.program.nodes, **fields,
+    }  # fmt: skip
+    data, play = [f"PROGRAM = {program_source(found.program, found.kind)}"], "return play_program(stage, PROGRAM)"
+    if found.control is not None:
+        all_fields["control_without"] = found.without
+        data += ["", f"CONTROL = {program_source(found.control, found.kind)}"]
+        play = "return play_program(stage, PROGRAM, CONTROL)"
+    else:
+        all_fields["why_no_control"] = "the finding is a race, and no single step was found that it needs"
+    text = scenario_source(of, all_fields.items(), [play], "play_program", data)
+    with written_whole(target) as partial:
+        partial.write_text(text)
+
+
+def program_source(program: Program, finding: str) -> str:
+    """Return a program as Python source, with one line per step. ``finding`` is the kind that it shows."""
+    return "\n".join(_program_lines({"finding": str(finding), **program.to_json()}))
+
+
+def _program_lines(value: Mapping[str, Any]) -> Iterator[str]:
+    yield "{"
+    for name, one in value.items():
+        if name == "steps":
+            yield f"    {name!r}: ["
+            yield from (f"        {step!r}," for step in one)
+            yield "    ],"
+        elif one or name == "nodes":
+            yield f"    {name!r}: {one!r},"
+    yield "}"
+
+
+PRIVATE = (
+    "**Do not publish this.** Clients' requests damage more than their own data, which may be a security problem. Send "
+    "it to the project's security contact, which its `SECURITY.md` or website names."
+)
+
+
+def write_report(target: Path, loaded: Loaded, version: str, rates: Mapping[str, str], seen: str) -> RanScript:
+    """Run the scripts of a scenario and of its control, and write the report. Return the scenario's script.
+
+    ``version`` is ``SYSTEM@RELEASE``. ``rates`` maps versions to results, such as ``8 of 8``.
+    """
+    scenario, data = loaded.scenario, _data(loaded)
+    api, server = declared_api(scenario.system), resolve(version)
+    assert api.script is not None
+    program = program_of(data["PROGRAM"], api.requests)
+    ran = tried_scripts(api, program, server.path, scenario.options)
+    kind = FindingKind(data["PROGRAM"].get("finding", FindingKind.OTHER))
+    private = loaded.folder is not None and is_private(api, kind, program)  # raftmon's own bugs are public already
+    steps = [f"{number}. {step}" for number, step in enumerate(program.steps, 1)]
+    shape = ", ".join(f"{name}={value}" for name, value in program.objects[0].items())
+    package, places = api.script.client_package, [*sys.path, str(server.path.parent / CLIENTS)]
+    installed = next(iter(importlib.metadata.distributions(name=package, path=places)), None)
+    client = f"{package} of the same release" if installed is None else f"{package} {installed.version}"
+    expected = f"{scenario.promise} {scenario.promise_source}".strip()
+    lines = [
+        f"# {scenario.title[0].upper()}{scenario.title[1:]} ({server.system} {server.version})", "",
+        *([PRIVATE, ""] if private else []),
+        "### Observed behavior", "", seen, "", *steps, "", *([f"With {shape}.", ""] if shape else []),
+        "### Expected behavior", "", expected or "What was acknowledged is there, and all servers agree.", "",
+        "### Server and client version", "", "| server | shows it |", "|---|---|",
+        *(f"| {name} | {rate} |" for name, rate in rates.items()), "", f"Client: {client}.", "",
+        "### Host environment", "", f"{platform.system()} {platform.machine()}, all servers on one machine.", "",
+        "### Steps to reproduce", "", "```python", ran.text.rstrip(), "```", "",
+        f"The script {ran.outcome}. It printed:", "", "```text", ran.printed, "```", "",
+    ]  # fmt: skip
+    if "CONTROL" in data:
+        control = program_of(data["CONTROL"], api.requests)
+        against = tried_scripts(api, control, server.path, scenario.options, once=True)
+        without = f"The same without `{scenario.control_without}`" if scenario.control_without else "The control"
+        lines += [f"{without} prints:", "", "```text", against.printed, "```", ""]
+    if scenario.sources:
+        lines += ["### Related", "", *(f"- {one}" for one in scenario.sources), ""]
+    with written_whole(target) as partial:
+        partial.write_text("\n".join(lines))
+    return ran
+
+
+def _data(loaded: Loaded) -> Mapping[str, Any]:
+    """Return the variables of a scenario's module. Raises InputError if it has no ``PROGRAM``."""
+    if "PROGRAM" not in loaded.data:
+        raise InputError(
+            f"{loaded.scenario.name} has no PROGRAM over the server's API (docs/search.md), so there is no script "
+            "without raftmon, and no report"
+        )
+    return loaded.data
+
+
+def check_scenario_report(loaded: Loaded) -> None:
+    """Raise InputError if no report can be written about a scenario."""
+    api, data = declared_api(loaded.scenario.system), _data(loaded)
+    script_of(api, program_of(data["PROGRAM"], api.requests))
+
+
+def report_scenario(target: Path, loaded: Loaded, result: Reproduced) -> RanScript:
+    """Write the report of a scenario that was reproduced. Return its script."""
+    sides = [result.affected, *([result.control] if result.control else [])]
+    rates = {
+        side.label + ", control" * bool(number): f"{side.shown} of {side.of}"
+        for number, side in enumerate(sides) if side.of
+    }  # fmt: skip
+    shown = result.affected.said["shown"] or "not shown this time"
+    seen = f"After these steps {loaded.scenario.seen} ({shown})."
+    return write_report(target, loaded, result.affected.version, rates, seen)

@@ -1,0 +1,164 @@
+"""Finds the API of a system: its declaration, or the registers that the adapter's clients read and write."""
+
+from __future__ import annotations
+
+import importlib
+import importlib.util
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from raftmon.adapters.api_spec import ANY, Api, ApiObject, RequestKind
+from raftmon.adapters.base import Adapter, Client, Definite
+from raftmon.adapters.capabilities import Inspect
+from raftmon.adapters.hooks import CRASH_OF_MOST, hooks
+from raftmon.adapters.registry import system, system_kind
+from raftmon.driver.search.api.generator import FAULT_WEIGHTS
+from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.loader import load_module
+from raftmon.setup.plugins.registry import is_file
+from raftmon.setup.plugins.user_code import compatible_call
+from raftmon.setup.topology import Host, Topology
+
+_ASK_S, _MOST_KEYS = 3.0, 10_000
+_OF_MOST = ("restart-all", "stop-all", "restart-others")
+_KEYS = ["a", "a", "b", "c"]
+
+
+def has_registers(adapter: Adapter) -> bool:
+    """Whether an adapter has nodes, and clients that read and write registers."""
+    client = hooks(adapter).client_class()
+    queues_alone = client is not None and hasattr(client, "enqueue")  # their clients refuse to write a key
+    return hooks(adapter).nodes_needed and not queues_alone
+
+
+class _RegisterClient:
+    """The adapter's client, restricted to the keys of one object."""
+
+    def __init__(self, client: Client, name: str) -> None:
+        self._client, self._name = client, name
+
+    def close(self) -> None:
+        self._client.close()
+
+    def ask(self, request: str, arguments: Mapping[str, Any]) -> Any:
+        """Return the value for a read, or ``done`` or ``["no"]`` for a change. Raises Definite or Indefinite."""
+        key = f"{self._name}{arguments['key']}"
+        try:
+            if request == "read":
+                return self._client.read(key)
+            if request == "write":
+                self._client.write(key, arguments["value"])
+            else:
+                self._client.cas(key, arguments["expect"], arguments["value"])
+        except Definite as error:
+            if request == "cas" and error.has_seen:
+                return ["no"]
+            raise
+        return "done"
+
+
+class RegistersApi(Api):
+    """The API of an adapter without a declaration. An object is a set of registers with a common prefix."""
+
+    requests = {  # noqa: RUF012 - a declaration is read only
+        "write": RequestKind(10, {"key": _KEYS}, times=(1, 1, 10, 40)),
+        "read": RequestKind(4, {"key": _KEYS}, reads=True),
+        "cas": RequestKind(4, {"key": _KEYS, "expect": ["right", "wrong"]}),
+    }
+    separate = False
+
+    def __init__(self, adapter: Adapter) -> None:
+        of_adapter = hooks(adapter)
+        few = CRASH_OF_MOST not in of_adapter.survives
+        self.faults = {name: weight for name, weight in FAULT_WEIGHTS.items() if not (few and name in _OF_MOST)}
+        self._exact = "register" not in of_adapter.promises  # else reads may be older than the last write
+        self._topology: Topology | None = None
+
+    def options(self, settings: Mapping[str, Any]) -> dict[str, Any]:
+        """Return no options, because no settings are drawn."""
+        return {}
+
+    def ready(self, adapter: Adapter, host: Host, topology: Topology, timeout_s: float) -> bool:
+        """Whether the node serves clients within ``timeout_s``."""
+        self._topology = topology
+        return adapter.ready(host, topology, timeout_s)
+
+    def _client(self, host: Host) -> Client:
+        made: Client = compatible_call(self.adapter.connect, host, _ASK_S, topology=self._topology)
+        return made
+
+    def connect(self, host: Host, target: ApiObject) -> _RegisterClient:
+        """Return a client of the adapter for the keys of ``target``."""
+        return _RegisterClient(self._client(host), target.name)
+
+    def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
+        """Return the keys in the node's store. If the store cannot be inspected, read them through the node."""
+        if isinstance(self.adapter, Inspect):
+            held = self.adapter.contents(host, _MOST_KEYS, _ASK_S)
+            found: dict[str, dict[str, tuple[Any, Any]]] = {name: {} for name in names}
+            for name, cells in found.items():
+                for key in dict.fromkeys(_KEYS):
+                    if (one := held.get(f"{name}{key}")) is not None:
+                        cells[key] = (one[1], one[0])
+            return found
+        client = self._client(host)
+        try:
+            read = {name: {key: client.read(f"{name}{key}") for key in dict.fromkeys(_KEYS)} for name in names}
+        finally:
+            client.close()
+        return {
+            name: {key: (value, None) for key, value in cells.items() if value is not None}
+            for name, cells in read.items()
+        }
+
+    def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
+        """Return the arguments with a value, and with the expected value of a cas."""
+        a = {**arguments, "value": number}
+        if "expect" in a:
+            a["expect"] = state.get(a["key"]) if a["expect"] == "right" else -1
+        return a
+
+    def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
+        """Apply a request to the state, and return the documented response."""
+        held = state.get(arguments["key"])
+        if request == "read":
+            return held if self._exact else ANY
+        if request == "cas" and arguments["expect"] != held:
+            return ["no"]
+        state[arguments["key"]] = arguments["value"]
+        return "done"
+
+
+def declared_api(name: str) -> Api:
+    """Return the API of a system: its declaration, or its adapter's registers. Raises InputError if it has neither."""
+    found = find_api(name)
+    if found is not None:
+        return found
+    adapter = system(name)
+    if not has_registers(adapter):
+        raise InputError(
+            f"programs cannot be played on {name}: it declares no API, and has no nodes with registers; docs/search.md "
+            "says how to declare one"
+        )
+    return RegistersApi(adapter)
+
+
+def plays_programs(name: str) -> bool:
+    """Whether a system has an API. An adapter file needs a declaration."""
+    return find_api(name) is not None or (not is_file(name) and has_registers(system(name)))
+
+
+def find_api(name: str) -> Api | None:
+    """Return the declaration of a system or adapter file (``API``), or None. Raises InputError if its type is wrong."""
+    if is_file(name):
+        file = name if name.endswith(".py") else name.rpartition(":")[0]
+        found = getattr(load_module(Path(file), "system"), "API", None)
+    else:
+        adapter = system_kind(name).load().__module__
+        requests = f"{adapter.rpartition('.')[0]}.requests"
+        there = importlib.util.find_spec(requests) is not None
+        found = getattr(importlib.import_module(requests), "API", None) if there else None
+    if found is not None and not isinstance(found, Api):
+        raise InputError(f"the API of {name} is a {type(found).__name__}: make it of a class with the base Api")
+    return found

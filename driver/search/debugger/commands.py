@@ -1,0 +1,232 @@
+"""The commands of a session.
+
+The page of ``raftmon step --serve`` only allows gdb commands that inspect a process. Other commands can run shell
+commands or Python, write files, or call functions of the process. Parentheses and equals signs are forbidden, because
+an expression with them could call or assign.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+from raftmon.driver.quantities import duration_s
+from raftmon.driver.search.debugger.session import FAULT, StepSession
+from raftmon.driver.search.debugger.view import words_of
+from raftmon.driver.search.messages.steps import ADD, AGAIN, BEAT, DO, GIVE, KILL, LOSE, REMOVE, START, WAIT, checked
+from raftmon.setup.errors import InputError
+
+LOOKS = ("info", "bt", "backtrace", "where", "print", "p", "x", "list", "ptype", "whatis", "disassemble")
+_IN_ALL_THREADS = re.compile(r"thread apply (all|\d+( \d+)*) +")
+_COMMAND = re.compile(r"(?P<name>[^\s/]+)(?P<format>/\w*)?(?P<of>\s.*)?", re.DOTALL)
+_EXPRESSION = re.compile(r"[\w \t.,:$*&@%/\[\]<>+-]*")
+
+
+def check_look(command: str) -> None:
+    """Raise InputError unless the gdb command only inspects the process."""
+    if not command:
+        raise InputError("on this page gdb needs a command: gdb n1 info threads")
+    of_one = command[match.end() :] if (match := _IN_ALL_THREADS.match(command)) else command
+    found = _COMMAND.fullmatch(of_one)
+    name = found["name"] if found is not None else of_one
+    if found is None or name not in LOOKS:
+        raise InputError(
+            f"gdb's {name} is not allowed on this page, which offers {', '.join(LOOKS)}, each also after thread apply "
+            "all; raftmon step in a terminal has all of gdb"
+        )
+    of = found["of"] or ""
+    if not _EXPRESSION.fullmatch(of) or "++" in of or "--" in of:
+        raise InputError(
+            f"gdb's {name} may not call or assign anything on this page: leave out parentheses, quotes and equals "
+            "signs, or use raftmon step in a terminal"
+        )
+
+
+REGISTER = "x"
+"""The only key that a session writes and reads."""
+
+
+class Command(NamedTuple):
+    """A command. ``carry_out(session, words)`` executes it, and returns the next step of the schedule or None."""
+
+    form: str
+    help: str
+    carry_out: Callable[[StepSession, list[str]], str | None]
+
+
+def carry_out(session: StepSession, line: str) -> str | None:
+    """Execute a line. Return the next step of the schedule, or None. Raises InputError if the line is invalid."""
+    words = line.split()
+    if not words:
+        return None
+    if words[0] in (DO, GIVE, AGAIN, LOSE, BEAT):  # a step as raftmon search writes it
+        return _possible(session, checked([line], session.network.nodes)[0])
+    if words[0] not in COMMANDS:
+        raise InputError(f"there is no command {words[0]!r}: help lists them")
+    return COMMANDS[words[0]].carry_out(session, words[1:])
+
+
+def _possible(session: StepSession, step: str) -> str:
+    """Return the step. Raises InputError if this system cannot execute it."""
+    network = session.network
+    if not network.stands and step.startswith((f"{DO} stand", BEAT)):
+        raise InputError("here a node stands, and beats, when its own timer says so: go until it does")
+    if not network.stands and step.startswith((f"{DO} {ADD}", f"{DO} {REMOVE}")):
+        raise InputError("members are changed by steps of etcd alone")
+    if network.why_not is not None and step.startswith((GIVE, AGAIN, LOSE)):
+        raise InputError(f"{network.why_not}; step goes on until the next one passes")
+    return step
+
+
+def commands_help() -> str:
+    """Return the help text, with one line per command."""
+    return "\n".join(f"  {row.form:<30}  {row.help}" for row in COMMANDS.values())
+
+
+def _go(session: StepSession, words: list[str]) -> str | None:
+    if session.plan and not words:
+        return session.walk()
+    lasting_s = duration_s(" ".join(words), "go") if words else None
+    if lasting_s is None and not session.desk.patient and not session.breaks:
+        raise InputError("nothing would stop it: write go 2s, or break MsgVote before")
+    session.go(None if lasting_s is None else int(lasting_s * 1e9))
+    return None
+
+
+def _message(verb: str, word: str) -> Callable[[StepSession, list[str]], str]:
+    def chosen(session: StepSession, words: list[str]) -> str:
+        number = _number(words, word)
+        _possible(session, verb)
+        there = next((one for one in session.in_flight() if one.number == number), None)
+        name = there.name if there is not None else session.name_of(number)
+        if name is None:
+            raise InputError(f"there is no message {number}: look shows those in flight")
+        target = name.split()[1]
+        if verb != LOSE and target not in session.world.alive():
+            raise InputError(f"{target} is down, and nothing reaches it")
+        if verb == AGAIN and there is not None:
+            raise InputError(f"message {number} has not come yet: deliver {number} first, then copy it")
+        if verb != AGAIN and there is None:
+            raise InputError(f"message {number} is not in flight any more")
+        return f"{verb} {name}"
+
+    return chosen
+
+
+def _operation(what: str) -> Callable[[StepSession, list[str]], str]:
+    form = f"{what} {REGISTER} 5 through n2" if what == "write" else f"{what} {REGISTER} through n2"
+
+    def asked(session: StepSession, words: list[str]) -> str:
+        given, through = words[:-2], words[-2:]
+        if given[:1] == [REGISTER]:
+            given = given[1:]
+        if len(through) != 2 or through[0] != "through" or len(given) > (what == "write"):
+            raise InputError(f"say {form}: a session has one register, {REGISTER}")
+        return checked([" ".join((DO, what, _node(session, through[1]), *given))], session.network.nodes)[0]
+
+    return asked
+
+
+def _on_node(*step: str) -> Callable[[StepSession, list[str]], str]:
+    def on_node(session: StepSession, words: list[str]) -> str:
+        if len(words) != 1:
+            raise InputError(f"{step[-1]} needs one node: {step[-1]} n1, or {step[-1]} leader")
+        return _possible(session, " ".join((*step, _node(session, words[0]))))
+
+    return on_node
+
+
+def _node(session: StepSession, name: str) -> str:
+    nodes = session.network.nodes
+    if name == "leader":
+        return session.leader()
+    if name not in nodes:
+        raise InputError(f"there is no node {name}: write {', '.join(nodes)} or leader")
+    return name
+
+
+def _number(words: list[str], word: str) -> int:
+    if len(words) != 1 or not words[0].isdecimal() or not int(words[0]):
+        raise InputError(f"{word} needs a number: {word} 3")
+    return int(words[0])
+
+
+def _back(session: StepSession, words: list[str]) -> None:
+    steps = len(session.played.steps)
+    if not words:
+        session.back(max(0, steps - 1))
+    elif len(words) == 2 and words[0] == "to" and words[1].isdecimal():
+        session.back(int(words[1]))
+    else:
+        raise InputError("back needs a step's number: back to 4; back alone leaves out the last step")
+
+
+def _break(session: StepSession, words: list[str]) -> None:
+    if words == ["off"]:
+        session.breaks.clear()
+    elif words == [FAULT]:
+        if session.faults is None:
+            raise InputError("there are no faults to stop at: give them as raftmon step --fault")
+        session.breaks.append(FAULT)
+    elif words:
+        trigger = " ".join(words)
+        session.world.disarm(session.world.arm(trigger))  # raises InputError if the trigger is invalid
+        session.breaks.append(trigger)
+    for trigger in session.breaks:
+        session.desk.say(f"go stops at {'the start of a fault' if trigger == FAULT else trigger}")
+
+
+def _look(session: StepSession, _words: list[str]) -> None:
+    for node in session.world.nodes():
+        session.desk.say(str(node))
+    for one in session.in_flight():
+        session.desk.say(f"in flight {one.number:>3}  {words_of(one.message)}")
+    if session.plan:
+        session.desk.say(f"next        {session.plan[0]}")
+
+
+def _gdb(session: StepSession, words: list[str]) -> None:
+    if not words:
+        raise InputError("gdb needs a node: gdb n1, or gdb n1 info threads")
+    node, command = _node(session, words[0]), " ".join(words[1:])
+    if session.desk.is_page:
+        check_look(command)
+    output = session.world.debug(node, command)
+    if output:
+        session.desk.say(output)
+
+
+def _save(session: StepSession, words: list[str]) -> None:
+    if len(words) != 1:
+        raise InputError("save needs a file: save election.py")
+    if session.desk.is_page and Path(words[0]).name != words[0]:
+        raise InputError(f"this page saves in the folder in which raftmon step began: save {Path(words[0]).name}")
+    session.save(words[0])
+
+
+COMMANDS: dict[str, Command] = {
+    "look": Command("look", "role, term, vote and log of each node; the messages in flight, numbered", _look),
+    "step": Command(
+        "step [N]",
+        "delivers the next message, or the next N",
+        lambda session, words: session.steps(_number(words or ["1"], "step")),
+    ),
+    "deliver": Command("deliver 3", "delivers message 3", _message(GIVE, "deliver")),
+    "drop": Command("drop 3", "loses message 3", _message(LOSE, "drop")),
+    "copy": Command("copy 3", "delivers message 3 once more", _message(AGAIN, "copy")),
+    "write": Command("write x 5 through n2", "a client begins to write", _operation("write")),
+    "read": Command("read x through n2", "a client begins to read", _operation("read")),
+    "stand": Command("stand n2", "the node's election timer runs out", _on_node(DO, "stand")),
+    "kill": Command("kill n1, kill leader", "the node crashes", _on_node(KILL)),
+    "start": Command("start n1", "a node that crashed starts again", _on_node(START)),
+    "wait": Command("wait", "half a second passes, in which no message arrives", lambda _session, _words: WAIT),
+    "go": Command("go [2s]", "all goes on until a break, Ctrl-C or that time", _go),
+    "break": Command("break MsgVote from n2", "has go stop at such a message, or a fault; off: at none", _break),
+    "back": Command("back [to 4]", "the same steps again up to step 4, or without the last, on an even cluster", _back),
+    "gdb": Command("gdb n1 [COMMAND]", "looks at a node with gdb", _gdb),
+    "save": Command("save election.py", "writes the steps as a scenario", _save),
+    "help": Command("help", "lists the commands", lambda session, _words: session.desk.say(commands_help())),
+    "quit": Command("quit", "ends the session, and judges what clients saw", lambda session, _words: session.quit()),
+}

@@ -1,0 +1,193 @@
+"""Consoles of a session, which read its commands and display its output: a terminal, a script or a web page.
+
+``raftmon serve`` writes the page's commands into the run's folder. The sandbox has its own network, but shares the
+user's files.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from pathlib import Path
+from types import FrameType
+from typing import Any
+
+import orjson
+
+from raftmon.driver.storage.atomic_write import written_whole
+from raftmon.driver.storage.run_folder import SCENE, TYPED
+
+PROMPT = "(cluster) "
+_SAY = partial(print, flush=True)  # a program may wait for the answer
+
+
+class Desk:
+    """The console of a session."""
+
+    patient = False
+    """Whether the user can stop a running cluster."""
+    is_page = False
+    """Whether commands come from a web page. Some commands are restricted there."""
+
+    def __init__(self, say: Callable[[str], None] = _SAY) -> None:
+        self._say = say
+
+    def ask(self) -> str | None:
+        """Wait for the next command and return it. None at the end of the session."""
+        raise NotImplementedError
+
+    def say(self, text: str) -> None:
+        """Display one or more lines of output."""
+        self._say(text)
+
+    def show(self, scene: Callable[[], dict[str, Any]]) -> None:
+        """Display the current state of the cluster (``Session.scene``) if there is room for it."""
+
+    def stop_asked(self) -> bool:
+        """Whether the user has requested since the last call that the cluster stops."""
+        return False
+
+
+class Script(Desk):
+    """A list of commands, one per line. ``#`` begins a comment. Commands are displayed as if they had been typed."""
+
+    def __init__(self, lines: Iterable[str], say: Callable[[str], None] = _SAY) -> None:
+        super().__init__(say)
+        self._lines: Iterator[str] = (line.partition("#")[0].strip() for line in lines)
+
+    def ask(self) -> str | None:
+        line = next(filter(None, self._lines), None)
+        if line is not None:
+            self._say(PROMPT + line)
+        return line
+
+
+class Terminal(Desk):
+    """A prompt with a command history. Ctrl-C stops a running cluster. Otherwise it clears the line."""
+
+    patient = True
+
+    def __init__(self) -> None:
+        super().__init__()
+        import readline  # noqa: F401 - gives ``input`` its arrow keys
+
+        self._reading = self._asked = False
+
+    def open(self) -> None:
+        """Handle Ctrl-C from now on."""
+        signal.signal(signal.SIGINT, self._interrupted)
+
+    def ask(self) -> str | None:
+        while True:
+            self._reading = True
+            try:
+                return input(PROMPT)
+            except KeyboardInterrupt:
+                self.say("\n(quit ends the session)")
+            except EOFError:
+                self.say("")
+                return None
+            finally:
+                self._reading = False
+
+    def stop_asked(self) -> bool:
+        asked, self._asked = self._asked, False
+        return asked
+
+    def _interrupted(self, _number: int, _frame: FrameType | None) -> None:
+        if self._reading:
+            raise KeyboardInterrupt
+        self._asked = True
+
+
+STOP = "stop"
+"""The command that stops a running cluster."""
+_LOOK_S = 0.05
+_MOST_LINES = 300
+
+
+class PageDesk(Desk):
+    """The console of a web page. Call ``open`` before all other methods. Ctrl-C in the terminal ends the session.
+
+    With ``patience_s``, the session also ends if no page is opened within this time.
+    """
+
+    patient = True
+    is_page = True
+
+    def __init__(self, say: Callable[[str], None] = _SAY, patience_s: float | None = None) -> None:
+        super().__init__(say)
+        self._patience_s = patience_s
+        self._opened_ns = 0
+        self._folder: Path
+        self._said: deque[str] = deque(maxlen=_MOST_LINES)
+        self._typed: deque[str] = deque()
+        self._read = 0  # bytes
+        self._number = 0
+        self._scene: dict[str, Any] = {}
+        self._ended = False
+
+    def open(self, folder: Path) -> None:
+        """Read commands from the folder of this run from now on."""
+        self._folder = folder
+        (folder / TYPED).touch()
+        self._opened_ns = (folder / TYPED).stat().st_mtime_ns
+        with contextlib.suppress(ValueError):  # only the main thread receives Ctrl-C
+            signal.signal(signal.SIGINT, lambda _number, _frame: self.end())
+
+    def end(self) -> None:
+        """End the session, even in the middle of a command. Can be called from any thread."""
+        self._ended = True
+
+    def close(self) -> None:
+        """Remove the file with the displayed state."""
+        (self._folder / SCENE).unlink(missing_ok=True)
+
+    def ask(self) -> str | None:
+        self._write(waits=True)
+        began_s = time.monotonic()
+        while not self._ended:
+            self._look()
+            if self._patience_s is not None and time.monotonic() - began_s > self._patience_s:
+                if (self._folder / TYPED).stat().st_mtime_ns == self._opened_ns:  # the server of the page touches it
+                    self.say(f"the session ends: no page was opened within {self._patience_s:g} s")
+                    return None
+                self._patience_s = None
+            while self._typed:
+                line = self._typed.popleft()
+                if line != STOP:  # the cluster is stopped already
+                    self.say(PROMPT + line)
+                    self._write(waits=False)
+                    return line
+            time.sleep(_LOOK_S)
+        return None
+
+    def say(self, text: str) -> None:
+        self._said += text.splitlines()
+        self._say(text)
+
+    def show(self, scene: Callable[[], dict[str, Any]]) -> None:
+        self._scene = scene()
+
+    def stop_asked(self) -> bool:
+        self._look()
+        asked = STOP in self._typed
+        self._typed = deque(line for line in self._typed if line != STOP)
+        return asked or self._ended
+
+    def _look(self) -> None:
+        with (self._folder / TYPED).open("rb") as typed:
+            typed.seek(self._read)
+            whole, newline, _ = typed.read().rpartition(b"\n")
+        self._read += len(whole) + len(newline)
+        self._typed += [line for line in whole.decode(errors="replace").splitlines() if line.strip()]
+
+    def _write(self, *, waits: bool) -> None:
+        self._number += 1
+        scene = {**self._scene, "number": self._number, "waits": waits, "said": list(self._said)}
+        with written_whole(self._folder / SCENE) as partial:
+            partial.write_bytes(orjson.dumps(scene))

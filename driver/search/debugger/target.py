@@ -1,0 +1,210 @@
+"""The cluster of a session: a network that delivers messages one by one, and access to the nodes and gdb."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import subprocess
+import time
+from collections import deque
+from collections.abc import Collection, Iterable
+from pathlib import Path
+
+from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.search.debugger.view import NodeView, nodes_now
+from raftmon.driver.search.messages.adapter_clients import OwnClients
+from raftmon.driver.search.messages.controlled_network import Asked, ControlledNetwork, Start
+from raftmon.driver.search.messages.scenario_file import check_scenario_file, keep_schedule
+from raftmon.driver.search.messages.systems import Subject, searched_system
+from raftmon.monitor.control.client import TakenMessage, TakenMessages
+from raftmon.monitor.message_rules.triggers import of_groups
+from raftmon.monitor.raft.message import LEADER_KINDS
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.process.freezer.freezer import Freezer
+
+_MARK = "raftmon-even"
+_EVEN_S = 240.0
+_CALM_S = 0.3  # without new entries
+_COPIED = 5000  # messages that have arrived and can come once more
+
+
+class SteppedNetwork(ControlledNetwork):
+    """A ControlledNetwork whose nodes are stopped between the steps."""
+
+    beats = True
+    lasts_s = 1e9
+    stands = False
+    """Whether a node's election timer can be made to expire."""
+    why_not: str | None = None
+    """Why single messages cannot be delivered. Then all of them pass by themselves."""
+    clients: int | None = None
+    """The process id of the clients, which are stopped with the nodes."""
+    _early = 0
+
+    def give_all(self, messages: Iterable[TakenMessage]) -> None:
+        """Deliver new messages in this order, in one request. One request each would be too slow on a busy machine."""
+        raise NotImplementedError
+
+    def give_early(self, message: TakenMessage) -> None:
+        """Deliver a message to a stopped node, just before it continues and ``give`` is called for the message."""
+        self.give(message)
+        self._early = message.message
+
+    def arrives(self, message: TakenMessage) -> bool:
+        """Whether an in-flight message can still be delivered. False if its connection has broken."""
+        return True
+
+
+class SteppedSystem(SteppedNetwork):
+    """The network of any system. ``group`` is the prefix of the Raft groups whose messages are controlled."""
+
+    answer_s, ask_again_s = 60.0, 3.0
+    needs_all = False
+    _clients: OwnClients
+
+    def __init__(self, cluster: Cluster, group: str = "") -> None:
+        super().__init__(cluster)
+        try:
+            self._taken = TakenMessages(cluster.folder.control_socket, "step", group)
+        except InputError as error:
+            self.why_not = str(error)
+            self._taken = TakenMessages(cluster.folder.control_socket, "step", takes=False)
+        self._clients = OwnClients(cluster)
+        self.clients = self._clients.pid
+        self._lost: set[int] = set()
+        self._given: deque[int] = deque()
+        self._marks = 0
+        self._wrote_s = 0.0  # when entries were last on their way
+
+    def _new(self) -> list[TakenMessage]:
+        found = super()._new()
+        for one in found:
+            if one.entries:
+                self._wrote_s = time.monotonic()
+            if one.kind in LEADER_KINDS and one.term > self.start.term:
+                self.start = Start(one.source, one.term, max(one.index + one.entries, self.start.index))
+        return found
+
+    def give(self, message: TakenMessage) -> None:
+        if message.message == self._early:
+            self._early = 0
+        else:
+            self.give_all([message])
+
+    def give_all(self, messages: Iterable[TakenMessage]) -> None:
+        if numbers := [one.message for one in messages if self.arrives(one)]:
+            self._monitor.give(*numbers, keep=True)
+        self._given += [number for number in numbers if self._waiting.pop(number, None) is not None]
+        if len(self._given) > _COPIED:
+            self._monitor.lose(*(self._given.popleft() for _ in range(len(self._given) - _COPIED)))
+
+    def arrives(self, message: TakenMessage) -> bool:
+        return message.message not in self._lost
+
+    def kill(self, node: str) -> None:
+        """See ``ControlledNetwork``. Messages in flight from and to the node are lost with its connections."""
+        self._cluster.kill(node)
+        self._down.add(node)
+        self.new()
+        lost = [number for number, one in self._waiting.items() if node in (one.source, one.target)]
+        for number in lost:
+            del self._waiting[number]
+        if lost:
+            self._monitor.lose(*lost)
+            self._lost.update(lost)
+
+    def ask(self, f: str, node: str, key: str, value: int | None) -> Asked:
+        return self._clients.ask(f, node, key, value)
+
+    def even(self) -> None:
+        """See ``ControlledNetwork``. Returns after a write was acknowledged and no more entries are sent."""
+        self._start_again()
+        deadline = time.monotonic() + _EVEN_S
+        while time.monotonic() < deadline:
+            self._marks += 1
+            mark = self.ask("write", self.nodes[self._marks % len(self.nodes)], _MARK, self._marks)
+            self._pump(mark.poll, self.ask_again_s)
+            self._wrote_s = max(self._wrote_s, time.monotonic())
+            if mark.outcome is Outcome.OK and self._pump(
+                lambda: time.monotonic() - self._wrote_s > _CALM_S, self.ask_again_s
+            ):
+                seen = self._cluster.find_leader()
+                if seen is not None and (self.why_not is not None or seen.node != self.start.leader):
+                    self.start = Start(seen.node, seen.term, self.start.index)
+                return
+        raise RaftmonError(f"no write was acknowledged within {_EVEN_S:g} s, or the nodes never had done with it")
+
+
+_ANSWER_S = 60.0
+
+
+class LiveWorld:
+    """The cluster of a session. ``server`` is its specification as the user gave it; ``freezer`` stops the nodes.
+
+    Only Raft groups whose names begin with ``groups`` are displayed.
+    """
+
+    def __init__(self, cluster: Cluster, freezer: Freezer, server: str, groups: str = "") -> None:
+        assert cluster.monitor is not None
+        self._cluster, self._monitor, self._freezer, self._server = cluster, cluster.monitor, freezer, server
+        self._groups = groups
+
+    def alive(self) -> Collection[str]:
+        """Return the nodes whose processes run."""
+        return self._cluster.alive()
+
+    def nodes(self) -> list[NodeView]:
+        """Return the state of each node according to its messages."""
+        return nodes_now(self._cluster.folder.path, self._cluster.alive(), self._groups)
+
+    def arm(self, trigger: str) -> str:
+        """Make the monitor stop all nodes at an event. Return the trigger's name. Raises InputError."""
+        names = self._cluster.topology.node_names()
+        return self._monitor.when(of_groups(trigger, names, self._groups), "freeze")
+
+    def disarm(self, name: str) -> str:
+        """Remove a trigger by the name of its rule. Return the message at which it fired, or an empty string."""
+        seen = next((one["message"] for one in self._monitor.triggers() if one["name"] == name), "")
+        with contextlib.suppress(InputError):  # it fired, and is gone
+            self._monitor.remove(name)
+        kind, _, rest = str(seen).partition(" ")
+        link, _, numbers = rest.partition(" ")
+        return f"{link} {kind} {numbers}".strip()
+
+    def debug(self, node: str, command: str) -> str:
+        """Return gdb's output for a node. Without a command, gdb has the terminal. Raises InputError if it is down."""
+        pids = self._cluster.processes(node)
+        if not pids:
+            raise InputError(f"{node} is down")
+        if shutil.which("gdb") is None:
+            raise InputError("there is no gdb on this machine: apt install gdb")
+        argv = ["gdb", "-q", "-p", str(pids[0])]
+        try:
+            if not command:
+                subprocess.run(argv, check=False)
+                return ""
+            argv += ["-batch", "-ex", command]
+            done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_ANSWER_S)
+            return (done.stdout + done.stderr).strip()
+        except subprocess.TimeoutExpired as error:
+            raise InputError(f"gdb did not end within {_ANSWER_S:g} s") from error
+        finally:
+            self._freezer.hold()
+
+    def keep(self, steps: list[tuple[str, str]], file: str) -> None:
+        """Write a scenario file of (step, effect) pairs. Raises InputError if that is impossible."""
+        target, ran = Path(file), self._cluster.options
+        searched_system(self._cluster.system, ran.codecs)  # raises InputError if the steps could not be replayed
+        check_scenario_file(target)
+        found = {
+            "sentence": "steps chosen by hand with raftmon step",
+            "steps": [step for step, _ in steps],
+            "trace": [led for _, led in steps],
+        }
+        options = {name: value for name, value in ran.system_options.items() if name != "server"}
+        subject = Subject(self._cluster.system, self._server or None, options, ran.codecs)
+        try:
+            keep_schedule(found, subject, "Written by raftmon step.", target)
+        except OSError as error:
+            raise InputError(f"{target} cannot be written: {error.strerror}") from error

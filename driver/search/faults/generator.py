@@ -1,0 +1,220 @@
+"""Schedules of faults: drawn at random, or made by changing a schedule that was worth keeping."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from random import Random
+from typing import Any
+
+from raftmon.driver.run.faults.schedule import PlannedFault, schedule_text
+from raftmon.driver.workloads.registry import workload_kind
+from raftmon.monitor.raft.message import STEADY_KINDS
+
+POOL: tuple[tuple[str, Mapping[str, str]], ...] = (
+    # nodes that lose their memory or unsynced data: all, or most of them
+    ("power-cut", {"node": "all"}),
+    ("restart-all", {}),
+    ("power-cut", {"node": "majority"}),
+    ("kill-all", {}),
+    ("restart-majority", {}),
+    ("kill-majority", {}),
+    # the leader, and operations of the API under load
+    ("kill-leader", {}),
+    ("power-cut", {"node": "leader"}),
+    ("compact", {"every": "200ms"}),
+    ("defragment", {"node": "all", "every": "200ms"}),
+    ("restart-leader", {}),
+    ("pause-leader", {}),
+    ("full-partition", {}),
+    ("halves", {}),
+    ("move-leader", {}),
+    ("member-replace", {}),
+    # other nodes, other links
+    *((f"pause-{which}", {}) for which in ("all", "majority")),
+    ("bridge", {}),
+    ("one-way", {}),
+    ("partial-partition", {}),
+    ("full-partition-one", {}),
+    ("jam", {}),
+    ("deaf", {}),
+    ("mute", {}),
+    ("power-cut", {"node": "one"}),
+    *((f"{verb}-{which}", {}) for which in ("minority", "one", "follower") for verb in ("kill", "restart", "pause")),
+    ("member-remove", {}),
+    ("compact", {}),
+    ("defragment", {"node": "leader"}),
+    # single messages and packets
+    *(("hold-messages", {"kind": kind}) for kind in ("MsgApp", "MsgAppResp", "MsgVote", "MsgVoteResp", "MsgHeartbeat")),
+    *(("lose-messages", {"kind": kind}) for kind in ("MsgApp", "MsgAppResp", "MsgVoteResp")),
+    ("stutter", {}),
+    ("cut", {"links": "n1->n2"}),
+    ("cut", {"links": "n2<->n3"}),
+    ("slow-links", {"delay": "50ms"}),
+    ("slow-links", {"delay": "300ms"}),
+    ("lossy-links", {"loss": "30%"}),
+    ("duplicated-packets", {"share": "50%"}),
+    ("reordered-packets", {"share": "30%"}),
+)
+"""(fault, options) of all schedules. Faults that a cluster does not support are left out. The hardest come first."""
+
+TRIGGERS = ("leader changes", "MsgVote", "MsgVoteResp", "MsgPreVote", "MsgSnap", "MsgApp nth 100", "MsgAppResp nth 300")
+"""Triggers of faults, for systems whose messages the monitor decodes live."""
+
+LEAST_S, MOST_S = 0.05, 2.0
+MOST_FAULTS = 4
+_STEP_S = 0.05
+
+
+@dataclass(frozen=True, slots=True)
+class Schedule:
+    """The faults of one trial, which takes ``seconds``. ``mutated`` is whether it was made from another schedule."""
+
+    faults: tuple[PlannedFault, ...]
+    seconds: float
+    mutated: bool = field(default=False, compare=False)
+
+    @property
+    def text(self) -> str:
+        """Format the schedule as for ``--fault``."""
+        return schedule_text(self.faults)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the schedule as JSON for the corpus."""
+        return {"faults": [fault.to_json() for fault in self.faults]}
+
+    @classmethod
+    def reader(cls, seconds: float) -> Callable[[Mapping[str, Any]], Schedule]:
+        """Return a function that parses JSON from the corpus into schedules of this length."""
+        return lambda value: cls(tuple(PlannedFault(**fault) for fault in value["faults"]), seconds)
+
+
+def _one_message(when: str, step: int) -> str:
+    """Return the trigger for one message later or earlier (``nth``, counted from 1)."""
+    text, _, number = when.partition(" nth ")
+    moved = int(number or 1) + step
+    return f"{text} nth {moved}" if moved > 1 else text
+
+
+def _renamed(links: str, nodes: Sequence[str], random: Random) -> str:
+    """Return the links with other nodes, or with the opposite direction."""
+    if random.random() < 0.3:
+        return re.sub(r"(\w+)->(\w+)", r"\2->\1", links)
+    others = dict(zip(nodes, random.sample(list(nodes), len(nodes)), strict=True))
+    return re.sub(r"\w+", lambda name: others[name.group()], links)
+
+
+@dataclass(slots=True)
+class FaultDrawer:
+    """Draws schedules of ``seconds`` from ``pool``.
+
+    ``triggers`` are texts of ``@when``, which a fault may have instead of a time. ``nodes`` are the ends of links. With
+    ``deal``, the pool is used like a shuffled deck of cards: every kind is drawn once before any is repeated, and the
+    first kinds come early. Random draws would leave out a third of fifty kinds in fifty draws.
+    """
+
+    pool: Sequence[tuple[str, Mapping[str, str]]]
+    seconds: float
+    random: Random
+    triggers: Sequence[str] = ()
+    nodes: Sequence[str] = ("n1", "n2", "n3")
+    deal: bool = False
+    _deck: list[tuple[str, Mapping[str, str]]] = field(default_factory=list)
+
+    def fresh(self) -> Schedule:
+        """Return a new schedule with one to three faults."""
+        count = self.random.choice((1, 1, 2, 2, 3))
+        return self._schedule([self._fault() for _ in range(count)])
+
+    def mutated(self, parent: Schedule, other: Schedule | None = None) -> Schedule:
+        """Return ``parent`` with one to three changes. One may be a fault taken from ``other``."""
+        faults = list(parent.faults)
+        for _ in range(self.random.choice((1, 1, 2, 3))):
+            self._change(faults, other)
+        return replace(self._schedule(self._caused(faults[:MOST_FAULTS] or [self._fault()])), mutated=True)
+
+    def _change(self, faults: list[PlannedFault], other: Schedule | None) -> None:
+        if not faults:
+            faults.append(self._fault())
+            return
+        at = self.random.randrange(len(faults))
+        change: Any = self.random.choice(
+            (
+                *("move", "move", "stretch", "another", "add", "leave out", "lend", "follow"),
+                *("wait", "wait", "one message", "swap"),
+            )
+        )
+        if change == "one message" and faults[at].when is None:
+            change = "wait"  # it has no message yet
+        if change == "move":
+            faults[at] = self._placed(faults[at], faults[at].start_s + self.random.gauss(0, 0.3))
+        elif change == "stretch":
+            lasting_s = (faults[at].stop_s - faults[at].start_s) * self.random.choice((0.3, 0.6, 1.5, 3.0))
+            faults[at] = self._placed(faults[at], faults[at].start_s, lasting_s)
+        elif change == "another":
+            name, options = self._kind()
+            faults[at] = replace(faults[at], name=name, options=dict(options))
+        elif change == "add":
+            faults.append(self._fault())
+        elif change == "leave out" and len(faults) > 1:
+            faults.pop(at)
+        elif change == "wait" and self.triggers:
+            lasting_s = min(faults[at].stop_s - faults[at].start_s, self.seconds / 2)
+            faults[at] = replace(faults[at], start_s=0.0, stop_s=lasting_s, when=self.random.choice(self.triggers))
+        elif change == "one message":
+            faults[at] = replace(faults[at], when=_one_message(faults[at].when or "", self.random.choice((-1, 1))))
+        elif change == "swap":
+            faults[at] = replace(faults[at], options=self._swapped(faults[at].options))
+        elif change == "lend" and other is not None and other.faults:
+            faults.append(self.random.choice(other.faults))
+        elif change == "follow":  # the same again, right after it
+            faults.append(self._placed(faults[at], faults[at].stop_s + _STEP_S))
+
+    def _swapped(self, options: Mapping[str, str]) -> dict[str, str]:
+        """Return the options with other nodes, links and roles."""
+        found = dict(options)
+        for option, value in options.items():
+            if option == "links":
+                found[option] = _renamed(value, self.nodes, self.random)
+            elif option in ("node", "where"):
+                found[option] = self.random.choice(("leader", "follower", "one"))
+        if "where" not in options and "kind" in options:
+            found["where"] = self.random.choice(("leader", "follower", "one"))
+        return found
+
+    def _caused(self, faults: list[PlannedFault]) -> list[PlannedFault]:
+        """Return the faults. If all wait for an election, which only a fault causes, the first one gets a time."""
+        steady = any(fault.when is None or fault.when.split()[0] in STEADY_KINDS for fault in faults)
+        return faults if steady else [self._placed(faults[0], self.random.uniform(0.1, 1.0)), *faults[1:]]
+
+    def _kind(self) -> tuple[str, Mapping[str, str]]:
+        if not self.deal:
+            return self.random.choice(self.pool)
+        if not self._deck:
+            places = {at: at + self.random.gauss(0, len(self.pool) / 10) for at in range(len(self.pool))}
+            self._deck = [self.pool[at] for at in sorted(places, key=places.__getitem__, reverse=True)]
+        return self._deck.pop()
+
+    def _fault(self) -> PlannedFault:
+        name, options = self._kind()
+        start_s = self.random.uniform(0.1, self.seconds - LEAST_S)
+        lasting_s = self.random.choice((0.1, 0.3, 0.6, 1.0, 1.5)) * self.random.uniform(0.5, 1.5)
+        return self._placed(PlannedFault(name, 0.0, lasting_s, dict(options)), start_s)
+
+    def _placed(self, fault: PlannedFault, start_s: float, lasting_s: float | None = None) -> PlannedFault:
+        """Return the fault at this time, moved into the trial and to a multiple of 50 ms."""
+        lasting_s = fault.stop_s - fault.start_s if lasting_s is None else lasting_s
+        lasting_s = min(max(lasting_s, LEAST_S), MOST_S, self.seconds - _STEP_S)
+        start_s = min(max(start_s, _STEP_S), self.seconds - lasting_s)
+        start_s = round(int(start_s / _STEP_S) * _STEP_S, 3)
+        return replace(fault, start_s=start_s, stop_s=round(start_s + lasting_s, 3), when=None)
+
+    def _schedule(self, faults: Sequence[PlannedFault]) -> Schedule:
+        kept = sorted(faults[:MOST_FAULTS], key=lambda fault: (fault.start_s, fault.name))
+        return Schedule(tuple(kept), self.seconds)
+
+
+def keeps_warm(name: str) -> bool:
+    """Whether trials of this workload can share a cluster, because the workload's keys can have a prefix."""
+    return "prefix" in workload_kind(name).parameters()

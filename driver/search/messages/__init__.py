@@ -1,0 +1,1 @@
+"""Searches over the order in which messages are delivered."""

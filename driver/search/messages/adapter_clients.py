@@ -1,0 +1,92 @@
+"""Runs operations with any adapter's clients, in a process that can be stopped with the nodes (``client_process``)."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+import subprocess
+import time
+from typing import Any
+
+import orjson
+
+from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.search.messages.controlled_network import Asked
+from raftmon.setup.errors import RaftmonError
+from raftmon.setup.process.python_child import module_command
+
+
+class OwnClients:
+    """The process of the clients, on the first client host. Freeze ``pid`` to stop its clocks."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        host = cluster.topology.clients[0].name
+        folder = cluster.folder.path / "clients"
+        folder.mkdir(exist_ok=True)
+        with (folder / "asked.log").open("wb") as log:
+            self._process = cluster.launch(
+                host, module_command("raftmon.driver.search.messages.client_process"), stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE, stderr=log,
+            )  # fmt: skip
+        assert self._process.stdout is not None
+        self._output = self._process.stdout.fileno()
+        os.set_blocking(self._output, False)
+        self._rest = b""
+        self._number = 0
+        self._answers: dict[int, dict[str, Any]] = {}
+        nodes = [dataclasses.asdict(node) for node in cluster.topology.nodes]
+        self._say({"system": cluster.system, "options": cluster.options.system_options, "nodes": nodes})
+
+    @property
+    def pid(self) -> int:
+        """Return the process id."""
+        return self._process.pid
+
+    def ask(self, f: str, node: str, key: str, value: Any, *, name: str = "") -> Asked:
+        """Begin an operation through ``node``. ``name`` is the node's name in the result, if it differs."""
+        self._number += 1
+        asked = _OwnAsked(self, self._number, f, name or node, key, value)
+        self._say({"id": self._number, "f": f, "node": node, "key": key, "value": value})
+        return asked
+
+    def answer(self, number: int) -> dict[str, Any] | None:
+        """Return the result of an operation. None if there is none yet, or if it was returned before."""
+        try:
+            while data := os.read(self._output, 1 << 16):
+                self._rest += data
+        except BlockingIOError:
+            pass
+        *lines, self._rest = self._rest.split(b"\n")
+        for line in lines:
+            answer = orjson.loads(line)
+            self._answers[answer["id"]] = answer
+        return self._answers.pop(number, None)
+
+    def close(self) -> None:
+        """Kill the process."""
+        self._process.kill()
+        self._process.communicate()
+
+    def _say(self, message: dict[str, Any]) -> None:
+        assert self._process.stdin is not None
+        try:
+            self._process.stdin.write(orjson.dumps(message) + b"\n")
+            self._process.stdin.flush()
+        except BrokenPipeError as error:
+            raise RaftmonError("its clients have ended; clients/asked.log in its folder says why") from error
+
+
+class _OwnAsked(Asked):
+    def __init__(self, clients: OwnClients, number: int, f: str, node: str, key: str, value: Any) -> None:
+        super().__init__(f, node, key, value, time.monotonic_ns())
+        self._clients, self._number = clients, number
+
+    def poll(self) -> bool:
+        if not self.ended and (answer := self._clients.answer(self._number)) is not None:
+            self.return_ns = time.monotonic_ns()
+            self.outcome, self.value = Outcome(answer["outcome"]), answer["value"]
+        return self.ended
+
+    def close(self) -> None:
+        """See ``Asked``. Its answer is left to the process."""

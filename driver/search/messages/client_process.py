@@ -1,0 +1,66 @@
+"""Clients in a separate process, which can be stopped together with the nodes. Their timeouts then stop too.
+
+The first line of standard input has ``system``, ``options`` and ``nodes``. Each other line is an operation, with
+``id``, ``f``, ``node``, ``key`` and ``value``. Each response is a line with ``id``, ``outcome`` and ``value``, in any
+order.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+import threading
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any
+
+import orjson
+
+from raftmon.adapters.base import Client, Definite
+from raftmon.adapters.hooks import hooks
+from raftmon.adapters.registry import system
+from raftmon.driver.histories.operation import Outcome
+from raftmon.setup.plugins.user_code import compatible_call
+from raftmon.setup.topology import Host, Topology
+
+_PATIENCE_S = 3600.0
+
+
+def main() -> int:
+    """Execute operations until the end of input, each in its own thread and connection. Return 0."""
+    output = os.dup(1)
+    os.dup2(2, 1)  # what an adapter prints goes to the log and not between our lines
+    wanted = orjson.loads(sys.stdin.buffer.readline())
+    adapter = system(wanted["system"], wanted["options"])
+    hooks(adapter).client_class()  # imports its library now
+    nodes = [Host(**node) for node in wanted["nodes"]]
+    topology = Topology(tuple(nodes))
+    connect = {
+        node.name: partial(compatible_call, adapter.connect, node, _PATIENCE_S, topology=topology) for node in nodes
+    }
+    for line in sys.stdin.buffer:
+        order = orjson.loads(line)
+        threading.Thread(target=_answer, args=(output, connect[order["node"]], order), daemon=True).start()
+    return 0
+
+
+def _answer(output: int, connect: Callable[[], Client], order: Mapping[str, Any]) -> None:
+    value = order["value"]
+    outcome = Outcome.OK
+    try:
+        with contextlib.closing(connect()) as client:
+            if order["f"] == "write":
+                client.write(order["key"], value)
+            else:
+                value = client.read(order["key"])
+    except Definite:
+        outcome = Outcome.FAIL
+    except Exception:  # as of all clients: whatever else it raises, the operation may have happened
+        outcome = Outcome.INFO if order["f"] == "write" else Outcome.FAIL
+    answer = {"id": order["id"], "outcome": outcome.value, "value": value}
+    os.write(output, orjson.dumps(answer, default=str) + b"\n")
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())

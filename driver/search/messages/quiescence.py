@@ -1,0 +1,131 @@
+"""Waits until all processes of a cluster have finished their work on a step.
+
+A cluster may be restricted to one CPU. A step wakes one process after another, never two at a time, and waking a
+process on another CPU takes several times as long.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import time
+from collections.abc import Collection
+
+from raftmon.monitor.cpu import pin
+from raftmon.setup.process.python_child import wake_in_time
+
+
+def keep_to_one(spread: int) -> None:
+    """Restrict this process and its future children to one CPU. ``spread`` selects the CPU."""
+    processors = sorted(os.sched_getaffinity(0))
+    pin(processors[spread % len(processors)])
+
+
+def give_way() -> None:
+    """Let this thread wake up in time without interrupting a running thread.
+
+    Its child processes do not inherit this. Without root it cannot be undone. ``monitor.cpu.batch`` can undo it.
+    """
+    with contextlib.suppress(OSError):
+        os.sched_setscheduler(0, os.SCHED_BATCH | os.SCHED_RESET_ON_FORK, os.sched_param(0))
+    wake_in_time()
+
+
+_WORKING = b"RD"  # runs or wants to, or waits for a disk
+_LOOK_S = 0.0002
+_NAP_S = 0.00002
+_WARY = 5  # calls after another process has used the CPU, in which each thread is checked
+_CPU_CLOCK = 2  # clock_getcpuclockid(3): the CPU time of all threads of a process
+
+
+class Quiet:
+    """Watches all threads of some processes. Call ``watch`` again if threads or processes may have been added.
+
+    Usually the state of each thread is read. There is a faster way if all share this process's only CPU and never wait
+    for a disk (``on_disk``). They then sleep if none of them runs while this thread sleeps.
+    """
+
+    def __init__(self, *, on_disk: bool = True) -> None:
+        self._pids: Collection[int] = ()
+        self._files: dict[tuple[int, str], int] = {}
+        self._own = -1
+        self._wary = 0
+        if not on_disk and len(os.sched_getaffinity(0)) == 1:  # as for all processes that it started
+            with contextlib.suppress(OSError):  # a kernel that does not count
+                self._own = os.open("/proc/thread-self/schedstat", os.O_RDONLY | os.O_CLOEXEC)
+                give_way()
+
+    def watch(self, pids: Collection[int] | None = None) -> None:
+        """Watch these processes and no others. Without ``pids``, update the threads of the same processes."""
+        there = set()
+        self._pids = self._pids if pids is None else pids
+        for pid in self._pids:
+            with contextlib.suppress(OSError):  # it has ended
+                there |= {(pid, thread) for thread in os.listdir(f"/proc/{pid}/task")}
+        for gone in set(self._files) - there:
+            os.close(self._files.pop(gone))
+        for pid, thread in there - set(self._files):
+            with contextlib.suppress(OSError):
+                self._files[pid, thread] = os.open(f"/proc/{pid}/task/{thread}/stat", os.O_RDONLY | os.O_CLOEXEC)
+
+    def reached(self, within_s: float) -> bool:
+        """Wait until all threads sleep. Return False if they do not within ``within_s``."""
+        deadline = time.monotonic() + within_s
+        while not (self._asleep() if self._own < 0 else self._nobody_ran()):
+            if time.monotonic() > deadline:
+                return False
+        return True
+
+    def _nobody_ran(self) -> bool:
+        """Whether no thread used the CPU while this one slept. If other processes did, each thread is checked.
+
+        It sleeps twice. Interrupts may fill one sleep, and leave no time for a thread that is ready.
+        """
+        used_ns, (waited_ns, turns) = self._used_ns(), self._scheduled()
+        for _ in range(2):
+            time.sleep(_NAP_S)
+            before_ns, before = waited_ns, turns
+            waited_ns, turns = self._scheduled()
+            if turns == before or self._used_ns() != used_ns:  # after a sleep of 0 s, no other thread had a chance
+                return False
+            if waited_ns > before_ns:  # on an idle CPU the wait would be exactly 0
+                self._wary = _WARY
+        if self._wary:
+            self._wary -= 1
+            return self._asleep()
+        return True
+
+    def _scheduled(self) -> tuple[int, int]:
+        """Return how long this thread has waited for a CPU (ns), and how often it got one (schedstat)."""
+        _, waited_ns, turns = os.pread(self._own, 64, 0).split()
+        return int(waited_ns), int(turns)
+
+    def _used_ns(self) -> int:
+        """Return the CPU time of all processes. A process that has ended counts as zero."""
+        used_ns = 0
+        for pid in self._pids:
+            with contextlib.suppress(OSError):
+                used_ns += time.clock_gettime_ns(~pid << 3 | _CPU_CLOCK)
+        return used_ns
+
+    def _asleep(self) -> bool:
+        """Whether every thread sleeps now and a little later, because one may have been about to wake another."""
+        for _ in range(2):
+            time.sleep(_LOOK_S)
+            for thread, file in self._files.items():
+                try:
+                    text = os.pread(file, 48, 0)
+                except OSError:  # it has ended
+                    os.close(self._files.pop(thread))
+                    return False
+                if text[text.rindex(b")") + 2] in _WORKING:
+                    self._files = {thread: file, **self._files}  # check the thread that is working first next time
+                    return False
+        return True
+
+    def close(self) -> None:
+        """Stop watching, and close all files."""
+        self.watch(())
+        if self._own >= 0:
+            os.close(self._own)
+            self._own = -1

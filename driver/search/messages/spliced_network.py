@@ -1,0 +1,147 @@
+"""Systems whose messages are removed from their TCP connections, and inserted again when they are delivered.
+
+Elections and heartbeats depend on the nodes' own timers. So a schedule must end before a follower without messages
+starts an election, and a crash takes as long as an election. The leader cannot be chosen. In a schedule, n1 is
+therefore the node that was the leader at the start, and n2 and n3 are the others in their order.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from dataclasses import replace
+
+from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.search.messages.adapter_clients import OwnClients
+from raftmon.driver.search.messages.controlled_network import Asked, ControlledNetwork, Start
+from raftmon.monitor.control.client import TakenMessage, TakenMessages
+from raftmon.setup.errors import RaftmonError
+
+MARK = "raftmon-even"
+EVEN_S = 90.0
+_LOOK_S = 0.001
+
+
+class SplicedNetwork(ControlledNetwork):
+    """See ``ControlledNetwork``. Operations use the adapter's clients."""
+
+    beats = True
+    lasts_s = 3.0
+    naps_s = 0.012  # PySyncObj's loop takes 10 ms
+    groups = ""
+    """Prefix of the Raft groups whose messages are held."""
+    _clients: OwnClients
+
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__(cluster)
+        self._taken = TakenMessages(cluster.folder.control_socket, "search", self.groups, in_order=True)
+        self._clients = OwnClients(cluster)
+        self._marks = 0
+        self._seen = ""
+        self._roles = {name: name for name in self.nodes}  # a node's name in the schedule -> its real name
+
+    def close(self) -> None:
+        """Drop the messages in flight, and let all others pass again."""
+        with contextlib.suppress(RaftmonError):
+            self._monitor.lose()
+        super().close()
+
+    def new(self) -> list[TakenMessage]:
+        names = {node: name for name, node in self._roles.items()}
+        return [replace(one, source=names[one.source], target=names[one.target]) for one in self._new()]
+
+    def give(self, message: TakenMessage) -> None:
+        self._monitor.give(message.message, keep=True)
+        self._waiting.pop(message.message, None)
+
+    def kill(self, node: str) -> None:
+        """See ``ControlledNetwork``. Messages in flight from the node are lost."""
+        dead = self._roles[node]
+        self._cluster.kill(dead)
+        self._down.add(dead)
+        self._new()
+        for number in [number for number, one in self._waiting.items() if one.source == dead]:
+            del self._waiting[number]
+
+    def revive(self, node: str) -> None:
+        super().revive(self._roles[node])
+
+    def ask(self, f: str, node: str, key: str, value: int | None) -> Asked:
+        return self._asked(self._roles[node], node, f, key, value)
+
+    def _asked(self, node: str, name: str, f: str, key: str, value: int | None) -> Asked:
+        """Begin an operation through ``node``, which has the name ``name`` in the schedule."""
+        return self._clients.ask(f, node, key, value, name=name)
+
+    def even(self) -> None:
+        """See ``ControlledNetwork``. Messages in flight are delivered, because TCP needs seconds to repair a gap.
+
+        The surviving nodes elect a leader and serve before a crashed node returns, because it might become the leader
+        again.
+        """
+        if self._down:
+            self._marked([node for node in self.nodes if node not in self._down])
+            self._start_again()
+        start = self._marked(list(self.nodes))
+        self._roles = dict(zip(self.nodes, sorted(self.nodes, key=lambda node: node != start.leader), strict=True))
+        self.start = replace(start, leader=self.nodes[0])
+
+    def _marked(self, nodes: list[str]) -> Start:
+        """Deliver all messages until a write is acknowledged and all of these nodes have it in their logs."""
+        deadline = time.monotonic() + EVEN_S
+        while time.monotonic() < deadline:
+            with contextlib.suppress(RaftmonError):
+                if (start := self._mark(nodes)) is not None:
+                    return start
+            time.sleep(_LOOK_S)
+        raise RaftmonError(f"no leader of {', '.join(nodes)} had the same log as all within {EVEN_S:g} s: {self._seen}")
+
+    def _mark(self, nodes: list[str]) -> Start | None:
+        """Make one attempt of ``_marked``, through the next node. Return None if it fails."""
+        logs = _Logs()
+        self._marks += 1
+        node = nodes[self._marks % len(nodes)]
+        mark = self._asked(node, node, "write", MARK, self._marks)
+        try:
+            answered = self._pump(mark.poll, self.ask_again_s, logs.note) and mark.outcome is Outcome.OK
+        finally:
+            mark.close()
+        if answered and self._pump(lambda: logs.same(nodes), self.ask_again_s, logs.note):
+            return Start(logs.leader, logs.term, logs.last)
+        self._seen = str(logs)
+        return None
+
+
+class InOrderNetwork(SplicedNetwork):
+    """The network of hashicorp/raft. All nodes restart, because connections must be followed from the start."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__(cluster)
+        for node in self.nodes:
+            self.kill(node)
+        self._start_again()
+
+
+class _Logs:
+    """The length of each node's log, according to the newest leader's appends and their responses."""
+
+    def __init__(self) -> None:
+        self.leader, self.term, self.last = "", 0, 0
+        self._known: dict[str, int] = {}
+
+    def note(self, one: TakenMessage) -> None:
+        if one.kind in ("MsgApp", "MsgHeartbeat") and one.term >= self.term:
+            if one.term > self.term or one.source != self.leader:
+                self.leader, self.term, self._known = one.source, one.term, {}
+            self.last = max(self.last, one.index + one.entries)
+        elif one.kind == "MsgAppResp" and one.target == self.leader:
+            self._known[one.source] = one.index
+
+    def __str__(self) -> str:
+        followers = ", ".join(f"{node} has {index}" for node, index in sorted(self._known.items()))
+        return f"{self.leader or 'nobody'} led with {self.last} entries, {followers or 'and nobody answered'}"
+
+    def same(self, nodes: list[str]) -> bool:
+        """Whether all of these nodes have the leader's last entry."""
+        return self.last > 0 and all(self._known.get(node, 0) >= self.last for node in nodes if node != self.leader)

@@ -1,1 +1,0 @@
-"""``raftmon shrink`` and ``replay``: shortens a run that fails, and compares two runs."""

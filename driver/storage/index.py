@@ -1,0 +1,165 @@
+"""What a store holds: one row a run, asked by the small language of ``--where``."""
+
+from __future__ import annotations
+
+import contextlib
+import sqlite3
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from raftmon.driver.storage.run_folder import CONFIG, LIVE, RESULTS, RunFolder, list_runs
+from raftmon.monitor.raft.database.where import parse_where
+from raftmon.setup.binaries.servers import spec_of
+from raftmon.setup.errors import InputError
+from raftmon.setup.util.format_versions import check_format
+from raftmon.setup.util.notices import notify_once
+
+INDEX = ".runs.sqlite"
+"""The index's file in the store; it can be removed at any time."""
+_VERSION = 3
+
+_TYPES = {
+    "path": "text", "name": "text", "time": "text", "verdict": "text", "system": "text", "server": "text",
+    "workload": "text", "fault": "text", "seed": "text", "nodes": "number", "duration": "number", "size_mb": "number",
+}  # fmt: skip
+FIELDS: tuple[str, ...] = tuple(_TYPES)
+"""The fields of a run. ``verdict`` is valid, invalid or unknown, *live* while it goes on, *none* where it broke off; of
+an attempt at a scenario *shown*, *not shown* or *not set up*; *newer* where this raftmon cannot read the run."""
+_NEWER = "newer"
+_NOT_SET_UP = "could not be set up"  # the outcome, which is long for a column
+
+
+def select_runs(store: Path, where: str | None = None) -> list[dict[str, Any]]:
+    """Return the runs of a store that satisfy ``where``, the oldest first. Raises InputError if it is invalid.
+
+    Finished runs are cached in ``STORE/.runs.sqlite``, and read again if their results change.
+    """
+    condition = parse_where(where, {name: (f"r.{name}", kind) for name, kind in _TYPES.items()}) if where else None
+    connection = _index(store)
+    try:
+        try:
+            _refresh(connection, store)
+        except (
+            sqlite3.Error
+        ):  # the disk is full, or the store belongs to another user: a copy in memory takes what is new
+            connection = _in_memory(connection)
+            _refresh(connection, store)
+        columns = ", ".join(f"r.{name}" for name in FIELDS)
+        sql = f"SELECT {columns} FROM runs r" + (f" WHERE {condition.sql}" if condition else "")
+        found = connection.execute(f"{sql} ORDER BY r.time, r.path", condition.parameters if condition else {})
+        return [dict(row) for row in found]
+    finally:
+        connection.close()
+
+
+def _index(store: Path) -> sqlite3.Connection:
+    """Return the index, created if it is missing or old, or in memory if the store is read-only or newer."""
+    try:
+        if store.is_dir():
+            return _opened(str(store / INDEX))
+    except sqlite3.Error:
+        pass
+    except InputError as error:
+        notify_once(f"{error}; every run is looked at instead")
+    return _opened(":memory:")
+
+
+def _opened(target: str) -> sqlite3.Connection:
+    """Return a connection to an index. Raises sqlite3.Error, or InputError if a newer raftmon created it."""
+    connection = sqlite3.connect(target, timeout=5.0)
+    try:
+        connection.row_factory = sqlite3.Row
+        found = connection.execute("PRAGMA user_version").fetchone()[0]
+        check_format(Path(target), found, _VERSION)
+        if found != _VERSION:
+            connection.execute("DROP TABLE IF EXISTS runs")
+            connection.execute(f"CREATE TABLE runs ({', '.join(FIELDS)}, seen_ns INTEGER, PRIMARY KEY (path))")
+            connection.execute(f"PRAGMA user_version = {_VERSION}")
+            connection.commit()
+    except (sqlite3.Error, InputError):
+        connection.close()
+        raise
+    return connection
+
+
+def _in_memory(index: sqlite3.Connection) -> sqlite3.Connection:
+    """Close the index, and return a copy in memory with its readable rows."""
+    copy = _opened(":memory:")
+    with contextlib.closing(index), contextlib.suppress(sqlite3.Error):
+        marks = ", ".join("?" * (len(FIELDS) + 1))
+        copy.executemany(f"INSERT INTO runs VALUES ({marks})", map(tuple, index.execute("SELECT * FROM runs")))
+    return copy
+
+
+def _refresh(connection: sqlite3.Connection, store: Path) -> None:
+    known = {row["path"]: row["seen_ns"] for row in connection.execute("SELECT path, seen_ns FROM runs")}
+    there: set[str] = set()
+    fresh = []
+    for run in list_runs(store):
+        path = str(run.path)
+        there.add(path)
+        seen_ns = _changed_ns(run)
+        if seen_ns is None or known.get(path) != seen_ns:
+            row = _row(run)
+            fresh.append({**row, "seen_ns": None if row["verdict"] == _NEWER else seen_ns})
+    marks = ", ".join(f":{name}" for name in (*FIELDS, "seen_ns"))
+    with connection:
+        connection.executemany(f"INSERT OR REPLACE INTO runs VALUES ({marks})", fresh)
+        connection.executemany("DELETE FROM runs WHERE path = ?", [(path,) for path in known.keys() - there])
+
+
+def _changed_ns(run: RunFolder) -> int | None:
+    """Return when the results of a finished run were written, or None if the run is active or was interrupted."""
+    try:
+        results = (run.path / RESULTS).stat().st_mtime_ns
+    except OSError:
+        return None
+    return None if (run.path / LIVE).exists() else results
+
+
+def _row(run: RunFolder) -> dict[str, Any]:
+    """Return a run's row. Values of a wrong type become null."""
+    config: dict[str, Any] = {}
+    server = verdict = None
+    try:
+        config = run.config
+        server = config.get("server") or run.read(CONFIG).get("server")
+    except InputError as error:
+        verdict = _NEWER
+        notify_once(str(error))
+    results = None if (run.path / RESULTS).is_symlink() else run.load(RESULTS)
+    values = {
+        **{name: config.get(name) for name in ("system", "workload", "seed", "nodes")},
+        "server": spec_of(server) if isinstance(server, str) else None,
+        "fault": config.get("faults"),
+        "duration": config.get("duration_s"),
+        "path": str(run.path),
+        "name": run.path.parent.name,
+        "time": run.path.name,
+        "verdict": verdict or ("live" if run.is_live else verdict_of(results)),
+        "size_mb": round(run.size_bytes / 1e6, 1),
+    }
+    kinds = {"text": str, "number": int | float}
+    return {name: values[name] if isinstance(values[name], kinds[kind]) else None for name, kind in _TYPES.items()}
+
+
+LIKE = {"shown": "invalid", "not shown": "valid", "not set up": "unknown"}
+"""The verdict that an attempt at a scenario looks like."""
+
+
+def attempt_words(scenario: Mapping[str, Any]) -> list[str]:
+    """Return the result of an attempt at a scenario (``scenario`` of results.json) in sentences."""
+    words = [scenario.get("title"), f"{scenario.get('outcome')}: {scenario.get('sentence') or 'nothing was seen'}"]
+    words += [f"needs: {scenario['needs']}"] if scenario.get("needs") else []
+    words += [f"blame: {one}" for one in scenario.get("blame") or ()]
+    return [str(word) for word in words if word]
+
+
+def verdict_of(results: Any) -> str:
+    """Return the verdict in the content of results.json, as described at FIELDS."""
+    if not isinstance(results, dict):
+        return "none"
+    scenario = results.get("scenario")
+    found = scenario.get("outcome") if isinstance(scenario, dict) else results.get("valid")
+    return "not set up" if found == _NOT_SET_UP else found if isinstance(found, str) else "none"

@@ -1,0 +1,409 @@
+"""A run's folder: ``store/<name>/<UTC time>/``.
+
+``store/latest`` is a link to the newest, or after ``raftmon reproduce`` to the one that shows the bug.
+
+Files are saved in phases, each completely or not at all, so that a crash loses nothing that was seen. Only its owner
+can open the folder (mode 0700). It contains a marker file, or the ``config.json`` of the first release. This module
+removes nothing else, and follows no symbolic links.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import fcntl
+import os
+import re
+import secrets
+import shutil
+import weakref
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import orjson
+import psutil
+
+from raftmon.setup.errors import NO_ROOM, InputError, is_full
+from raftmon.setup.process.sandbox import enter, inside, own_to_caller
+from raftmon.setup.util.format_versions import is_run_config, run_config
+
+CONFIG = "config.json"
+RESULTS = "results.json"
+STORES = "stores.jsonl"
+MARK = ".raftmon-run"
+LIVE = "live.json"
+"""Names the outer process of a running run's sandbox. Its one child is pid 1 inside (setup/process/sandbox.py)."""
+_OUTER_PID = "RAFTMON_OUTER_PID"
+SCENE, TYPED = "scene.json", "typed.txt"
+"""What a stepped cluster looks like, and what was typed on its page (raftmon step --serve)."""
+NODE_ENDS = {"node killed": "was killed", "node stopped": "was stopped", "node died": "ended by itself"}
+"""The events in events.jsonl after which a node is down, with what happened to it."""
+_RESERVE = ".reserve"
+_RESERVE_BYTES = 128 << 10
+_OWN_FILE = re.compile(
+    r"(config|plan|monitor|results|live|heads|scene)\.json|(events|history|stores)\.jsonl|packets\.pcapng|report\.html|"
+    r"messages\.sqlite(-wal|-shm)?|typed\.txt|monitor\.sock"
+)
+_NAME = re.compile(r"[^\s./-](?:[^/]{0,98}[^\s/])?")
+"""One path component that is neither hidden nor an option, nor begins or ends with a blank."""
+_NAME_BYTES = 255
+
+
+def json_object(path: Path) -> dict[str, Any]:
+    """Return the JSON object in a file, or an empty one if the file is missing, incomplete or something else."""
+    try:
+        return next(json_objects([path.read_bytes()]), {})
+    except OSError:
+        return {}
+
+
+def json_objects(lines: Iterable[bytes]) -> Iterator[dict[str, Any]]:
+    """Yield the JSON objects in lines, as of events.jsonl. Incomplete lines and other values are left out."""
+    for line in lines:
+        try:
+            found = orjson.loads(line)
+        except orjson.JSONDecodeError:
+            continue
+        if isinstance(found, dict):
+            yield found
+
+
+def enter_sandbox() -> None:
+    """Enter a sandbox, with this process's pid in the environment, so that ``RunFolder.announce`` can write it."""
+    if not inside():
+        os.environ[_OUTER_PID] = f"{os.getpid()} {psutil.Process().create_time()}"
+        enter()
+
+
+def _unless_gone(_function: Any, _path: str, error: Any) -> None:
+    if not isinstance(error[1], FileNotFoundError):
+        raise error[1]
+
+
+class RunFolder:
+    """The files of one run, by name."""
+
+    def __init__(self, path: Path, made: Sequence[Path] = ()) -> None:
+        """``made`` are the parent folders that this run created. ``hand_over`` changes their owner, too."""
+        self.path = path
+        self._made = tuple(made)
+
+    @classmethod
+    def create(cls, store: Path, name: str) -> RunFolder:
+        """Create a folder under ``store``, and let ``store/latest`` refer to it.
+
+        Raises InputError if the store cannot be written, or if the name is invalid or a symbolic link, and OSError if
+        the disk is full.
+        """
+        check_name(name)
+        if (store / name).is_symlink():
+            raise InputError(f"{store / name} is a symbolic link, which runs do not follow: give --name another name")
+        stamp = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%S.%fZ")
+        path = store / name / stamp
+        made = [folder for folder in (store, store / name) if not folder.exists()]
+        try:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.mkdir(mode=0o700)
+            (path / MARK).write_text("a run of raftmon: raftmon clean may remove this folder\n")
+            (path / "nodes").mkdir()
+            _point(store / "latest", path)
+        except OSError as error:
+            if is_full(error):
+                raise
+            raise InputError(
+                f"the store {store} cannot be written ({error.strerror}): give --store a folder that you can write"
+            ) from error
+        folder = cls(path, made)
+        folder._hold()
+        return folder
+
+    def _hold(self) -> None:
+        """Lock the marker as long as this object exists. The kernel unlocks it, however the process ends."""
+        mark = os.open(self.path / MARK, os.O_RDONLY | os.O_CLOEXEC)
+        weakref.finalize(self, os.close, mark).atexit = False
+        with contextlib.suppress(OSError):  # a filesystem without locks
+            fcntl.flock(mark, fcntl.LOCK_EX)
+
+    @property
+    def title(self) -> str:
+        """``NAME/TIME``."""
+        return f"{self.path.parent.name}/{self.path.name}"
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the process that created this folder is still running: a run, a test, an exploration."""
+        try:
+            with open(self.path / MARK, "rb") as mark:
+                fcntl.flock(mark, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+        except OSError:
+            return False
+        return False
+
+    @property
+    def is_run(self) -> bool:
+        """Whether this is the folder of a run, and no part of its path below the store is a symbolic link."""
+        try:
+            file = self.path / (MARK if self.is_marked else CONFIG)
+            linked = any(one.is_symlink() for one in (file, self.path, self.path.parent))
+            return not linked and (self.is_marked or is_run_config(file))
+        except OSError:  # it was just removed, or is not readable
+            return False
+
+    @property
+    def is_marked(self) -> bool:
+        """Whether the folder has the marker file of a run. Those of the first release have none."""
+        return (self.path / MARK).is_file()
+
+    def announce(self) -> None:
+        """Write ``live.json`` if this is a sandbox, so that ``raftmon exec`` can get into it."""
+        if _OUTER_PID in os.environ:
+            pid, started = os.environ[_OUTER_PID].split()
+            self.save(LIVE, {"outer_pid": int(pid), "started": float(started)})
+
+    def withdraw(self) -> None:
+        """Remove ``live.json``, because the run is over."""
+        (self.path / LIVE).unlink(missing_ok=True)
+
+    @property
+    def is_live(self) -> bool:
+        """Whether the run is in progress: the process that it recorded is still running."""
+        noted = self.load(LIVE)
+        try:
+            return bool(abs(psutil.Process(noted["outer_pid"]).create_time() - noted["started"]) < 1.0)
+        except (TypeError, KeyError, ValueError, psutil.Error):
+            return False
+
+    @property
+    def outward_link(self) -> Path | None:
+        """The first of raftmon's own files that is a symbolic link out of the folder, or None."""
+        home = self.path.resolve()
+        for path in sorted(self.path.iterdir()):
+            if _OWN_FILE.fullmatch(path.name) and path.is_symlink() and not path.resolve().is_relative_to(home):
+                return path
+        return None
+
+    @property
+    def size_bytes(self) -> int:
+        """The allocated size on the disk."""
+        return sum(one.lstat().st_blocks * 512 for one in self.path.rglob("*"))
+
+    @property
+    def history(self) -> Path:
+        """The operations of the clients."""
+        return self.path / "history.jsonl"
+
+    @property
+    def events(self) -> Path:
+        """The log of events, one JSON object per line."""
+        return self.path / "events.jsonl"
+
+    @property
+    def packets(self) -> Path:
+        """Every packet between peers."""
+        return self.path / "packets.pcapng"
+
+    @property
+    def control_socket(self) -> Path:
+        """The monitor's socket during the run."""
+        return self.path / "monitor.sock"
+
+    def node(self, name: str) -> Path:
+        """Return the absolute path of a node's folder. It is created if it is missing."""
+        path = self.path.absolute() / "nodes" / name
+        path.mkdir(parents=True, exist_ok=True)
+        return path
+
+    def save(self, name: str, value: Any) -> None:
+        """Write ``value`` as JSON, completely or not at all."""
+        target = self.path / name
+        partial = target.with_suffix(target.suffix + ".partial")
+        options = orjson.OPT_INDENT_2 | orjson.OPT_NON_STR_KEYS | orjson.OPT_SERIALIZE_NUMPY
+        data = orjson.dumps(value, default=str, option=options) + b"\n"
+        try:
+            partial.write_bytes(data)
+        except OSError as error:
+            partial.unlink(missing_ok=True)
+            if error.errno not in NO_ROOM:
+                raise
+            (self.path / _RESERVE).unlink(missing_ok=True)
+            partial.write_bytes(data)
+        partial.replace(target)
+        if name == RESULTS:
+            (self.path / _RESERVE).unlink(missing_ok=True)
+
+    def reserve(self) -> None:
+        """Reserve disk space for ``results.json``, in case that something else fills the disk."""
+        (self.path / _RESERVE).write_bytes(bytes(_RESERVE_BYTES))
+
+    @property
+    def free_bytes(self) -> int:
+        """The free space on the folder's disk."""
+        return shutil.disk_usage(self.path).free
+
+    def load(self, name: str) -> Any:
+        """Return a saved value, or None if the file is missing or incomplete.
+
+        Raises InputError for the configuration of a run that a newer raftmon recorded.
+        """
+        try:
+            value = orjson.loads((self.path / name).read_bytes())
+        except (OSError, orjson.JSONDecodeError):
+            return None
+        return run_config(self.path / name, value) if name == CONFIG else value
+
+    def read(self, name: str) -> dict[str, Any]:
+        """Return the saved JSON object, or an empty one if there is none. Raises InputError as ``load`` does."""
+        found = self.load(name)
+        return found if isinstance(found, dict) else {}
+
+    @property
+    def config(self) -> dict[str, Any]:
+        """The recorded configuration of the run (``RunConfig.to_json``), empty if there is none."""
+        found = self.read(CONFIG).get("config")
+        return found if isinstance(found, dict) else {}
+
+    def began_ns(self) -> int | None:
+        """Return second 0 of all commands, which is when the clients began (CLOCK_MONOTONIC). None if they did not.
+
+        ``raftmon run`` records this time. In a test, or an attempt at a scenario, it is that of the first call.
+        """
+        found = self.read(RESULTS).get("began_ns")
+        if isinstance(found, int):
+            return found
+        for event in json_lines(self.events):
+            if event.get("event") == "workload began" and isinstance(event.get("begin_ns"), int):
+                return int(event["begin_ns"])
+        calls = (event.get("time_ns") for event in json_lines(self.history) if event.get("type") == "invoke")
+        return min((time_ns for time_ns in calls if isinstance(time_ns, int)), default=None)
+
+    def zero_ns(self) -> int:
+        """Return ``began_ns``, or else when the run was started, or its first event (CLOCK_MONOTONIC). 0 if unknown."""
+        if (began_ns := self.began_ns()) is not None:
+            return began_ns
+        first = (
+            event.get("time_ns") for event in json_lines(self.events)
+        )  # an attempt at a scenario has no other time
+        started = (json_object(self.path / CONFIG).get("monotonic_ns"), next(first, None))
+        return next((one for one in started if isinstance(one, int)), 0)
+
+    def remove(self) -> None:
+        """Delete the folder, and its parent if that is empty then. ``latest`` refers to the newest remaining run."""
+        shutil.rmtree(self.path, onerror=_unless_gone)  # processes that are still ending may remove their own files
+        with contextlib.suppress(OSError):  # it contains other runs, or was just removed
+            self.path.parent.rmdir()
+        store = self.path.parent.parent
+        latest = store / "latest"
+        if latest.is_symlink() and not latest.exists():
+            latest.unlink()
+            for newest in list(list_runs(store))[-1:]:
+                _point(latest, newest.path)
+
+    def make_latest(self) -> None:
+        """Let ``store/latest`` refer to this run, which commands then take by default."""
+        latest = self.path.parent.parent / "latest"
+        _point(latest, self.path)
+        own_to_caller(latest, alone=True)
+
+    def hand_over(self) -> None:
+        """Change the owner of the run's files to the user who called sudo, and leave all other files unchanged."""
+        own_to_caller(self.path)
+        for folder in self._made:
+            own_to_caller(folder, alone=True)
+        own_to_caller(self.path.parent.parent / "latest", alone=True)
+
+
+def json_lines(path: Path) -> Iterator[dict[str, Any]]:
+    """Yield the objects in a file of JSON lines. Incomplete lines are left out, and so is a file that is missing."""
+    with contextlib.suppress(OSError), path.open("rb") as lines:
+        yield from json_objects(lines)
+
+
+def _point(link: Path, target: Path) -> None:
+    """Set a symbolic link atomically, relative to its own folder."""
+    fresh = link.with_name(f".latest-{secrets.token_hex(8)}")  # drivers in two sandboxes have the same pid
+    fresh.symlink_to(os.path.relpath(target, link.parent))
+    fresh.replace(link)
+
+
+def check_store(store: Path) -> None:
+    """Raise InputError if a run's folder cannot be created in the store. This creates nothing."""
+    there = store.absolute()
+    while not there.exists() and there != there.parent:
+        there = there.parent
+    if not there.is_dir() or not os.access(there, os.W_OK | os.X_OK):
+        raise InputError(f"the store {store} cannot be written: give --store a folder that you can write")
+
+
+def check_name(name: str) -> None:
+    """Raise InputError if ``name`` cannot be the name of a folder in the store.
+
+    Scripts name runs after their faults, ``kill-n(n=1),halves``, so any printable text without a slash is accepted.
+    """
+    plain = name.isprintable() and len(os.fsencode(name)) <= _NAME_BYTES
+    if not plain or not _NAME.fullmatch(name) or name == "latest":
+        raise InputError(
+            f"{name!r} is no name for a run: give at most 100 printable characters without '/', of which the first is "
+            "no '.' or '-' (not 'latest'); --store says where it lies"
+        )
+
+
+def list_runs(store: Path) -> Iterator[RunFolder]:
+    """Yield the runs in a store, the oldest first."""
+    found = (RunFolder(store / name / stamp) for name in _names(store) for stamp in _names(store / name))
+    yield from sorted((run for run in found if run.is_run), key=lambda run: run.path.name)
+
+
+def _names(folder: Path) -> list[str]:
+    """Return the names in a folder. Empty if it does not exist or is not readable."""
+    try:
+        return os.listdir(folder)
+    except OSError:
+        return []
+
+
+def find_run(given: str | None, store: Path) -> RunFolder:
+    """Return the run that a user selects by its path or a part of its time stamp. The default is the newest.
+
+    Raises InputError if there is none, or if a newer raftmon recorded it.
+    """
+    found = _found(given, store)
+    if not os.access(found.path, os.R_OK | os.X_OK):
+        raise InputError(f"{found.path} belongs to another user, who lets nobody else read it: ask for a copy")
+    found.load(CONFIG)
+    return found
+
+
+def _found(given: str | None, store: Path) -> RunFolder:
+    if given is None or given == "latest":
+        latest = store / "latest"
+        if not latest.exists():
+            for newest in list(list_runs(store))[-1:]:  # a store that was copied without its link
+                return newest
+            raise InputError(f"there is no run in {store} yet: start one with `raftmon run`, or name a run's folder")
+        if not latest.resolve().is_relative_to(store.resolve()):
+            raise InputError(f"{latest} points to {latest.resolve()}, out of the store: name a run's folder")
+        return RunFolder(latest.resolve())
+    path = Path(given)
+    if path.is_dir():
+        return RunFolder(path.resolve())
+    if path.is_absolute() or given.startswith("."):
+        raise InputError(f"there is no folder {given}: name a run's folder, or a part of its time stamp")
+    matches = [run for run in list_runs(store) if given in run.title]
+    if not matches:
+        raise InputError(f"there is no folder {given!r}, and no run in {store} is called so: name a run's folder")
+    if len(matches) > 1:
+        found = ", ".join(run.title for run in matches[:5])
+        raise InputError(f"{len(matches)} runs in {store} are called {given!r} ({found}…): name one's folder instead")
+    return matches[0]
+
+
+def live_socket(folder: RunFolder) -> Path:
+    """Return the control socket of a live run. Raises InputError if the run has ended."""
+    if not folder.control_socket.exists():
+        ended = (folder.path / RESULTS).exists()
+        why = "it has ended; start one" if ended else "it is still starting, or broke off; try again, start one"
+        raise InputError(f"{folder.path} is no live run: {why}, or name another with --run")
+    return folder.control_socket

@@ -1,0 +1,74 @@
+"""The last promise of ``raftmon test adapter``: the nodes form a cluster behind the monitor, too.
+
+There a node is known to its peers under another address than it listens on.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import tempfile
+from typing import Any
+
+import orjson
+
+from raftmon.adapters.hooks import hooks
+from raftmon.adapters.registry import system
+from raftmon.driver.run.cluster.health import await_together
+from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.start import start_cluster
+from raftmon.setup.errors import EXIT_INVALID, EXIT_VALID, InputError, RaftmonError
+from raftmon.setup.process.sandbox import enter
+
+_PROMISE = "Behind the monitor the nodes reach each other at their presented addresses, and serve."
+
+
+def main() -> int:
+    """Return 0 if the promise was kept, 1 if it was broken; one line says which."""
+    parser = argparse.ArgumentParser(prog="python -m raftmon.driver.testing.monitored_contract", description=__doc__)
+    parser.add_argument("system", help="a name or the path of a .py file")
+    parser.add_argument("--nodes", type=int, default=3)
+    parser.add_argument("--start-timeout", default="60")
+    parser.add_argument("--options", type=orjson.loads, default={})
+    arguments = parser.parse_args()
+    try:
+        known = hooks(system(arguments.system, arguments.options))
+        if not known.nodes_needed or known.transparent:
+            why = "is transparent" if known.nodes_needed else "has no nodes"
+            print(f"skipped  {_PROMISE}\n         the system {why}", flush=True)
+            return EXIT_VALID
+        enter()
+        with tempfile.TemporaryDirectory(prefix="raftmon-presented-") as store:
+            broken = _broken(arguments, store)
+    except InputError as error:
+        print(error, file=sys.stderr)
+        return error.exit_status
+    print(f"{'BROKEN ' if broken else 'kept   '}  {_PROMISE}" + (f"\n         {broken}" if broken else ""), flush=True)
+    return EXIT_INVALID if broken else EXIT_VALID
+
+
+def _broken(arguments: argparse.Namespace, store: str) -> str:
+    """Return what is wrong with a cluster behind the monitor, an empty text if nothing is."""
+    own = {name: value for name, value in arguments.options.items() if name != "server"}
+    options: dict[str, Any] = {
+        "system": arguments.system, "server": arguments.options.get("server"), "nodes": arguments.nodes,
+        "client_hosts": 1, "rules": (), "seed": "0", "store": store, "start_timeout": arguments.start_timeout, **own,
+    }  # fmt: skip
+    try:
+        with start_cluster(options, "presented") as cluster:
+            bench = TestCluster(cluster)
+            try:
+                bench.client(bench.nodes[0]).write("contract-presented", 1)
+                return await_together(cluster) or ""
+            finally:
+                bench.close()
+    except InputError:
+        raise
+    except RaftmonError as error:
+        return str(error)
+    except Exception as error:
+        return f"a write through {bench.nodes[0]} failed: {type(error).__name__}: {error}"
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,7 +1,0 @@
-"""Topologies: the hosts, and the quality of the links between them."""
-
-from __future__ import annotations
-
-from raftmon.driver.topologies.topologies import TOPOLOGIES, Placement, Quality, TopologyKind, place
-
-__all__ = ["TOPOLOGIES", "Placement", "Quality", "TopologyKind", "place"]

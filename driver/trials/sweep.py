@@ -1,0 +1,272 @@
+"""A sweep runs every cell of a matrix once. It can be resumed at any time, and ends with tables.
+
+Its folder ``STORE/NAME/`` contains ``matrix.json``, ``ledger.sqlite`` (a row per run, added when it ends), and the
+tables. The runs themselves are in the store like any others.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+import shutil
+import sqlite3
+import time
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from statistics import median
+from typing import Any
+from xml.etree import ElementTree as ET
+
+import orjson
+from rich.table import Table
+
+from raftmon.driver.storage.run_folder import RunFolder, check_name
+from raftmon.driver.trials.matrix import Cell, Matrix
+from raftmon.driver.trials.pools import COLUMNS, Row, Workers
+from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
+from raftmon.setup.util.format_versions import check_format, keep_copy
+
+LEDGER_FORMAT = 1
+"""The ``user_version`` of the database. In the first releases it was 0, with the same columns."""
+CELL_COLUMNS: tuple[str, ...] = ("number", "system", "workload", "fault", "topology", "nodes", "seed")
+_TYPES = {str: "TEXT", int: "INTEGER", float: "REAL", bool: "INTEGER"}
+_COLUMNS = {
+    "key": "TEXT PRIMARY KEY",
+    **{name: "INTEGER" if name in ("number", "nodes") else "TEXT" for name in CELL_COLUMNS},
+    **{name: _TYPES[kind] for name, kind in COLUMNS.items()},
+}
+
+
+class Ledger:
+    """The rows of one campaign. Each cell has at most one row. Only one process may write."""
+
+    def __init__(self, path: Path) -> None:
+        """Open or create the file. Missing columns are added, after a backup. Raises InputError if it is no ledger."""
+        try:
+            self._connection = sqlite3.connect(path)
+            self._connection.row_factory = sqlite3.Row
+            found = self._connection.execute("PRAGMA user_version").fetchone()[0]
+            check_format(path, found, LEDGER_FORMAT)
+            there = {row["name"] for row in self._connection.execute("PRAGMA table_info(runs)")}
+            if not there:
+                columns = ", ".join(f"{name} {kind}" for name, kind in _COLUMNS.items())
+                self._connection.execute(f"CREATE TABLE runs ({columns})")
+                self._connection.execute(f"PRAGMA user_version = {LEDGER_FORMAT}")
+            elif "key" not in there:
+                raise InputError(f"{path} is no ledger of a sweep (its runs have no key): give --name another name")
+            elif missing := [name for name in _COLUMNS if name not in there]:
+                keep_copy(self._connection, path, found)
+                with self._connection:
+                    for name in missing:
+                        self._connection.execute(f"ALTER TABLE runs ADD COLUMN {name} {_COLUMNS[name]}")
+                    self._connection.execute(f"PRAGMA user_version = {LEDGER_FORMAT}")
+        except sqlite3.Error as error:
+            raise InputError(f"{path} is no ledger of a sweep ({error}): give --name another name") from error
+
+    def close(self) -> None:
+        """Close the file."""
+        self._connection.close()
+
+    def done(self) -> set[str]:
+        """Return the keys of the cells that have ended."""
+        return {row["key"] for row in self._connection.execute("SELECT key FROM runs")}
+
+    def add(self, cell: Cell, row: Mapping[str, Any]) -> bool:
+        """Store a cell's row durably. Return False if it was there already."""
+        values = [cell.key, *(getattr(cell, name) for name in CELL_COLUMNS), *(row.get(name) for name in COLUMNS)]
+        marks = ", ".join("?" * len(values))
+        with self._connection:
+            sql = f"INSERT OR IGNORE INTO runs ({', '.join(_COLUMNS)}) VALUES ({marks})"
+            return self._connection.execute(sql, values).rowcount == 1
+
+    def rows(self) -> list[dict[str, Any]]:
+        """Return all rows, in the order of the cells."""
+        return [dict(row) for row in self._connection.execute("SELECT * FROM runs ORDER BY number")]
+
+
+MATRIX = "matrix.json"
+KEEP = ("all", "failed", "thin")
+"""Which files of a valid run are kept: all, none, or all except its packets and node data."""
+
+
+class Sweep(Ledger):
+    """A sweep on disk: its matrix, and the rows of the runs that have ended."""
+
+    def __init__(self, folder: Path, matrix: Matrix) -> None:
+        super().__init__(folder / "ledger.sqlite")
+        self.folder, self.matrix = folder, matrix
+
+    def missing(self) -> list[Cell]:
+        """Return the cells that have not ended yet."""
+        done = self.done()
+        return [cell for cell in self.matrix.cells() if cell.key not in done]
+
+    def run(
+        self, workers: Workers, store: Path, timeout_s: float, keep: str, say: Callable[[Cell, Row, str], None]
+    ) -> None:
+        """Run the missing cells. ``say`` gets each run that ended, and the estimated remaining time."""
+        missing, done, began_s = self.missing(), 0, time.monotonic()
+        for cell, row in workers.run(missing, store, timeout_s):
+            row.pop("results", None)
+            thin(row, keep)
+            if self.add(cell, row):
+                done += 1
+                left_s = (time.monotonic() - began_s) / done * (len(missing) - done)
+                place = self.matrix.count - len(missing) + done
+                say(cell, row, f"{place} of {self.matrix.count}, about {_time(left_s)} left")
+
+
+def _time(seconds: float) -> str:
+    if seconds < 90:
+        return f"{seconds:.0f} s"
+    return f"{seconds / 60:.0f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"
+
+
+def open_sweep(store: Path, name: str | None, matrix: Matrix | None, *, resume: bool) -> Sweep:
+    """Return the sweep with that name in the store. It is created if it is new.
+
+    Without a name, it is named after its matrix. With ``resume`` it must exist, and the recorded matrix is used. Raises
+    InputError if another matrix is given, or if the sweep exists and ``resume`` is false.
+    """
+    if name is None:
+        if matrix is None:
+            raise InputError("--resume needs --name, or the same lists as before, to know which sweep is meant")
+        name = f"sweep-{matrix.digest}"
+    check_name(name)
+    folder = store / name
+    recorded = None
+    try:
+        if (folder / MATRIX).exists():
+            recorded = Matrix.from_json(orjson.loads((folder / MATRIX).read_bytes()), str(folder / MATRIX))
+    except (OSError, orjson.JSONDecodeError) as error:
+        why = f"{folder / MATRIX} cannot be read ({error})"
+        raise InputError(f"{why}: remove that sweep, or give --name another name") from error
+    if recorded is None:
+        if resume:
+            raise InputError(f"there is no sweep {name} in {store} to resume: leave --resume out to start it")
+        assert matrix is not None
+        if folder.exists():
+            raise InputError(f"{folder} exists and is no sweep: give --name another name")
+        try:
+            folder.mkdir(parents=True)
+            (folder / MATRIX).write_bytes(orjson.dumps(matrix.to_json(), option=orjson.OPT_INDENT_2))
+        except OSError as error:
+            raise InputError(f"the store {store} cannot be written ({error.strerror}): give --store another") from error
+        return Sweep(folder, matrix)
+    if matrix is not None and matrix != recorded:
+        raise InputError(
+            f"the sweep {name} was begun with other lists (see {folder / MATRIX}): give --name another name"
+        )
+    if not resume:
+        raise InputError(f"the sweep {name} is there already: --resume goes on with it, --name starts another")
+    return Sweep(folder, recorded)
+
+
+def thin(row: Row, keep: str) -> None:
+    """Remove the parts of a valid run that ``keep`` excludes. If that is the whole run, its ``path`` becomes None."""
+    if row.get("verdict") != "valid" or keep == "all" or not row.get("path"):
+        return
+    folder = RunFolder(Path(row["path"]))
+    if not folder.is_run:
+        return
+    if keep == "failed":
+        folder.remove()
+        row["path"] = None
+        return
+    folder.packets.unlink(missing_ok=True)
+    shutil.rmtree(folder.path / "nodes", ignore_errors=True)
+
+
+def exit_status(rows: Sequence[dict[str, Any]], count: int) -> int:
+    """Return 0 if all runs are valid, 1 if one is invalid, else 2: some are unknown, failed or missing."""
+    verdicts = [row["verdict"] for row in rows]
+    if "invalid" in verdicts:
+        return EXIT_INVALID
+    return EXIT_VALID if len(rows) == count and set(verdicts) == {"valid"} else EXIT_UNKNOWN
+
+
+_NOT_XML = re.compile(r"[^\t\n\r -\ud7ff\ue000-\ufffd]")  # characters that XML 1.0 does not allow
+NAMES = (*CELL_COLUMNS, *COLUMNS)
+_GROUP = ("system", "workload", "fault", "topology", "nodes")
+_MEDIANS = (
+    ("ok", "{:,.0f}"),
+    ("p50_ms", "{:.1f} ms"),
+    ("p99_ms", "{:.1f} ms"),
+    ("outage_ms", "{:,.0f} ms"),
+    ("terms", "{:g}"),
+)
+_VERDICTS = ("valid", "invalid", "unknown", "error")
+
+
+def summary_table(rows: Sequence[dict[str, Any]]) -> Table:
+    """Return a table with a line per cell over all its seeds: verdicts, medians of availability, latency and terms."""
+    groups: dict[tuple[Any, ...], list[dict[str, Any]]] = defaultdict(list)
+    for row in rows:
+        groups[tuple(row[name] for name in _GROUP)].append(row)
+    shown = [name for name in _GROUP if len({row[name] for row in rows}) > 1] or ["system"]
+    table = Table(box=None, pad_edge=False, header_style="dim")
+    for name in shown:
+        table.add_column(name, overflow="fold")
+    for name in (*_VERDICTS, "ok", "p50", "p99", "outage", "terms"):
+        table.add_column(name, justify="right")
+    for key, found in groups.items():
+        medians = []
+        for name, form in _MEDIANS:
+            values = [row[name] for row in found if row[name] is not None]
+            medians.append(form.format(median(values)) if values else "–")
+        names = dict(zip(_GROUP, key, strict=True))
+        counts = [sum(row["verdict"] == verdict for row in found) for verdict in _VERDICTS]
+        table.add_row(
+            *(str(names[name]) for name in shown), *(str(count) if count else "–" for count in counts), *medians
+        )
+    return table
+
+
+def csv_text(rows: Sequence[dict[str, Any]]) -> str:
+    """Return all rows as CSV (RFC 4180), with a header."""
+    text = io.StringIO()
+    writer = csv.DictWriter(text, NAMES, extrasaction="ignore")
+    writer.writeheader()
+    writer.writerows(rows)
+    return text.getvalue()
+
+
+def write_parquet(rows: Sequence[dict[str, Any]], path: Path) -> None:
+    """Write all rows as Parquet. Raises InputError if pyarrow is missing."""
+    try:
+        import pyarrow
+        import pyarrow.parquet
+    except ImportError as error:
+        raise InputError("--parquet needs pyarrow: pip install 'raftmon[parquet]'") from error
+    table = pyarrow.table({name: [row[name] for row in rows] for name in NAMES})
+    pyarrow.parquet.write_table(table, path)
+
+
+def junit(rows: Sequence[Mapping[str, Any]], name: str) -> bytes:
+    """Return a test suite with a case per run: invalid is a failure, no verdict an error, unknown is skipped."""
+    suite = ET.Element(
+        "testsuite",
+        name=name,
+        tests=str(len(rows)),
+        failures=str(sum(row["verdict"] == "invalid" for row in rows)),
+        errors=str(sum(row["verdict"] == "error" for row in rows)),
+        skipped=str(sum(row["verdict"] == "unknown" for row in rows)),
+        time=f"{sum(row['seconds'] or 0 for row in rows):.2f}",
+    )
+    for row in rows:
+        case = ET.SubElement(
+            suite,
+            "testcase",
+            classname=f"{row['system']}.{row['workload']}",
+            name=row.get("name") or f"{row['fault']} {row['topology']} nodes={row['nodes']} seed={row['seed']}",
+            time=f"{row['seconds'] or 0:.2f}",
+        )
+        kind = {"invalid": "failure", "error": "error", "unknown": "skipped"}.get(row["verdict"])
+        if kind is not None:
+            element = ET.SubElement(case, kind, message=_NOT_XML.sub("?", row["sentence"] or ""))
+            element.text = f"run: {row['path'] or 'none'}"
+    ET.indent(suite)
+    text: bytes = ET.tostring(suite, encoding="utf-8")
+    return b'<?xml version="1.0" encoding="utf-8"?>\n' + text + b"\n"

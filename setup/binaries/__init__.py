@@ -1,0 +1,1 @@
+"""Downloads, builds and caches the servers under test."""

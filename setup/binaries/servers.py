@@ -1,0 +1,333 @@
+"""Server binaries of the systems under test. They are unpacked into a cache, never installed or started as a service.
+
+A specification is ``etcd`` (the default version), ``etcd@3.5.1``, or ``/path/to/etcd``. Each version has its own
+folder. The folder is filled under a temporary name, checked, stamped and then renamed, so an incomplete installation is
+never used.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+import shutil
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from raftmon.setup.binaries.recipes import NEWEST, RECIPES, Recipe
+from raftmon.setup.binaries.releases import RELEASES, Releases, ordered, toolchains_of
+from raftmon.setup.errors import InputError, RaftmonError, suggestion
+from raftmon.setup.plugins.names import LATEST, in_line, plain_spec
+from raftmon.setup.process import sandbox
+from raftmon.setup.process.commands import tried
+from raftmon.setup.util.cache import cache_home, file_lock, filled, make_room, most_bytes, readable_homes, used
+from raftmon.setup.util.notices import announce
+
+
+class ServerMissing(RaftmonError):
+    """The server ``spec`` is not in the cache, and cannot be fetched because a sandbox has no network."""
+
+    def __init__(self, spec: str) -> None:
+        super().__init__(f"{spec} is not installed, and nothing can be fetched inside a sandbox: install it first")
+        self.spec = spec
+
+
+_STAMP = "raftmon-server.json"
+_LONGEST_VERSION_ANSWER_S = 20.0
+_VERSION = re.compile(r"\b[vV]?(\d+\.\d+\.\d+)\b")
+
+
+@dataclass(frozen=True, slots=True)
+class ServerBinary:
+    """A server binary, with its system, version, path and tools."""
+
+    system: str
+    version: str
+    path: Path
+    tools: dict[str, Path] = field(default_factory=dict)
+    origin: str = "given by path"
+
+    @property
+    def spec(self) -> str:
+        """The specification, such as ``etcd@3.4.23``."""
+        return f"{self.system}@{self.version}"
+
+
+def cache_folder() -> Path:
+    """Return the folder of the server binaries."""
+    return cache_home() / "servers"
+
+
+def _state() -> Path:
+    """Where the lists of apt's private suites are kept, beside the servers."""
+    return cache_home() / "apt"
+
+
+def spec_of(path: str) -> str:
+    """Return ``nats@2.9.10`` for a binary's path in a cache, even another machine's, and other paths unchanged."""
+    systems = {recipe.system for recipe in RECIPES} | {release.system for release in RELEASES}
+    return next((part for part in Path(path).parts if "@" in part and part.partition("@")[0] in systems), path)
+
+
+def _readable_folders() -> list[Path]:
+    return [home / "servers" for home in readable_homes()]
+
+
+def available() -> list[tuple[Recipe, ServerBinary | None]]:
+    """Return all recipes with their binary (None if not installed), then all other installed releases."""
+    found = [(recipe, _installed(recipe)) for recipe in RECIPES]
+    known = {recipe.spec for recipe in RECIPES}
+    for release in RELEASES:
+        for version in _versions_here(release):
+            recipe = release.recipe(version)
+            if recipe.spec not in known and (binary := _installed(recipe)) is not None:
+                found.append((recipe, binary))
+    return found
+
+
+def _versions_here(release: Releases) -> list[str]:
+    """The releases whose folders are in the caches, oldest first."""
+    folders = {path.name for cache in _readable_folders() for path in cache.glob(f"{release.system}@*")}
+    return ordered([name.partition("@")[2] for name in folders if release.has(name.partition("@")[2])])
+
+
+def _listed(system: str) -> Releases:
+    found = next((row for row in RELEASES if row.system == system), None)
+    if found is None:
+        known = ", ".join(row.system for row in RELEASES)
+        raise InputError(f"the releases of {system!r} cannot be listed: only those of {known}")
+    return found
+
+
+def releases(system: str) -> list[str]:
+    """Return all releases that a system's registry lists, oldest first.
+
+    Raises InputError if the system's releases cannot be listed, RaftmonError if the registry does not respond.
+    """
+    found = _listed(system)
+    return ordered([*filter(found.has, found.source.versions(toolchains_of(_state())))])
+
+
+def own_versions(system: str) -> list[str]:
+    """Return the versions of a system that raftmon names itself, the default first."""
+    return _with_recipes(system) or [version for row in RELEASES if row.system == system for version in row.named]
+
+
+def _with_recipes(system: str) -> list[str]:
+    return [recipe.version for recipe in RECIPES if recipe.system == system and recipe.version != NEWEST]
+
+
+def quick_releases(system: str) -> list[str]:
+    """As ``releases``, but only what is installed or can be fetched in seconds."""
+    found = _listed(system)
+    fetched = filter(found.has, found.source.quick(toolchains_of(_state())))
+    return ordered([*{*_with_recipes(system), *_versions_here(found), *fetched}])
+
+
+def resolve(spec: str) -> ServerBinary:
+    """Return the binary for a specification. It is installed first if it is missing, which needs the network.
+
+    ``etcd`` alone is an installed version if there is one, preferably the default. If the default cannot be installed,
+    the next version is tried. Raises InputError for an unknown name or an unusable path, RaftmonError if the
+    installation fails.
+    """
+    if "/" in spec:
+        return _by_path(Path(spec).expanduser())
+    recipes = _recipes(spec)
+    for recipe in recipes:
+        if (binary := _installed(recipe)) is not None:
+            used(cache_folder() / recipe.spec / _STAMP)
+            return binary
+    if sandbox.inside():
+        raise ServerMissing(recipes[0].spec)
+    reasons = []
+    for recipe in recipes:
+        try:
+            return install(recipe.spec)
+        except InputError:  # the folder that was given, and so the same for the other versions
+            raise
+        except RaftmonError as error:
+            reasons.append(str(error))
+    raise RaftmonError("; ".join(reasons))
+
+
+def install(spec: str, *, again: bool = False) -> ServerBinary:
+    """Fetch, check and unpack one version, unless it is installed. ``again`` installs it in any case.
+
+    Raises InputError for an unknown name or an unwritable cache, RaftmonError if the installation fails.
+    """
+    recipe, cache = _recipes(spec)[0], cache_folder()
+
+    def there() -> bool:
+        return not again and _installed(recipe) is not None
+
+    def fill(folder: Path) -> None:
+        try:
+            _check_room(recipe, cache)
+            _fill(recipe, folder)
+        except OSError as error:
+            raise RaftmonError(f"cannot write {recipe.spec} into {cache}: {error}") from error
+
+    if not there():  # a cache that cannot be written has it, too
+        try:
+            filled(cache, recipe.spec, recipe.binary, fill, there)
+        except OSError as error:
+            raise InputError(
+                f"cannot write the server cache {cache}: {error.strerror}; set RAFTMON_CACHE to a folder of yours"
+            ) from error
+        _keep_bound(cache)
+        sandbox.own_to_caller(cache / recipe.spec)
+        for above in (cache, cache / ".locks", cache.parent):
+            sandbox.own_to_caller(above, alone=True)
+    binary = _installed(recipe)
+    if binary is None:
+        raise RaftmonError(f"{recipe.spec} did not stay in {cache} after it was installed: does something clean it?")
+    return binary
+
+
+def _check_room(recipe: Recipe, cache: Path) -> None:
+    """Raise RaftmonError if the server will not fit: a build would take minutes to find out."""
+    free_bytes = shutil.disk_usage(cache).free
+    if free_bytes < recipe.size_mb * 1e6 / 2:  # releases differ in size
+        raise RaftmonError(
+            f"{recipe.spec} takes about {recipe.size_mb} MB, and {free_bytes / 1e6:.0f} MB are free on the disk that "
+            f"holds {cache}: make room, or set RAFTMON_CACHE to a folder on another disk"
+        )
+
+
+def _keep_bound(cache: Path) -> None:
+    """Remove the releases, and what Go compiled for them, that were not used for long; rows of their own stay."""
+    own = {recipe.spec for recipe in RECIPES}
+    with file_lock(cache / ".locks" / "room", "making room in the cache"):
+        servers = [(path, path / _STAMP) for path in cache.glob("*@*") if path.name not in own]
+        tools = toolchains_of(_state())
+        make_room([*servers, *((path, path) for path in tools.glob("go-*"))], most_bytes())
+
+
+def _recipes(asked: str) -> list[Recipe]:
+    """The recipes a name allows, the preferred one first."""
+    spec = plain_spec(asked)
+    system, _, version = spec.partition("@")
+    own = [recipe for recipe in RECIPES if recipe.system == system]
+    found = [recipe for recipe in own if version in ("", recipe.version)]
+    if found and not spec.endswith("@"):
+        return found
+    release = next((row for row in RELEASES if row.system == system), None)
+    if release is not None and spec == system:
+        return [release.recipe(one) for one in release.named]
+    if release is not None and version == NEWEST:
+        version = LATEST
+    if release is not None and (version == LATEST or release.has(version)):
+        return [release.recipe(version if release.exact(version) else _newest(release, version))]
+    of_line = ordered([one.version for one in own if in_line(one.version, version)])
+    if not of_line or spec.endswith("@"):
+        raise _no_server(asked, system, own, release)
+    return [next(recipe for recipe in own if recipe.version == of_line[-1])]
+
+
+def _no_server(asked: str, system: str, own: Sequence[Recipe], release: Releases | None) -> InputError:
+    path = "the path of a binary with a / in it"
+    if not own and release is None:
+        known = sorted({row.system for row in RECIPES} | {row.system for row in RELEASES})
+        return InputError(
+            f"there is no server {asked!r}: {suggestion(system, known)}there are those of {', '.join(known)} "
+            f"(`raftmon servers` lists them), or give {path}; "
+            "a system that raftmon does not know needs an adapter (docs/adapters.md)"
+        )
+    there = ", ".join(recipe.spec for recipe in own)
+    others = f"any release from {release.oldest} on (`raftmon servers releases {system}`), " if release else ""
+    return InputError(f"there is no server {asked!r}: give {there + ', ' if there else ''}{others}or {path}")
+
+
+def _newest(release: Releases, line: str) -> str:
+    """The newest release of a line, or of all, by its registry; else the newest of them that is installed."""
+    try:
+        return release.newest(line, toolchains_of(_state()))
+    except RaftmonError:
+        here = [version for version in _versions_here(release) if in_line(version, line)]
+        if not here:
+            raise
+        announce(f"the releases of {release.system} cannot be asked for: taking {here[-1]}, which is installed")
+        return here[-1]
+
+
+def _fill(recipe: Recipe, folder: Path) -> None:
+    """Fetch into ``folder``, check that the binary says it is the version it should be, and stamp it last."""
+    origin = recipe.fetch(folder, _state())
+    binary = folder / recipe.binary
+    for relative in (recipe.binary, *recipe.tools.values()):
+        if not (folder / relative).is_file():
+            raise RaftmonError(f"{recipe.spec}: {origin.source} has no {relative}")
+        (folder / relative).chmod(0o755)  # not every source keeps modes
+    version = recipe.version if recipe.exact else _asked_version(binary)
+    if version is None or not (recipe.version in (version, NEWEST) or version.startswith(f"{recipe.version}.")):
+        raise RaftmonError(
+            f"{origin.source} on this machine is version {version or 'unknown'}, not {recipe.version}: "
+            "take another version (raftmon servers lists them) or give --server the path of a binary"
+        )
+    stamp = {
+        "spec": recipe.spec,
+        "version": version,
+        "origin": origin.source,
+        "sha256": origin.sha256,
+        "binary_sha256": hashlib.sha256(binary.read_bytes()).hexdigest(),
+        "binary_bytes": binary.stat().st_size,
+        "sources": _sources(recipe),
+    }
+    (folder / _STAMP).write_text(json.dumps(stamp, indent=1))
+
+
+def _sources(recipe: Recipe) -> str | None:
+    """A digest of what the binary is built from, None where it is not built here."""
+    if recipe.sources is None:
+        return None
+    digest = hashlib.sha256()
+    for path in sorted(recipe.sources.iterdir()):
+        digest.update(path.name.encode() + path.read_bytes())
+    return digest.hexdigest()
+
+
+def _installed(recipe: Recipe) -> ServerBinary | None:
+    """The recipe's binary if its install is whole (the stamp is there and the binary has the size it tells) and made of
+    the sources that are here.
+    """
+    for cache in _readable_folders():
+        folder = cache / recipe.spec
+        binary = folder / recipe.binary
+        try:
+            stamp = json.loads((folder / _STAMP).read_text())
+            whole = stamp["binary_bytes"] == binary.stat().st_size and os.access(binary, os.X_OK)
+            whole = whole and stamp.get("sources") == _sources(recipe)
+        except (OSError, ValueError, KeyError, TypeError):
+            continue
+        if whole:
+            tools = {name: folder / path for name, path in recipe.tools.items()}
+            version = stamp.get("version", recipe.version)  # of a line, and of the newest, the release that came
+            return ServerBinary(recipe.system, version, binary, tools, stamp.get("origin", ""))
+    return None
+
+
+def _by_path(path: Path) -> ServerBinary:
+    if not path.is_file():
+        raise InputError(f"there is no server binary {path}: check the path")
+    if not os.access(path, os.X_OK):
+        raise InputError(f"{path} is not executable: chmod +x it, or give another path")
+    path = path.resolve()
+    names = {"raftkv": "hashicorp-raft"} | {
+        name: name for name in ("etcd", "nats", "zookeeper", "ovsdb", "dqlite", "kafka")
+    }
+    system = next((names[name] for name in names if path.name.startswith(name)), path.name)
+    tools = {"etcdctl": path.with_name("etcdctl")} if path.with_name("etcdctl").is_file() else {}
+    return ServerBinary(system, _asked_version(path) or "unknown", path, tools)
+
+
+def _asked_version(binary: Path) -> str | None:
+    """The version ``binary --version`` says, None if it says none or cannot be executed."""
+    try:
+        done = tried([binary, "--version"], "ask for the version", longest_s=_LONGEST_VERSION_ANSWER_S)
+    except RaftmonError:
+        return None
+    found = _VERSION.search(done.stdout + done.stderr)
+    return found.group(1) if found else None

@@ -1,0 +1,1 @@
+"""Network namespaces, firewall rules and the packet queue."""

@@ -1,0 +1,236 @@
+"""The network of a run in the sandbox: a network namespace and a veth pair per host, and a router between them.
+
+The router is the sandbox's own network namespace, in which the driver runs. The driver therefore reaches every host
+directly by its real address. pyroute2 creates interfaces, addresses and routes (rtnetlink(7)). The names of namespaces
+are those of ``ip netns`` (under the sandbox's private /run/netns).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import subprocess
+import threading
+import time
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from pyroute2 import IPRoute, netns
+from pyroute2.netlink.exceptions import NetlinkError
+
+from raftmon.setup.errors import RaftmonError
+from raftmon.setup.process import sandbox
+from raftmon.setup.topology import MTU, Host, Link, Topology
+
+_NETNS_FOLDER = Path("/run/netns")
+_SYSCTL = Path("/proc/sys/net")
+_CLONE_NEWNET = 0x40000000
+_MS_BIND = 4096
+_IFA_F_NODAD = 2  # no duplicate address detection, which would make the address unusable for a second
+_LONGEST_CARRIER_S = 10.0
+_CUT_PRIORITY = 77  # of the router's rules for cut links, which precede those that look up a route
+_GROUP = 77  # of the interfaces in the router, which are removed together
+_FIRST_INDEX = 1000
+"""Of the interfaces in the router. If both ends of a veth had one index, the kernel would mark them a second later."""
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def _setns(descriptor: int, name: str) -> None:
+    if _libc.setns(descriptor, _CLONE_NEWNET) != 0:
+        raise RaftmonError(f"cannot enter network namespace {name!r}: {os.strerror(ctypes.get_errno())}")
+
+
+@contextlib.contextmanager
+def in_namespace(name: str) -> Iterator[None]:
+    """Move the calling *thread* into network namespace ``name`` for the duration of the block (setns(2)).
+
+    Sockets and processes that are created inside the block belong to that namespace permanently. Other threads are not
+    affected. Raises RaftmonError if there is no such namespace.
+    """
+    own = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        try:
+            other = os.open(_NETNS_FOLDER / name, os.O_RDONLY | os.O_CLOEXEC)
+        except OSError as error:
+            raise RaftmonError(f"there is no network namespace {name!r} in this sandbox: {error.strerror}") from error
+        try:
+            _setns(other, name)
+        finally:
+            os.close(other)
+        try:
+            yield
+        finally:
+            _setns(own, "of the router")
+    finally:
+        os.close(own)
+
+
+def _create_namespace(name: str) -> None:
+    """Create a network namespace and its name, as ``ip netns add`` does, but without forking.
+
+    pyroute2 forks this process each time, which takes longer the more memory it uses. The calling thread is back in its
+    own namespace afterwards.
+    """
+    _NETNS_FOLDER.mkdir(exist_ok=True)
+    place = _NETNS_FOLDER / name
+    place.touch(mode=0, exist_ok=False)
+    own = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        if _libc.unshare(_CLONE_NEWNET) != 0:
+            raise OSError(ctypes.get_errno(), "a network namespace is refused", name)
+        try:
+            if _libc.mount(b"/proc/thread-self/ns/net", bytes(place), b"none", _MS_BIND, None) != 0:
+                raise OSError(ctypes.get_errno(), "a network namespace cannot be named", name)
+        finally:
+            _setns(own, "of the router")
+    except OSError:
+        place.unlink()
+        raise
+    finally:
+        os.close(own)
+
+
+def _sysctl(**values: int) -> None:
+    """Set values of the calling thread's namespace. ``ipv4__ip_forward=1`` is net/ipv4/ip_forward."""
+    for name, value in values.items():
+        (_SYSCTL / name.replace("__", "/")).write_text(str(value))
+
+
+def _wait_until_up(netlink: Any, interfaces: Collection[str], deadline: float) -> None:
+    """Wait for interfaces of a namespace. Raises RaftmonError if some are not up at ``deadline``."""
+    pause = threading.Event()
+    while down := [
+        link.get("ifname")
+        for link in netlink.get_links()
+        if link.get("ifname") in interfaces and link.get("operstate") != "UP"
+    ]:
+        if time.monotonic() > deadline:
+            raise RaftmonError(f"the interfaces {', '.join(down)} never came up")
+        pause.wait(0.002)
+
+
+class Network:
+    """The namespaces and veths of one topology. They are created on entry and removed on exit.
+
+    ``has_ipv6`` is whether the hosts also have IPv6 addresses (the kernel may not support them). Raises RaftmonError
+    outside of a sandbox, so that the host's own network is never changed, and if the kernel refuses a step.
+    """
+
+    def __init__(self, topology: Topology) -> None:
+        self.topology = topology
+        self.has_ipv6 = (_SYSCTL / "ipv6").is_dir()
+        self._made: list[Host] = []
+
+    def __enter__(self) -> Network:
+        if not sandbox.inside():
+            raise RaftmonError(
+                "networks are made only inside raftmon's sandbox: call raftmon.setup.process.sandbox.enter() first"
+            )
+        try:
+            self._set_up_router()
+            for host in self.topology.hosts():
+                self._add(host)
+            self._wait_for_carriers()
+        except (NetlinkError, OSError) as error:
+            self.remove()
+            raise RaftmonError(f"the kernel refused a part of the network: {error}") from error
+        except BaseException:
+            self.remove()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.remove()
+
+    def _set_up_router(self) -> None:
+        # Reverse path filtering would drop packets with a presented source, because no route leads back to it.
+        _sysctl(ipv4__ip_forward=1, ipv4__conf__all__rp_filter=0, ipv4__conf__default__rp_filter=0)
+        if self.has_ipv6:
+            _sysctl(ipv6__conf__all__forwarding=1)
+
+    def _add(self, host: Host) -> None:
+        _create_namespace(host.namespace)
+        self._made.append(host)
+        with IPRoute() as router:
+            peer = {"ifname": "eth0", "net_ns_fd": host.namespace, "mtu": MTU}
+            index = _FIRST_INDEX + len(self._made)
+            router.link("add", index=index, ifname=host.router_interface, kind="veth", mtu=MTU, peer=peer)
+            router.link("set", index=router.link_lookup(ifname=host.router_interface)[0], IFLA_GROUP=_GROUP)
+            self._bring_up(router, host.router_interface, host.gateway, host.gateway6)
+        with in_namespace(host.namespace):
+            _sysctl(ipv4__conf__all__rp_filter=0, ipv4__conf__default__rp_filter=0)
+            with IPRoute() as inner:
+                inner.link("set", index=inner.link_lookup(ifname="lo")[0], state="up")
+                index = self._bring_up(inner, "eth0", host.address, host.address6)
+                inner.route("add", dst="default", gateway=host.gateway)
+                if self.has_ipv6:
+                    inner.route("add", family=10, dst="default", gateway=host.gateway6, oif=index)
+
+    def _bring_up(self, netlink: Any, interface: str, address: str, address6: str) -> int:
+        index = int(netlink.link_lookup(ifname=interface)[0])
+        _sysctl(**{f"ipv4__conf__{interface}__rp_filter": 0})
+        if self.has_ipv6:
+            # No router solicitations and no duplicate address detection, so that captures show only what matters.
+            _sysctl(**{f"ipv6__conf__{interface}__{name}": 0 for name in ("accept_ra", "accept_dad", "disable_ipv6")})
+        netlink.addr("add", index=index, address=address, prefixlen=24)
+        if self.has_ipv6:
+            netlink.addr("add", index=index, address=address6, prefixlen=64, family=10, flags=_IFA_F_NODAD)
+        netlink.link("set", index=index, state="up")
+        return index
+
+    def _wait_for_carriers(self) -> None:
+        """Wait until every interface can send packets, and is marked as running.
+
+        The kernel marks it some time after it was set up, and Java ignores the addresses of one without the mark.
+        """
+        deadline = time.monotonic() + _LONGEST_CARRIER_S
+        with IPRoute() as router:
+            _wait_until_up(router, {host.router_interface for host in self._made}, deadline)
+        for host in self._made:
+            with in_namespace(host.namespace), IPRoute() as inner:
+                _wait_until_up(inner, {"eth0"}, deadline)
+
+    def remove(self) -> None:
+        """Remove the veths and the names of the namespaces. A namespace exists as long as it has processes."""
+        with IPRoute() as router:
+            # All at once, by their group, because the kernel waits tens of milliseconds after each removal.
+            with contextlib.suppress(NetlinkError):  # there are none
+                router.link("del", index=0, IFLA_GROUP=_GROUP)
+            while self._made:
+                with contextlib.suppress(OSError):
+                    netns.remove(self._made.pop().namespace, _libc)  # without _libc it would run ldconfig to find it
+
+    def cut(self, links: Iterable[Link]) -> None:
+        """Let the router discard these links' packets, unnoticed by their ends, which must use real addresses."""
+        self._discard("add", links)
+
+    def join(self, links: Iterable[Link]) -> None:
+        """Undo ``cut`` for these links."""
+        self._discard("del", links)
+
+    def _discard(self, order: str, links: Iterable[Link]) -> None:
+        with IPRoute() as router:
+            for link in links:
+                source, target = self.topology.host(link.source), self.topology.host(link.target)
+                router.rule(
+                    order, src=source.address, src_len=32, dst=target.address, dst_len=32, action="FR_ACT_BLACKHOLE",
+                    priority=_CUT_PRIORITY,
+                )  # fmt: skip
+
+    def popen(self, host_name: str, argv: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
+        """Start ``argv`` on a host, in its own session and process group. The Popen's pid is that of the command.
+
+        ``options`` are passed to subprocess.Popen. No parent-death signal is set, because it depends on the *thread*
+        that forked (prctl(2)): it would kill a node that a fault's thread restarted. The sandbox's pid 1 ends
+        everything instead. Raises InputError for an unknown host, RaftmonError if the command cannot be executed.
+        """
+        host = self.topology.host(host_name)
+        options.setdefault("start_new_session", True)
+        with in_namespace(host.namespace):
+            try:
+                return subprocess.Popen(argv, **options)
+            except OSError as error:
+                advice = "" if "/" in argv[0] else "; is it installed, and on PATH?"
+                raise RaftmonError(f"cannot start {argv[0]} on {host_name}: {error.strerror}{advice}") from error

@@ -1,0 +1,230 @@
+"""NetfilterQueue, or a replacement in Python for the few functions that raftmon uses.
+
+The package NetfilterQueue must be compiled, and a first run does not wait for that. The replacement takes some µs more
+per packet. Its messages are those of linux/netfilter/nfnetlink_queue.h.
+
+In a network namespace of a user namespace, newer kernels drop packets whose content was replaced in the queue (seen on
+Linux 6.18.44, also as root). ``ResentPacket`` therefore drops the packet, and sends its new content through a raw
+socket, in the same order. This takes another system call per packet.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+import struct
+from collections.abc import Callable
+from typing import Any, Protocol
+
+COPY_PACKET = 2
+_NETFILTER = 12  # NETLINK_NETFILTER
+_PACKET, _VERDICT, _CONFIG = 3 << 8, 3 << 8 | 1, 3 << 8 | 2  # NFNL_SUBSYS_QUEUE, NFQNL_MSG_*
+_ERROR, REQUEST, ACK = 2, 0x001, 0x004
+_COMMAND, _PARAMETERS, _MOST = 1, 2, 3  # NFQA_CFG_*
+_BIND = 1
+_HEAD_OF_PACKET, _HEAD_OF_VERDICT, _PAYLOAD = 1, 2, 10  # NFQA_*
+_DROP, _ACCEPT = 0, 1  # NF_*
+_SO_RCVBUFFORCE = 33
+_MOST_BYTES = 4016  # of a packet, as in NetfilterQueue
+_MESSAGE, _ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=HH")  # nlmsghdr and nlattr
+_BODY = _MESSAGE.size + 4  # where attributes begin, behind nfgenmsg
+_VERDICT_HEAD = struct.Struct(">II")
+
+
+def netfilter() -> socket.socket:
+    """Return a netlink socket to netfilter."""
+    return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETFILTER)
+
+
+def make_room(netlink: socket.socket, size: int) -> None:
+    """Set the size of the socket's receive buffer, in bytes. Without privileges the system's maximum applies."""
+    try:
+        netlink.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, size)
+    except PermissionError:  # in a user namespace: what the system allows
+        netlink.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, size)
+
+
+def attribute(kind: int, value: bytes) -> bytes:
+    """Return a netlink attribute."""
+    return _ATTRIBUTE.pack(len(value) + 4, kind) + value + b"\0" * (-len(value) % 4)
+
+
+def message(kind: int, flags: int, number: int, attributes: bytes) -> bytes:
+    """Return a message about the queue, or the group of the packet log, of that number."""
+    return _MESSAGE.pack(_BODY + len(attributes), kind, flags, 0, 0) + struct.pack(">BBH", 0, 0, number) + attributes
+
+
+class _Packet:
+    """One packet (``raftmon.setup.network.nfqueue.QueuedPacket``)."""
+
+    __slots__ = ("_changed", "_data", "_give", "id")
+
+    def __init__(self, number: int, data: bytes, give: Callable[[int, int, bytes | None], None]) -> None:
+        self.id = number
+        self._data = data
+        self._give = give
+        self._changed = False
+
+    def get_payload(self) -> bytes:
+        return self._data
+
+    def set_payload(self, payload: bytes) -> None:
+        self._data, self._changed = payload, True
+
+    def accept(self) -> None:
+        self._give(_ACCEPT, self.id, self._data if self._changed else None)
+
+    def drop(self) -> None:
+        self._give(_DROP, self.id, None)
+
+
+class QueueInPython:
+    """A replacement for ``netfilterqueue.NetfilterQueue``, with the methods that raftmon uses."""
+
+    def __init__(self) -> None:
+        self._socket = netfilter()
+        self._number = 0
+        self._callback: Callable[[Any], object] | None = None
+        self._early: list[bytes] = []  # packets that arrived before the kernel confirmed the queue
+
+    def bind(
+        self,
+        queue: int,
+        callback: Callable[[Any], object],
+        max_len: int = 1024,
+        mode: int = COPY_PACKET,
+        range: int = 0xFFFF,
+        sock_len: int = 2 << 20,
+    ) -> None:
+        """Pass the packets of ``queue`` to ``callback``. Raises OSError if the kernel refuses it."""
+        make_room(self._socket, sock_len)
+        settings = (
+            attribute(_COMMAND, struct.pack(">BxH", _BIND, socket.AF_INET))
+            + attribute(_PARAMETERS, struct.pack(">IB", min(range, _MOST_BYTES), mode))
+            + attribute(_MOST, struct.pack(">I", max_len))
+        )
+        self._number, self._callback = queue, callback
+        self._socket.send(message(_CONFIG, REQUEST | ACK, queue, settings))
+        while True:
+            answer = self._socket.recv(1 << 16)
+            if _MESSAGE.unpack_from(answer)[1] != _ERROR:
+                self._early.append(answer)
+                continue
+            code = -struct.unpack_from("=i", answer, _MESSAGE.size)[0]
+            if code:
+                raise OSError(code, f"queue {queue}: {os.strerror(code)}")
+            return
+
+    def _give(self, verdict: int, number: int, data: bytes | None) -> None:
+        attributes = attribute(_HEAD_OF_VERDICT, _VERDICT_HEAD.pack(verdict, number))
+        attributes = attributes if data is None else attributes + attribute(_PAYLOAD, data)
+        self._socket.send(message(_VERDICT, REQUEST, self._number, attributes))
+
+    def get_fd(self) -> int:
+        """Return the descriptor of the netlink socket."""
+        return self._socket.fileno()
+
+    def run(self, block: bool = True) -> None:
+        """Pass packets to the callback until there are none, or with ``block`` until the socket's timeout."""
+        while self._early:
+            self._take(self._early.pop(0))
+        receive, flags, take = self._socket.recv, 0 if block else socket.MSG_DONTWAIT, self._take
+        while True:
+            try:
+                received = receive(1 << 16, flags)
+            except BlockingIOError:
+                return
+            except OSError as error:
+                if error.errno != errno.ENOBUFS:  # packets were dropped; the kernel counts them
+                    raise
+                continue
+            take(received)
+
+    def _take(self, received: bytes) -> None:
+        size, kind, _, _, _ = _MESSAGE.unpack_from(received)
+        if kind != _PACKET or self._callback is None:
+            return
+        at, number, data = _BODY, 0, b""
+        while at < size:
+            length, what = _ATTRIBUTE.unpack_from(received, at)
+            if what == _HEAD_OF_PACKET:
+                number = int.from_bytes(received[at + 4 : at + 8], "big")
+            elif what == _PAYLOAD:
+                data = received[at + 4 : at + length]
+            at += (length + 3) & ~3
+        self._callback(_Packet(number, data, self._give))
+
+    def unbind(self) -> None:
+        """Close the queue. The kernel drops the packets that it still contains."""
+        self._callback = None
+        self._socket.close()
+
+
+def _best() -> Any:
+    try:
+        from netfilterqueue import NetfilterQueue as Built
+    except ImportError:
+        return QueueInPython
+    return Built
+
+
+NetfilterQueue = _best()
+
+
+_FIRST_USER_NAMESPACE = "user:[4026531837]"  # PROC_USER_INIT_INO of include/linux/proc_ns.h
+
+
+class QueuedPacket(Protocol):
+    """The methods of netfilterqueue.Packet that raftmon uses. Each packet gets one verdict, immediately or later."""
+
+    id: int
+
+    def get_payload(self) -> bytes:
+        """Return the IP packet."""
+
+    def set_payload(self, payload: bytes) -> None:
+        """Set the IP packet to send instead."""
+
+    def accept(self) -> None:
+        """Accept the packet."""
+
+    def drop(self) -> None:
+        """Drop the packet."""
+
+
+def content_can_be_replaced() -> bool:
+    """Whether this process is in the first user namespace, where all kernels accept packets with replaced content."""
+    return os.readlink("/proc/self/ns/user") == _FIRST_USER_NAMESPACE
+
+
+class ResentPacket:
+    """A queued packet whose new content, if any, is sent with ``send``. The original is then dropped."""
+
+    __slots__ = ("_content", "_packet", "_send", "id")
+
+    def __init__(self, packet: QueuedPacket, send: Callable[[bytes], object]) -> None:
+        self.id = packet.id
+        self._packet = packet
+        self._send = send
+        self._content: bytes | None = None
+
+    def get_payload(self) -> bytes:
+        """Return the original IP packet."""
+        return self._packet.get_payload()
+
+    def set_payload(self, payload: bytes) -> None:
+        """Set the IP packet to send instead."""
+        self._content = payload
+
+    def accept(self) -> None:
+        """Accept the packet, or send its new content instead."""
+        if self._content is None:
+            self._packet.accept()
+        else:
+            self._packet.drop()
+            self._send(self._content)
+
+    def drop(self) -> None:
+        """Drop the packet."""
+        self._packet.drop()

@@ -1,0 +1,206 @@
+"""Tables of nftables with a set of links, which belong to this process. Messages: linux/netfilter/nf_tables.h.
+
+A table belongs to the socket that created it (NFT_TABLE_F_OWNER, Linux 5.12). When this process ends, in whatever way,
+the kernel removes the table. Packets are then queued for a monitor that no longer exists, so the cluster is cut.
+
+The messages are built with struct. pyroute2 also supports them, but takes a tenth of a second to import, which would
+delay every run. Presented addresses are rewritten without touching a checksum: the source moves by +k and the
+destination by -k (``raftmon.monitor.packets.addresses``).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import socket
+import struct
+from collections.abc import Iterable, Iterator
+
+from raftmon.setup.network.firewall import PASSED_MARK
+from raftmon.setup.network.nfqueue import ACK, REQUEST, attribute, netfilter
+
+PREROUTING, FORWARD, OUTPUT = 0, 2, 3
+SOURCE, DESTINATION = 12, 16
+"""The offsets of a packet's addresses in its IPv4 header."""
+_SUBSYSTEM = 10  # NFNL_SUBSYS_NFTABLES
+_BEGIN, _END = 0x10, 0x11  # NFNL_MSG_BATCH_*
+_NEWTABLE, _NEWCHAIN, _NEWRULE, _NEWSET, _NEWSETELEM, _DELSETELEM = 0, 3, 6, 9, 12, 14
+_ERROR, _CREATE = 2, 0x400
+_NESTED = 0x8000
+_SO_SNDBUFFORCE = 32
+_IPV4 = 2  # NFPROTO_IPV4
+_BEFORE_MANGLE = -151
+_OWNER = 2  # NFT_TABLE_F_OWNER
+_REGISTER = 1
+_PACKET_MARK = 3  # NFT_META_MARK
+_NETWORK_HEADER = 1
+_ANSWER_BYTES = 1 << 16
+_AT_ONCE = 3000  # links per message
+_ASKED_BYTES = 4 << 20  # one transaction is one datagram: 20 bytes per link, twice if all change
+_SET = "links"
+
+
+def text(kind: int, value: str) -> bytes:
+    """Return an attribute with a text."""
+    return attribute(kind, value.encode() + b"\0")
+
+
+def number(kind: int, value: int) -> bytes:
+    """Return an attribute with a 32-bit number."""
+    return attribute(kind, struct.pack(">i", value))
+
+
+def nested(kind: int, *parts: bytes) -> bytes:
+    """Return an attribute that contains others."""
+    return attribute(kind | _NESTED, b"".join(parts))
+
+
+def expression(name: str, *parts: bytes) -> bytes:
+    """Return an expression, which is one step of a rule."""
+    return nested(1, text(1, name), nested(2, *parts))
+
+
+def load(offset: int, size: int) -> bytes:
+    """Return an expression that loads bytes of the packet's header into the register."""
+    return expression("payload", number(1, _REGISTER), number(2, _NETWORK_HEADER), number(3, offset), number(4, size))
+
+
+def write(offset: int, value: bytes) -> tuple[bytes, bytes]:
+    """Return expressions that write ``value`` into the packet. No checksum is changed."""
+    where = number(2, _NETWORK_HEADER), number(3, offset), number(4, len(value))
+    return (
+        expression("immediate", number(1, _REGISTER), nested(2, attribute(1, value))),
+        expression("payload", *where, number(5, _REGISTER)),
+    )
+
+
+def set_mark(mark: int) -> tuple[bytes, bytes]:
+    """Return expressions that set the packet's firewall mark."""
+    return (
+        expression("immediate", number(1, _REGISTER), nested(2, attribute(1, struct.pack("=I", mark)))),
+        expression("meta", number(2, _PACKET_MARK), number(3, _REGISTER)),
+    )
+
+
+def in_links() -> tuple[bytes, bytes]:
+    """Return expressions that continue only with packets whose addresses are in the table's set of links."""
+    return load(SOURCE, 8), expression("lookup", text(1, _SET), number(2, _REGISTER), number(4, 1))
+
+
+class LinkTable:
+    """A table with a set of links, identified by the 8 bytes of addresses in their packets. Initially it is empty.
+
+    ``chains`` are (name, hook, rules), and a rule consists of its expressions. All chains run just before mangle.
+    Raises OSError if the kernel refuses the table.
+    """
+
+    def __init__(self, name: str, chains: Iterable[tuple[str, int, Iterable[Iterable[bytes]]]]) -> None:
+        self._name = name
+        self._socket = netfilter()
+        with contextlib.suppress(OSError):  # else the system's default, enough for some 70 nodes
+            self._socket.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, _ASKED_BYTES)
+        self._number = 0
+        self._links: frozenset[bytes] = frozenset()
+        table = text(1, name)
+        made = [
+            (_NEWTABLE, table + number(2, _OWNER)),
+            (_NEWSET, table + text(2, _SET) + number(3, 0) + number(4, 0) + number(5, 8) + number(10, 1)),
+        ]
+        for chain, hook, rules in chains:
+            place = nested(4, number(1, hook), number(2, _BEFORE_MANGLE))
+            made.append((_NEWCHAIN, table + text(3, chain) + place + text(7, "filter")))
+            made += [(_NEWRULE, table + text(2, chain) + nested(4, *rule)) for rule in rules]
+        try:
+            self._do(*made)
+        except OSError:
+            self.close()
+            raise
+
+    def set(self, links: Iterable[bytes]) -> None:
+        """Replace the links in the set. Raises OSError if the kernel refuses that."""
+        wanted = frozenset(links)
+        steps = [(_DELSETELEM, self._links - wanted), (_NEWSETELEM, wanted - self._links)]
+        self._do(*((kind, self._elements(part)) for kind, keys in steps for part in _parts(sorted(keys))))
+        self._links = wanted
+
+    def close(self) -> None:
+        """Close the socket, which removes the table and its set."""
+        self._socket.close()
+
+    def _elements(self, keys: Iterable[bytes]) -> bytes:
+        listed = (nested(1, nested(1, attribute(1, key))) for key in keys)
+        return text(1, self._name) + text(2, _SET) + nested(3, *listed)
+
+    def _do(self, *steps: tuple[int, bytes]) -> None:
+        """Carry out all of these steps or none. Raises OSError with the kernel's reason."""
+        if not steps:
+            return
+        first = self._number + 1
+        sent = [self._message(_BEGIN, 0, b"", of=_SUBSYSTEM)]
+        sent += [self._message(_SUBSYSTEM << 8 | kind, ACK | _CREATE, body) for kind, body in steps]
+        sent.append(self._message(_END, 0, b"", of=_SUBSYSTEM))
+        self._socket.send(b"".join(sent))
+        waiting = {first + 1 + place for place in range(len(steps))}
+        failed = 0
+        while waiting and not failed:
+            answer = self._socket.recv(_ANSWER_BYTES)
+            at = 0
+            while at + 20 <= len(answer):
+                size, kind, _flags, serial, _port, code = struct.unpack_from("=IHHIIi", answer, at)
+                if kind == _ERROR:
+                    waiting.discard(serial)
+                    failed = failed or -code
+                at += max(size + 3 & ~3, 16)
+        if failed:
+            raise OSError(failed, f"nftables: {os.strerror(failed)}")
+
+    def _message(self, kind: int, flags: int, body: bytes, of: int = 0) -> bytes:
+        self._number += 1
+        family = 0 if of else _IPV4
+        content = struct.pack(">BBH", family, 0, of) + body
+        return struct.pack("=IHHII", len(content) + 16, kind, REQUEST | flags, self._number, 0) + content
+
+
+def _parts(keys: list[bytes]) -> Iterator[list[bytes]]:
+    """Yield as many keys at once as fit into an attribute: its size has 16 bits, and an element takes 20 bytes."""
+    for place in range(0, len(keys), _AT_ONCE):
+        yield keys[place : place + _AT_ONCE]
+
+
+_OLDEST = (5, 18)  # copies bear the time at which the packet came (5.18); a table belongs to its maker (5.12)
+
+
+def kernel_can() -> bool:
+    """Whether this Linux version supports everything that ``PassingLinks`` needs."""
+    found = re.match(r"(\d+)\.(\d+)", os.uname().release)
+    return found is not None and (int(found[1]), int(found[2])) >= _OLDEST
+
+
+def _log(group: int, at_once: int) -> bytes:
+    """Copy the packet to the log; ``at_once`` copies are handed over together."""
+    return expression("log", attribute(1, struct.pack(">H", group)), attribute(4, struct.pack(">H", at_once)))
+
+
+class PassingLinks(LinkTable):
+    """The links whose packets the kernel forwards without queueing them. Initially there are none.
+
+    ``real`` and ``presented`` are the first two bytes of the nodes' addresses. If they differ, addresses are rewritten.
+    Forwarded packets get PASSED_MARK, and are copied to log ``group``, ``at_once`` packets at a time. A packet that
+    this namespace sends to address ``call`` flushes the log. Raises OSError if the kernel refuses the table.
+    """
+
+    def __init__(self, real: bytes, presented: bytes, group: int, at_once: int, call: str) -> None:
+        passing = (
+            *in_links(),
+            _log(group, at_once),
+            *set_mark(PASSED_MARK),
+            *((*write(SOURCE, presented), *write(DESTINATION, real)) if real != presented else ()),
+        )
+        calling = (
+            load(DESTINATION, 4),
+            expression("cmp", number(1, 1), number(2, 0), nested(3, attribute(1, socket.inet_aton(call)))),
+            _log(group, 1),
+            expression("immediate", number(1, 0), nested(2, nested(2, number(1, 0)))),  # drop
+        )
+        super().__init__("raftmon", (("pass", PREROUTING, [passing]), ("call", OUTPUT, [calling])))

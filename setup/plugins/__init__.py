@@ -1,0 +1,1 @@
+"""Registries of extensions, and the loading of users' files."""

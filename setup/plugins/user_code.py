@@ -1,0 +1,122 @@
+"""Finds the line of a user's file (an adapter, codec, fault, workload or checker) that raised an exception.
+
+Raftmon calls users' code, so both are in the traceback. The result is the innermost line of a file that belongs neither
+to raftmon, nor to Python, nor to a library.
+"""
+
+from __future__ import annotations
+
+import functools
+import importlib.metadata
+import inspect
+import os
+import sys
+import sysconfig
+import traceback
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, TypeVar
+
+from raftmon.setup.errors import EXIT_USAGE, RaftmonError
+
+_OWN = Path(__file__).parents[2]
+_PYTHON = {Path(sysconfig.get_path(name)) for name in ("stdlib", "platstdlib")}
+_LIBRARIES = ("site-packages", "dist-packages")
+_Places = tuple[tuple[str, int], ...]
+_GROUPS = tuple(f"raftmon.{kind}" for kind in ("systems", "codecs", "faults", "workloads", "checkers", "topologies"))
+
+
+def added(group: str) -> importlib.metadata.EntryPoints:
+    """Return the entry points of a group. They are cached until a folder of the module path changes."""
+    return _of_group(tuple((place, _changed_ns(place)) for place in sys.path), group)
+
+
+@functools.lru_cache(32)
+def _of_group(places: _Places, group: str) -> importlib.metadata.EntryPoints:
+    return _everything(places).select(group=group)
+
+
+@functools.lru_cache(1)
+def _everything(_places: _Places) -> importlib.metadata.SelectableGroups:
+    return importlib.metadata.entry_points()
+
+
+def _changed_ns(place: str) -> int:
+    """When something came to or left a folder of modules; 0 for what is none."""
+    try:
+        return os.stat(place or ".").st_mtime_ns
+    except OSError:
+        return 0
+
+
+class UserCodeFailed(RaftmonError):
+    """A user's adapter or other file raised an unexpected exception. Exit status 64; the run's folder is kept."""
+
+    exit_status = EXIT_USAGE
+
+
+def place_in_user_code(error: BaseException) -> str | None:
+    """Return ``/home/me/my_system.py, line 12, in ready``, or None if no user's file is in the traceback."""
+    lines = [(frame.f_code, number) for frame, number in traceback.walk_tb(error.__traceback__)]
+    for code, number in reversed(lines):
+        if _is_users(code.co_filename):
+            return f"{code.co_filename}, line {number}, in {code.co_name}"
+    return None
+
+
+def short_place(error: BaseException) -> str:
+    """Return ``my_codec.py:12``, the innermost line of a user's file in the traceback, or else of any file."""
+    lines = [(frame.f_code.co_filename, number) for frame, number in traceback.walk_tb(error.__traceback__)]
+    file, number = next((line for line in reversed(lines) if _is_users(line[0])), lines[-1])
+    return f"{Path(file).name}:{number}"
+
+
+def with_place(error: BaseException) -> str:
+    """Format as ``TypeError: 'x' is no y (/home/me/my_system.py, line 12, in ready)``, if a user's file is involved."""
+    place = place_in_user_code(error)
+    text = f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+    return text if place is None else f"{text} ({place})"
+
+
+def _is_users(filename: str) -> bool:
+    """Whether a traceback's file is a user's: neither raftmon's, nor Python's, nor a library's."""
+    path = Path(filename)
+    if not path.is_absolute() or path.is_relative_to(_OWN):  # a relative one is compiled, or no file at all
+        return False
+    for place, part in enumerate(path.parts):
+        if part in _LIBRARIES:
+            return path.parts[place + 1].removesuffix(".py") in _extensions()
+    return not any(path.is_relative_to(folder) for folder in _PYTHON)
+
+
+def _extensions() -> set[str]:
+    """The top-level names of installed packages that add something to raftmon."""
+    points = (point for group in _GROUPS for point in added(group))
+    return {point.module.partition(".")[0] for point in points}
+
+
+Answer = TypeVar("Answer")
+
+
+def compatible_call(method: Callable[..., Answer], *always: Any, **added: Any) -> Answer:
+    """Return ``method(*always)``, with those of the arguments ``added`` that it takes.
+
+    This lets methods that users implement get new arguments, while older classes still work.
+
+    - ``always``: the arguments that the method had in the first released version, in order
+    - ``added``: later arguments, oldest first. The method gets one if a parameter has its name. Remaining parameters
+      without a default get the others in order. ``*args`` and ``**kwargs`` get none, as an older class may get them.
+
+    It takes about 50 µs, so call it once per connection or session, not once per packet.
+    """
+    try:
+        parameters = list(inspect.signature(method).parameters.values())
+    except (TypeError, ValueError):  # compiled, without a signature
+        return method(*always)
+    places = [one for one in parameters if one.kind in (one.POSITIONAL_ONLY, one.POSITIONAL_OR_KEYWORD)][len(always) :]
+    names = {one.name for one in parameters if one.kind is one.KEYWORD_ONLY}
+    names |= {one.name for one in places if one.kind is one.POSITIONAL_OR_KEYWORD}
+    by_name = {name: value for name, value in added.items() if name in names}
+    others = [value for name, value in added.items() if name not in names]
+    unfilled = [one for one in places if one.default is one.empty and one.name not in by_name]
+    return method(*always, *others[: len(unfilled)], **by_name)

@@ -1,0 +1,1 @@
+"""The sandbox, and the processes in it: start, signals, limits and clocks."""

@@ -1,0 +1,124 @@
+"""Runs external commands of builds and downloads. They print nothing unless they fail."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+import psutil
+
+from raftmon.setup.errors import RaftmonError
+from raftmon.setup.process.python_child import end_with_parent
+
+_LONGEST_S = 1800.0
+FULL_BYTES = 1 << 20
+"""A disk with less than this free is full."""
+SAY_S = 15.0
+"""Seconds between two progress messages of a long step."""
+
+
+def step(
+    command: Sequence[str | Path],
+    what: str,
+    folder: Path | None = None,
+    environment: Mapping[str, str] | None = None,
+    longest_s: float = _LONGEST_S,
+) -> str:
+    """Run a command, and return its standard output. Raises RaftmonError ("cannot WHAT: …") if it fails."""
+    done = tried(command, what, folder, environment, longest_s)
+    if done.returncode != 0:
+        raise RaftmonError(f"cannot {what}: {last_words(done)}")
+    return done.stdout
+
+
+def tried(
+    command: Sequence[str | Path],
+    what: str,
+    folder: Path | None = None,
+    environment: Mapping[str, str] | None = None,
+    longest_s: float = _LONGEST_S,
+) -> subprocess.CompletedProcess[str]:
+    """Run a command and return it, even if it failed. Raises RaftmonError if it cannot start or takes too long."""
+    try:
+        return subprocess.run(
+            command,
+            cwd=folder,
+            env=environment,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=longest_s,
+            stdin=subprocess.DEVNULL,
+            check=False,
+            preexec_fn=end_with_parent,
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise RaftmonError(f"cannot {what}: {error}") from error
+
+
+def watched(
+    command: Sequence[str | Path],
+    what: str,
+    folder: Path,
+    environment: Mapping[str, str],
+    say: Callable[[int, float], None],
+    longest_s: float = _LONGEST_S,
+) -> None:
+    """Run a command that prints one line on stderr per completed part.
+
+    ``say(lines, seconds)`` is called every ``SAY_S`` seconds. Raises RaftmonError as ``step``, and as soon as the disk
+    of ``folder`` is full, because a compiler would continue for minutes.
+    """
+    began_s = time.monotonic()
+    try:
+        with (
+            tempfile.TemporaryFile("a+", errors="replace") as printed,
+            subprocess.Popen(
+                command, cwd=folder, env=dict(environment), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
+                stderr=printed, preexec_fn=end_with_parent,
+            ) as process,
+        ):  # fmt: skip
+            try:
+                while process.poll() is None:
+                    with contextlib.suppress(subprocess.TimeoutExpired):
+                        process.wait(SAY_S)
+                        break
+                    if (took_s := time.monotonic() - began_s) > longest_s:
+                        raise RaftmonError(f"cannot {what}: it took longer than {longest_s:g} s")
+                    if shutil.disk_usage(folder).free < FULL_BYTES:
+                        raise RaftmonError(
+                            f"cannot {what}: the disk of the cache is full: make room, or set RAFTMON_CACHE to a "
+                            "folder on another disk"
+                        )
+                    printed.seek(0)
+                    say(sum(1 for _ in printed), took_s)
+            except BaseException:  # a signal, too: else its compilers would write on into folders that are removed
+                _kill_all(process.pid)
+                raise
+            printed.seek(0)
+            done = subprocess.CompletedProcess(command, process.returncode, "", printed.read())
+    except OSError as error:
+        raise RaftmonError(f"cannot {what}: {error}") from error
+    if done.returncode != 0:
+        raise RaftmonError(f"cannot {what}: {last_words(done)}")
+
+
+def _kill_all(pid: int) -> None:
+    """Kill a process, and what it started: ``go build`` leaves its compilers running."""
+    with contextlib.suppress(psutil.NoSuchProcess):
+        process = psutil.Process(pid)
+        for one in (*process.children(recursive=True), process):
+            with contextlib.suppress(psutil.NoSuchProcess):
+                one.kill()
+
+
+def last_words(done: subprocess.CompletedProcess[str]) -> str:
+    """Return the last three lines of a command's output without pip's warnings, or else its exit status."""
+    lines = [line.strip() for line in (done.stdout + done.stderr).splitlines()]
+    text = " ".join([line for line in lines if line and not line.startswith("WARNING")][-3:])
+    return text[-600:] or f"{Path(done.args[0]).name} ended with {done.returncode}"

@@ -1,0 +1,455 @@
+"""Stops processes together, and has them go on as if no time had passed.
+
+    freezer = Freezer(lambda: pids)
+    freezer.prepare()       # as soon as a process runs: from then on its clocks are ours
+    freezer.freeze()
+    freezer.thaw()
+
+Each process is stopped (SIGSTOP). What the pause took comes off the clocks that it reads (``setup/process/clocks.py``),
+off its deadlines and off its timers. The clocks of all that ran before agree with each other as before.
+
+A wait for a length of time goes on with its old end when a process is continued. ``end_waits`` has such calls return
+EINTR instead, so that the program asks its clock how much is left. Timers (``timerfd``) are held from outside.
+
+The kernel ends waits until a time by its own clock. glibc asks for them in a few dozen places: condition variables,
+semaphores, ``clock_nanosleep``, ``timerfd_settime`` and ``syscall()`` itself; Python, the JVM and C++ wait so. From
+2.41 on all waits that can be cancelled share one place (``__syscall_cancel_arch``). ``keep_deadlines`` rewrites these
+places in one process's private copy of the library: what the clocks are ahead is taken off each deadline. The stub lies
+in the unused end of the library's last page of code. x86-64 only.
+
+Not held: interval timers (``setitimer``), which ring early once, and programs that ask the kernel for the time by a
+system call of their own. A timer until a wall time is taken as one until a monotonic time. Static programs are refused,
+but for Go's, whose waits all ask the clock again.
+
+Sources: restart_syscall(2), ptrace(2), timerfd_create(2), pidfd_getfd(2).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import re
+import select
+import signal
+import struct
+import time
+from collections.abc import Callable, Collection, Iterable
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.process.clocks import ClockError, ProcessMemory, ShiftedClocks, mapping
+from raftmon.setup.process.node import of_threads, stands_still
+from raftmon.setup.util.waiting import until
+
+_SEIZE, _INTERRUPT, _GET_REGISTERS, _SET_REGISTERS, _DETACH = 0x4206, 0x4207, 12, 13, 17
+_RAX, _ORIGINAL_RAX, _REGISTERS = 10, 15, 27  # places in user_regs_struct
+_ANY_CHILD = 0x40000000  # __WALL: threads of others too
+_INTERRUPTED = -4  # EINTR
+_RESTARTS = -516  # ERESTART_RESTARTBLOCK: begun again with the old end
+_RESTARTS_ALIKE = -514  # ERESTARTNOHAND: begun again as it was, until the same time
+_SECOND_NS = 10**9
+_CLOCK_NANOSLEEP, _PIDFD_GETFD = 230, 438
+
+_libc: Final = ctypes.CDLL(None, use_errno=True)
+_libc.ptrace.argtypes = [ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c_void_p]
+_libc.ptrace.restype = ctypes.c_long
+
+
+class _Timer(ctypes.Structure):
+    """struct itimerspec."""
+
+    _fields_ = [(name, ctypes.c_long) for name in ("every_s", "every_ns", "left_s", "left_ns")]
+
+
+class HeldTimer(NamedTuple):
+    """A disarmed timer of a stopped process: raftmon's descriptor, the time left, and when that was read."""
+
+    descriptor: int
+    left: _Timer
+    at_ns: int
+
+
+def end_waits(pid: int) -> int:
+    """End the timed waits of a stopped process, and return their number. The process stays stopped.
+
+    Each thread is traced briefly. No other thread of raftmon may wait for this process meanwhile.
+    """
+    ended = 0
+    with contextlib.suppress(OSError):  # it has ended
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            ended += _end_wait(int(thread))
+    return ended
+
+
+def _end_wait(thread: int) -> bool:
+    if _libc.ptrace(_SEIZE, thread, None, None) != 0:
+        return False
+    try:
+        _libc.ptrace(_INTERRUPT, thread, None, None)
+        with contextlib.suppress(ChildProcessError):
+            os.waitpid(thread, _ANY_CHILD)
+        registers = (ctypes.c_ulonglong * _REGISTERS)()
+        if _libc.ptrace(_GET_REGISTERS, thread, None, ctypes.addressof(registers)) != 0:
+            return False
+        result, call = (ctypes.c_longlong(registers[place]).value for place in (_RAX, _ORIGINAL_RAX))
+        timed = (result == _RESTARTS and call >= 0) or (result == _RESTARTS_ALIKE and call == _CLOCK_NANOSLEEP)
+        if timed:
+            registers[_RAX] = ctypes.c_ulonglong(_INTERRUPTED).value
+            _libc.ptrace(_SET_REGISTERS, thread, None, ctypes.addressof(registers))
+        return timed
+    finally:
+        _libc.ptrace(_DETACH, thread, None, None)
+
+
+def hold_timers(pid: int) -> list[HeldTimer]:
+    """Disarm the timers of a stopped process, and return them with the time left."""
+    held = []
+    with contextlib.suppress(OSError):  # it has ended
+        process = os.pidfd_open(pid)
+        try:
+            for name in os.listdir(f"/proc/{pid}/fd"):
+                if os.readlink(f"/proc/{pid}/fd/{name}") != "anon_inode:[timerfd]":
+                    continue
+                ours = _libc.syscall(_PIDFD_GETFD, process, int(name), 0)
+                if ours >= 0:
+                    held.append(_held(ours))
+        finally:
+            os.close(process)
+    return held
+
+
+def _held(descriptor: int) -> HeldTimer:
+    left = _Timer()
+    _libc.timerfd_gettime(descriptor, ctypes.byref(left))
+    rang = bool(select.select([descriptor], [], [], 0)[0])  # unread expirations, which setting the timer discards
+    if rang and not (left.every_s or left.every_ns):
+        return HeldTimer(descriptor, _Timer(), time.monotonic_ns())
+    _libc.timerfd_settime(descriptor, 0, ctypes.byref(_Timer()), ctypes.byref(left))
+    if rang:
+        left.left_s, left.left_ns = 0, 1
+    return HeldTimer(descriptor, left, time.monotonic_ns())
+
+
+def release_timers(held: Iterable[HeldTimer], since_ns: int) -> None:
+    """Arm the timers again with the time that was left at ``since_ns``, when the process's clock stopped."""
+    for one in held:
+        if one.left.left_s or one.left.left_ns:
+            left_ns = one.left.left_s * _SECOND_NS + one.left.left_ns - (since_ns - one.at_ns)
+            one.left.left_s, one.left.left_ns = divmod(max(1, left_ns), _SECOND_NS)
+            _libc.timerfd_settime(one.descriptor, 0, ctypes.byref(one.left), None)
+        os.close(one.descriptor)
+
+
+# Assembled from tests/setup/deadline_stub.s, with which a test compares it.
+_STUB: Final = bytes.fromhex(
+    "3dca000000756f4d85d20f842b01000089f183e17f83f9090f851d01000049bb8877665544332211f7c6000100007504"
+    "4983c3084d8b1b4d85db0f84fb00000052415249690200ca9a3b490342084c29d8b900ca9a3b489948f7f952504989e2"
+    "488b542418b8ca0000000f054c8b5424104883c420c33d1e01000074653de60000000f85b3000000f7c6010000000f84"
+    "a700000049bb887766554433221185ff74044983c3084d8b1b4d85db0f8489000000525248690200ca9a3b480342084c"
+    "29d8b900ca9a3b489948f7f952504889e2b8e60000000f05488b5424104883c420c3f7c601000000745149bb88776655"
+    "443322114d8b5b084d85db743e52524869421000ca9a3b4803421874034c29d8b900ca9a3b4c8b1c24489948f7f95250"
+    "41ff730841ff334889e2b81e0100000f05488b5424204883c430c30f05c33dca00000075694d85d2746389f183e17f83"
+    "f909755949bb88776655443322114c89d1f7c60001000075044983c3084d8b1b4d85db7438505248690100ca9a3b4803"
+    "41084c29d8b900ca9a3b489948f7f948894424e048895424e85a58488d4c24d03dca0000004c0f44d1480f45d1c33de6"
+    "00000075f8f7c60100000074f049bb88776655443322114889d185ff759beb9d"
+)
+_OFFSETS: Final = struct.pack("<Q", 0x1122334455667788)
+_ADJUST_AT: Final = 318  # where the part for waits that can be cancelled begins
+_SYSCALL: Final = b"\x0f\x05"
+_FUTEX: Final = b"\xb8\xca\0\0\0"
+_NANOSLEEP: Final = b"\xb8\xe6\0\0\0"
+_CANCELLED: Final = b"\x4c\x89\x5c\x24\x08"
+_CALLS: Final = {
+    _FUTEX: "futex", _NANOSLEEP: "clock_nanosleep", b"\xb8\x1e\x01\0\0": "timerfd_settime",
+    b"\x4c\x8b\x4c\x24\x08": "syscall", _CANCELLED: "__syscall_cancel_arch",
+}  # fmt: skip
+"""What stands before the instruction: the number of the call, or the function's last load or store.
+Five bytes each, as many as a jump has. A futex call with other instructions between has no time to wait until."""
+
+_LIBC: Final = re.compile(r"(.*/)?libc(\.so\.6|-2\.)[^/]*$")
+_BELOW: Final = b"\x48\x8d\x64\x24\x80"  # lea -0x80(%rsp),%rsp: the function may use what is below its stack
+_ABOVE: Final = b"\x48\x8d\xa4\x24\x80\0\0\0"
+
+
+class CodeRange(NamedTuple):
+    """Address range of raftmon's code in a process. ``last`` is excluded."""
+
+    first: int
+    last: int
+
+
+def _glibc(pid: int) -> CodeRange | None:
+    found = mapping(pid, lambda words: "x" in words[1] and _LIBC.match("".join(words[5:6])) is not None)
+    return None if found is None else CodeRange(*found)
+
+
+def has_glibc(pid: int) -> bool:
+    """Whether a process has mapped glibc."""
+    return _glibc(pid) is not None
+
+
+def keep_deadlines(pid: int, offsets_at: int) -> CodeRange:
+    """Patch glibc in a stopped process so that deadlines follow the offsets (wall, monotonic) at ``offsets_at``.
+
+    Return the address range of the new code. Raises ClockError for an unknown build of glibc.
+    """
+    where = _glibc(pid)
+    if where is None:
+        raise ClockError(f"process {pid} has no glibc")
+    memory = ProcessMemory(pid)
+    text = memory.read(where.first, where.last - where.first)
+    free = (len(text.rstrip(b"\0")) + 31) // 16 * 16
+    code, jumps = rewritten(text, free, offsets_at)
+    memory.write(where.first + free, code)
+    for at, jump in jumps.items():
+        memory.write(where.first + at, jump)
+    return CodeRange(where.first + free, where.first + free + len(code))
+
+
+def rewritten(text: bytes, free: int, offsets_at: int) -> tuple[bytes, dict[int, bytes]]:
+    """Return the code to write at offset ``free`` of a C library's ``text``, and the jumps to it by offset.
+
+    Raises ClockError if a call with a deadline is not found, or if the code does not fit.
+    """
+    places = {load: _found(text, load + _SYSCALL) for load in _CALLS}
+    missing = [name for load, name in _CALLS.items() if not places[load] and load not in (_NANOSLEEP, _CANCELLED)]
+    if not places[_NANOSLEEP] and not places[_CANCELLED]:
+        missing.append(_CALLS[_NANOSLEEP])
+    if missing:
+        raise ClockError(f"its C library makes the calls of {', '.join(missing)} in a way that is not known here")
+    code = bytearray(_STUB.replace(_OFFSETS, struct.pack("<Q", offsets_at)))
+    jumps = {}
+    # No thread can be in the middle of a place: it has two instructions, and the second stays where it is.
+    for at in sorted(at for found in places.values() for at in found):
+        begin = free + len(code)
+        jumps[at] = b"\xe9" + struct.pack("<i", begin - (at + 5))
+        code += text[at : at + 5]
+        if at in places[_CANCELLED]:
+            code += b"\xe8" + struct.pack("<i", free + _ADJUST_AT - (begin + 10))
+            code += b"\xe9" + struct.pack("<i", at + 5 - (begin + 15))
+        else:
+            code += _BELOW + b"\xe8" + struct.pack("<i", free - (begin + 15))
+            code += _ABOVE + b"\xe9" + struct.pack("<i", at + 7 - (begin + 28))
+    if free + len(code) > len(text):
+        raise ClockError(f"its C library leaves {len(text) - free} bytes free, too few for {len(code)}")
+    return bytes(code), jumps
+
+
+def _found(text: bytes, pattern: bytes) -> list[int]:
+    found, at = [], text.find(pattern)
+    while at >= 0:
+        found.append(at)
+        at = text.find(pattern, at + len(pattern))
+    return found
+
+
+_LONGEST_STOP_S = 10.0
+_LOOK_S = 0.0001
+_GO_NOTE = b"\4\0\0\0Go\0\0"  # the note's type, and whose it is
+_GO_LOOKS_BYTES = 32 << 10
+_IN_NO_CALL = b"-1"
+
+
+class Freezer:
+    """Stops and resumes the processes ``pids()``, except that those in ``paused()`` are not resumed.
+
+    Call all methods from one thread. No other thread may wait for these processes (waitpid) during a call.
+    """
+
+    def __init__(self, pids: Callable[[], Collection[int]], paused: Callable[[], Collection[int]] = tuple) -> None:
+        self._pids, self._paused = pids, paused
+        self._held: dict[int, _HeldProcess] = {}
+        self._stopped: list[_HeldProcess] = []
+        self._since_ns = 0
+        self._total_ns = 0
+        self.pauses: list[tuple[int, int]] = []
+        """Start and end of each pause (CLOCK_MONOTONIC, ns)."""
+
+    @property
+    def frozen(self) -> bool:
+        """Whether the processes are frozen."""
+        return bool(self._since_ns)
+
+    def now_ns(self) -> int:
+        """Return CLOCK_MONOTONIC without the pauses, in ns: the time of processes that ran from the start."""
+        return (self._since_ns or time.monotonic_ns()) - self._total_ns
+
+    def prepare(self) -> None:
+        """Take over the clocks of new processes. Raises InputError for a program that cannot be frozen."""
+        pids = self._pids()
+        for gone in set(self._held) - set(pids):
+            del self._held[gone]
+        for pid in pids:
+            if (pid not in self._held or not self._held[pid].is_ours()) and _lives(pid):
+                self._held[pid] = _HeldProcess(pid, self._total_ns)
+
+    def freeze(self) -> None:
+        """Freeze all processes, and return when every thread has stopped. Does nothing if they are frozen."""
+        if self.frozen:
+            return
+        since_ns = _stop(self._held.values())
+        known = set(self._held.values())
+        self.prepare()  # takes longer
+        if new := set(self._held.values()) - known:
+            since_ns = _stop(new)
+        self._stopped = list(self._held.values())
+        self._since_ns = since_ns
+
+    def hold(self) -> None:
+        """Stop processes again that another program has resumed, as a debugger may when it detaches."""
+        if self.frozen:
+            for process in self._stopped:
+                if not stands_still(process.pid):
+                    _signal(process.pid, signal.SIGSTOP)
+                    _wait_still(process.pid)
+                    process.leave_clocks()
+
+    def thaw(self) -> None:
+        """Resume the processes, with clocks that skip the pause. Does nothing if they are not frozen."""
+        if not self.frozen:
+            return
+        for process in self._stopped:
+            process.end_waits()
+        self.pauses.append((self._since_ns, time.monotonic_ns()))
+        since_ns, until_ns = self.pauses[-1]
+        self._total_ns += until_ns - since_ns
+        self._since_ns = 0
+        for process in self._stopped:
+            process.take_off(since_ns, until_ns, self._total_ns)
+        paused = self._paused()
+        for process in self._stopped:
+            if process.pid not in paused:
+                _signal(process.pid, signal.SIGCONT)
+        self._stopped = []
+
+
+class _HeldProcess:
+    """One process with clocks of ours; ``total_ns`` is what other clocks are behind already.
+
+    Its monotonic clock never goes back while it runs, so it begins with the kernel's.
+    """
+
+    def __init__(self, pid: int, total_ns: int) -> None:
+        self.pid = pid
+        self._behind_ns = 0
+        self._timers: list[HeldTimer] = []
+        self._with_libc = has_glibc(pid)
+        if not self._with_libc and not _is_go(pid):
+            raise _refusal(pid, "it is neither a Go program nor on glibc, so the kernel would end its waits too early")
+        was_stopped = stands_still(pid)
+        try:
+            self._clocks = ShiftedClocks(pid)
+            self._clocks.shift(-total_ns, 0)
+            self._ours = [self._clocks.code_range()]
+            if self._with_libc:
+                _signal(pid, signal.SIGSTOP)
+                _wait_still(pid)
+                self._ours.append(keep_deadlines(pid, self._clocks.offsets_at))
+        except ClockError as error:
+            if not _lives(pid):
+                raise
+            raise _refusal(pid, str(error)) from error
+        finally:
+            if self._with_libc and not was_stopped:
+                _signal(pid, signal.SIGCONT)
+
+    def is_ours(self) -> bool:
+        """Whether our code is still there: a program that begins another one (execve) has a new memory."""
+        try:
+            return self._clocks.reads_shifted() is not None
+        except ClockError:
+            return False
+
+    def leave_clocks(self) -> bool:
+        """Have no stopped thread be between a clock and what is added to it; whether one had to go on for that."""
+        went_on = False
+        while self._is_reading():
+            went_on = True
+            _signal(self.pid, signal.SIGCONT)
+            _signal(self.pid, signal.SIGSTOP)
+            _wait_still(self.pid)
+        return went_on
+
+    def hold_timers(self) -> None:
+        """Keep what is left of its timers. Go's programs have none."""
+        if self._with_libc:
+            self._timers = hold_timers(self.pid)
+
+    def _is_reading(self) -> bool:
+        clocks = self._ours[0]
+        for line in of_threads(self.pid, "syscall"):
+            words = line.split()
+            if len(words) > 1:
+                at = int(words[-1], 16)
+                if clocks[0] <= at < clocks[1]:
+                    return True
+                if words[0] == _IN_NO_CALL and any(first <= at < last for first, last in self._ours):
+                    return True
+        return False
+
+    def end_waits(self) -> None:
+        """Have its timed waits begin again. Go's programs look at their clocks by themselves."""
+        if self._with_libc:
+            end_waits(self.pid)
+
+    def take_off(self, since_ns: int, until_ns: int, total_ns: int) -> None:
+        """Its clocks and timers lose a pause."""
+        self._behind_ns += until_ns - since_ns
+        with contextlib.suppress(ClockError):  # it was killed while it stood still
+            self._clocks.shift(-total_ns, -self._behind_ns)
+        release_timers(self._timers, since_ns)
+        self._timers = []
+
+
+def _stop(processes: Collection[_HeldProcess]) -> int:
+    """Stop them; the time (CLOCK_MONOTONIC) from which on all stand still, their timers too."""
+    for process in processes:
+        _signal(process.pid, signal.SIGSTOP)
+    for process in processes:
+        _wait_still(process.pid)
+    since_ns = time.monotonic_ns()  # what follows takes longer, and is no time of theirs
+    for process in processes:
+        if process.leave_clocks():
+            since_ns = time.monotonic_ns()
+        process.hold_timers()
+    return since_ns
+
+
+def _signal(pid: int, number: signal.Signals) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(pid, number)
+
+
+def _wait_still(pid: int) -> None:
+    if not until(lambda: stands_still(pid), _LONGEST_STOP_S, _LOOK_S):
+        raise RaftmonError(f"process {pid} ({_name(pid)}) did not stop within {_LONGEST_STOP_S:g} s")
+
+
+def _lives(pid: int) -> bool:
+    """Whether it has memory of its own: one that has ended has none."""
+    try:
+        return bool(Path(f"/proc/{pid}/maps").read_text())
+    except OSError:
+        return False
+
+
+def _name(pid: int) -> str:
+    try:
+        return Path(f"/proc/{pid}/comm").read_text().strip()
+    except OSError:
+        return "ended"
+
+
+def _refusal(pid: int, why: str) -> InputError:
+    return InputError(
+        f"{_name(pid)} (process {pid}) cannot stand still with its clocks: {why}; use a build on glibc 2.36 to 2.43"
+    )
+
+
+def _is_go(pid: int) -> bool:
+    """Whether Go's linker has left its note at the beginning of the program, where Go's own tools look for it."""
+    with contextlib.suppress(OSError), open(f"/proc/{pid}/exe", "rb") as program:
+        return _GO_NOTE in program.read(_GO_LOOKS_BYTES)
+    return False

@@ -1,0 +1,301 @@
+"""Starts, kills, pauses, resumes and stops the processes of a node, and waits until it is ready.
+
+A node has one main program and optional others, all in one process group. Signals reach the whole group, and
+descendants that left it. The main program logs to ``stdout.log`` in the node's folder, the others to ``NAME.log``. A
+line marks each start.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import signal
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import psutil
+
+from raftmon.setup.errors import RaftmonError
+from raftmon.setup.util.waiting import until
+
+Popen = Callable[..., "subprocess.Popen[Any]"]
+_TAIL_LINES = 15
+_LINE_BYTES = 270
+_START = "--- start "  # precedes the output of each start
+_GO_SAYS_WHY = ("panic: ", "fatal error: ", "SIG")
+_JAVASCRIPT_SAYS_WHY = ("Error: ", "TypeError: ", "RangeError: ", "ReferenceError: ", "AssertionError")
+_FATAL = re.compile(r"\bFATAL\b|\bERROR .*\bfatal\b")
+_AFTER_FATAL = 100  # lines of its stack trace, and of other threads that go on logging
+_TRACE_LINES = 3000  # of all goroutines
+_DAEMON = ": if it went into the background, tell it to stay in the foreground (a script: exec it)"
+_LONGEST_STOP_S = 5.0
+_LONGEST_KILL_S = 30.0  # a process in uninterruptible sleep on a slow disk; past this the machine is at fault
+
+
+class NodeStartError(RaftmonError):
+    """A node ended before it was ready, or was not ready in time. The message ends with the end of its log."""
+
+
+def stands_still(pid: int) -> bool:
+    """Whether every thread of a process is stopped or gone (state T, t, Z or X in /proc)."""
+    return all(stat.rpartition(b")")[2].split()[0] in b"TtZX" for stat in of_threads(pid, "stat"))
+
+
+def of_threads(pid: int, name: str) -> Iterator[bytes]:
+    """Yield the content of this file in /proc for each thread of a process, except those that have ended."""
+    with contextlib.suppress(OSError):
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            with contextlib.suppress(OSError), open(f"/proc/{pid}/task/{thread}/{name}", "rb", buffering=0) as file:
+                if content := file.read(512):
+                    yield content
+
+
+class NodeProcess:
+    """A node's process, with all its restarts.
+
+    ``popen`` starts the argument vector in the right place (``functools.partial(network.popen, "n1")``), and must make
+    it the leader of its own process group. Several threads may call the methods, which are carried out one at a time.
+    ``beside`` are further programs of the node by name, which start after the main program. The node lives as long as
+    the main program. ``restarts`` is the number of starts after the first. ``exit_codes`` has the exit code of each
+    life (negative: the signal).
+    """
+
+    def __init__(
+        self, name: str, argv: Sequence[str], env: Mapping[str, str], folder: Path, popen: Popen = subprocess.Popen,
+        clock: Callable[[], float] = time.monotonic, beside: Mapping[str, Sequence[str]] | None = None,
+    ) -> None:  # fmt: skip
+        self.name = name
+        self.log = folder / "stdout.log"
+        self.restarts = 0
+        self.exit_codes: list[int] = []
+        self.paused = False
+        self._argv = list(argv)
+        self._env = dict(env)
+        self._popen = popen
+        self._clock = clock
+        self._process: subprocess.Popen[Any] | None = None
+        self._beside_argv = {name: list(argv) for name, argv in (beside or {}).items()}
+        self._beside: dict[str, subprocess.Popen[Any]] = {}
+        self._group = 0
+        self._starts = 0
+        self._order = threading.RLock()
+
+    def start(self) -> None:
+        """Start the node, unless it is running. Raises RaftmonError if the command or its log cannot be opened."""
+        with self._order:
+            if self.alive:
+                return
+            self._end(signal.SIGKILL, grace_s=0.0)  # survivors would be in the way of their successors
+            # Programs can share a process group only within one session.
+            own = {"start_new_session": False, "process_group": 0} if self._beside_argv else {"start_new_session": True}
+            self._process = self._launched(self._argv, self.log, **own)
+            self._group = self._process.pid
+            for name, argv in self._beside_argv.items():
+                group = {"start_new_session": False, "process_group": self._group}
+                self._beside[name] = self._launched(argv, self.log_of(name), **group)
+            self.restarts = self._starts
+            self._starts += 1
+            self.paused = False
+
+    def _launched(self, argv: list[str], log: Path, **how: Any) -> subprocess.Popen[Any]:
+        try:
+            log.parent.mkdir(parents=True, exist_ok=True)
+            with log.open("ab") as output:
+                output.write(f"{_START}{self._starts + 1} of {self.name}: {' '.join(argv)}\n".encode())
+                output.flush()
+                streams = {"stdin": subprocess.DEVNULL, "stdout": output, "stderr": subprocess.STDOUT}
+                return self._popen(argv, env={**os.environ, **self._env}, **streams, **how)
+        except OSError as error:
+            raise RaftmonError(f"cannot start {self.name} ({argv[0]}): {error}") from error
+
+    def log_of(self, name: str) -> Path:
+        """Return the log of one of the further programs."""
+        return self.log.with_name(f"{name}.log")
+
+    def replace(
+        self, argv: Sequence[str], env: Mapping[str, str], beside: Mapping[str, Sequence[str]] | None = None
+    ) -> None:
+        """Set what the next start runs, such as another version of the server."""
+        with self._order:
+            self._argv, self._env = list(argv), dict(env)
+            self._beside_argv = {name: list(argv) for name, argv in (beside or {}).items()}
+
+    def fallen(self) -> dict[str, int]:
+        """Return the further programs that ended by themselves since the last call, with their exit codes."""
+        with self._order:
+            codes = {name: process.poll() for name, process in self._beside.items()}
+            ended = {name: code for name, code in codes.items() if code is not None}
+            for name in ended:
+                del self._beside[name]
+            return ended
+
+    @property
+    def pid(self) -> int | None:
+        """The main program's process id, or None if it is not running."""
+        return self._process.pid if self._process is not None and self.alive else None
+
+    @property
+    def pids(self) -> list[int]:
+        """The process ids of the node and all its descendants. Empty if it is not running."""
+        with self._order:
+            return [process.pid for process in self._tree()] if self.alive else []
+
+    @property
+    def alive(self) -> bool:
+        """Whether the process exists, even if it is paused. Records the exit code if it has just ended."""
+        with self._order:
+            if self._process is None:
+                return False
+            code = self._process.poll()
+            if code is None:
+                return True
+            self.exit_codes.append(code)
+            self._process = None
+            return False
+
+    def kill(self) -> None:
+        """Send SIGKILL, like a power cut for the process. Returns when the node and its descendants are dead."""
+        with self._order:
+            self._end(signal.SIGKILL, grace_s=0.0)
+
+    def stop(self, grace_s: float = 5.0) -> None:
+        """Send SIGTERM, then SIGKILL after ``grace_s``. Returns when the node and its descendants are dead."""
+        with self._order:
+            if self.paused:
+                self.resume()  # a stopped process would not react to SIGTERM
+            self._end(signal.SIGTERM, grace_s)
+
+    def pause(self) -> None:
+        """Send SIGSTOP to the whole group. The node stops answering, its kernel does not (as in a long GC pause)."""
+        with self._order:
+            if self.alive:
+                tree = self._tree()
+                self._signal(tree, signal.SIGSTOP)
+                # SIGSTOP reaches a thread in a system call late.
+                until(lambda: all(stands_still(process.pid) for process in tree), _LONGEST_STOP_S, 0.001)
+                self.paused = True
+
+    def freeze(self) -> None:
+        """Send SIGSTOP to the group without waiting for it, so that a node uses no CPU time before it is killed."""
+        with self._order:
+            if self.alive and self._process is not None:
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(self._process.pid, signal.SIGSTOP)
+
+    def resume(self) -> None:
+        """Send SIGCONT to the whole group."""
+        with self._order:
+            if self.alive:
+                self._signal(self._tree(), signal.SIGCONT)
+            self.paused = False
+
+    def wait_ready(
+        self, ask: Callable[[], bool], timeout_s: float, poll_s: float = 0.05, advice: Callable[[], str] = lambda: ""
+    ) -> None:
+        """Call ``ask`` until it returns true. Each call should take no longer than about a second.
+
+        Raises NodeStartError, with the end of the node's log, if the node ends before that or ``timeout_s`` is
+        exceeded. ``advice`` then returns the text that follows "was not ready after 60 s".
+        """
+        deadline = self._clock() + timeout_s
+        pause = threading.Event()
+        while True:
+            if not self.alive:
+                ended = f"ended with exit code {self.exit_codes[-1]}" if self.exit_codes else "was never started"
+                ended += " before it was ready" + (_DAEMON if self.exit_codes[-1:] == [0] else "")
+                raise NodeStartError(f"{self.name} {ended}; {self.log} ends:\n{self.tail()}")
+            for name, code in self.fallen().items():
+                if code:
+                    log = self.log_of(name)
+                    raise NodeStartError(
+                        f"{name} of {self.name} ended with exit code {code} before the node was ready; {log} ends:\n"
+                        f"{self.tail(name)}"
+                    )
+            if ask():
+                return
+            if self._clock() >= deadline:
+                raise NodeStartError(
+                    f"{self.name} was not ready after {timeout_s:.3g} s{advice()}; {self.log} ends:\n{self.tail()}"
+                )
+            pause.wait(poll_s)
+
+    def tail(self, beside: str | None = None, lines: int = _TAIL_LINES) -> str:
+        """Return the last lines of the node's log, or of that of one of the further programs."""
+        log = self.log if beside is None else self.log_of(beside)
+        try:
+            with log.open("rb") as file:
+                file.seek(max(0, log.stat().st_size - lines * _LINE_BYTES))
+                return "\n".join(file.read().decode(errors="replace").splitlines()[-lines:])
+        except OSError as error:
+            return f"(no log: {error.strerror})"
+
+    def last_word(self, beside: str | None = None) -> str:
+        """Return the last line that was logged since the last start, or the one with the reason for the end."""
+        _, started, text = self.tail(beside, _TRACE_LINES).rpartition(_START)
+        lines = text.strip().splitlines()[1 if started else 0 :] or ["nothing"]
+        reasons = _JAVASCRIPT_SAYS_WHY if lines[-1].startswith("Node.js v") else _GO_SAYS_WHY
+        last = next(filter(_FATAL.search, reversed(lines[-_AFTER_FATAL:])), lines[-1])
+        return next((line for line in lines if line.startswith(reasons)), last)
+
+    def _tree(self) -> list[psutil.Process]:
+        """Return the node's programs and all their descendants, parents first, and other members of their group.
+
+        The group may still have members after its leader has ended.
+        """
+        found: dict[int, psutil.Process] = {}
+        for top in (self._process, *self._beside.values()):
+            if top is not None:
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    process = psutil.Process(top.pid)
+                    found |= {one.pid: one for one in (process, *process.children(recursive=True))}
+        for pid in self._group_members():
+            with contextlib.suppress(psutil.NoSuchProcess):
+                found.setdefault(pid, psutil.Process(pid))
+        return list(found.values())
+
+    def _group_members(self) -> list[int]:
+        """Return the members of the process group. Its number is not reused while it has a member."""
+        members = []
+        for pid in psutil.pids() if self._group else ():
+            with contextlib.suppress(OSError):
+                if os.getpgid(pid) == self._group:
+                    members.append(pid)
+        ours = self._process is not None and self._process.pid == self._group
+        return members if ours or self._group not in members else []
+
+    def _signal(self, tree: list[psutil.Process], number: signal.Signals) -> None:
+        if self._process is not None:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(self._group, number)
+        for process in tree:  # those that left the group; psutil refuses a pid that was reused
+            with contextlib.suppress(psutil.NoSuchProcess):
+                process.send_signal(number)
+
+    def _end(self, number: signal.Signals, grace_s: float) -> None:
+        tree = self._tree()
+        if not self.alive and not tree:
+            return
+        self._signal(tree, number)
+        process, started = self._process, [*self._beside.values()]
+        if number != signal.SIGKILL:
+            deadline = time.monotonic() + grace_s
+            for one in (*([process] if process is not None else ()), *started):
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    one.wait(max(0.0, deadline - time.monotonic()))
+            self._signal([*tree, *self._tree()], signal.SIGKILL)
+        for one in (*([process] if process is not None else ()), *started):
+            try:
+                one.wait(_LONGEST_KILL_S)
+            except subprocess.TimeoutExpired as error:
+                raise RaftmonError(f"{self.name} (pid {one.pid}) did not die of SIGKILL") from error
+        # Pid 1 reaps the descendants. None of them may still write to the data when this returns.
+        own = {one.pid for one in (process, *started) if one is not None}
+        psutil.wait_procs([entry for entry in tree if entry.pid not in own], timeout=_LONGEST_KILL_S)
+        self._beside.clear()
+        _ = self.alive  # notes the exit code
+        self.paused = False

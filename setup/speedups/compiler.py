@@ -1,0 +1,207 @@
+"""Compiles modules to C (``loader.py`` loads them), on request or in the background after the first long command.
+
+    python -m raftmon.setup.speedups.compiler                 now, with one line of progress per module
+    python -m raftmon.setup.speedups.compiler --after PID     after that process, if it ran for 5 s; lowest priority
+
+raftmon also works without compiled modules, so a failure ends no command. ``raftmon doctor`` reports it.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import fcntl
+import importlib.util
+import os
+import select
+import shlex
+import shutil
+import subprocess
+import sys
+import sysconfig
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from raftmon.setup.binaries.unpack import library
+from raftmon.setup.errors import EXIT_INTERNAL, RaftmonError
+from raftmon.setup.plugins.names import by_name
+from raftmon.setup.process import sandbox
+from raftmon.setup.process.commands import step
+from raftmon.setup.process.python_child import module_command
+from raftmon.setup.speedups import loader
+from raftmon.setup.util.cache import CHECKOUT, cache_home, file_lock, filled
+from raftmon.setup.util.notices import announce
+from raftmon.setup.util.temporary_folder import temporary_folder
+
+_LASTED_S = 5.0
+"""Shorter commands gain nothing from compiled modules."""
+_FLAGS = ("-O2", "-g0", "-w", "-fPIC", "-fwrapv", "-DNDEBUG", "-shared")
+
+
+def compile_behind() -> None:
+    """Start a process that compiles the missing modules after this process has ended, and return at once.
+
+    Does nothing in a sandbox, which ends with its processes, or if another process already waits or compiles.
+    """
+    if sandbox.inside():
+        return
+    with contextlib.suppress(OSError):
+        loader.folder().mkdir(parents=True, exist_ok=True)
+        with (loader.folder() / ".behind").open("a") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            subprocess.Popen(
+                module_command("raftmon.setup.speedups.compiler", "--after", str(os.getpid())),
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                start_new_session=True,
+                cwd="/",
+                pass_fds=(lock.fileno(),),  # locked for as long as that process lives
+            )
+
+
+def compile_missing(say: Callable[[str], None] = announce) -> None:
+    """Compile all modules that have no compiled version yet. Raises RaftmonError with the reason if that fails."""
+    if not loader.missing():
+        return
+    compiler = _compiler()
+    folder = loader.folder()
+    try:
+        with file_lock(folder / ".lock", "compiling modules"):
+            names = loader.missing()
+            search = _cython() if names else ""
+            for number, name in enumerate(names, 1):
+                say(f"compiling {name} ({number} of {len(names)})")
+                _compile(name, folder, compiler, search)
+            (folder / "failure").unlink(missing_ok=True)
+    except OSError as error:
+        raise RaftmonError(f"cannot write {folder}: {error.strerror}") from error
+    sandbox.own_to_caller(folder)
+
+
+def last_failure() -> str:
+    """Return why the last compilation in the background failed, or an empty text."""
+    try:
+        return (loader.folder() / "failure").read_text()
+    except OSError:
+        return ""
+
+
+def _compiler() -> list[str]:
+    """The C compiler. Raises RaftmonError where it, or Python's headers, are missing."""
+    given = shlex.split(os.environ.get("CC") or str(sysconfig.get_config_var("CC") or "cc"))
+    found = next((words for words in (given, ["cc"], ["gcc"]) if shutil.which(words[0])), None)
+    if found is None:
+        raise RaftmonError("there is no C compiler (apt install gcc libc6-dev)")
+    if not Path(sysconfig.get_path("include"), "Python.h").is_file():
+        raise RaftmonError("Python's headers are missing (apt install python3-dev)")
+    return found
+
+
+def _cython() -> str:
+    """Where Cython is imported from beside what this Python has: a folder of the cache, filled first if need be."""
+    if importlib.util.find_spec("Cython") is not None:
+        return ""
+    tools = cache_home() / "toolchains"
+    return str(filled(tools, "cython", "Cython/__init__.py", lambda new: library(new, "Cython>=3.1")).parents[1])
+
+
+def _compile(name: str, folder: Path, compiler: Sequence[str], search: str) -> None:
+    """One twin: from its source to C, to a module under another name, then to its place. Older ones of it go."""
+    top = Path(sys.modules["raftmon"].__path__[0]).parent
+    with temporary_folder(".new-", folder) as made:
+        c, module = made / "twin.c", made / "twin.so"
+        for module_name, names in loader.cimports(name).items():
+            declared = Path(made, *module_name.split(".")).with_suffix(".pxd")
+            declared.parent.mkdir(parents=True, exist_ok=True)
+            classes = [by_name(f"{module_name}:{one}") for one in names if not one.startswith("new_")]
+            declared.write_text("".join(map(_slots, classes)))
+        # C types are declared, in the source or the .pxd beside it: annotations are for readers and mypy.
+        options = ("-3", "-X", "annotation_typing=False", "--module-name", name, f"-I{made}", f"-I{top}", "-o", str(c))
+        environment = os.environ | ({"PYTHONPATH": search} if search else {})
+        cython = [sys.executable, "-m", "cython", *options, str(loader.source(name))]
+        step(cython, f"translate {name} to C", made, environment)
+        include = f"-I{sysconfig.get_path('include')}"
+        step([*compiler, *_FLAGS, include, str(c), "-o", str(module)], f"compile {name}", made)
+        target = folder / loader.file_name(name)
+        for old in folder.glob(f"{name.rpartition('.')[2]}-*{target.suffixes[0]}{target.suffix}"):
+            if old != target:
+                old.unlink(missing_ok=True)
+        module.replace(target)
+
+
+def _slots(cls: type) -> str:
+    """Declare a Python class with slots as the C struct that it is in memory, which makes its attributes cheap.
+
+    ``new_X(X, ...)`` makes an object of a dataclass from all its fields.
+    """
+    name, fields = cls.__name__, getattr(cls, "__match_args__", ())
+    slots = [slot for base in reversed(cls.__mro__) for slot in sorted(getattr(base, "__slots__", ()))]
+    return f"""
+cdef extern from *:
+    '''
+    typedef struct {{ PyObject_HEAD PyObject *{", *".join(slots)}; }} Raftmon{name};
+    static inline PyObject *raftmon_new_{name}(PyObject *{", PyObject *".join(("cls", *fields))}) {{
+        Raftmon{name} *made = (Raftmon{name} *) PyType_GenericAlloc((PyTypeObject *) cls, 0);
+        if (made) {{ {" ".join(f"made->{field} = Py_NewRef({field});" for field in fields)} }}
+        return (PyObject *) made;
+    }}
+    '''
+    ctypedef class {cls.__module__}.{name} [object Raftmon{name}, check_size error]:
+        cdef object {", ".join(slots)}
+    {name} new_{name} "raftmon_new_{name}" ({", ".join(f"object {one}" for one in ("cls", *fields))})
+"""
+
+
+def _wait_for(pid: int) -> None:
+    try:
+        descriptor = os.pidfd_open(pid)
+    except OSError:  # it has ended
+        return
+    select.select([descriptor], [], [])
+    os.close(descriptor)
+
+
+def _step_back() -> None:
+    """Run only when no other process needs the CPU."""
+    os.nice(19)
+    with contextlib.suppress(OSError):
+        os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+
+
+def _behind(pid: int) -> None:
+    """The life of the process that waits for a command to end."""
+    _step_back()
+    began = time.monotonic()
+    _wait_for(pid)
+    if time.monotonic() - began < _LASTED_S:
+        return
+    try:
+        if loader.sources_left() and CHECKOUT is not None:
+            step([sys.executable, str(CHECKOUT / "setup" / "install.py"), "--rest"], "install the rest", Path("/"))
+        compile_missing(lambda _words: None)
+    except RaftmonError as error:
+        with contextlib.suppress(OSError):
+            loader.folder().mkdir(parents=True, exist_ok=True)
+            (loader.folder() / "failure").write_text(str(error))
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Compile, and return the exit status: 0, or 70 if that failed."""
+    parser = argparse.ArgumentParser(prog="python -m raftmon.setup.speedups.compiler", description=__doc__)
+    parser.add_argument("--after", type=int, metavar="PID")
+    arguments = parser.parse_args(argv)
+    if arguments.after is not None:
+        _behind(arguments.after)
+        return 0
+    try:
+        compile_missing()
+    except RaftmonError as error:
+        announce(f"not compiled: {error}")
+        return EXIT_INTERNAL
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,74 @@
+"""The table of known bugs fits the scenarios that show them, and names a run's anomaly."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftmon.driver.analysis.diagnosis.evidence import Evidence, IgnoredCondition, NodeRestart
+from raftmon.driver.analysis.diagnosis.known_bugs import SIGNATURES, looks_like, versions_of
+from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.scenarios.loader import scenarios
+
+READ_INDEX = Evidence("invariants", "invalid: Raft rule read_index violated", rule="read_index")
+CUT = NodeRestart("n1", 1, 2, lost="80 B of a.blk")
+
+
+def config(spec, system="etcd"):
+    return {"system": system, "server": f"/cache/servers/{spec}/usr/bin/{system}"}
+
+
+@pytest.mark.parametrize("row", SIGNATURES, ids=lambda row: row.bug)
+def test_a_row_covers_the_versions_on_which_its_scenario_shows_the_bug_and_no_other(row):
+    scenario = scenarios()[row.bug].scenario
+    assert scenario.system == row.system
+    assert row.covers(scenario.affected[0].partition("@")[2])
+    if not scenario.control_options:
+        assert not [spec for spec in scenario.control if row.covers(spec.partition("@")[2])]
+
+
+def test_a_finding_that_is_a_known_bug_is_named():
+    found = looks_like(READ_INDEX, config("etcd@3.4.23"))
+    assert found.startswith("looks like etcd-21399 (fixed in 3.4.42 and 3.5.28)")
+    assert "raftmon reproduce etcd-21399" in found
+    assert looks_like(READ_INDEX, config("etcd@3.5.30")).startswith("looks like etcd-copied-read")
+
+
+def test_a_mended_version_another_system_and_another_rule_have_no_name():
+    assert looks_like(READ_INDEX, config("etcd@3.7.4")) == ""
+    assert looks_like(READ_INDEX, config("nats@2.10.27", "nats")) == ""
+    assert looks_like(Evidence("invariants", "x", rule="log_matching"), config("etcd@3.4.23")) == ""
+
+
+def test_of_a_server_of_unknown_version_it_is_said_so():
+    found = looks_like(READ_INDEX, {"system": "etcd", "server": "/home/me/etcd"})
+    assert "etcd-21399 (fixed in 3.4.42 and 3.5.28) or etcd-copied-read" in found
+    assert "this server's version is not known" in found
+
+
+def test_a_lost_compare_and_set_is_named_by_the_log_whatever_the_clients_saw():
+    stale = "on key 'k3', no order explains process 2's read"
+    assert looks_like(Evidence("register", stale), config("nats@2.9.10", "nats")) == ""
+    ignored = IgnoredCondition(Operation(0, "cas", "k3", (61, 42), 1, 2, Outcome.OK), "3", "50", "2")
+    found = looks_like(Evidence("register", stale, ignored=ignored), config("nats@2.9.10", "nats"))
+    assert found.startswith("looks like nats-cas (fixed in 2.9.21)")
+
+
+def test_what_needs_a_power_cut_is_named_after_one():
+    lost = Evidence("set-full", "found lost (75)")
+    assert looks_like(lost, config("nats@2.15.1", "nats")) == ""
+    cut = Evidence("set-full", "found lost (75)", restarts=(CUT,))
+    assert looks_like(cut, config("nats@2.15.1", "nats")).startswith("looks like nats-lazy-fsync (configure")
+
+
+@pytest.mark.parametrize("happened", [{"successions": ("n2 led after n1",)}, {"restarts": (NodeRestart("n1", 1, 2),)}])
+def test_redis_loses_writes_when_another_leads_and_when_the_same_starts_again(happened):
+    stale = "on key 'k3', process 2's read was stale"
+    assert looks_like(Evidence("register", stale), config("redis@7.0.15", "redis")) == ""
+    found = looks_like(Evidence("register", stale, **happened), config("redis@7.0.15", "redis"))
+    assert found.startswith("looks like redis-lost-writes")
+
+
+def test_every_version_of_a_mixed_cluster_counts():
+    mixed = {"system": "etcd", "server": None, "servers": {"n1": "/c/etcd@3.5.30/etcd", "n2": "/c/etcd@3.4.23/etcd"}}
+    assert versions_of(mixed) == ["3.5.30", "3.4.23"]
+    assert looks_like(READ_INDEX, mixed).startswith("looks like etcd-21399")

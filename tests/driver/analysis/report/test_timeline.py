@@ -1,0 +1,126 @@
+"""What the page's axis shows: bounded, undelivered messages kept, everything counted in rates, times from the start."""
+
+import orjson
+import pytest
+
+from raftmon.driver.analysis.report import timeline
+from raftmon.driver.analysis.report.timeline import build_story
+from raftmon.monitor.raft.database.store import MessageStore
+from tests.driver.analysis.report.test_report import MS, whole_run
+from tests.monitor.raft.wire import message
+
+
+def record(folder, count, *, dropped=()):
+    (folder / "messages.sqlite").unlink(missing_ok=True)
+    made = MessageStore(folder / "messages.sqlite")
+    for number in range(1, count + 1):
+        one = message("MsgApp", "n1", "n2", 2, index=number, at_ms=number)
+        made.add(one, *(("drop", False) if number in dropped else ()))
+    made.flush()
+
+
+def results(folder):
+    return orjson.loads((folder / "results.json").read_bytes())
+
+
+def test_a_small_run_is_shown_whole_with_seconds_from_its_first_operation(tmp_path):
+    whole_run(tmp_path)
+    record(tmp_path, 50)
+    found = build_story(tmp_path, results(tmp_path))
+    assert found["notes"] == []
+    assert found["operations"]["count"] == len(found["operations"]["rows"]) == 300
+    assert sum(map(sum, found["service"]["counts"])) == 300
+    assert [row[1] for row in found["messages"]["rows"][:2]] == [0.001, 0.002]
+    assert (found["faults"][0]["start"], found["faults"][0]["stop"]) == (1.0, 2.0)
+    assert len(found["faults"]) == 1  # the one that never started has no place on the axis
+
+
+def test_what_is_too_much_is_thinned_and_said_and_undelivered_messages_stay(tmp_path, monkeypatch):
+    monkeypatch.setattr(timeline, "MAX_OPERATIONS", 120)
+    monkeypatch.setattr(timeline, "MAX_MESSAGES", 300)
+    monkeypatch.setattr(timeline, "_RARE", 5)
+    whole_run(tmp_path)
+    record(tmp_path, 3000, dropped={17, 1999})
+    found = build_story(tmp_path, results(tmp_path))
+    shown = {row[0] for row in found["messages"]["rows"]}
+    assert {17, 1999} <= shown
+    assert len(shown) <= 400
+    assert len(found["operations"]["rows"]) <= 130
+    assert sum(map(sum, found["service"]["counts"])) == 300
+    assert sum(found["rates"]["kinds"]["MsgApp"]) == 3000
+    assert [note.split(" are drawn")[0].split(" of ")[1] for note in found["notes"]] == [
+        "3,000 messages",
+        "300 operations",
+    ]
+
+
+def test_of_a_live_run_the_newest_part_is_read(tmp_path, monkeypatch):
+    monkeypatch.setattr(timeline, "_MAX_LIVE_BYTES", 10_000)
+    monkeypatch.setattr(timeline, "_MAX_LIVE", 40)
+    whole_run(tmp_path)
+    record(tmp_path, 100)
+    found = build_story(tmp_path, {}, live=True)
+    assert [row[0] for row in found["messages"]["rows"]] == list(range(61, 101))
+    assert sum(found["rates"]["kinds"]["MsgApp"]) == found["messages"]["count"] == 40
+    whole = build_story(tmp_path, {})
+    assert 10 < found["operations"]["count"] < whole["operations"]["count"] == 300
+    assert found["operations"]["rows"][-1][0] == whole["operations"]["rows"][-1][0]
+
+
+def test_an_operation_of_a_counterexample_is_marked(tmp_path):
+    whole_run(tmp_path)
+    blamed = results(tmp_path)
+    index = 0
+    blamed["checkers"]["register"]["counterexample"] = {"operations": [{"index": index}]}
+    found = build_story(tmp_path, blamed)
+    assert [row[2] for row in found["operations"]["rows"]].count(3) == 1
+
+
+def test_a_live_run_without_results_has_its_faults_from_the_log(tmp_path):
+    whole_run(tmp_path)
+    lines = [
+        {"time_ns": 500 * MS, "event": "fault started", "fault": "kill-n1", "component": "driver"},
+        {"time_ns": 900 * MS, "event": "fault healed", "fault": "kill-n1", "component": "driver"},
+        {"time_ns": 950 * MS, "event": "health after fault", "fault": "kill-n1", "component": "driver"},
+    ]
+    (tmp_path / "events.jsonl").write_bytes(b"".join(orjson.dumps(line) + b"\n" for line in lines) + b'{"torn')
+    (fault,) = build_story(tmp_path, {})["faults"]
+    assert (fault["name"], fault["start"], fault["stop"]) == ("kill-n1", 0.5, 0.9)
+
+
+@pytest.mark.parametrize("bad", [{"faults": [7], "outages": "x", "checkers": [], "began_ns": "y"}, {}])
+def test_results_of_strange_types_leave_their_part_out(tmp_path, bad):
+    whole_run(tmp_path)
+    assert build_story(tmp_path, bad)["faults"] == []
+
+
+def test_a_rule_that_was_in_force_for_a_time_is_on_the_axis_as_a_fault(tmp_path):
+    whole_run(tmp_path)
+    known = results(tmp_path)
+    began_ns = known["began_ns"]
+    row = {"name": "rule r1", "did": "rule r1: drop (acted on 7)", "start_ns": began_ns + 500 * MS, "stop_ns": None}
+    found = build_story(tmp_path, {**known, "rule_windows": [row]})["faults"][-1]
+    assert (found["name"], found["start"], found["stop"]) == ("rule r1", 0.5, None)
+    window = {"name": "cut-1", "rule": "n1->n2 drop", "links": ["n1->n2"], "hits": 7}
+    monitor = {"rule_windows": [{**window, "start_ns": began_ns + 100 * MS, "stop_ns": began_ns + 200 * MS}]}
+    (tmp_path / "monitor.json").write_bytes(orjson.dumps(monitor))
+    found = build_story(tmp_path, {})["faults"][-1]  # a scenario's run has no results of this kind
+    assert (found["name"], found["did"]) == ("rule cut-1", "rule cut-1: n1->n2 drop (acted on 7)")
+    (tmp_path / "monitor.json").write_text('{"rule_windows": [1]}')
+    assert all(not one["name"].startswith("rule") for one in build_story(tmp_path, {})["faults"])
+
+
+def test_a_node_that_ended_leads_no_more_until_it_speaks_again():
+    states = [[1.0, "n1", 2, "leader", 5, 5, "n1"], [1.0, "n2", 2, "follower", 5, 5, "n1"], [6.0, "n1", 3, "follower"]]
+    states[2:2] = [[3.5, "n1", 2, "leader", 6, 6, "n1"], [5.0, "n1", 2, "leader", 7, 7, "n1"]]  # of its earlier life
+    events = [{"t": 3.0, "event": "node killed", "node": "n1"}, {"t": 4.0, "event": "node started", "node": "n1"}]
+    lane = [(one[0], one[3]) for one in timeline._with_ends(states, events) if one[1] == "n1"]
+    assert lane == [(1.0, "leader"), (3.0, "down"), (4.0, "follower"), (6.0, "follower")]
+
+
+def test_a_fault_that_comes_twice_is_shown_twice() -> None:
+    events = [
+        {"event": f"fault {what}", "fault": "kill-leader", "t": at, "text": "killed n1"}
+        for what, at in (("started", 1.0), ("healed", 2.0), ("started", 5.0), ("healed", 6.0))
+    ]
+    assert [(one["start"], one["stop"]) for one in timeline.faults_of(events)] == [(1.0, 2.0), (5.0, 6.0)]

@@ -1,0 +1,157 @@
+"""What clients were told against the log of a system whose codec is the user's own."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from pathlib import Path
+
+import pytest
+
+from raftmon.driver.analysis.results.wire import committed_puts, operation_effects, unsaid_operations
+from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.checkers.wire.checker import Wire
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.monitor.raft.database.store import MessageStore, open_store
+from raftmon.monitor.raft.message import Channel, Entry, LoggedOperation
+from tests.monitor.raft.wire import message
+
+Logged = tuple[str, str, bytes, str]  # name, key, value, effect
+Entries = list[Logged] | list[list[Logged]]
+"""The operation of each entry, or several."""
+PUT_1, PUT_2 = ("put", "k", b"1", ""), ("put", "k", b"2", "")
+
+
+def judged(
+    path: Path,
+    logs: dict[str, Entries],
+    operations: list[Operation],
+    *,
+    together: bool = False,
+    commit_before: int = 0,
+    announced: int | None = None,
+    acknowledged: dict[str, int] | None = None,
+) -> Result:
+    """The verdict on a record with these entries, of each Raft group from index 1 on, or all ``together`` at index 1.
+
+    ``commit_before`` is a commit index that is told before any entry is sent. All are committed, unless ``announced``
+    is the commit index, and ``acknowledged`` what each node acknowledged.
+    """
+    store = MessageStore(path / "messages.sqlite", {}, live=False)
+    channel = Channel(1, "peer", "mine", "n1", "n2")
+    store.add_channels([channel])
+    if commit_before:
+        early = message("MsgHeartbeat", "n1", "n2", 1, commit=commit_before, at_ms=1)
+        store.add(dataclasses.replace(early, channel=channel))
+    for group, log in logs.items():
+        entries = tuple(
+            Entry(
+                1,
+                1 if together else index,
+                b"x",
+                0,
+                lambda _kind, _data, one=one: tuple(
+                    LoggedOperation(name, key.encode(), value, effect=effect)
+                    for name, key, value, effect in (one if isinstance(one, list) else [one])
+                ),
+            )
+            for index, one in enumerate(log, 1)
+        )
+        commit = len(log) if announced is None else announced
+        sent = message("MsgApp", "n1", "n2", 1, commit=commit, at_ms=100, group=group)
+        store.add(dataclasses.replace(sent, entries=entries, channel=channel))
+        for node, index in (acknowledged or {}).items():
+            answer = message("MsgAppResp", node, "n1", 1, index=index, at_ms=101, group=group)
+            store.add(dataclasses.replace(answer, channel=channel))
+    store.finish([], {}, [])
+    history = History(operations)
+    with contextlib.closing(open_store(store.path)) as connection:
+        puts = list(committed_puts(connection, history))
+        return Wire(puts, unsaid=unsaid_operations(connection)).check(history)
+
+
+def write(value: int, call: int, *, key: str = "k", outcome: Outcome = Outcome.OK) -> Operation:
+    return Operation(0, "write", key, value, call * 1_000_000, call * 1_000_000 + 9_000_000, outcome)
+
+
+def cas(old: int, new: int, call: int, outcome: Outcome = Outcome.OK) -> Operation:
+    return Operation(1, "cas", "k", [old, new], call * 1_000_000, call * 1_000_000 + 9_000_000, outcome)
+
+
+def test_nothing_is_committed_before_it_is_sent_whatever_a_commit_index_says(tmp_path: Path) -> None:
+    """A codec that reads the commit index too high is no server that knows what clients will write."""
+    assert judged(tmp_path, {"": [PUT_1, PUT_2]}, [write(1, 50), write(2, 60)], commit_before=2).valid is Valid.YES
+
+
+@pytest.mark.parametrize("log", [[PUT_1, PUT_2], [[PUT_1, PUT_2]]], ids=["entries", "a transaction"])
+def test_all_writes_at_one_index_count_in_their_order(tmp_path: Path, log: Entries) -> None:
+    first_read = Operation(2, "read", "k", 1, 120_000_000, 121_000_000, Outcome.OK)
+    last_read = dataclasses.replace(first_read, value=2)
+    for name, read, valid in (("last", last_read, Valid.YES), ("first", first_read, Valid.NO)):
+        (tmp_path / name).mkdir()
+        done = [write(1, 99), write(2, 100), read]
+        assert judged(tmp_path / name, {"": log}, done, together=True).valid is valid
+
+
+def test_a_codec_that_says_what_conditional_entries_are_has_them_compared(tmp_path: Path) -> None:
+    tried = ("cas", "k", b"3", "conditional")
+    log = [PUT_1, ("cas", "k", b"2", "conditional"), tried]
+    done = [write(1, 0), cas(1, 2, 1), cas(9, 3, 2, Outcome.FAIL)]
+    result = judged(tmp_path, {"": log}, done)
+    assert (result.valid, result.details["unsaid"], result.details["entries"]) == (Valid.YES, [], 2)
+
+
+def test_an_acknowledged_cas_without_an_entry_is_found_where_all_entries_say_what_they_do(tmp_path: Path) -> None:
+    result = judged(tmp_path, {"": [PUT_1, ("get", "k", b"", "none")]}, [write(1, 0), cas(1, 2, 1)])
+    assert result.valid is Valid.NO
+    assert "acked-not-committed" in result.sentence
+
+
+@pytest.mark.parametrize("outcome", [Outcome.OK, Outcome.FAIL, Outcome.INFO])
+def test_a_cas_is_not_held_against_a_codec_that_does_not_say_what_its_entries_do(
+    tmp_path: Path, outcome: Outcome
+) -> None:
+    log = [PUT_1, ("compare", "k", b'{"expected":1,"new":2}', ""), PUT_2]
+    read = Operation(2, "read", "k", 7, 3_000_000, 4_000_000, Outcome.OK)
+    result = judged(tmp_path, {"": log}, [write(1, 0), cas(1, 7, 1, outcome), write(2, 2), read])
+    assert result.valid is Valid.YES
+    assert "does not say what compare entries do" in result.sentence
+
+
+def test_an_entry_named_put_that_only_a_cas_explains_is_one_of_a_cas(tmp_path: Path) -> None:
+    for folder, outcome in (("ok", Outcome.OK), ("fail", Outcome.FAIL)):
+        (tmp_path / folder).mkdir()
+        result = judged(tmp_path / folder, {"": [PUT_1, PUT_2]}, [write(1, 0), cas(1, 2, 1, outcome)])
+        assert result.valid is Valid.YES
+
+
+def test_a_write_without_an_entry_is_found_whatever_other_entries_do(tmp_path: Path) -> None:
+    result = judged(tmp_path, {"": [PUT_1, ("compare", "k", b"", "")]}, [write(1, 0), write(5, 1)])
+    assert result.valid is Valid.NO
+
+
+def test_each_key_is_looked_for_in_the_log_of_its_own_group(tmp_path: Path) -> None:
+    """Both groups count their entries from 1."""
+    logs = {
+        "one": [("put", "a", b"1", ""), ("put", "a", b"2", "")],
+        "two": [("put", "b", b"1", ""), ("put", "b", b"2", "")],
+    }
+    done = [write(1, 0, key="b"), write(2, 10, key="b"), write(1, 20, key="a"), write(2, 30, key="a")]
+    assert judged(tmp_path, logs, done).valid is Valid.YES
+
+
+def test_one_name_with_several_effects_counts_as_conditional(tmp_path: Path) -> None:
+    log = [("set", "k", b"1", "write"), ("set", "k", b"2", "conditional")]
+    assert judged(tmp_path, {"": log}, [write(1, 0)]).valid is Valid.YES
+    with contextlib.closing(open_store(tmp_path / "messages.sqlite")) as connection:
+        assert operation_effects(connection) == {"set": "conditional"}
+
+
+@pytest.mark.parametrize(
+    ("acknowledged", "valid"),
+    [({"n2": 2, "n3": 1}, Valid.YES), ({"n2": 1, "n3": 1}, Valid.NO), ({"n2": 2, "n3": 1, "n4": 1, "n5": 1}, Valid.NO)],
+)
+def test_the_last_commit_need_not_be_announced(tmp_path: Path, acknowledged: dict[str, int], valid: Valid) -> None:
+    done = [write(1, 50), write(2, 100)]
+    assert judged(tmp_path, {"": [PUT_1, PUT_2]}, done, announced=1, acknowledged=acknowledged).valid is valid

@@ -1,0 +1,113 @@
+"""A node that is gone, and a cluster that does not serve again, are wrong where the system promises to survive it."""
+
+import pytest
+
+from raftmon.adapters.hooks import CRASH, POWER_CUT, SURVIVES
+from raftmon.driver.analysis.results.recovery import recovery_result
+from raftmon.driver.analysis.results.results import FinalReads, RunFacts
+from raftmon.driver.checkers.base import Valid
+from raftmon.driver.run.faults.registry import fault_kind
+
+S = 1_000_000_000
+NODES = ("n1", "n2", "n3")
+READ = FinalReads(5, 5, 0, dict.fromkeys(NODES, 5))
+UNREAD = FinalReads(5, 0, 5, dict.fromkeys(NODES, 0), "refused")
+
+
+def fault(name, *nodes, at_s=1, until_s=3, error=None):
+    hard = fault_kind(name, NODES).hard
+    times = {"start_ns": at_s * S, "stop_ns": until_s * S}
+    return {"name": name, "did": "it", "nodes": list(nodes), "hard": hard, "error": error, **times}
+
+
+def judged(*faults, ended=(), served=True, running=None, tampered=(), monitor=None, survives=SURVIVES, **config):
+    down = [{"node": node, "program": node, "at_ns": at_s * S} for node, at_s in ended]
+    facts = RunFacts(
+        began_ns=0,
+        ended_ns=9 * S,
+        health_after=served,
+        final_reads=READ if served else UNREAD,
+        faults=list(faults),
+        stayed_down=down,
+        running=[node for node in NODES if node not in dict(ended)] if running is None else running,
+    )
+    plan = {"config": {"start_timeout_s": 60, **config}, "nodes": dict.fromkeys(NODES), "survives": list(survives)}
+    found = recovery_result(facts, plan, monitor, tampered)
+    return (found[0].valid, found[0].sentence) if found else (None, "")
+
+
+def test_nothing_is_said_where_all_came_back():
+    assert judged(fault("kill-leader", "n1")) == (None, "")
+
+
+@pytest.mark.parametrize(
+    "faults",
+    [(), (fault("kill-n2", "n2"),), (fault("halves"),), (fault("restart-all", *NODES),), (fault("power-cut", *NODES),)],
+)
+def test_a_node_that_ended_by_itself_and_stayed_down_is_invalid(faults):
+    valid, sentence = judged(*faults, ended=[("n2", 4)])
+    assert valid is Valid.NO
+    assert sentence.startswith("invalid: n2 ended by itself at 4.0 s and did not come back. What to do: ")
+    assert "--allow-crash accepts it" in sentence
+
+
+def test_allow_crash_accepts_both():
+    assert judged(ended=[("n2", 4)], allow_crash=True) == (None, "")
+    assert judged(served=False, allow_crash=True) == (None, "")
+
+
+def test_what_the_system_does_not_promise_to_survive_accuses_nobody():
+    cut, kill_all = fault("power-cut", *NODES), fault("kill-all", *NODES)
+    assert judged(cut, ended=[("n2", 4)], survives=[CRASH]) == (None, "")
+    assert judged(cut, served=False, survives=[CRASH]) == (None, "")
+    assert judged(kill_all, ended=[("n2", 4)], survives=[CRASH, POWER_CUT]) == (None, "")
+    assert judged(kill_all, served=False, survives=[CRASH]) == (None, "")
+    # one of three is a minority, and an end before the power cut has another cause
+    assert judged(fault("kill-n2", "n2"), ended=[("n2", 4)], survives=[CRASH])[0] is Valid.NO
+    assert judged(cut, ended=[("n2", 0)], survives=[CRASH])[0] is Valid.NO
+
+
+def test_crashes_of_a_majority_count_as_such_only_if_they_are_down_together():
+    both = fault("kill-n1", "n1", at_s=1, until_s=5), fault("kill-n2", "n2", at_s=2, until_s=4)
+    assert judged(*both, served=False, survives=[CRASH]) == (None, "")
+    apart = fault("kill-n1", "n1", at_s=1, until_s=2), fault("kill-n2", "n2", at_s=3, until_s=4)
+    assert judged(*apart, served=False, survives=[CRASH])[0] is Valid.NO
+
+
+@pytest.mark.parametrize("name", ["wal-truncate", "full-disk", "disk-error", "bit-flip", "member-remove"])
+def test_a_damaged_disk_excuses_its_own_node_and_not_the_majority(name):
+    harm = fault(name, "n2")
+    assert judged(harm, ended=[("n2", 4)]) == (None, "")
+    assert judged(harm, ended=[("n1", 4)])[0] is Valid.NO
+    assert judged(harm, ended=[("n2", 4)], served=False)[0] is Valid.NO
+    assert judged(fault(name, "n2", "n3"), served=False) == (None, "")
+
+
+def test_what_cannot_be_decided_is_unknown_with_the_reason():
+    valid, sentence = judged(fault("clock-jump", "n2"), ended=[("n2", 4)])
+    assert valid is Valid.UNKNOWN
+    assert "whether it has to survive that is not known: clock-jump came before" in sentence
+    valid, sentence = judged(ended=[("n2", 4)], tampered=["rules copied or forged 3 MsgApp"])
+    assert valid is Valid.UNKNOWN
+    assert "rules copied or forged 3 MsgApp" in sentence
+    changed = {"finished": True, "modified": 3}
+    assert judged(ended=[("n2", 4)], monitor=changed, scripts=["mine.py"])[0] is Valid.UNKNOWN
+    assert judged(ended=[("n2", 4)], monitor=changed)[0] is Valid.NO
+
+
+def test_a_majority_that_runs_and_does_not_serve_is_invalid():
+    valid, sentence = judged(fault("halves"), served=False)
+    assert valid is Valid.NO
+    assert "n1, n2, n3 ran after the last heal, a majority, and no quorum served clients within 60 s" in sentence
+
+
+def test_a_silence_that_something_explains_accuses_nobody():
+    assert judged(served=False, running=["n1"]) == (None, "")
+    assert judged(fault("halves", error="it could not be healed"), served=False) == (None, "")
+    assert judged(fault("upgrade", "n2"), served=False) == (None, "")
+    window = {"name": "r1", "rule": "* drop", "start_ns": 1, "stop_ns": None, "hits": 7, "links": []}
+    assert judged(served=False, monitor={"finished": True, "rule_windows": [window]}) == (None, "")
+    assert judged(served=False, monitor={"finished": True}, rules=["n1->n2 drop"]) == (None, "")
+    assert judged(served=False, monitor={"finished": True, "queue_id_gaps": 9}) == (None, "")
+    assert judged(served=False, monitor={"finished": True}, rules=["n1->n2 drop @0s..2s"])[0] is Valid.NO
+    assert recovery_result(RunFacts(), {"config": {}, "nodes": {"n1": {}}}, None) == [], "an older run"

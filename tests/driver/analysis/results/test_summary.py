@@ -1,0 +1,169 @@
+"""What a run ends with fits on one screen and begins with what decides the verdict."""
+
+from __future__ import annotations
+
+import io
+
+import pytest
+from rich.console import Console
+
+from raftmon.driver.analysis.results.results import Results
+from raftmon.driver.analysis.results.summary import box
+from raftmon.driver.analysis.results.verdict import unread_words
+
+S = 10**9
+ROW = {"ok": 900, "fail": 90, "info": 3, "latency_ms": {"p50": 2.0, "p99": 9.0, "max": 40.0}}
+CUT = {
+    "name": "halves", "did": "cut n1<->n2", "start_ns": 1 * S, "in_force_ns": 3 * S, "stop_ns": 6 * S,
+    "receipt": {"verdict": "confirmed", "sentence": "81 of 81 packets stopped"},
+}  # fmt: skip
+VALID = {
+    "valid": "valid",
+    "began_ns": 0,
+    "sentences": [
+        "valid: 993 operations on 5 keys are linearizable (993 operations judged, 3 indefinite, 0 passed over)"
+    ],
+    "operations": {"read": ROW, "write": ROW},
+    "faults": [CUT],
+    "outages": [{"start_s": 3.2, "ms": 1500.0, "during": {"halves": 1500.0}}],
+    "leader_before": {"leader": "n1", "term": 2},
+    "leader_after": {"leader": "n2", "term": 4},
+    "monitor": {"packets": 9000, "finished": True, "own_time_us": {"p50": 5}},
+    "clients": {"all_p50_ms": 2.0, "all_p99_ms": 9.0},
+}
+
+
+def shown(results, width=100, folder="store/etcd-register/1"):
+    console = Console(width=width, record=True, file=io.StringIO())
+    console.print(box(Results.from_json(results), folder))
+    return console.export_text()
+
+
+def test_a_valid_run_fits_on_one_screen_and_ends_with_the_report_and_one_command():
+    text = shown(VALID, width=80)
+    assert len(text.splitlines()) <= 24
+    assert "993 operations on 5 keys are linearizable " in text
+    assert "1,800 ok, 180 fail, 6 unknown; latency 2.0 ms (p50), 9.0 ms (p99)" in text
+    assert "report   store/etcd-register/1/report.html" in text
+    assert "next     raftmon timeline store/etcd-register/1" in text
+    for word in ("monitor", "confirmed", "judged", "valid:"):
+        assert word not in text
+
+
+def test_a_fault_is_told_from_when_it_was_in_force():
+    assert "3.0s .. 6.0s  cut n1<->n2" in shown(VALID)
+
+
+def test_a_fault_that_acted_when_clients_had_ended_says_so():
+    late = {**CUT, "in_force_ns": 21 * S, "stop_ns": 22 * S}
+    ended = {**VALID, "faults": [CUT, late], "ended_ns": 23 * S, "config": {"duration_s": 20.0}}
+    text = shown(ended)
+    assert text.count("(after the clients had ended)") == 1
+    assert "21.0s .. 22.0s  cut n1<->n2 (after the clients had ended)" in text
+
+
+def test_what_is_wrong_comes_first_with_its_cause_and_the_known_bug():
+    wrong, unsure = "invalid: Raft rule read_index violated", "unknown: the limit was met"
+    text = shown(
+        {
+            **VALID,
+            "valid": "invalid",
+            "sentences": [*VALID["sentences"], unsure, wrong],
+            "checkers": {
+                "register": {"sentence": VALID["sentences"][0], "valid": "valid"},
+                "wire": {"sentence": unsure, "valid": "unknown"},
+                "invariants": {"sentence": wrong, "valid": "invalid"},
+            },
+            "explanations": [{"anomaly": wrong, "blame": "a server broke a rule", "known": "looks like etcd-21399"}],
+        }
+    )
+    order = ["INVALID", "Raft rule read_index", "blame: a server", "looks like etcd-21399", "unknown: the limit", "993"]
+    assert [text.index(words) for words in order] == sorted(text.index(words) for words in order)
+    assert "next     raftmon explain store/etcd-register/1" in text
+
+
+def test_the_seed_is_there_where_a_run_may_have_to_be_played_again():
+    config = {"config": {"seed": "7f81384b"}}
+    assert "seed     7f81384b" in shown({**VALID, **config, "valid": "invalid"})
+    assert "7f81384b" not in shown({**VALID, **config})
+
+
+def test_a_slow_monitor_has_one_line_and_a_lost_one_too():
+    text = shown({**VALID, "disturbed": ["held packets left 170.0 ms late at p99, more than 20 ms"]}, width=200)
+    assert "times    disturbed: held packets left 170.0 ms late" in text
+    assert "The verdict stands" in text
+    assert "monitor  did not end properly" in shown({**VALID, "monitor": None})
+    assert "did not end" not in shown({**VALID, "monitor": None, "config": {"monitored": False}})
+
+
+def test_two_leaders_are_told_and_terms_of_two_groups_are_not_one():
+    both = {"sentence": "n1 and n2 both said that they led from 4.9 s to 20.0 s, for 15.1 s"}
+    text = shown({**VALID, "leaders_at_once": [both]})
+    assert "n1 led at the start, n2 at the end, term 2 → 4" in text
+    assert both["sentence"] in text
+    other = shown({**VALID, "leader_after": {"leader": "n2", "term": 1, "group": "topic-0"}})
+    assert "n1 led at the start, n2 at the end " in other
+
+
+def test_what_rules_on_messages_missed_is_told():
+    reach = {"links": {"n1->n2": {"read": 1, "unread": 7, "unread_bytes": 900}}}
+    assert "rules on messages did not reach all" in shown({**VALID, "monitor": {**VALID["monitor"], "messages": reach}})
+
+
+def counters(size=436_000, **messages):
+    return {"recorder": {"packets": 900, "bytes": size, "sinks": {"messages": {"messages": 0, **messages}}}}
+
+
+@pytest.mark.parametrize(
+    ("found", "system", "words"),
+    [
+        (counters(foreign_bytes=436_000), "x.py", "0 Raft messages read in 436 kB between nodes"),
+        (counters(), "etcd", "0 Raft messages decoded in 900 packets"),
+        (
+            counters(1_200_000, messages=6, foreign_bytes=1_100_000),
+            "x.py",
+            "only 6 messages read in 1.2 MB between nodes: 1.1 MB were not understood",
+        ),
+    ],
+)
+def test_silence_on_the_wire_is_said(found, system, words):
+    (said,) = unread_words(found, {"system": system})
+    assert words in said
+
+
+def test_nothing_is_said_where_all_was_read_or_nothing_passed():
+    assert unread_words(counters(messages=900), {"system": "etcd"}) == []
+    assert unread_words(counters(size=0), {"system": "x.py"}) == []
+    assert unread_words(None, {"system": "etcd"}) == []
+
+
+def test_a_rule_of_a_part_of_the_run_is_told_once_and_among_the_faults():
+    window = {
+        "name": "rule r",
+        "did": "rule r: n1->* drop (acted on 9)",
+        "start_ns": 1 * S,
+        "stop_ns": 2 * S,
+        "hits": 9,
+    }
+    rules = {"r": {"packets": 9, "hits": 9}, "other": {"packets": 4, "hits": 4}}
+    rules["mine"] = {"packets": 7, "hits": 2, "scripted": True}
+    text = shown({**VALID, "rule_windows": [window], "monitor": {"rules": rules}})
+    assert text.index("rule r: n1->* drop (acted on 9)") < text.index("cut n1<->n2")  # in the order of time
+    assert "r: matched 9" not in text
+    assert "other: matched 4, acted on 4" in text
+    assert "mine: was asked about 7, acted on 2" in text
+
+
+def test_an_outage_in_a_fault_is_not_divided_where_no_part_can_be_seen():
+    outage = {"start_s": 3.2, "ms": 1140.0, "during": {"halves": 1090.0}}
+    assert "succeeded for 1.1 s, during halves" in shown({**VALID, "outages": [outage]})
+    outage["during"] = {"halves": 600.0}
+    assert "succeeded for 1.1 s, 600.0 ms of it during halves" in shown({**VALID, "outages": [outage]})
+
+
+def test_the_longest_outages_are_named_in_order_of_time_and_the_others_are_counted():
+    lengths = [600, 900, 700, 650, 1200, 610, 800, 13900]
+    outages = [{"start_s": float(place), "ms": float(ms), "during": {}} for place, ms in enumerate(lengths)]
+    lines = [line for line in shown({**VALID, "outages": outages}).splitlines() if "succeeded for" in line]
+    assert [float(line.split("for ")[1].split()[0]) for line in lines] == [900.0, 700.0, 1.2, 800.0, 13.9]
+    assert "and 3 more, none longer than 700.0 ms" in shown({**VALID, "outages": outages})

@@ -1,0 +1,85 @@
+from __future__ import annotations
+
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.statistics import client_outages, operation_table, outages, split, with_terms
+from raftmon.driver.analysis.results.verdict import fault_windows
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.monitor.raft.database.store import MessageStore
+from raftmon.monitor.raft.tracker import ClusterChange
+from tests.monitor.raft.wire import message
+
+MS = 1_000_000
+TIMEOUT = {"op_timeout_s": 2.0}
+
+
+def read(call_ms: int, return_ms: int | None, outcome: Outcome = Outcome.OK) -> Operation:
+    return Operation(0, "read", "k", 1, call_ms * MS, None if return_ms is None else return_ms * MS, outcome)
+
+
+def test_an_outage_is_a_span_of_half_a_second_without_any_success():
+    history = History([read(0, 10), read(20, 30), read(40, 600, Outcome.FAIL), read(700, 710), read(720, 730)])
+    assert outages(history, 0, 800 * MS) == [{"start_s": 0.03, "ms": 680.0}]
+
+
+def test_before_the_first_success_and_after_the_last_there_may_be_one_too():
+    history = History([read(600, 610)])
+    assert outages(history, 0, 1200 * MS) == [{"start_s": 0.0, "ms": 610.0}, {"start_s": 0.61, "ms": 590.0}]
+    assert outages(history, None, None) == []
+
+
+def test_operations_are_counted_by_kind_and_outcome():
+    history = History([read(0, 10), read(0, 20, Outcome.FAIL), read(0, None, Outcome.INFO)])
+    table = operation_table(history)
+    assert {name: table["read"][name] for name in ("ok", "fail", "info")} == {"ok": 1, "fail": 1, "info": 1}
+    assert table["read"]["latency_ms"]["max"] == 10.0
+
+
+def test_compare_and_sets_that_lost_a_race_are_counted():
+    lost = Operation(1, "cas", "x", [1, 2], 0, 10, Outcome.FAIL, 0, seen=3, has_seen=True)
+    refused = Operation(1, "cas", "x", [1, 2], 0, 10, Outcome.FAIL, 1)
+    (row,) = operation_table(History([lost, refused])).values()
+    assert (row["fail"], row["lost_races"]) == (2, 1)
+
+
+def test_only_faults_that_were_done_are_windows():
+    row = {"name": "halves", "start_ns": 1, "stop_ns": 2, "did": "cut", "nodes": ["n1"], "links": ["n1->n2"]}
+    (window,) = fault_windows([row, {**row, "start_ns": None}, {**row, "did": None}])
+    assert (window.name, window.nodes, window.links) == ("halves", ("n1",), ("n1->n2",))
+
+
+def test_an_outage_says_how_much_of_it_lies_in_which_fault():
+    cut = {"name": "rule r1", "did": "cut", "start_ns": 1000 * MS, "stop_ns": 2000 * MS}
+    rows = [cut, {**cut, "name": "kill", "stop_ns": None}, {**cut, "did": None}, {**cut, "start_ns": None}]
+    (found,) = split([{"start_s": 1.2, "ms": 1300.0}], rows, 500 * MS)  # from 1,700 to 3,000 ms
+    assert found == {"start_s": 1.2, "ms": 1300.0, "during": {"rule r1": 300.0, "kill": 1300.0}}
+    (found,) = split([{"start_s": 3.0, "ms": 600.0}], [cut], 500 * MS)
+    assert found["during"] == {}
+
+
+def test_faults_have_the_newest_terms_of_their_beginning_and_their_end(tmp_path):
+    record = MessageStore(tmp_path / "messages.sqlite")
+    for at_ms, term in ((10, 2), (30, 5), (50, 7)):
+        record.add(message("MsgApp", "n1", "n2", term, entries=[(term, at_ms, b"")], at_ms=at_ms))
+        record.add_changes([ClusterChange(at_ms * MS, "", "term", "n1", term, 1)])
+    record.flush()
+    cut = {"name": "cut", "did": "cut", "start_ns": 20 * MS, "stop_ns": 40 * MS}
+    # The last was due long before it acted: the terms of its wait are not of its doing.
+    late = {**cut, "start_ns": 11 * MS, "in_force_ns": 35 * MS, "stop_ns": 55 * MS}
+    rows = [cut, {**cut, "stop_ns": None}, {**cut, "start_ns": 5 * MS}, {**cut, "did": None}, late]
+    found = with_terms(rows, tmp_path / "messages.sqlite", 60 * MS)
+    assert [row["terms"] for row in found] == [[2, 5], [2, 7], None, None, [5, 7]]
+    assert [row["terms"] for row in with_terms(rows[:1], tmp_path / "absent.sqlite", 60 * MS)] == [None]
+
+
+def test_a_time_in_which_nobody_asked_is_no_outage():
+    idle = History([read(0, 10), read(2000, 2010)])
+    assert client_outages(idle, TIMEOUT, RunFacts(began_ns=0, ended_ns=2020 * MS)) == []
+    refused = History([read(0, 10), read(100, 110, Outcome.FAIL), read(2000, 2010)])
+    assert len(client_outages(refused, TIMEOUT, RunFacts(began_ns=0, ended_ns=2020 * MS))) == 1
+
+
+def test_an_operation_without_an_answer_was_waited_for_until_its_time_out():
+    lost = History([read(0, 10), read(5, None, Outcome.INFO), read(1600, 1610)])
+    (found,) = client_outages(lost, TIMEOUT, RunFacts(began_ns=0, ended_ns=1620 * MS))
+    assert found == {"start_s": 0.01, "ms": 1600.0}

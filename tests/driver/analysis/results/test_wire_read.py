@@ -1,0 +1,145 @@
+from __future__ import annotations
+
+import contextlib
+import io
+import sqlite3
+
+import pytest
+from rich.console import Console
+
+from raftmon.driver.analysis.results.results import Results, RunFacts
+from raftmon.driver.analysis.results.summary import box
+from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.analysis.results.wire import Invariants, new_violations, unread_wire, wire_results
+from raftmon.driver.checkers.base import Valid
+from raftmon.driver.histories.history import History
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.store import MessageStore, open_store
+from raftmon.monitor.raft.violations import Violation, Witness
+from raftmon.monitor.recorder.message_sink import MessageRecord, decode_capture
+from tests.monitor.raft.wire import DATA
+
+
+def counters(messages):
+    return {"recorder": {"packets": 1234, "sinks": {"messages": {"messages": messages}}}}
+
+
+@pytest.mark.parametrize("system", ["etcd", "etcd-pre-vote", "etcd-no-pre-vote", "nats", "pysyncobj"])
+def test_no_message_of_a_system_whose_raft_is_read_is_said(system):
+    assert unread_wire(counters(0), system).startswith("0 Raft messages decoded in 1,234 packets")
+    assert unread_wire(counters(7), system) is None
+
+
+def test_bytes_that_no_codec_read_are_said_of_any_system():
+    seen = counters(0)
+    seen["recorder"]["sinks"]["messages"] |= {"foreign_bytes": 400_000, "skipped_bytes": 36_000, "hole_bytes": 5}
+    assert unread_wire(seen, "./mine.py").startswith("0 Raft messages read in 436 kB between nodes: ")
+    assert unread_wire(counters(3), "./mine.py") is None
+
+
+def test_rules_that_were_not_asked_are_said(tmp_path):
+    """The record begins in the middle of its connections."""
+    record = tmp_path / "messages.sqlite"
+    made = MessageRecord(record, live=False)
+    for packet in read_capture(DATA / "etcd-3.4.23-head.pcap.gz"):
+        if packet.number > 1500:
+            made.packet(packet.number, packet.time_ns, packet.data, None, None)
+    made.finish()
+    with contextlib.closing(open_store(record)) as connection:
+        meta = read_meta(connection)["conformance"]
+        result = Invariants(connection).check(None)
+    assert meta["complete"] is False
+    assert result.details["not_asked"] == (
+        "8 of 16 rules on single nodes were not asked: a connection was open before the record began"
+    )
+    assert result.details["not_asked"] in result.sentence
+
+
+def test_violations_are_reported_while_the_run_lasts(tmp_path):
+    folder = RunFolder(tmp_path)
+    record = MessageStore(tmp_path / "messages.sqlite")
+    witness = Witness(5, 1, 2, "n1 votes for n2")
+    record.add_violation(Violation("one_vote", "n1 votes twice", (witness,)))
+    record.flush()
+    judge = new_violations(tmp_path)
+    assert [str(one) for one in judge()] == ["Raft invariant one_vote violated: n1 votes twice"]
+    assert judge() == []
+    assert wire_results(folder, History([]), "set") == [], "the monitor has reported nothing yet"
+    (found,) = wire_results(folder, History([]), "set", live=True)
+    assert found.valid is Valid.NO
+
+
+def test_a_record_that_is_not_whole_accuses_nobody_of_what_was_not_sent(tmp_path):
+    """A rule that hung had let an answer go before it was written down."""
+    record = tmp_path / "messages.sqlite"
+    decode_capture(DATA / "ovsdb-3.1.0.pcap.gz", record)
+    with contextlib.closing(sqlite3.connect(record)) as connection:
+        connection.row_factory = sqlite3.Row
+        said = "n1 stands in term 3, for which it asked for pre-votes and got none"
+        columns = [row["name"] for row in connection.execute("PRAGMA table_info(violations)")]
+
+        def note(invariant):
+            given = {"invariant": invariant, "sentence": said, "witnesses": "[]", "time_ns": 1}
+            values = [given.get(name, None if name == "id" else "") for name in columns]
+            connection.execute(f"INSERT INTO violations VALUES ({', '.join('?' * len(values))})", values)
+
+        note("pre_vote")
+        assert Invariants(connection).check(None).valid is Valid.NO
+        result = Invariants(connection, lossy=True).check(None)
+        assert result.valid is Valid.UNKNOWN
+        assert said in result.sentence
+        note("election_safety")  # rests on what was sent
+        assert Invariants(connection, lossy=True).check(None).valid is Valid.NO
+
+
+def test_a_codec_that_raised_leaves_no_run_valid(tmp_path):
+    """Rules that rest on what was not sent are off from there on, whatever the workload."""
+    record = tmp_path / "messages.sqlite"
+    decode_capture(DATA / "ovsdb-3.1.0.pcap.gz", record)
+    with contextlib.closing(open_store(record)) as connection:
+        assert Invariants(connection).check(None).valid is Valid.YES
+        result = Invariants(connection, raised="KeyError: 'x' (my_codec.py:12)").check(None)
+    assert result.valid is Valid.UNKNOWN
+    assert "the codec raised KeyError: 'x' (my_codec.py:12). What to do: fix the codec" in result.sentence
+
+
+def test_nothing_is_said_where_no_message_was_promised_or_recorded():
+    assert unread_wire(counters(0), "memory") is None
+    assert unread_wire(counters(0), "./mine.py") is None
+    assert unread_wire({"recorder": {"packets": 5, "sinks": {}}}, "nats") is None
+    assert unread_wire(None, "nats") is None
+
+
+def test_the_box_has_the_sentence(tmp_path):
+    folder = RunFolder.create(tmp_path, "run")
+    folder.save(CONFIG, {"config": {"system": "nats", "workload": "register"}})
+    folder.save("monitor.json", counters(0))
+    (folder.path / "history.jsonl").write_text("")
+    sentences = judge_run(folder, RunFacts()).sentences
+    assert [one for one in sentences if one.startswith("0 Raft messages decoded")]
+
+
+def test_a_client_that_fails_is_told_in_the_box_since_the_system_looks_unavailable(tmp_path):
+    folder = RunFolder.create(tmp_path, "run")
+    folder.save(CONFIG, {"config": {"system": "memory", "workload": "register"}})
+    (folder.path / "history.jsonl").write_text("")
+    facts = RunFacts(clients={"raised": "cas: TypeError: no (mine.py, line 6, in cas)"})
+    assert (
+        "the adapter's client fails: cas: TypeError: no (mine.py, line 6, in cas)"
+        in judge_run(folder, facts).sentences[-1]
+    )
+    assert not [one for one in judge_run(folder, RunFacts()).sentences if "client fails" in one]
+
+
+def test_what_a_protocol_may_do_stands_in_the_results_and_in_the_box(tmp_path):
+    record = tmp_path / "messages.sqlite"
+    decode_capture(DATA / "ovsdb-3.1.0.pcap.gz", record)
+    with contextlib.closing(open_store(record)) as connection:
+        result = Invariants(connection).check(None)
+    assert result.details["deviations"] == ["ovsdb: no pre-vote before Open vSwitch 3.2"]
+    results = Results(Valid.YES, RunFacts(), checkers={"invariants": result.as_json()})
+    screen = Console(width=120, record=True, file=io.StringIO())
+    screen.print(box(results, "folder", verbose=True))
+    assert "no pre-vote before Open vSwitch 3.2 (allowed, not a violation)" in screen.export_text()

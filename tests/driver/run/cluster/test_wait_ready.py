@@ -1,0 +1,58 @@
+"""The start of a cluster does not wait for a node whose peers cannot start."""
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from raftmon.adapters.base import NodeCommand
+from raftmon.driver.run.cluster.lifecycle import StartedCluster
+from raftmon.setup.errors import RaftmonError
+from raftmon.setup.process.node import NodeProcess
+from raftmon.setup.topology import Topology
+
+
+def test_a_node_that_ends_ends_the_wait_for_the_others(tmp_path):
+    topology = Topology.star(2)
+    first, second = (node.name for node in topology.nodes)
+    nodes = {
+        first: NodeProcess(first, ["sleep", "600"], {}, tmp_path / first),
+        second: NodeProcess(second, ["sh", "-c", "echo no space; exit 3"], {}, tmp_path / second),
+    }
+    for node in nodes.values():
+        node.start()
+    waiting = SimpleNamespace(
+        topology=topology,
+        _nodes=nodes,
+        adapter=SimpleNamespace(ready=lambda *_arguments: False),  # the first waits for the second
+        check_alive=lambda: None,
+    )
+    waiting._check_nodes = lambda: StartedCluster._check_nodes(waiting)
+    try:
+        with pytest.raises(RaftmonError, match=f"(?s){second} ended with exit code 3 before it was ready.*no space"):
+            StartedCluster.wait_ready(waiting, timeout_s=60.0)
+    finally:
+        for node in nodes.values():
+            node.kill()
+
+
+def test_a_cluster_that_does_not_start_under_the_user_s_rules_is_told_which_acted():
+    counts = {"r1": {"hits": 20, "packets": 20}, "r2": {"hits": 0, "packets": 3}}
+    cluster = SimpleNamespace(monitor=SimpleNamespace(stats=lambda: {"rules": counts}))
+    said = StartedCluster._ruled(cluster)
+    assert said == "; meanwhile rules acted (r1 on 20 packets): with @0s.. a rule begins with the clients' work"
+    counts["r1"]["hits"] = 0
+    assert StartedCluster._ruled(cluster) == ""
+
+
+def test_a_relative_data_folder_is_the_node_s_own(tmp_path):
+    node = Topology.star(1).nodes[0]
+
+    def data(given):
+        adapter = SimpleNamespace(command=lambda *_: NodeCommand(["server"], given))
+        folder = SimpleNamespace(node=lambda _name: tmp_path)
+        cluster = SimpleNamespace(folder=folder, topology=None, _adapter_of=lambda _name: adapter)
+        return StartedCluster._command(cluster, node).data
+
+    assert data("data") == tmp_path / "data"
+    assert data("/elsewhere") == Path("/elsewhere")

@@ -1,0 +1,179 @@
+from __future__ import annotations
+
+import threading
+import time
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import orjson
+
+from raftmon.driver.run.faults.base import Effect
+from raftmon.driver.run.faults.schedule import PlannedFault
+from raftmon.driver.run.faults.worker import FaultWorkers
+from raftmon.setup.util.eventlog import open_event_log
+from raftmon.testing import eventually
+from tests.driver.run.faults.fake_target import FakeTarget
+
+
+def workers(tmp_path: Path, target: FakeTarget, planned: list[PlannedFault], **changes: Any) -> FaultWorkers:
+    crew = FaultWorkers(target, planned, "7", changes.pop("on_change", str))
+    crew.log = open_event_log(tmp_path / "events.jsonl", "test")
+    vars(crew).update({"healthy": lambda: True} | changes)
+    return crew
+
+
+def join(crew: FaultWorkers) -> None:
+    for thread in crew._threads:
+        thread.join(30)
+
+
+def test_a_fault_is_started_and_healed_at_its_times(tmp_path: Path):
+    target = FakeTarget()
+    crew = workers(tmp_path, target, [PlannedFault("kill-n2", 0.0, 0.05)])
+    begin = time.monotonic_ns()
+    crew.begin(begin)
+    join(crew)
+    (record,) = crew.records
+    assert target.log == ["kill n2", "start n2"]
+    assert begin <= record.start_ns <= record.stop_ns
+    assert record.stop_ns - begin >= 50_000_000
+    assert record.health_before is record.health_after is True
+    assert record.to_json()["did"] == "killed n2 (n2)"
+
+
+def test_the_end_of_the_run_heals_what_is_still_going_on(tmp_path: Path):
+    target = FakeTarget()
+    crew = workers(tmp_path, target, [PlannedFault("pause-n1", 0.0, 3600.0), PlannedFault("halves", 3000.0, 3600.0)])
+    crew.begin(time.monotonic_ns())
+    while "pause n1" not in target.log:
+        time.sleep(0.001)
+    crew.end(30)
+    assert target.log == ["pause n1", "resume n1"]
+    assert crew.records[1].unavailable == "the run ended before its time came"
+
+
+class Breaks:
+    name = "breaks"
+    stopped = False
+
+    def available(self, _target: object) -> None:
+        return None
+
+    def start(self, _target: object, _random: Random) -> Effect:
+        raise OSError("no such wire")
+
+    def stop(self, _target: object) -> None:
+        self.stopped = True
+
+
+def test_a_fault_that_fails_is_healed_and_reported_and_ends_nothing(tmp_path: Path):
+    fault = Breaks()
+    crew = workers(tmp_path, FakeTarget(), [PlannedFault("halves", 0.0, 0.0)], make=lambda _planned: fault)
+    crew.begin(time.monotonic_ns())
+    join(crew)
+    line = Breaks.start.__code__.co_firstlineno + 1
+    assert crew.records[0].error == f"OSError: no such wire ({__file__}, line {line}, in start)"
+    assert fault.stopped
+
+
+def test_what_cannot_be_done_is_an_event_with_its_reason(tmp_path: Path):
+    said: list[str] = []
+    crew = workers(tmp_path, FakeTarget(3), [PlannedFault("majority-ring", 0.0, 1.0)], on_change=said.append)
+    crew.begin(time.monotonic_ns())
+    join(crew)
+    assert "at least 4 nodes" in (crew.records[0].unavailable or "")
+    assert said == ["majority-ring cannot be done: majority-ring needs at least 4 nodes; this cluster has 3"]
+    assert b"fault unavailable" in (tmp_path / "events.jsonl").read_bytes()
+
+
+def test_recovery_after_the_heal_is_waited_for_and_timed(tmp_path: Path):
+    answers = iter([True, False, False, True])
+    crew = workers(tmp_path, FakeTarget(), [PlannedFault("kill-n1", 0.0, 0.0)], healthy=lambda: next(answers))
+    crew.begin(time.monotonic_ns())
+    join(crew)
+    assert crew.records[0].health_after is True
+    assert crew.records[0].recovered_ms is not None
+
+
+def waiting(**changes: Any) -> dict[str, Any]:
+    return {"state": "waiting", "fired_ns": None, "message": "", **changes}
+
+
+def test_a_triggered_fault_starts_when_its_trigger_fires_and_its_reaction_is_measured(tmp_path: Path):
+    target = FakeTarget()
+    packet_ns = time.monotonic_ns()
+    fired = waiting(state="fired", fired_ns=packet_ns, message="MsgSnap n1->n3 term 2 index 0")
+    target.fires = [waiting(), waiting(), fired]
+    crew = workers(tmp_path, target, [PlannedFault("kill-leader", 0.0, 0.05, when="MsgSnap -> n3")])
+    crew.begin(packet_ns)
+    join(crew)
+    (record,) = crew.records
+    assert target.log == ["arm MsgSnap -> n3", "kill n1", "start n1"]
+    assert record.stop_ns - record.start_ns >= 50_000_000
+    found = record.to_json()
+    assert (found["when"], found["triggered_ns"]) == ("MsgSnap -> n3", packet_ns)
+    assert found["trigger_message"] == "MsgSnap n1->n3 term 2 index 0"
+    assert found["reaction_ms"] >= (record.start_ns - packet_ns) / 1e6
+    assert found["leader_witness"] == "wire"
+    events = [orjson.loads(line) for line in (tmp_path / "events.jsonl").read_bytes().splitlines()]
+    (started,) = [event for event in events if event["event"] == "fault started"]
+    assert (started["leader_witness"], started["reaction_ms"]) == ("wire", found["reaction_ms"])
+    assert [event["event"] for event in events[:2]] == ["fault waits", "fault triggered"]
+
+
+def test_a_trigger_that_never_fires_ends_with_the_run(tmp_path: Path):
+    target = FakeTarget()
+    target.fires = [waiting()]
+    crew = workers(tmp_path, target, [PlannedFault("kill-leader", 0.0, 3.0, when="term > 99")])
+    crew.begin(time.monotonic_ns())
+    while not target.log:
+        time.sleep(0.001)
+    crew.end(30)
+    assert target.log == ["arm term > 99"]
+    assert crew.records[0].unavailable == "its moment never came: the run ended before: when term > 99"
+    assert crew.records[0].start_ns is None
+
+
+def test_a_trigger_whose_time_is_over_is_no_failure(tmp_path: Path):
+    target = FakeTarget()
+    target.fires = [waiting(state="expired")]
+    crew = workers(tmp_path, target, [PlannedFault("kill-leader", 0.0, 3.0, when="term > 9 within 1s")])
+    crew.begin(time.monotonic_ns())
+    join(crew)
+    (record,) = crew.records
+    assert record.unavailable == "its moment never came in the time it was given: when term > 9 within 1s"
+    assert record.error is None
+
+
+def test_a_fault_that_asks_nobody_for_the_leader_names_no_witness(tmp_path: Path):
+    crew = workers(tmp_path, FakeTarget(), [PlannedFault("kill-n2", 0.0, 0.0)])
+    crew.begin(time.monotonic_ns())
+    join(crew)
+    assert crew.records[0].to_json()["leader_witness"] is None
+
+
+def test_a_look_at_the_clusters_health_that_takes_long_does_not_put_a_fault_off(tmp_path: Path):
+    answered = threading.Event()
+    target = FakeTarget()
+    crew = workers(tmp_path, target, [PlannedFault("kill-n1", 0.0, 0.0)], healthy=answered.wait)
+    crew.begin(time.monotonic_ns())
+    eventually(lambda: crew.records[0].in_force_ns, "the fault")
+    assert crew.records[0].health_before is None
+    answered.set()
+    crew.end()
+    assert crew.records[0].health_after
+
+
+def test_a_fault_that_waits_for_a_leader_does_nothing_once_the_run_is_over(tmp_path: Path):
+    target = FakeTarget(leader=None)
+    asked = threading.Event()
+    find = target.find_leader
+    target.find_leader = lambda: asked.set() or find()
+    crew = workers(tmp_path, target, [PlannedFault("kill-leader", 0.0, 3.0)])
+    crew.begin(time.monotonic_ns())
+    assert asked.wait(30)
+    crew._over.set()
+    target.leads = "n1"  # too late: the cluster is being healed
+    crew.end(30)
+    assert (target.log, crew.records[0].unavailable) == ([], "the run ended before anybody led the cluster")

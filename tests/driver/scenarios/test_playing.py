@@ -1,0 +1,216 @@
+"""Attempts side by side: which, in what order, which alone, how long is left; going on after an interruption."""
+
+import re
+import threading
+
+import pytest
+
+from raftmon.driver.cli import main, reproduce
+from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, Loaded, load_scenario, scenarios
+from raftmon.driver.scenarios.runner import (
+    attempts,
+    call_to_resume,
+    left_s,
+    made_by,
+    new_call,
+    play_all,
+    recorded,
+    to_reproduce,
+)
+from raftmon.driver.scenarios.scenario import Scenario
+from raftmon.driver.scenarios.tables import page, renewed, time_taken
+from raftmon.driver.storage.run_folder import RunFolder, find_run
+
+SHOWN, NOT, BROKEN = "shown", "not shown", "could not be set up"
+
+
+def _loaded(name, control=("etcd@2",), **options):
+    return Loaded(Scenario(name, "etcd", "t", "s", "n", ("etcd@1",), control, **options), lambda stage: None, name)
+
+
+def _outcome(outcome, began_s=0.0, ended_s=2.0, sentence="said"):
+    return {"outcome": outcome, "sentence": sentence, "seconds": 1.0, "run": "r", "began_s": began_s,
+            "ended_s": ended_s}  # fmt: skip
+
+
+def _found(*loaded):
+    return [(one, to_reproduce(one)) for one in loaded]
+
+
+def test_attempts_come_in_rounds_over_all_scenarios_and_both_versions():
+    made = attempts(_found(_loaded("a"), _loaded("b", control=())), repeat=2, seed=5)
+    assert [(*one.of, one.version, one.seed) for one in made] == [
+        ("a", AFFECTED, "etcd@1", 5), ("a", CONTROL, "etcd@2", 5), ("b", AFFECTED, "etcd@1", 5),
+        ("a", AFFECTED, "etcd@1", 6), ("a", CONTROL, "etcd@2", 6), ("b", AFFECTED, "etcd@1", 6),
+    ]  # fmt: skip
+    assert {one.side for one in attempts(_found(_loaded("a")), 2, 1, only=CONTROL)} == {CONTROL}
+
+
+def test_as_many_as_asked_for_are_made_at_once_and_those_that_want_to_be_alone_are_alone():
+    wanted = attempts(_found(_loaded("a"), _loaded("quiet", alone=True), _loaded("b")), repeat=2, seed=1)
+    on, most, lock = set(), {}, threading.Lock()
+    both = threading.Barrier(2, timeout=20.0)
+
+    def play(one):
+        with lock:
+            on.add(one.seed * 10 + hash(one.of))
+            most[one.of[0]] = max(most.get(one.of[0], 0), len(on))
+        if one.of[0] != "quiet":
+            both.wait()  # passes only if another is on at the same time
+            both.wait()
+        with lock:
+            on.discard(one.seed * 10 + hash(one.of))
+        return _outcome(SHOWN)
+
+    ended = [one for one, _ in play_all(wanted, 2, play, pytest.fail)]
+    assert sorted(ended, key=wanted.index) == wanted
+    assert [one.of[0] for one in ended[-4:]] == ["quiet"] * 4
+    assert most == {"a": 2, "b": 2, "quiet": 1}
+
+
+def test_what_could_not_be_set_up_beside_others_is_made_again_alone():
+    wanted = attempts(_found(_loaded("a")), repeat=1, seed=1)
+    answers = {AFFECTED: [BROKEN, SHOWN], CONTROL: [BROKEN, BROKEN]}
+    said = []
+    ended = list(play_all(wanted, 2, lambda one: _outcome(answers[one.side].pop(0)), said.append))
+    assert {(one.side, outcome["outcome"]) for one, outcome in ended} == {(AFFECTED, SHOWN), (CONTROL, BROKEN)}
+    assert not any(answers.values())
+    assert "a on etcd@1 could not be set up beside others" in said[0]
+
+
+def test_a_version_on_which_it_cannot_be_set_up_alone_either_is_not_tried_again_and_again():
+    wanted = attempts(_found(_loaded("a", control=())), repeat=6, seed=1)
+    played = []
+    ended = list(play_all(wanted, 6, lambda one: played.append(one) or _outcome(BROKEN), lambda _: None))
+    assert [outcome["outcome"] for _, outcome in ended] == [BROKEN] * 6
+    assert len(played) <= 8  # each once, one of them again, and perhaps the last one, which had nobody beside it
+
+
+def test_what_is_left_is_estimated_by_what_the_same_scenario_took():
+    wanted = attempts(_found(_loaded("a"), _loaded("quiet", control=(), alone=True)), repeat=1, seed=1)
+    assert left_s(wanted, {}, 2) is None
+    took = {("a", AFFECTED): [10.0, 20.0], ("quiet", AFFECTED): [5.0]}
+    assert left_s(wanted, took, 2) == pytest.approx(5.0 + (15.0 + 10.0) / 2)  # a's control: the mean of 15 and 5
+
+
+def test_the_page_has_the_counts_the_time_and_the_machine():
+    found = _found(_loaded("a"))
+    for outcome in (_outcome(BROKEN, 0, 100, "no leader"), _outcome(SHOWN, 60, 200, "seen"), _outcome(NOT, 200, 240)):
+        found[0][1].affected.add(outcome)
+    found[0][1].control.add(_outcome(NOT, 300, 420, ""))
+    assert time_taken(found) == "4 attempts, 4 s in all"
+    text = page(found, "Linux 6, 2 processors")
+    assert "| etcd@1 | 1 of 3 (1 not set up) | etcd@2 | 0 of 1 |" in text
+    assert "Measured on Linux 6, 2 processors." in text
+
+
+def test_a_page_keeps_the_rows_of_scenarios_that_were_not_played():
+    first, second = _found(_loaded("a"), _loaded("b")), _found(_loaded("a"))
+    for one in first:
+        one[1].affected.add(_outcome(SHOWN, 0, 1))
+    for _ in range(2):
+        second[0][1].affected.add(_outcome(SHOWN, 0, 1))
+    text = page(second, "Linux 6", page(first, "Linux 5"))
+    assert [line[:6] for line in text.splitlines() if line.startswith("| ")] == ["| name", "| a | ", "| b | "]
+    assert [re.findall(r"\d of \d", line)[0] for line in text.splitlines()[-2:]] == ["2 of 2", "1 of 1"]
+    assert "Measured on Linux 5; and on Linux 6.\n" in page(second, "Linux 6", text)
+    assert "Measured on Linux 7.\n" in page(first, "Linux 7", text)
+
+
+def test_a_page_is_renewed_with_today_s_words_and_the_counts_of_today_s_versions():
+    one = _loaded("a", fixed_in=("2.1",), fixed_source="https://example.org/fix", formerly=("old",))
+    two = _loaded("b", control=(), fixed="a setting avoids it")
+    old = "Measured on Linux 6.\n| old | x | y | etcd@1 | 1 of 1 | etcd@7 | 0 of 1 | 3.5 |\n"
+    text = renewed(old, {"old": one, "a": one, "b": two})
+    assert "Measured on Linux 6.\n" in text
+    assert text.splitlines()[-2:] == [
+        "| a | s | n | etcd@1 | 1 of 1 | etcd@2 | not measured | [2.1](https://example.org/fix) |",
+        "| b | s | n | etcd@1 | not measured |  | – | no fix promised; a setting avoids it |",
+    ]
+
+
+def test_rows_of_earlier_pages_are_read():
+    for older, needs in (("| b | seen | needs | etcd@1 | 1 of 1 | etcd@2 | 0 of 1 | 5.0 | 3.5 |\n", "needs"),
+                         ("| b | seen | etcd@1 | 1 of 1 | etcd@2 | 0 of 1 | 3.5 |\n", "–")):  # fmt: skip
+        assert page(_found(_loaded("a")), "Linux 6", older).endswith(
+            f"\n| b | seen | {needs} | etcd@1 | 1 of 1 | etcd@2 | 0 of 1 | 3.5 |\n"
+        )
+
+
+def test_a_call_is_gone_on_with_where_it_was_interrupted(tmp_path, monkeypatch, capfd):
+    played = []
+
+    def play_once(one, store, call):
+        played.append((*one.of, one.seed))
+        outcome = _outcome(SHOWN if one.side == AFFECTED else NOT)
+        folder = RunFolder.create(store, f"reproduce-{one.of[0]}")
+        outcome["run"] = str(folder.path)
+        config = {"config": {"seed": f"{one.seed}"}, "scenario": one.of[0], "server": one.version, "call": call}
+        folder.save("config.json", {**config, "control": one.side == CONTROL})
+        folder.save("results.json", {"scenario": outcome})
+        if len(played) == 3:
+            raise KeyboardInterrupt
+        return outcome
+
+    monkeypatch.setattr(reproduce, "play_once", play_once)
+    asked = ["reproduce", "etcd-18089", "nats-cas", "--repeat", "2", "--jobs", "1", "--store", str(tmp_path)]
+    assert main(asked) == 130
+    assert "--resume goes on" in capfd.readouterr().err
+    assert main([*asked, "--resume"]) == 0
+    assert len(played) == len(set(played)) == 8
+    assert "8 attempts, 3 of them there already" in capfd.readouterr().err
+    assert main(asked) == 0  # without --resume it begins anew
+    assert "promised: An update of a key is a compare-and-set, and atomic. https://" in capfd.readouterr().err
+    assert len(played) == 16
+
+
+def test_after_a_scenario_commands_take_the_run_that_shows_the_bug(tmp_path, monkeypatch, capfd):
+    runs = {}
+
+    def play_once(one, store, call):
+        folder = runs[one.side] = RunFolder.create(store, f"reproduce-{one.of[0]}")
+        outcome = _outcome(SHOWN if one.side == AFFECTED else NOT) | {"run": str(folder.path)}
+        config = {"config": {"seed": f"{one.seed}"}, "scenario": one.of[0], "server": one.version, "call": call}
+        folder.save("config.json", {**config, "control": one.side == CONTROL})
+        folder.save("results.json", {"scenario": {**outcome, "title": "writers win"}})
+        return outcome
+
+    monkeypatch.setattr(reproduce, "play_once", play_once)
+    assert main(["reproduce", "nats-cas", "--jobs", "1", "--store", str(tmp_path)]) == 0
+    shown = runs[AFFECTED].path
+    assert f"raftmon explain {shown}" in capfd.readouterr().out
+    assert find_run(None, tmp_path).path == shown
+    assert main(["explain", "--store", str(tmp_path)]) == 1
+    assert capfd.readouterr().out == "writers win\nshown: said\n"
+    assert main(["explain", str(runs[CONTROL].path)]) == 0
+    printed = capfd.readouterr().out.splitlines()
+    assert printed[0] == "this is the control of nats-cas, on nats@2.10.27, which should not have the bug"
+    assert printed[1] == f"the run that shows the bug: raftmon explain {shown}"
+
+
+def test_only_a_call_for_the_same_scenarios_and_versions_is_gone_on_with(tmp_path):
+    here = _found(*[one for one in scenarios().values() if one.scenario.system == "nats"])
+    call = new_call(here)
+    for outcome, seed in ((SHOWN, "1"), (BROKEN, "2")):
+        folder = RunFolder.create(tmp_path, "reproduce-nats-cas")
+        config = {"config": {"seed": seed}, "scenario": "nats-cas", "control": False, "call": call}
+        folder.save("config.json", config)
+        folder.save("results.json", {"scenario": _outcome(outcome)})
+    assert call_to_resume(tmp_path, here) == call
+    assert call_to_resume(tmp_path, here[1:]) is None
+    assert list(made_by(call, tmp_path)) == [("nats-cas", AFFECTED, 1)]  # the other gets another chance
+
+
+def test_attempts_under_a_scenario_s_former_name_count(tmp_path):
+    folder = RunFolder.create(tmp_path, "reproduce-etcd-20418")
+    config = {"config": {"seed": "1"}, "scenario": "etcd-20418", "control": False, "server": "etcd@3.5.30"}
+    folder.save("config.json", config)
+    folder.save("results.json", {"scenario": _outcome(SHOWN)})
+    ((loaded, found),) = recorded(tmp_path, [load_scenario("etcd-20418")])
+    assert (loaded.scenario.name, found.affected.shown) == ("etcd-copied-read", 1)
+
+
+def test_options_alone_make_a_control_of_the_same_server():
+    found = to_reproduce(_loaded("a", control=(), control_options={"locks": 0}))
+    assert (found.affected.version, found.control.label) == ("etcd@1", "etcd@1 (locks=0)")
+    assert to_reproduce(_loaded("a", control=(), control_options={"locks": 0}), control="none").control is None

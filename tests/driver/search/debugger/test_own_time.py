@@ -1,0 +1,56 @@
+"""A record without its pauses: every time in it is one of the cluster's own clock, and nothing else is different."""
+
+from __future__ import annotations
+
+import sqlite3
+from pathlib import Path
+
+import orjson
+import pytest
+
+from raftmon.driver.search.debugger.faults import leave_out, own_time
+from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.packets.pcapng_writer import PcapngWriter
+from raftmon.monitor.raft.database.reading import TABLES
+
+WALL = 1_700_000_000_000_000_000
+PAUSES = [(100, 200), (300, 1300)]
+
+
+@pytest.mark.parametrize(
+    ("moment", "own"), [(50, 50), (100, 100), (150, 100), (200, 100), (250, 150), (900, 200), (1400, 300)]
+)
+def test_time_goes_on_where_it_stopped(moment: int, own: int) -> None:
+    assert own_time(PAUSES)(moment) == own
+
+
+def test_every_file_of_a_run_is_moved(tmp_path: Path) -> None:
+    (tmp_path / "history.jsonl").write_bytes(b'{"time_ns":1400,"value":1400}\n{"time_ns":50}\n')
+    (tmp_path / "monitor.json").write_bytes(
+        orjson.dumps({"rule_windows": [{"from_ns": 250}], "wall_ns": WALL, "node_acts": [{"what": "frozen"}]})
+    )
+    writer = PcapngWriter(["n1->n2"], WALL, "test")
+    packets = [writer.packet(0, time_ns, b"E" * 21, comment) for time_ns, comment in ((50, ""), (1400, "drop"))]
+    (tmp_path / "packets.pcapng").write_bytes(writer.header + b"".join(packets))
+    with sqlite3.connect(tmp_path / "messages.sqlite") as record:
+        record.executescript(TABLES)
+        record.execute("INSERT INTO meta VALUES ('wall_offset_ns', ?)", (str(WALL),))
+        record.execute("INSERT INTO elections VALUES ('', 2, 'n1', 250, 'silence', 1.5, NULL, NULL, '[]', NULL)")
+        record.execute("INSERT INTO events VALUES (1400, 'gap', 0, 'text', 900)")
+    record.close()
+    leave_out(tmp_path, PAUSES)
+    assert (tmp_path / "history.jsonl").read_bytes() == b'{"time_ns":300,"value":1400}\n{"time_ns":50}\n'
+    moved = orjson.loads((tmp_path / "monitor.json").read_bytes())
+    assert moved == {"rule_windows": [{"from_ns": 150}], "wall_ns": WALL, "node_acts": []}
+    with sqlite3.connect(tmp_path / "messages.sqlite") as record:
+        assert record.execute("SELECT start_ns, end_ns FROM elections").fetchall() == [(150, None)]
+        assert record.execute("SELECT time_ns, packet FROM events").fetchall() == [(300, 900)]
+    record.close()
+    capture = read_capture(tmp_path / "packets.pcapng")
+    assert [packet.time_ns - WALL for packet in capture] == [50, 300]
+
+
+def test_a_session_that_never_stood_still_leaves_its_record_alone(tmp_path: Path) -> None:
+    (tmp_path / "history.jsonl").write_bytes(b"no JSON")
+    leave_out(tmp_path, [])
+    assert (tmp_path / "history.jsonl").read_bytes() == b"no JSON"
