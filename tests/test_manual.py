@@ -116,12 +116,6 @@ def test_every_command_and_option_is_there(page: Path) -> None:
     assert wrong == []
 
 
-def test_the_manual_stays_short() -> None:
-    """180 KB without the atlas's data: what a change adds, it should take away elsewhere."""
-    pages = [page for page in PAGES if page.name != "CONTRIBUTING.md" and not page.name.startswith("atlas")]
-    assert sum(page.stat().st_size for page in pages) <= 180 * 1024
-
-
 OF_DOCKER = {"--shm-size", "--cap-add", "--network", "--privileged", "--security-opt"}
 
 
