@@ -75,9 +75,12 @@ def http_json(target: str, path: str, timeout_s: float, headers: Mapping[str, st
 
 
 def _got(
-    target: str, path: str, timeout_s: float, read: Callable[[http.client.HTTPResponse], _T],
+    target: str,
+    path: str,
+    timeout_s: float,
+    read: Callable[[http.client.HTTPResponse], _T],
     headers: Mapping[str, str] = MappingProxyType({}),
-) -> _T | None:  # fmt: skip
+) -> _T | None:
     try:
         with contextlib.closing(http.client.HTTPConnection(target, timeout=timeout_s)) as connection:
             connection.request("GET", path, headers=dict(headers))
@@ -94,9 +97,12 @@ def await_member(adapter: Members, through: Host, node: Host, timeout_s: float) 
 
 
 def serves(
-    connect: Callable[[float], _C], ask: Callable[[_C], object], timeout_s: float, each_s: float = 3.0,
+    connect: Callable[[float], _C],
+    ask: Callable[[_C], object],
+    timeout_s: float,
+    each_s: float = 3.0,
     pause_s: float = 0.1,
-) -> bool:  # fmt: skip
+) -> bool:
     """Whether a node answers a question within ``timeout_s``. It is repeated, with ``pause_s`` between attempts.
 
     ``connect(seconds)`` creates a client with this timeout, at most ``each_s``. ``ask`` raises Definite or Indefinite

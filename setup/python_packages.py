@@ -23,9 +23,14 @@ wheels = [path for folder in folders if folder for path in sorted(glob.glob(os.p
 zipfile.ZipFile(wheels[0]).extractall(sys.argv[1])
 """
 _OF_PIP = {  # pip's settings, and uv's variables for the same
-    "index-url": "UV_DEFAULT_INDEX", "extra-index-url": "UV_INDEX", "find-links": "UV_FIND_LINKS",
-    "no-index": "UV_NO_INDEX", "trusted-host": "UV_INSECURE_HOST", "cert": "SSL_CERT_FILE", "proxy": "HTTPS_PROXY",
-}  # fmt: skip
+    "index-url": "UV_DEFAULT_INDEX",
+    "extra-index-url": "UV_INDEX",
+    "find-links": "UV_FIND_LINKS",
+    "no-index": "UV_NO_INDEX",
+    "trusted-host": "UV_INSECURE_HOST",
+    "cert": "SSL_CERT_FILE",
+    "proxy": "HTTPS_PROXY",
+}
 
 
 Runs = Callable[..., tuple[int, str]]

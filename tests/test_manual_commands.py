@@ -80,8 +80,13 @@ def test_every_command_is_in_a_block_of_commands() -> None:
             == []
         )
         assert {language for language, _ in FENCED.findall(page.read_text())} <= {
-            "sh", "python", "text", "toml", "json", "rules",
-        }  # fmt: skip
+            "sh",
+            "python",
+            "text",
+            "toml",
+            "json",
+            "rules",
+        }
 
 
 def test_every_reason_is_needed() -> None:

@@ -24,9 +24,12 @@ class LineAdapter:
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
         """See ``Adapter``. The node must answer a read through the log."""
         return serves(
-            lambda seconds: self._client(node, seconds), lambda client: client.read("raftmon-ready"), timeout_s,
-            each_s=1.0, pause_s=_ASK_AGAIN_S,
-        )  # fmt: skip
+            lambda seconds: self._client(node, seconds),
+            lambda client: client.read("raftmon-ready"),
+            timeout_s,
+            each_s=1.0,
+            pause_s=_ASK_AGAIN_S,
+        )
 
     def connect(self, node: Host, timeout_s: float) -> Client:
         """See ``Adapter``. The client uses only this node."""

@@ -17,8 +17,15 @@ _COMMAND = 0  # any other entry is hashicorp/raft's own
 _TYPE = 0x7F
 _KEYS, _TRANSACTION = 2, 8
 _OTHERS = {0: "register", 1: "deregister", 3: "session", 5: "tombstone", 6: "coordinates", 9: "autopilot"}
-_EFFECTS = {"set": "write", "delete": "conditional", "cas": "conditional", "lock": "conditional",
-            "unlock": "conditional", "delete-cas": "conditional", "delete-tree": "conditional"}  # fmt: skip
+_EFFECTS = {
+    "set": "write",
+    "delete": "conditional",
+    "cas": "conditional",
+    "lock": "conditional",
+    "unlock": "conditional",
+    "delete-cas": "conditional",
+    "delete-tree": "conditional",
+}
 
 
 def _change(content: dict[bytes, Any], verb: bytes, *, alone: bool) -> LoggedOperation:

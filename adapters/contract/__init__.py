@@ -10,9 +10,16 @@ from raftmon.adapters.contract.checks import CHECKS, Check, CheckResult, run_con
 from raftmon.adapters.contract.cluster import Broken, Context, ContractCluster, Skipped
 
 __all__ = [
-    "CHECKS", "Broken", "Check", "CheckResult", "Context", "ContractCluster", "LoopbackCluster", "Skipped",
+    "CHECKS",
+    "Broken",
+    "Check",
+    "CheckResult",
+    "Context",
+    "ContractCluster",
+    "LoopbackCluster",
+    "Skipped",
     "run_contract",
-]  # fmt: skip
+]
 
 LoopbackCluster = ContractCluster
 """The name of ``ContractCluster`` in the first releases."""

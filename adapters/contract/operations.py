@@ -300,6 +300,12 @@ def acknowledged_writes_survive_a_restart(context: Context) -> None:
 
 
 OPERATION_CHECKS: tuple[Callable[[Context], None], ...] = (
-    one_node_leads, nodes_tell_the_time, compact_keeps_every_key, defragment_keeps_every_key,
-    snapshot_keeps_every_key, leader_hands_over, member_leaves_and_joins, cut_off_node_acknowledges_nothing,
-)  # fmt: skip
+    one_node_leads,
+    nodes_tell_the_time,
+    compact_keeps_every_key,
+    defragment_keeps_every_key,
+    snapshot_keeps_every_key,
+    leader_hands_over,
+    member_leaves_and_joins,
+    cut_off_node_acknowledges_nothing,
+)

@@ -52,9 +52,15 @@ class DqliteAdapter:
         data = folder / "data"
         data.mkdir(parents=True, exist_ok=True)
         command = [
-            found, "--api", f"{node.address}:{API_PORT}", "--db", f"{node.address}:{PEER_PORT}", "--dir", str(data),
+            found,
+            "--api",
+            f"{node.address}:{API_PORT}",
+            "--db",
+            f"{node.address}:{PEER_PORT}",
+            "--dir",
+            str(data),
             "--verbose",
-        ]  # fmt: skip
+        ]
         others = [peer for peer in topology.nodes if peer != node] if topology.established else [topology.nodes[0]]
         if node not in others:
             command += ["--join", ",".join(f"{peer.address}:{PEER_PORT}" for peer in others)]

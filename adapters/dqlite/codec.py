@@ -30,9 +30,13 @@ _APPEND, _APPEND_RESULT, _VOTE, _VOTE_RESULT, _SNAPSHOT, _TIMEOUT_NOW = range(1,
 _MAX_HEADER = 16 << 20
 # type -> (smallest, largest) size of the header, because fields were added at its end
 _HEADERS = {
-    _APPEND: (40, _MAX_HEADER), _APPEND_RESULT: (16, 64), _VOTE: (32, 64), _VOTE_RESULT: (16, 64),
-    _SNAPSHOT: (48, _MAX_HEADER), _TIMEOUT_NOW: (24, 64),
-}  # fmt: skip
+    _APPEND: (40, _MAX_HEADER),
+    _APPEND_RESULT: (16, 64),
+    _VOTE: (32, 64),
+    _VOTE_RESULT: (16, 64),
+    _SNAPSHOT: (48, _MAX_HEADER),
+    _TIMEOUT_NOW: (24, 64),
+}
 _Link = tuple[str | None, str | None]
 _MAX_LINKS = 10_000
 _ENTRY_NAMES = {1: "command", 2: "barrier", 3: "conf_change"}
@@ -243,19 +247,25 @@ def _append(words: tuple[int, ...], raw: bytes) -> dict[str, Any]:
 
 _READERS: dict[int, Callable[[tuple[int, ...]], dict[str, Any]]] = {
     _APPEND_RESULT: lambda of: {  # the index that was refused, or 0, then that of the last entry
-        "kind": "MsgAppResp", "reject": of[1] > 0, "index": of[1] or of[2], "reject_hint": of[2] if of[1] else 0,
+        "kind": "MsgAppResp",
+        "reject": of[1] > 0,
+        "index": of[1] or of[2],
+        "reject_hint": of[2] if of[1] else 0,
     },
     _VOTE: lambda of: {
-        "kind": "MsgPreVote" if of[4] & 2 else "MsgVote", "index": of[2], "log_term": of[3],
+        "kind": "MsgPreVote" if of[4] & 2 else "MsgVote",
+        "index": of[2],
+        "log_term": of[3],
         "context": b"CampaignTransfer" if of[4] & 1 else b"",
     },
     _VOTE_RESULT: lambda of: {  # a pre-vote, granted or not, repeats the term of the request, not the voter's own
-        "kind": "MsgPreVoteResp" if of[2] & 1 else "MsgVoteResp", "reject": of[1] != 1,
+        "kind": "MsgPreVoteResp" if of[2] & 1 else "MsgVoteResp",
+        "reject": of[1] != 1,
         "extra": {"request_term": True} if of[2] & 1 else None,
     },
     _SNAPSHOT: lambda of: {"kind": "MsgSnap", "snapshot_index": of[1], "snapshot_term": of[2]},
     _TIMEOUT_NOW: lambda of: {"kind": "MsgTimeoutNow", "index": of[1], "log_term": of[2]},
-}  # fmt: skip
+}
 """By the type of a message: the fields of RaftMessage, given the words of its header."""
 
 

@@ -24,12 +24,15 @@ _REFUSED = (_EXISTS, "1")
 _STATEMENTS = {
     "insert": "INSERT INTO {} (id, v) VALUES (?, ?)",
     "put": "INSERT INTO {} (id, v) VALUES (?, ?) ON CONFLICT (id) DO UPDATE SET v = excluded.v, n = n + 1",
-    "update": "UPDATE {} SET v = ?2 WHERE id = ?1", "count": "UPDATE {} SET n = n + 1",
-    "delete": "DELETE FROM {} WHERE id = ?", "truncate": "DELETE FROM {}",
+    "update": "UPDATE {} SET v = ?2 WHERE id = ?1",
+    "count": "UPDATE {} SET n = n + 1",
+    "delete": "DELETE FROM {} WHERE id = ?",
+    "truncate": "DELETE FROM {}",
     "add_column": "ALTER TABLE {} ADD COLUMN more INTEGER NOT NULL DEFAULT 5",
-    "drop_column": "ALTER TABLE {} DROP COLUMN more", "add_index": "CREATE INDEX IF NOT EXISTS {0}v ON {0} (v)",
+    "drop_column": "ALTER TABLE {} DROP COLUMN more",
+    "add_index": "CREATE INDEX IF NOT EXISTS {0}v ON {0} (v)",
     "grow": "INSERT INTO {}more (data) VALUES (hex(zeroblob(?)))",
-}  # fmt: skip
+}
 
 
 class DqliteRequests:

@@ -30,11 +30,14 @@ _RENAMED = (3, 7)
 """The first version without the old names. 3.6 supports both."""
 
 _GATES = {
-    "compact-hash-check-enabled": "CompactHashCheck", "enable-lease-checkpoint": "LeaseCheckpoint",
-    "enable-lease-checkpoint-persist": "LeaseCheckpointPersist", "initial-corrupt-check": "InitialCorruptCheck",
-    "set-member-localaddr": "SetMemberLocalAddr", "stop-grpc-service-on-defrag": "StopGRPCServiceOnDefrag",
+    "compact-hash-check-enabled": "CompactHashCheck",
+    "enable-lease-checkpoint": "LeaseCheckpoint",
+    "enable-lease-checkpoint-persist": "LeaseCheckpointPersist",
+    "initial-corrupt-check": "InitialCorruptCheck",
+    "set-member-localaddr": "SetMemberLocalAddr",
+    "stop-grpc-service-on-defrag": "StopGRPCServiceOnDefrag",
     "txn-mode-write-with-shared-buffer": "TxnModeWriteWithSharedBuffer",
-}  # fmt: skip
+}
 """Boolean flags that became feature gates."""
 
 

@@ -371,9 +371,16 @@ class EtcdClient:
             yield {"revision": response.header.revision, "events": events}
 
     def _watched(
-        self, prefix: str, from_revision: int, create: Any = None, *, total_s: float | None = None,
-        idle_s: float | None = None, pause_s: float = 0.0, progress_s: float | None = None,
-    ) -> Iterator[Any]:  # fmt: skip
+        self,
+        prefix: str,
+        from_revision: int,
+        create: Any = None,
+        *,
+        total_s: float | None = None,
+        idle_s: float | None = None,
+        pause_s: float = 0.0,
+        progress_s: float | None = None,
+    ) -> Iterator[Any]:
         """Yield the responses to a watch, for ``total_s`` seconds or until none arrives for ``idle_s``.
 
         It pauses for ``pause_s`` after each, and requests bookmarks every ``progress_s``. It ends early if the

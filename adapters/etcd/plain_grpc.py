@@ -41,9 +41,14 @@ def _frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
 
 def _headers(method: str, timeout_s: float | None) -> bytes:
     fields = {
-        ":method": "POST", ":scheme": "http", ":path": method, ":authority": "etcd", "te": "trailers",
-        "content-type": "application/grpc", **({"grpc-timeout": f"{timeout_s * 1000:.0f}m"} if timeout_s else {}),
-    }  # fmt: skip
+        ":method": "POST",
+        ":scheme": "http",
+        ":path": method,
+        ":authority": "etcd",
+        "te": "trailers",
+        "content-type": "application/grpc",
+        **({"grpc-timeout": f"{timeout_s * 1000:.0f}m"} if timeout_s else {}),
+    }
     return "".join(f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in fields.items()).encode()
 
 
@@ -164,9 +169,12 @@ class PlainChannel:
             raise CallFailed(code, unquote(status.get("grpc-message", "")))
 
     def unary_unary(
-        self, method: str, request_serializer: Callable[[Any], bytes], response_deserializer: Callable[[bytes], Any],
+        self,
+        method: str,
+        request_serializer: Callable[[Any], bytes],
+        response_deserializer: Callable[[bytes], Any],
         **_: Any,
-    ) -> Callable[..., Any]:  # fmt: skip
+    ) -> Callable[..., Any]:
         """Return the function of a stub's method. It sends no metadata."""
 
         def call(request: Any, timeout: float, **_: Any) -> Any:

@@ -27,13 +27,15 @@ _FIELDS = {
     "txn": ("request_txn", "response_txn"),
 }
 _OF_LEASES = {
-    "grant": rpc_pb2.LeaseGrantRequest, "revoke": rpc_pb2.LeaseRevokeRequest,
+    "grant": rpc_pb2.LeaseGrantRequest,
+    "revoke": rpc_pb2.LeaseRevokeRequest,
     "time_to_live": rpc_pb2.LeaseTimeToLiveRequest,
-}  # fmt: skip
+}
 _SORTS: Mapping[str | None, Mapping[str, str]] = {
-    "down": {"sort_order": "DESCEND"}, "created": {"sort_order": "ASCEND", "sort_target": "CREATE"},
+    "down": {"sort_order": "DESCEND"},
+    "created": {"sort_order": "ASCEND", "sort_target": "CREATE"},
     "changed": {"sort_order": "ASCEND", "sort_target": "MOD"},
-}  # fmt: skip
+}
 """The fields of a read for each of ``ORDERS``."""
 _OF_RESPONSE = {response: request for request, (_, response) in _FIELDS.items()}
 _WATCH_S, _PROGRESS_S = 4.0, 0.3
@@ -56,10 +58,15 @@ class EtcdRequests(EtcdApi):
         self._end = TO_THE_END.encode() if last else None
         self._prefix = f"{name}/".encode()
         self._calls = {
-            "grant": self._lease.LeaseGrant, "revoke": self._lease.LeaseRevoke, "put": self._kv.Put,
-            "time_to_live": self._lease.LeaseTimeToLive, "compact": self._kv.Compact, "delete": self._kv.DeleteRange,
-            "get": self._kv.Range, "txn": self._kv.Txn,
-        }  # fmt: skip
+            "grant": self._lease.LeaseGrant,
+            "revoke": self._lease.LeaseRevoke,
+            "put": self._kv.Put,
+            "time_to_live": self._lease.LeaseTimeToLive,
+            "compact": self._kv.Compact,
+            "delete": self._kv.DeleteRange,
+            "get": self._kv.Range,
+            "txn": self._kv.Txn,
+        }
         try:  # a member listens before it serves
             self._call(self._maintenance.Status, rpc_pb2.StatusRequest(), _CONNECT_S)
         except EtcdRefused as error:
@@ -112,18 +119,25 @@ class EtcdRequests(EtcdApi):
         if request == "put":
             kept = a.get("keeps")
             return rpc_pb2.PutRequest(
-                key=self._prefix + a["key"].encode(), prev_kv=True,
+                key=self._prefix + a["key"].encode(),
+                prev_kv=True,
                 value=b"" if kept == "value" else a["value"].encode() + b"x" * a["size"],
-                lease=0 if kept == "lease" else a["lease"], ignore_value=kept == "value", ignore_lease=kept == "lease",
-            )  # fmt: skip
+                lease=0 if kept == "lease" else a["lease"],
+                ignore_value=kept == "value",
+                ignore_lease=kept == "lease",
+            )
         if request == "delete":
             return rpc_pb2.DeleteRangeRequest(prev_kv=True, **self._range(a["range"]))
         if request == "get":
             only, limit = a.get("only"), a.get("limit", 0)
             return rpc_pb2.RangeRequest(
-                revision=a["revision"], limit=limit, keys_only=only == "keys", count_only=only == "count",
-                **_SORTS.get(a.get("order"), {}), **self._range(a["range"]),
-            )  # fmt: skip
+                revision=a["revision"],
+                limit=limit,
+                keys_only=only == "keys",
+                count_only=only == "count",
+                **_SORTS.get(a.get("order"), {}),
+                **self._range(a["range"]),
+            )
         if request in _OF_LEASES:
             return _OF_LEASES[request](ID=a["lease"], **({"TTL": a["ttl_s"]} if request == "grant" else {}))
         if request == "compact":

@@ -93,15 +93,20 @@ _RANGES = [["a", ""], ["a", ""], ["b", ""], ["a", "c"], ["a", "z"]]
 _EVERYTHING = ["a", "z"]
 _SIMPLE: Mapping[str, Mapping[str, Sequence[Any]]] = {
     "put": {
-        "key": _KEYS, "size": [0, 0, 10, 3000], "lease": [None, None, None, 0, 1],
+        "key": _KEYS,
+        "size": [0, 0, 10, 3000],
+        "lease": [None, None, None, 0, 1],
         "keeps": [*[""] * 10, "value", "lease"],
     },
     "delete": {"range": [*_RANGES, ["a", TO_THE_END]]},
     "get": {
-        "range": _RANGES, "revision": ["now", "now", "last", "old", "oldest", "next"], "limit": [0, 0, 0, 0, 1],
-        "only": ["", "", "", "", "keys", "count"], "order": [*[""] * 6, *ORDERS],
+        "range": _RANGES,
+        "revision": ["now", "now", "last", "old", "oldest", "next"],
+        "limit": [0, 0, 0, 0, 1],
+        "only": ["", "", "", "", "keys", "count"],
+        "order": [*[""] * 6, *ORDERS],
     },
-}  # fmt: skip
+}
 """The requests that may be part of a transaction."""
 _COMPACTED = ("compact", {"revision": "last"}, 1)
 _RARELY = 0.2
@@ -156,11 +161,12 @@ class EtcdDeclaration(Api):
     }
     meanwhile = {
         "rotate": (
-            ("grant", {"slot": 0, "ttl_s": 60, "negative": False}, 1), ("time_to_live", {"lease": 0}, 400),
+            ("grant", {"slot": 0, "ttl_s": 60, "negative": False}, 1),
+            ("time_to_live", {"lease": 0}, 400),
         ),
         "cut": (("put", {}, 60),),
         "pause": (("put", {}, 60),),
-    }  # fmt: skip
+    }
     together = (
         (("delete", {}, 1), _COMPACTED),
         (("put", {}, 1), ("delete", {"range": _EVERYTHING}, 1), _COMPACTED),
@@ -300,9 +306,14 @@ class EtcdDeclaration(Api):
         return response if unknown and all(one in response[1] for one in due) else [ANY, due]
 
     def drift(
-        self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any,
-        began_s: float, ended_s: float,
-    ) -> Iterator[dict[str, Any]]:  # fmt: skip
+        self,
+        state: dict[str, Any],
+        request: str,
+        arguments: Mapping[str, Any],
+        response: Any,
+        began_s: float,
+        ended_s: float,
+    ) -> Iterator[dict[str, Any]]:
         """Yield the state with and without each lease whose time may be over."""
         yield state
         for lease, until_s in list(state["leases"].values()):

@@ -240,10 +240,15 @@ class EtcdClientConversation(TappedConversation):
         self._shapes: dict[str, Counter[str]] = {}
         self._taps = tuple(
             Http2Tap(
-                _Half(self, asks=asks), capture, client=asks, joined=joined, names_lost=True, only=_NEEDED,  # type: ignore[arg-type]
+                _Half(self, asks=asks),
+                capture,
+                client=asks,
+                joined=joined,
+                names_lost=True,
+                only=_NEEDED,  # type: ignore[arg-type]
             )
             for asks in (True, False)
-        )  # fmt: skip
+        )
 
     @staticmethod
     def recognises(payload: bytes, *, from_start: bool) -> bool:

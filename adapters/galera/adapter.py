@@ -109,20 +109,35 @@ class GaleraAdapter:
     def _settings(self, node: Host, topology: Topology, root: Path, folder: Path) -> list[str]:
         peers = ",".join(one.presented for one in topology.nodes)
         return [
-            "--no-defaults", "--user=root", f"--basedir={root}/usr", f"--datadir={folder}/data",
-            f"--lc-messages-dir={root}/usr/share/mysql", f"--character-sets-dir={root}/usr/share/mysql/charsets",
-            f"--plugin-dir={root}/usr/lib/mysql/plugin", "--socket=sql.socket", f"--pid-file={folder}/pid",
-            f"--bind-address={node.address}", f"--port={CLIENT_PORT}", "--skip-name-resolve", "--skip-grant-tables",
-            "--max-connections=2000", "--binlog-format=ROW", "--innodb-autoinc-lock-mode=2",
-            "--innodb-log-file-size=8M", "--innodb-buffer-pool-size=64M",
+            "--no-defaults",
+            "--user=root",
+            f"--basedir={root}/usr",
+            f"--datadir={folder}/data",
+            f"--lc-messages-dir={root}/usr/share/mysql",
+            f"--character-sets-dir={root}/usr/share/mysql/charsets",
+            f"--plugin-dir={root}/usr/lib/mysql/plugin",
+            "--socket=sql.socket",
+            f"--pid-file={folder}/pid",
+            f"--bind-address={node.address}",
+            f"--port={CLIENT_PORT}",
+            "--skip-name-resolve",
+            "--skip-grant-tables",
+            "--max-connections=2000",
+            "--binlog-format=ROW",
+            "--innodb-autoinc-lock-mode=2",
+            "--innodb-log-file-size=8M",
+            "--innodb-buffer-pool-size=64M",
             "--innodb-flush-method=fsync",  # raftmon's own filesystem does not support O_DIRECT
-            f"--innodb-flush-log-at-trx-commit={self._flush}", "--wsrep-on=1",
-            f"--wsrep-provider={root}/usr/lib/galera/libgalera_smm.so", f"--wsrep-cluster-address=gcomm://{peers}",
-            f"--wsrep-node-address={node.presented}", f"--wsrep-node-name={node.name}",
+            f"--innodb-flush-log-at-trx-commit={self._flush}",
+            "--wsrep-on=1",
+            f"--wsrep-provider={root}/usr/lib/galera/libgalera_smm.so",
+            f"--wsrep-cluster-address=gcomm://{peers}",
+            f"--wsrep-node-address={node.presented}",
+            f"--wsrep-node-name={node.name}",
             "--wsrep-sst-method=mariabackup",
             "--wsrep-sst-auth=root:root",  # else newer releases create a user, which --skip-grant-tables forbids
             f"--wsrep-provider-options=gcache.size=64M;{_TIMES}",
-        ]  # fmt: skip
+        ]
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
         """See ``Adapter``. The node must be synced with the primary component, and have the table of registers."""

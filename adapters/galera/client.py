@@ -37,10 +37,16 @@ _T = TypeVar("_T")
 def connected(address: str, timeout_s: float, sync_wait: int = 0) -> pymysql.Connection[Cursor]:
     """Return a new connection. Raises pymysql.Error or OSError."""
     return pymysql.connect(
-        host=address, port=CLIENT_PORT, user="root", autocommit=True, connect_timeout=max(1, round(timeout_s)),
-        read_timeout=timeout_s, write_timeout=timeout_s, init_command=f"SET SESSION wsrep_sync_wait={sync_wait}",
+        host=address,
+        port=CLIENT_PORT,
+        user="root",
+        autocommit=True,
+        connect_timeout=max(1, round(timeout_s)),
+        read_timeout=timeout_s,
+        write_timeout=timeout_s,
+        init_command=f"SET SESSION wsrep_sync_wait={sync_wait}",
         ssl_disabled=True,  # reading certificates takes 0.1 s per connection
-    )  # fmt: skip
+    )
 
 
 def rows(address: str, timeout_s: float, query: str, values: Sequence[Any] | None = None) -> Sequence[Any]:

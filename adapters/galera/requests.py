@@ -24,13 +24,16 @@ _ROLLED_BACK = (1213, 1205, 1047)
 _STATEMENTS = {
     "insert": "INSERT INTO {} (id, v) VALUES (%(row)s, %(value)s)",
     "put": "INSERT INTO {} (id, v) VALUES (%(row)s, %(value)s) ON DUPLICATE KEY UPDATE v = %(value)s, n = n + 1",
-    "update": "UPDATE {} SET v = %(value)s WHERE id = %(row)s", "count": "UPDATE {} SET n = n + 1",
-    "delete": "DELETE FROM {} WHERE id = %(row)s", "truncate": "TRUNCATE {}", "select": "SELECT id, v, n FROM {}",
+    "update": "UPDATE {} SET v = %(value)s WHERE id = %(row)s",
+    "count": "UPDATE {} SET n = n + 1",
+    "delete": "DELETE FROM {} WHERE id = %(row)s",
+    "truncate": "TRUNCATE {}",
+    "select": "SELECT id, v, n FROM {}",
     "add_column": "ALTER TABLE {} ADD COLUMN IF NOT EXISTS more ",
     "drop_column": "ALTER TABLE {} DROP PRIMARY KEY, ADD PRIMARY KEY (id), DROP COLUMN IF EXISTS more",
     "add_index": "ALTER TABLE {} ADD INDEX IF NOT EXISTS of_v (v)",
     "add_versions": "ALTER TABLE {} ADD SYSTEM VERSIONING",
-}  # fmt: skip
+}
 _TABLE = (
     "CREATE TABLE IF NOT EXISTS {} (id INT PRIMARY KEY, v VARCHAR(40), n INT NOT NULL DEFAULT 0, UNIQUE KEY one (id))"
 )

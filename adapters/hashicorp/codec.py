@@ -252,16 +252,21 @@ def _append(of: dict[bytes, Any]) -> dict[str, Any]:
     if not isinstance(listed, list):
         raise Malformed("entries that are no list")
     return {
-        "kind": "MsgApp" if listed or index else "MsgHeartbeat", "index": index, "entries": map(_entry, listed),
-        "log_term": number_of(of, b"PrevLogTerm"), "commit": number_of(of, b"LeaderCommitIndex"),
-    }  # fmt: skip
+        "kind": "MsgApp" if listed or index else "MsgHeartbeat",
+        "index": index,
+        "entries": map(_entry, listed),
+        "log_term": number_of(of, b"PrevLogTerm"),
+        "commit": number_of(of, b"LeaderCommitIndex"),
+    }
 
 
 def _vote(of: dict[bytes, Any]) -> dict[str, Any]:
     return {
-        "kind": "MsgVote", "index": number_of(of, b"LastLogIndex"), "log_term": number_of(of, b"LastLogTerm"),
+        "kind": "MsgVote",
+        "index": number_of(of, b"LastLogIndex"),
+        "log_term": number_of(of, b"LastLogTerm"),
         "context": b"CampaignTransfer" if of.get(b"LeadershipTransfer") else b"",
-    }  # fmt: skip
+    }
 
 
 def _snapshot(of: dict[bytes, Any]) -> dict[str, Any]:

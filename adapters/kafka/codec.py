@@ -328,9 +328,16 @@ class KafkaTap(LengthPrefixedTap):
             self._metadata.asked = True  # they may say that the follower had left the in-sync set
         self.peer.agreed[group] = (fields["term"], came[-1].index if came else asks["offset"])
         self.emit(
-            "MsgApp" if came else "MsgHeartbeat", raw, first, mark, index=asks["offset"],
-            log_term=max(0, asks["last_epoch"] + later), commit=max(0, part["high"]), entries=came, **fields,
-        )  # fmt: skip
+            "MsgApp" if came else "MsgHeartbeat",
+            raw,
+            first,
+            mark,
+            index=asks["offset"],
+            log_term=max(0, asks["last_epoch"] + later),
+            commit=max(0, part["high"]),
+            entries=came,
+            **fields,
+        )
 
 
 def _sender(api: int, body: dict[str, Any], parts: _Parts) -> int:

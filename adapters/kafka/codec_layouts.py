@@ -54,7 +54,7 @@ LAYOUTS: dict[int, tuple[int, str, str]] = {
         "throttle:i error:h topics:[ topic:s parts:[ "
         "part:i error:h snapshot:{ end:q epoch:i } size:q position:q records:a ] ]",
     ),
-}  # fmt: skip
+}
 """By a request's number: the first version that is read so, the layout of the request, that of its answer."""
 
 METADATA = (

@@ -38,10 +38,14 @@ class Librdkafka:
     def _made(self, kind: Any, **settings: Any) -> Any:
         """Return a producer or a consumer. Settings are librdkafka's, with ``_`` for each dot."""
         common = {
-            "bootstrap_servers": self._address, "socket_timeout_ms": self._options["request_ms"],
-            "reconnect_backoff_ms": 50, "reconnect_backoff_max_ms": 500, "allow_auto_create_topics": False,
-            "topic_metadata_refresh_fast_interval_ms": 50, "topic_metadata_refresh_interval_ms": 1000,
-        }  # fmt: skip
+            "bootstrap_servers": self._address,
+            "socket_timeout_ms": self._options["request_ms"],
+            "reconnect_backoff_ms": 50,
+            "reconnect_backoff_max_ms": 500,
+            "allow_auto_create_topics": False,
+            "topic_metadata_refresh_fast_interval_ms": 50,
+            "topic_metadata_refresh_interval_ms": 1000,
+        }
         wanted = {name.replace("_", "."): value for name, value in {**common, **settings}.items()}
         return kind({"log_level": 0, **wanted})
 
@@ -50,10 +54,13 @@ class Librdkafka:
         if self._producer is None:
             once = {"enable_idempotence": True} if self._options["idempotent"] else {"message_send_max_retries": 0}
             self._producer = self._made(
-                self._kafka.Producer, **once, acks=self._options["acks"], linger_ms=0,
+                self._kafka.Producer,
+                **once,
+                acks=self._options["acks"],
+                linger_ms=0,
                 message_timeout_ms=round(self._timeout_s * 1000),
                 request_timeout_ms=min(_LONGEST_MS, max(1, round(self._timeout_s * 900))),
-            )  # fmt: skip
+            )
         try:
             # librdkafka looks once a second
             error, message = self._delivered(self._producer, log, data, self._timeout_s + 0.5)
@@ -103,9 +110,12 @@ class Librdkafka:
         try:
             if self._transactional is None:
                 made = self._made(
-                    self._kafka.Producer, transactional_id=name, linger_ms=0, transaction_timeout_ms=OPEN_MS,
+                    self._kafka.Producer,
+                    transactional_id=name,
+                    linger_ms=0,
+                    transaction_timeout_ms=OPEN_MS,
                     message_timeout_ms=OPEN_MS - 1000,
-                )  # fmt: skip
+                )
                 made.init_transactions(_TRANSACTION_S)
                 self._transactional = made
             self._transactional.begin_transaction()
@@ -144,10 +154,16 @@ class Librdkafka:
     def _at(self, log: str, offset: int) -> Any:
         if self._consumer is None:
             self._consumer = self._made(
-                self._kafka.Consumer, group_id="raftmon",  # asked for, and never joined
-                enable_auto_commit=False, auto_offset_reset="error", fetch_wait_max_ms=100, fetch_error_backoff_ms=50,
-                isolation_level=self._options["isolation"], enable_partition_eof=True, check_crcs=True,
-            )  # fmt: skip
+                self._kafka.Consumer,
+                group_id="raftmon",  # asked for, and never joined
+                enable_auto_commit=False,
+                auto_offset_reset="error",
+                fetch_wait_max_ms=100,
+                fetch_error_backoff_ms=50,
+                isolation_level=self._options["isolation"],
+                enable_partition_eof=True,
+                check_crcs=True,
+            )
         if self._next != (log, offset):
             self._told_end = None
             self._consumer.assign([self._kafka.TopicPartition(log, 0, offset)])

@@ -192,9 +192,12 @@ _ASK_S = 4.0
 _SHORT_MS = 2000
 _GROUP, _SETTINGS = "group", "settings"
 _TIMERS = {
-    "log.retention.check.interval.ms": 500, "log.initial.task.delay.ms": 500, "log.segment.delete.delay.ms": 500,
-    "log.cleaner.backoff.ms": 500, "log.cleaner.min.cleanable.ratio": 0.01,
-}  # fmt: skip
+    "log.retention.check.interval.ms": 500,
+    "log.initial.task.delay.ms": 500,
+    "log.segment.delete.delay.ms": 500,
+    "log.cleaner.backoff.ms": 500,
+    "log.cleaner.min.cleanable.ratio": 0.01,
+}
 
 
 def _settings(shape: Mapping[str, Any]) -> dict[str, str]:
@@ -298,8 +301,11 @@ class KafkaDeclaration(Api):
         # A transaction may still be open, and the groups' coordinator may still load their offsets.
         records, offsets = eventually(
             lambda: (broker.records(own), broker.group_offsets(own)),
-            f"{host.name} has its records ready", _READ_S, _PAUSE_S, (OSError, ValueError),
-        )  # fmt: skip
+            f"{host.name} has its records ready",
+            _READ_S,
+            _PAUSE_S,
+            (OSError, ValueError),
+        )
         found = {name: _cells(own_records) for name, own_records in records.items()}
         for name, settings in broker.settings(found).items():
             found[name][_SETTINGS] = settings
@@ -310,9 +316,14 @@ class KafkaDeclaration(Api):
     def begin(self, shape: Mapping[str, Any]) -> dict[str, Any]:
         """Return the state of an empty topic."""
         return {
-            "records": {}, "next": 0, "exact": True, "deleted": 0, "short": shape.get("retention_ms") is not None,
-            "group": {}, "settings": _settings(shape),
-        }  # fmt: skip
+            "records": {},
+            "next": 0,
+            "exact": True,
+            "deleted": 0,
+            "short": shape.get("retention_ms") is not None,
+            "group": {},
+            "settings": _settings(shape),
+        }
 
     def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
         """Choose the values of records, and offsets."""

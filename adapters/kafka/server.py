@@ -81,8 +81,15 @@ def kafka_release(folder: Path, name: str, version: str, java: Path, main: str) 
         ports = dict(zip(("broker", "controller"), _free_ports(2), strict=True))
         settings.write_text(_ALONE % {"data": data, **ports})
         words: list[str | Path] = [
-            "env", "MAIN=kafka.tools.StorageTool", launcher, "format", "-t", CLUSTER, "-c", settings,
-        ]  # fmt: skip
+            "env",
+            "MAIN=kafka.tools.StorageTool",
+            launcher,
+            "format",
+            "-t",
+            CLUSTER,
+            "-c",
+            settings,
+        ]
         step(words, f"make the first metadata of {name} {version}", work)
         first = folder / FIRST_METADATA
         shutil.copytree(data, first, ignore=shutil.ignore_patterns("meta.properties", "*.lock"))

@@ -22,7 +22,7 @@ from raftmon.adapters.kafka.codec_layouts import (
     batches,
     begins_request,
     records_in,
-)  # fmt: skip
+)
 from raftmon.driver.analysis.captures.conversation import CLIENT, SizedConversation
 from raftmon.driver.analysis.captures.logs import ObservedLogs, Record
 from raftmon.driver.analysis.captures.operations import text
@@ -47,13 +47,15 @@ class _Command(NamedTuple):
 
 COMMANDS = {
     _PRODUCE: _Command(
-        13, 9,
+        13,
+        9,
         "transaction:s acks:h timeout:i topics:[ topic:s/0-12 id:u/13 parts:[ part:i records:a ] ]",
         "topics:[ topic:s/0-12 id:u/13 parts:[ part:i error:h offset:q time:q start:q/5 "
         "errors:[/8 index:i message:s ] message:s/8 ] ] throttle:i",
     ),
     _FETCH: _Command(
-        18, 12,
+        18,
+        12,
         "replica:i/0-14 wait:i least:i most:i isolation:b session:i/7 session_epoch:i/7 "
         "topics:[ topic:s/0-12 id:u/13 parts:[ part:i epoch:i/9 offset:q last_epoch:i/12 start:q/5 most:i ] ] "
         "forgotten:[/7 topic:s/0-12 id:u/13 parts:n ] rack:s/11",
@@ -62,7 +64,7 @@ COMMANDS = {
     _METADATA: _Command(13, 9, "", METADATA),
     _DELETE_TOPICS: _Command(6, 4, "names:[/0-3 topic:s ] topics:[/6 topic:s id:u ]", ""),
     _DELETE_RECORDS: _Command(2, 2, "topics:[ topic:s parts:[ part:i offset:q ] ]", ""),
-}  # fmt: skip
+}
 """The requests that are read, by their number. Produce is read from version 3 on, Fetch from 4 on (Kafka 0.11)."""
 _OLDEST = {_PRODUCE: 3, _FETCH: 4}
 
@@ -129,9 +131,13 @@ class KafkaConversation(SizedConversation):
         size, api, _version, _number, name = struct.unpack_from(">ihhih", payload)
         known = _HANDSHAKES if from_start else COMMANDS
         client = payload[_HEAD : _HEAD + name]
-        return api in known and len(client) == name and client.isascii() and client.decode().isprintable() and (
-            size + 4 == len(payload) or not from_start
-        )  # fmt: skip
+        return (
+            api in known
+            and len(client) == name
+            and client.isascii()
+            and client.decode().isprintable()
+            and (size + 4 == len(payload) or not from_start)
+        )
 
     def resumes(self, side: int, payload: bytes) -> bool:
         if side == CLIENT:

@@ -33,9 +33,13 @@ _ACK_WAIT_NS = 2_000_000_000
 _LOOK_AGAIN_S = 0.05
 _AT_ONCE = 50  # records per poll
 _BUCKET = {
-    "name": STREAM, "subjects": [f"$KV.{BUCKET}.>"], "max_msgs_per_subject": 1, "discard": "new", "deny_delete": True,
+    "name": STREAM,
+    "subjects": [f"$KV.{BUCKET}.>"],
+    "max_msgs_per_subject": 1,
+    "discard": "new",
+    "deny_delete": True,
     "allow_rollup_hdrs": True,
-}  # fmt: skip
+}
 
 # The numbers are err_code of nats-server's errors.json.
 OUTCOMES = (

@@ -111,8 +111,15 @@ def forge(kind: str, fields: Mapping[str, int], like: bytes) -> bytes:
 
 
 _ENTRIES = (
-    "proposal", "old_snapshot", "peer_state", "add_peer", "remove_peer", "leader_transfer", "snapshot", "catchup",
-)  # fmt: skip
+    "proposal",
+    "old_snapshot",
+    "peer_state",
+    "add_peer",
+    "remove_peer",
+    "leader_transfer",
+    "snapshot",
+    "catchup",
+)
 """What the entries do, by their type (``encodeStreamMsg`` in server/jetstream_cluster.go has that of a proposal)."""
 _MESSAGE, _BATCH, _BATCH_END = 4, 16, 17
 

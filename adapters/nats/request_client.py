@@ -221,9 +221,7 @@ class NatsRequests:
             headers["Nats-Rollup"] = "sub"
         if "marker" in a:
             headers[OPERATION] = a["marker"]
-        return self.wire.send(
-            f"{self._stream}.{a['subject']}", a["value"].encode() + b"x" * a["size"], headers or None
-        )  # fmt: skip
+        return self.wire.send(f"{self._stream}.{a['subject']}", a["value"].encode() + b"x" * a["size"], headers or None)
 
     def _create_key(self, a: Mapping[str, Any]) -> Any:
         """Publish the first value of a key, or the one after its marker."""
@@ -393,11 +391,18 @@ def header_of(message: Mapping[str, Any], name: str) -> str:
 def configuration(stream: str, shape: Mapping[str, Any]) -> dict[str, Any]:
     """Return the configuration of a stream of this shape. Its description is the kind of its copy."""
     return {
-        "name": stream, "subjects": [f"{stream}.*"], "num_replicas": shape["replicas"], "storage": "file",
-        "max_msgs": shape["max_msgs"], "max_msgs_per_subject": shape["max_msgs_per_subject"],
-        "discard": shape["discard"], "retention": "limits", "allow_direct": True, "allow_rollup_hdrs": True,
+        "name": stream,
+        "subjects": [f"{stream}.*"],
+        "num_replicas": shape["replicas"],
+        "storage": "file",
+        "max_msgs": shape["max_msgs"],
+        "max_msgs_per_subject": shape["max_msgs_per_subject"],
+        "discard": shape["discard"],
+        "retention": "limits",
+        "allow_direct": True,
+        "allow_rollup_hdrs": True,
         "description": shape.get("copy") or "",
-    }  # fmt: skip
+    }
 
 
 def copy_of(stream: str) -> str:
@@ -408,6 +413,10 @@ def copy_of(stream: str) -> str:
 def _copy_configuration(stream: str, shape: Mapping[str, Any]) -> dict[str, Any]:
     origin = {"name": stream}
     return {
-        "name": copy_of(stream), "num_replicas": shape["replicas"], "storage": "file", "retention": "limits",
-        "allow_rollup_hdrs": True, **({"mirror": origin} if shape["copy"] == "mirror" else {"sources": [origin]}),
-    }  # fmt: skip
+        "name": copy_of(stream),
+        "num_replicas": shape["replicas"],
+        "storage": "file",
+        "retention": "limits",
+        "allow_rollup_hdrs": True,
+        **({"mirror": origin} if shape["copy"] == "mirror" else {"sources": [origin]}),
+    }

@@ -124,9 +124,14 @@ class OvsdbClient(RequestClient):
         """See ``Client``. One transaction checks the value (``wait`` without a timeout), and sets the new one."""
         rows = [] if expected is None else [{"value": orjson.dumps(expected).decode()}]
         wait = {
-            "op": "wait", "table": "kv", "where": _is(key), "columns": ["value"], "until": "==", "rows": rows,
+            "op": "wait",
+            "table": "kv",
+            "where": _is(key),
+            "columns": ["value"],
+            "until": "==",
+            "rows": rows,
             "timeout": 0,
-        }  # fmt: skip
+        }
         value = orjson.dumps(new).decode()
         change: dict[str, Any] = {"op": "update", "table": "kv", "where": _is(key), "row": {"value": value}}
         if expected is None:
@@ -266,9 +271,15 @@ class OvsdbAdapter:
         else:
             make = f"join-cluster {shlex.quote(str(database))} {DATABASE} {address} {' '.join(map(_peer, others))}"
         script = _START.format(
-            db=shlex.quote(str(database)), tool=shlex.quote(tool), make=make, server=shlex.quote(found),
-            port=CLIENT_PORT, address=node.address, folder=shlex.quote(str(folder)), flags=shlex.join(self._flags),
-        )  # fmt: skip
+            db=shlex.quote(str(database)),
+            tool=shlex.quote(tool),
+            make=make,
+            server=shlex.quote(found),
+            port=CLIENT_PORT,
+            address=node.address,
+            folder=shlex.quote(str(folder)),
+            flags=shlex.join(self._flags),
+        )
         path = folder / "start.sh"
         path.write_text(script)
         return NodeCommand(("/bin/sh", str(path)), data, {"OVS_RUNDIR": str(folder), "OVS_DBDIR": str(data)})

@@ -65,15 +65,22 @@ class OvsdbServers:
 FORGED: dict[str, Callable[[Mapping[str, int]], dict[str, Any]]] = {
     "MsgVote": lambda of: {"method": "vote_request", "last_log_index": of["index"], "last_log_term": of["log_term"]},
     "MsgHeartbeat": lambda of: {
-        "method": "append_request", "prev_log_index": of["index"], "prev_log_term": of["log_term"],
-        "leader_commit": of["commit"], "log": [],
+        "method": "append_request",
+        "prev_log_index": of["index"],
+        "prev_log_term": of["log_term"],
+        "leader_commit": of["commit"],
+        "log": [],
     },
     "MsgAppResp": lambda of: {
-        "method": "append_reply", "log_end": of["index"] + 1, "prev_log_index": of["index"],
-        "prev_log_term": of["log_term"], "n_entries": 0, "result": "inconsistency" if of["reject"] else "OK",
+        "method": "append_reply",
+        "log_end": of["index"] + 1,
+        "prev_log_index": of["index"],
+        "prev_log_term": of["log_term"],
+        "n_entries": 0,
+        "result": "inconsistency" if of["reject"] else "OK",
     },
     "MsgTimeoutNow": lambda of: {"method": "become_leader"},
-}  # fmt: skip
+}
 
 
 def forge(kind: str, fields: Mapping[str, int], like: bytes) -> bytes:
@@ -216,9 +223,12 @@ def _append_request(of: dict[str, Any]) -> dict[str, Any]:
             data = orjson.dumps({"election_timer": one["election_timer"]})
         entries.append(Entry(int(one["term"]), place, data, kind))
     return {
-        "kind": "MsgApp" if entries else "MsgHeartbeat", "index": index, "log_term": int(of["prev_log_term"]),
-        "commit": int(of["leader_commit"]), "entries": entries,
-    }  # fmt: skip
+        "kind": "MsgApp" if entries else "MsgHeartbeat",
+        "index": index,
+        "log_term": int(of["prev_log_term"]),
+        "commit": int(of["leader_commit"]),
+        "entries": entries,
+    }
 
 
 def _membership(of: dict[str, Any]) -> dict[str, Any]:
@@ -229,30 +239,42 @@ def _membership(of: dict[str, Any]) -> dict[str, Any]:
 _READERS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
     "append_request": _append_request,
     "append_reply": lambda of: {
-        "kind": "MsgAppResp", "index": int(of["prev_log_index"]) + int(of["n_entries"]),
-        "log_term": int(of.get("prev_log_term") or 0), "reject": of["result"] != "OK",
+        "kind": "MsgAppResp",
+        "index": int(of["prev_log_index"]) + int(of["n_entries"]),
+        "log_term": int(of.get("prev_log_term") or 0),
+        "reject": of["result"] != "OK",
         "reject_hint": 0 if of["result"] == "OK" else max(0, int(of["log_end"]) - 1),
     },
     "vote_request": lambda of: {
-        "kind": "MsgPreVote" if of.get("is_prevote") else "MsgVote", "index": int(of["last_log_index"]),
-        "log_term": int(of["last_log_term"]), "context": b"CampaignTransfer" if of.get("leadership_transfer") else b"",
+        "kind": "MsgPreVote" if of.get("is_prevote") else "MsgVote",
+        "index": int(of["last_log_index"]),
+        "log_term": int(of["last_log_term"]),
+        "context": b"CampaignTransfer" if of.get("leadership_transfer") else b"",
     },
     "vote_reply": lambda of: {  # a server that voted for another one sends its uuid
-        "kind": "MsgPreVoteResp" if of.get("is_prevote") else "MsgVoteResp", "reject": of["vote"] != of["to"],
+        "kind": "MsgPreVoteResp" if of.get("is_prevote") else "MsgVoteResp",
+        "reject": of["vote"] != of["to"],
     },
     "install_snapshot_request": lambda of: {
-        "kind": "MsgSnap", "snapshot_index": int(of["last_index"]), "snapshot_term": int(of["last_term"]),
+        "kind": "MsgSnap",
+        "snapshot_index": int(of["last_index"]),
+        "snapshot_term": int(of["last_term"]),
     },
     "install_snapshot_reply": lambda of: {
-        "kind": "MsgAppResp", "index": int(of["last_index"]), "log_term": int(of["last_term"]),
+        "kind": "MsgAppResp",
+        "index": int(of["last_index"]),
+        "log_term": int(of["last_term"]),
     },
     "become_leader": lambda _of: {"kind": "MsgTimeoutNow"},
     "execute_command_request": lambda of: {
-        "kind": "MsgProp", "entries": (Entry(0, 0, _sorted(of.get("data"))),),
+        "kind": "MsgProp",
+        "entries": (Entry(0, 0, _sorted(of.get("data"))),),
         "context": str(of.get("result", "")).encode(),
     },
     "execute_command_reply": lambda of: {
-        "kind": "MsgPropResp", "reject": of.get("status") != "success", "commit": int(of.get("commit_index") or 0),
+        "kind": "MsgPropResp",
+        "reject": of.get("status") != "success",
+        "commit": int(of.get("commit_index") or 0),
         "context": str(of.get("result", "")).encode(),
     },
     **dict.fromkeys(("add_server_request", "remove_server_request"), _membership),
@@ -260,7 +282,7 @@ _READERS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
         ("add_server_reply", "remove_server_reply"),
         lambda of: {"kind": "MsgPropResp", "reject": not of.get("success")},
     ),
-}  # fmt: skip
+}
 """By method: the fields of the message, given the method's parameters."""
 
 

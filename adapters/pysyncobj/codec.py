@@ -130,9 +130,12 @@ def _bytes(value: Any) -> bytes:
 
 def _append(of: dict[str, Any]) -> dict[str, Any]:
     found: dict[str, Any] = {
-        "kind": "MsgApp", "term": int(of["term"]), "commit": int(of.get("commit_index", 0)),
-        "index": int(of.get("prevLogIdx") or 0), "log_term": int(of.get("prevLogTerm") or 0),
-    }  # fmt: skip
+        "kind": "MsgApp",
+        "term": int(of["term"]),
+        "commit": int(of.get("commit_index", 0)),
+        "index": int(of.get("prevLogIdx") or 0),
+        "log_term": int(of.get("prevLogTerm") or 0),
+    }
     if "serialized" in of:
         return {**found, "kind": "MsgSnap"}
     if "transmission" in of:  # one part of an entry that is too large for a message
@@ -147,23 +150,30 @@ def _append(of: dict[str, Any]) -> dict[str, Any]:
 _PLAIN = (str, int, float, bool, type(None))
 _READERS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
     "request_vote": lambda of: {
-        "kind": "MsgVote", "term": int(of["term"]), "index": int(of["last_log_index"]),
+        "kind": "MsgVote",
+        "term": int(of["term"]),
+        "index": int(of["last_log_index"]),
         "log_term": int(of["last_log_term"]),
     },
     "response_vote": lambda of: {"kind": "MsgVoteResp", "term": int(of["term"])},
     "append_entries": _append,
     "next_node_idx": lambda of: {
-        "kind": "MsgAppResp", "index": int(of["next_node_idx"]) - 1, "reject": not of.get("success", True),
+        "kind": "MsgAppResp",
+        "index": int(of["next_node_idx"]) - 1,
+        "reject": not of.get("success", True),
     },
     "apply_command": lambda of: {
-        "kind": "MsgProp", "entries": (Entry(0, 0, _bytes(of["command"]), 0, _read_operations),),
+        "kind": "MsgProp",
+        "entries": (Entry(0, 0, _bytes(of["command"]), 0, _read_operations),),
     },
     "apply_command_response": lambda of: {
-        "kind": "MsgPropResp", "index": int(of.get("log_idx") or 0), "log_term": int(of.get("log_term") or 0),
+        "kind": "MsgPropResp",
+        "index": int(of.get("log_idx") or 0),
+        "log_term": int(of.get("log_term") or 0),
         "reject": "error" in of,
     },
     "timeout_now": lambda of: {"kind": "MsgTimeoutNow", "term": int(of.get("term") or 0)},
-}  # fmt: skip
+}
 """By the type of a message: the fields of RaftMessage."""
 
 
@@ -182,13 +192,19 @@ _FORGED: dict[str, Callable[[Mapping[str, int]], dict[str, Any]]] = {
     "MsgVote": lambda of: {"type": "request_vote", "last_log_index": of["index"], "last_log_term": of["log_term"]},
     "MsgVoteResp": lambda of: {"type": "response_vote"},
     "MsgHeartbeat": lambda of: {
-        "type": "append_entries", "commit_index": of["commit"], "entries": [], "prevLogIdx": of["index"],
+        "type": "append_entries",
+        "commit_index": of["commit"],
+        "entries": [],
+        "prevLogIdx": of["index"],
         "prevLogTerm": of["log_term"],
     },
     "MsgAppResp": lambda of: {
-        "type": "next_node_idx", "next_node_idx": of["index"] + 1, "reset": False, "success": not of["reject"],
+        "type": "next_node_idx",
+        "next_node_idx": of["index"] + 1,
+        "reset": False,
+        "success": not of["reject"],
     },
-}  # fmt: skip
+}
 
 
 def _forge(kind: str, fields: Mapping[str, int], _like: bytes) -> bytes:

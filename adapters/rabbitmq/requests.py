@@ -33,9 +33,7 @@ class RabbitMqRequests:
         """Send a request once."""
         if request == "publish":
             message = amqp.Message(arguments["value"] + "x" * arguments["size"], delivery_mode=2)
-            self.channel.basic_publish_confirm(
-                message, routing_key=self.queue, mandatory=True, confirm_timeout=_ASK_S
-            )  # fmt: skip
+            self.channel.basic_publish_confirm(message, routing_key=self.queue, mandatory=True, confirm_timeout=_ASK_S)
             return "done"
         if request == "purge":
             return self.channel.queue_purge(self.queue)

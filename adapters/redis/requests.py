@@ -29,13 +29,28 @@ _SCRIPTS = [
     "for i = 1, 20 do redis.call('RPUSH', KEYS[2], i) end return redis.call('LTRIM', KEYS[2], -10, -1)",
 ]
 _VALUES: Mapping[str, Sequence[Any]] = {
-    "string": ["s1", "s1", "s2"], "list": ["l1", "l1", "l2"], "hash": ["h1", "h2"], "set": ["S1", "S2"],
-    "zset": ["z1", "z2"], "stream": ["x1", "x2"], "hll": ["p1", "p2"], "value": [""], "index": [0, 1, -1, 5],
-    "key": ["s1", "s1", "s2", "l1", "h1", "S1", "z1", "x1"], "other": ["s2", "l2", "h2", "S2", "z2", "x2", "s1"],
-    "number": [1, 1, 0, -1, 3, 100, 2**62], "count": [1, 1, 2, 50], "field": ["f1", "f1", "f2", "f3"],
-    "ms": [100_000, 100_000, 1, 60, 400, 1500], "member": ["a", "a", "b", "c", "17"], "group": ["g1", "g1", "g2"],
-    "consumer": ["w1", "w2"], "script": _SCRIPTS, "from": ["0", "$"], "id": ["1-0", "1-0", "1-1", "1-2", "1-9"],
-}  # fmt: skip
+    "string": ["s1", "s1", "s2"],
+    "list": ["l1", "l1", "l2"],
+    "hash": ["h1", "h2"],
+    "set": ["S1", "S2"],
+    "zset": ["z1", "z2"],
+    "stream": ["x1", "x2"],
+    "hll": ["p1", "p2"],
+    "value": [""],
+    "index": [0, 1, -1, 5],
+    "key": ["s1", "s1", "s2", "l1", "h1", "S1", "z1", "x1"],
+    "other": ["s2", "l2", "h2", "S2", "z2", "x2", "s1"],
+    "number": [1, 1, 0, -1, 3, 100, 2**62],
+    "count": [1, 1, 2, 50],
+    "field": ["f1", "f1", "f2", "f3"],
+    "ms": [100_000, 100_000, 1, 60, 400, 1500],
+    "member": ["a", "a", "b", "c", "17"],
+    "group": ["g1", "g1", "g2"],
+    "consumer": ["w1", "w2"],
+    "script": _SCRIPTS,
+    "from": ["0", "$"],
+    "id": ["1-0", "1-0", "1-1", "1-2", "1-9"],
+}
 _COMMANDS = """
 12 SET string value | 4 SET string value PX ms | 2 SET string value NX | 2 SET string value KEEPTTL
 2 APPEND string value | 2 INCRBY string number | 1 SETRANGE string count value | 2 GETEX string PX ms | 1 GETDEL string
@@ -63,9 +78,13 @@ _COMMANDS = """
 1 COPY key other REPLACE | 3 EVAL script 2 string list value
 """
 _READ: Mapping[str, Sequence[Any]] = {
-    "string": ["GET"], "list": ["LRANGE", 0, -1], "hash": ["HGETALL"], "set": ["SMEMBERS"],
-    "zset": ["ZRANGE", 0, -1, "WITHSCORES"], "stream": ["XINFO STREAM", "FULL", "COUNT", 0],
-}  # fmt: skip
+    "string": ["GET"],
+    "list": ["LRANGE", 0, -1],
+    "hash": ["HGETALL"],
+    "set": ["SMEMBERS"],
+    "zset": ["ZRANGE", 0, -1, "WITHSCORES"],
+    "stream": ["XINFO STREAM", "FULL", "COUNT", 0],
+}
 _OWN_COUNTS = ("radix-tree-keys", "radix-tree-nodes", "seen-time", "active-time")
 """Fields about a stream that differ between servers."""
 
@@ -152,14 +171,29 @@ class RedisDeclaration(Api):
 
     requests = dict(_declared(one) for line in _COMMANDS.strip().splitlines() for one in line.split(" | "))
     thresholds = {
-        "repl-backlog-size": ["16kb"], "hash-max-listpack-entries": [1], "list-max-listpack-size": [2],
-        "stream-node-max-entries": [2], "auto-aof-rewrite-min-size": ["1kb"], "aof-use-rdb-preamble": ["no"],
-        "repl-diskless-sync": ["no"], "repl-diskless-load": ["swapdb"], "lazyfree-lazy-expire": ["yes"],
-        "hz": [1, 100], "set-max-intset-entries": [1], "active-expire-effort": [10],
-    }  # fmt: skip
+        "repl-backlog-size": ["16kb"],
+        "hash-max-listpack-entries": [1],
+        "list-max-listpack-size": [2],
+        "stream-node-max-entries": [2],
+        "auto-aof-rewrite-min-size": ["1kb"],
+        "aof-use-rdb-preamble": ["no"],
+        "repl-diskless-sync": ["no"],
+        "repl-diskless-load": ["swapdb"],
+        "lazyfree-lazy-expire": ["yes"],
+        "hz": [1, 100],
+        "set-max-intset-entries": [1],
+        "active-expire-effort": [10],
+    }
     faults = {
-        "kill": 4, "stop": 2, "pause": 2, "cut": 6, "restart": 4, "restart-all": 3, "flap": 2, "restart-others": 1,
-    }  # fmt: skip
+        "kill": 4,
+        "stop": 2,
+        "pause": 2,
+        "cut": 6,
+        "restart": 4,
+        "restart-all": 3,
+        "flap": 2,
+        "restart-others": 1,
+    }
     more_faults = {"wipe": 1}
     alarming = r"(?:REDIS|VALKEY) BUG REPORT|ASSERTION FAILED|Bad file format|== CRITICAL =="
     finds_s = 1.0
@@ -250,9 +284,14 @@ class RedisDeclaration(Api):
         return ANY
 
     def drift(
-        self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any,
-        began_s: float, ended_s: float,
-    ) -> Iterator[dict[str, Any]]:  # fmt: skip
+        self,
+        state: dict[str, Any],
+        request: str,
+        arguments: Mapping[str, Any],
+        response: Any,
+        began_s: float,
+        ended_s: float,
+    ) -> Iterator[dict[str, Any]]:
         """Yield the state with and without each key of the request that may have expired."""
         states = [state]
         for key, (_, _, until) in state.items():

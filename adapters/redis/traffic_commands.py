@@ -196,8 +196,14 @@ def keys_with_unknown_effect(name: str, words: Words) -> list[str]:
 
 _SECONDS, _MILLISECONDS = 1_000_000_000, 1_000_000
 _UNITS = {b"EX": _SECONDS, b"PX": _MILLISECONDS, b"EXAT": 0, b"PXAT": 0}
-_EXPIRES = {"SETEX": _SECONDS, "EXPIRE": _SECONDS, "PSETEX": _MILLISECONDS, "PEXPIRE": _MILLISECONDS, "EXPIREAT": 0,
-            "PEXPIREAT": 0}  # fmt: skip
+_EXPIRES = {
+    "SETEX": _SECONDS,
+    "EXPIRE": _SECONDS,
+    "PSETEX": _MILLISECONDS,
+    "PEXPIRE": _MILLISECONDS,
+    "EXPIREAT": 0,
+    "PEXPIREAT": 0,
+}
 
 
 def expires_after_ns(name: str, words: Words) -> int | None:

@@ -81,14 +81,30 @@ _SNAPSHOT_END = b"\x00\x00\x00\x0aBenWasHere"
 _REQUEST, _PROPOSAL, _ACK, _COMMIT, _PING, _REVALIDATE, _SYNC, _INFORM, _ACTIVATE, _NEWLEADER = range(1, 11)
 _FOLLOWERINFO, _UPTODATE, _DIFF, _TRUNC, _SNAP, _OBSERVERINFO, _LEADERINFO, _ACKEPOCH, _INFORM_ACTIVATE = range(11, 20)
 _NAMES = {
-    _FOLLOWERINFO: "MsgFollowerInfo", _OBSERVERINFO: "MsgObserverInfo", _LEADERINFO: "MsgLeaderInfo",
-    _UPTODATE: "MsgUpToDate", _DIFF: "MsgDiff", _TRUNC: "MsgTrunc", _SYNC: "MsgReadIndexResp",
-}  # fmt: skip
+    _FOLLOWERINFO: "MsgFollowerInfo",
+    _OBSERVERINFO: "MsgObserverInfo",
+    _LEADERINFO: "MsgLeaderInfo",
+    _UPTODATE: "MsgUpToDate",
+    _DIFF: "MsgDiff",
+    _TRUNC: "MsgTrunc",
+    _SYNC: "MsgReadIndexResp",
+}
 _MULTI = 14
 _TRANSACTIONS = {
-    1: "create", 2: "delete", 5: "set_data", 7: "set_acl", 14: "txn", 15: "create", 16: "reconfig", 19: "create",
-    20: "delete", 21: "create", -10: "create_session", -11: "close_session", -1: "error",
-}  # fmt: skip
+    1: "create",
+    2: "delete",
+    5: "set_data",
+    7: "set_acl",
+    14: "txn",
+    15: "create",
+    16: "reconfig",
+    19: "create",
+    20: "delete",
+    21: "create",
+    -10: "create_session",
+    -11: "close_session",
+    -1: "error",
+}
 
 
 def _begins_quorum(start: bytes, from_start: bool) -> bool | None:

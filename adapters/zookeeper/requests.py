@@ -20,9 +20,12 @@ _CONNECT_S, _ASK_S = 3.0, 3.0
 _NODES = ["a", "a", "b", "a/x", "a/y", "b/x"]
 _VERSIONS = ["any", "right", "right", "wrong"]
 _REFUSED = (
-    failures.NoNodeError, failures.NodeExistsError, failures.BadVersionError, failures.NotEmptyError,
+    failures.NoNodeError,
+    failures.NodeExistsError,
+    failures.BadVersionError,
+    failures.NotEmptyError,
     failures.NoChildrenForEphemeralsError,
-)  # fmt: skip
+)
 
 
 class _EndSession(Close):  # type: ignore[misc]
@@ -205,9 +208,14 @@ class ZooKeeperDeclaration(Api):
         return state[node][1] if request == "set" else "done"
 
     def drift(
-        self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any,
-        began_s: float, ended_s: float,
-    ) -> Iterator[dict[str, Any]]:  # fmt: skip
+        self,
+        state: dict[str, Any],
+        request: str,
+        arguments: Mapping[str, Any],
+        response: Any,
+        began_s: float,
+        ended_s: float,
+    ) -> Iterator[dict[str, Any]]:
         """Yield the state with and without the ephemeral znodes of each session that was left."""
         states = [state]
         for left in {one[2] for one in state.values() if len(one) > 2 and one[2]}:

@@ -61,9 +61,15 @@ class Findings(Tally[Finding]):
     called: Mapping[str, str] = field(default_factory=dict)
 
     def add(
-        self, name: str, sentence: str, operations: Iterable[Operation] = (), *, key: Any = None,
-        at_ns: int | None = None, **facts: Any,
-    ) -> None:  # fmt: skip
+        self,
+        name: str,
+        sentence: str,
+        operations: Iterable[Operation] = (),
+        *,
+        key: Any = None,
+        at_ns: int | None = None,
+        **facts: Any,
+    ) -> None:
         """Add a finding. By default, ``at_ns`` is when the last of its operations returned."""
         name = self.called.get(name, name)
 

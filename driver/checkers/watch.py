@@ -165,10 +165,16 @@ class WatchSession:
 
 
 _CALLED = {
-    "ordered": "unordered", "unique": "duplicate", "reliable": "missing", "resumable": "not-resumed",
-    "atomic": "split", "bookmarkable": "bookmark", "header": "time-travel", "header-back": "time-travel",
+    "ordered": "unordered",
+    "unique": "duplicate",
+    "reliable": "missing",
+    "resumable": "not-resumed",
+    "atomic": "split",
+    "bookmarkable": "bookmark",
+    "header": "time-travel",
+    "header-back": "time-travel",
     "failed-took-effect": "phantom",
-}  # fmt: skip
+}
 
 
 class Watch:

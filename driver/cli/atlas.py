@@ -206,9 +206,13 @@ def _plain(why: str, store: Path) -> str:
 
 
 def bugs(
-    scenarios: Sequence[Loaded], releases: Sequence[str], runs: int, opened: Callable[[Loaded], ScenarioAnswers],
-    store: Path, measured: str = "",
-) -> list[AtlasTable]:  # fmt: skip
+    scenarios: Sequence[Loaded],
+    releases: Sequence[str],
+    runs: int,
+    opened: Callable[[Loaded], ScenarioAnswers],
+    store: Path,
+    measured: str = "",
+) -> list[AtlasTable]:
     """A table a system, scenarios by releases: each is played ``runs`` times on each release, where that is missing."""
     tables = []
     for system in dict.fromkeys(map(_server, scenarios)):
@@ -236,11 +240,19 @@ def _in_words(row: AtlasRow, loaded: Loaded) -> AtlasRow:
         for release, cell in row.cells.items()
     }
     return replace(
-        row, name=scenario.name, cells=cells, about=scenario.title, sources=scenario.sources, fixed=scenario.fixed,
-        promise=scenario.promise, promise_source=scenario.promise_source, needs=scenario.needs,
-        control=control.label if control else scenario.why_no_control, fixed_in=scenario.fixed_in,
+        row,
+        name=scenario.name,
+        cells=cells,
+        about=scenario.title,
+        sources=scenario.sources,
+        fixed=scenario.fixed,
+        promise=scenario.promise,
+        promise_source=scenario.promise_source,
+        needs=scenario.needs,
+        control=control.label if control else scenario.why_no_control,
+        fixed_in=scenario.fixed_in,
         fixed_source=scenario.fixed_source,
-    )  # fmt: skip
+    )
 
 
 def renewed(table: AtlasTable, known: Mapping[str, Loaded]) -> AtlasTable:

@@ -184,8 +184,14 @@ def main(arguments: argparse.Namespace) -> int:
         found, answers = search(arguments, loaded)
     mended, begun = mended_and_begun(found)
     if arguments.json:
-        made = {"scenario": scenario.name, "title": scenario.title, "mended": mended, "began": begun,
-                "said": scenario.fix, "rows": to_json(found, answers)}  # fmt: skip
+        made = {
+            "scenario": scenario.name,
+            "title": scenario.title,
+            "mended": mended,
+            "began": begun,
+            "said": scenario.fix,
+            "rows": to_json(found, answers),
+        }
         print_json(made)
     elif arguments.git is None:
         print("\n" + f"began in {', '.join(begun)}\n" * bool(begun), end="")
@@ -266,8 +272,16 @@ def git(folder: Path, *words: str) -> str:
     command = ["git", "-C", str(folder), *words]
     environment = {name: value for name, value in os.environ.items() if name not in _OF_ANOTHER}
     try:
-        done = subprocess.run(command, capture_output=True, text=True, errors="replace", stdin=subprocess.DEVNULL,
-                              env=environment, check=False, preexec_fn=end_with_parent)  # fmt: skip
+        done = subprocess.run(
+            command,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            stdin=subprocess.DEVNULL,
+            env=environment,
+            check=False,
+            preexec_fn=end_with_parent,
+        )
     except OSError as error:
         raise RaftmonError(f"git cannot be run: {error.strerror}") from error
     if done.returncode != 0:
@@ -377,9 +391,15 @@ class Build:
         with log.open("wb") as output:
             try:
                 done = subprocess.run(
-                    ["sh", "-c", self.command], cwd=source, stdout=output, stderr=subprocess.STDOUT,
-                    stdin=subprocess.DEVNULL, timeout=_LONGEST_S, check=False, preexec_fn=end_with_parent,
-                )  # fmt: skip
+                    ["sh", "-c", self.command],
+                    cwd=source,
+                    stdout=output,
+                    stderr=subprocess.STDOUT,
+                    stdin=subprocess.DEVNULL,
+                    timeout=_LONGEST_S,
+                    check=False,
+                    preexec_fn=end_with_parent,
+                )
             except subprocess.TimeoutExpired as error:
                 raise RaftmonError(f"the build did not end within {_LONGEST_S / 60:g} minutes") from error
         if done.returncode != 0:

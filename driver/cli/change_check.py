@@ -72,16 +72,34 @@ class Compared:
 
 
 def cells(
-    system: str, servers: Sequence[str], workload: str, faults: Sequence[str], runs: int, seed: int,
+    system: str,
+    servers: Sequence[str],
+    workload: str,
+    faults: Sequence[str],
+    runs: int,
+    seed: int,
     options: Sequence[str],
-) -> Iterator[Cell]:  # fmt: skip
+) -> Iterator[Cell]:
     """Yield the runs. The first side alternates with the seeds, so that a slow period affects both equally."""
     number = 0
     for one in range(seed, seed + runs):
         for fault in faults:
             for server in servers if one % 2 else reversed(servers):
-                given = ("--system", system, "--server", server, "--workload", workload, "--fault", fault,
-                         "--seed", f"{one}", "--name", "change-check", *options)  # fmt: skip
+                given = (
+                    "--system",
+                    system,
+                    "--server",
+                    server,
+                    "--workload",
+                    workload,
+                    "--fault",
+                    fault,
+                    "--seed",
+                    f"{one}",
+                    "--name",
+                    "change-check",
+                    *options,
+                )
                 yield Cell(number, server, workload, fault, "simple", 0, f"{one}", given)
                 number += 1
 
@@ -242,11 +260,17 @@ def _report(arguments: argparse.Namespace, found: list[Compared], answer: Change
         cases = []
         for one in found:
             runs = [*rows[one.fault, arguments.old], *rows[one.fault, arguments.new]]
-            cases.append({
-                "system": arguments.new, "workload": arguments.workload, "name": one.fault, "path": one.run,
-                "seconds": sum(row["seconds"] or 0.0 for row in runs), "sentence": one.why,
-                "verdict": _VERDICT[_STATUS[one.answer]],
-            })  # fmt: skip
+            cases.append(
+                {
+                    "system": arguments.new,
+                    "workload": arguments.workload,
+                    "name": one.fault,
+                    "path": one.run,
+                    "seconds": sum(row["seconds"] or 0.0 for row in runs),
+                    "sentence": one.why,
+                    "verdict": _VERDICT[_STATUS[one.answer]],
+                }
+            )
         arguments.junit.write_bytes(junit(cases, "raftmon change-check"))
 
 
@@ -260,9 +284,11 @@ def _markdown(arguments: argparse.Namespace, found: list[Compared], answer: Chan
     counts = sorted({one.runs for one in found})
     runs = "one run" if counts == [1] else f"{' to '.join(map(str, dict.fromkeys((counts[0], counts[-1]))))} runs"
     lines = [
-        f"**raftmon: {new} beside its base: {answer}**", "",
-        f"{runs} for each fault, with it and with {old}; outages are medians of the longest.", "",
-    ]  # fmt: skip
+        f"**raftmon: {new} beside its base: {answer}**",
+        "",
+        f"{runs} for each fault, with it and with {old}; outages are medians of the longest.",
+        "",
+    ]
     rows = []
     for one in found:
         verdict = f"**{one.answer}**" if one.answer is ChangeVerdict.WORSE else str(one.answer)

@@ -73,8 +73,16 @@ def compare_scenarios(arguments: argparse.Namespace) -> int:
         if reasons := {why for scenario in scenarios if (why := why_not(scenario, system.system)) is not None}:
             say(f"{system.label}: no scenario of five nodes: {', '.join(reasons)}")
     played = list(kept)
-    results = play_all(missing, arguments.seed, arguments.store, arguments.cut, arguments.after, arguments.jobs,
-                       arguments.stop_after, arguments.start_timeout)  # fmt: skip
+    results = play_all(
+        missing,
+        arguments.seed,
+        arguments.store,
+        arguments.cut,
+        arguments.after,
+        arguments.jobs,
+        arguments.stop_after,
+        arguments.start_timeout,
+    )
     for number, row in enumerate(results, 1):
         played.append(row)
         record.write_text(write_csv(played))  # after each run: what was played is not lost
@@ -134,8 +142,11 @@ def _missing(
 def _results_table(played: Sequence[ExperimentResult]) -> Table:
     table = Table(
         title="longest time without an answer while cut / after the heal (s), terms gained while cut + after",
-        title_justify="left", box=None, pad_edge=False, header_style="dim",
-    )  # fmt: skip
+        title_justify="left",
+        box=None,
+        pad_edge=False,
+        header_style="dim",
+    )
     cells = by_cell(played)
     systems = list(dict.fromkeys(row.system for row in played))
     table.add_column("", no_wrap=True)
@@ -154,9 +165,17 @@ def _results_table(played: Sequence[ExperimentResult]) -> Table:
 
 
 HAOC21 = (
-    "--fault", "partial-partition@20%..60%", "--duration", "25s", "--clients", "6", "--rate", "200",
-    "--op-timeout", "1s",
-)  # fmt: skip
+    "--fault",
+    "partial-partition@20%..60%",
+    "--duration",
+    "25s",
+    "--clients",
+    "6",
+    "--rate",
+    "200",
+    "--op-timeout",
+    "1s",
+)
 """The experiment of HAOC 2021: a partial partition for 10 of 25 s (elections after 1000 ms, the adapter's default)."""
 
 _LONGEST_RUN_S = 25 * 3600.0  # clients may work for a day
@@ -253,8 +272,15 @@ def main(arguments: argparse.Namespace) -> int:
 def _table(found: dict[str, list[Observation]]) -> Table:
     table = Table(title="after the heal", title_justify="left", box=None, pad_edge=False, header_style="dim")
     table.add_column("")
-    columns = ("round", "verdict", "clients: longest outage", "(before any fault)", "wire: terms gained",
-               "of them while cut", "new leaders")  # fmt: skip
+    columns = (
+        "round",
+        "verdict",
+        "clients: longest outage",
+        "(before any fault)",
+        "wire: terms gained",
+        "of them while cut",
+        "new leaders",
+    )
     for name in columns:
         table.add_column(name, justify="right")
     for system, rows in found.items():

@@ -62,8 +62,11 @@ def main(arguments: argparse.Namespace) -> int:
             name, server = config.get("scenario"), config.get("server")
             print(f"this is the control of {name}, on {server}, which should not have the bug")
             attempts = made_by(str(config.get("call")), folder.path.parent.parent).items()
-            shown = (one["run"] for (of, side, _), one in attempts
-                     if (of, side, one["outcome"]) == (name, AFFECTED, AttemptOutcome.SHOWN))  # fmt: skip
+            shown = (
+                one["run"]
+                for (of, side, _), one in attempts
+                if (of, side, one["outcome"]) == (name, AFFECTED, AttemptOutcome.SHOWN)
+            )
             if run := next(shown, None):
                 print(f"the run that shows the bug: raftmon explain {shlex.quote(run)}")
         print("\n".join([*attempt_words(scenario), *(scenario.get("sources") or ())]))

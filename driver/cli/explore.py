@@ -89,10 +89,17 @@ def search_faults(arguments: argparse.Namespace) -> SearchReport:
         pool, config.duration_s, Random(seed), possible_triggers(config, pool), nodes, deal=not arguments.blind
     )
     explorer = Explorer(
-        config, corpus, drawer, arguments.store, start, say,
-        warm=keeps_warm(config.workload), blind=arguments.blind, go_on=arguments.go_on,
+        config,
+        corpus,
+        drawer,
+        arguments.store,
+        start,
+        say,
+        warm=keeps_warm(config.workload),
+        blind=arguments.blind,
+        go_on=arguments.go_on,
         confirm=arguments.confirm,
-    )  # fmt: skip
+    )
     with dask_workers(arguments.dask, say) as dask:
         if dask is not None:
             explorer.once = dask.once
@@ -108,10 +115,17 @@ def _report(result: Explored, corpus: Corpus[Schedule], folder: Path, config: Ru
         bug = known[0].removeprefix("looks like ").split()[0] if known else None
         found.append(asdict(one) | {"verdict": verdict_of(one.again > 0 or not one.of, bug)})
     value = {
-        "corpus": str(folder), "seed": config.seed, "trials": result.trials, "clusters": result.clusters,
-        "seconds": result.seconds, "states": result.states, "new": result.new, "schedules": result.kept,
-        "found": found, "curve": corpus.curve,
-    }  # fmt: skip
+        "corpus": str(folder),
+        "seed": config.seed,
+        "trials": result.trials,
+        "clusters": result.clusters,
+        "seconds": result.seconds,
+        "states": result.states,
+        "new": result.new,
+        "schedules": result.kept,
+        "found": found,
+        "curve": corpus.curve,
+    }
     played_s = corpus.curve[-1][0] if corpus.curve else 0.0  # without the time in which violations were tried again
 
     def show() -> None:

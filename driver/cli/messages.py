@@ -169,9 +169,28 @@ def _print_json(messages: Iterable[dict[str, Any]], follow: bool) -> None:
 
 def _print_csv(messages: Iterable[dict[str, Any]], _follow: bool) -> None:
     columns = (
-        "id", "at_s", "kind", "from", "to", "term", "log_term", "index", "commit", "entries", "operations", "reject",
-        "reject_hint", "context", "group", "channel", "first_packet", "last_packet", "size", "verdict", "delivered",
-    )  # fmt: skip
+        "id",
+        "at_s",
+        "kind",
+        "from",
+        "to",
+        "term",
+        "log_term",
+        "index",
+        "commit",
+        "entries",
+        "operations",
+        "reject",
+        "reject_hint",
+        "context",
+        "group",
+        "channel",
+        "first_packet",
+        "last_packet",
+        "size",
+        "verdict",
+        "delivered",
+    )
     writer = csv.writer(sys.stdout)
     writer.writerow(columns)
     for message in messages:
@@ -299,12 +318,31 @@ def _described(
 
 _OWN = "id"  # the place of a value that is made of several columns, or changed
 _FIELDS = {
-    "id": "id", "time_ns": "time_ns", "at_s": _OWN, "zero_ns": _OWN, "kind": "kind", "from": "source", "to": "target",
-    "term": "term", "log_term": "log_term", "index": "log_index", "commit": "commit_index", "entries": "entries",
-    "operations": _OWN, "reject": _OWN, "reject_hint": "reject_hint", "context": _OWN,
-    "snapshot_index": "snapshot_index", "group": "grp", "channel": "channel", "system": "system", "packets": _OWN,
-    "size": "size", "verdict": "verdict", "delivered": _OWN,
-}  # fmt: skip
+    "id": "id",
+    "time_ns": "time_ns",
+    "at_s": _OWN,
+    "zero_ns": _OWN,
+    "kind": "kind",
+    "from": "source",
+    "to": "target",
+    "term": "term",
+    "log_term": "log_term",
+    "index": "log_index",
+    "commit": "commit_index",
+    "entries": "entries",
+    "operations": _OWN,
+    "reject": _OWN,
+    "reject_hint": "reject_hint",
+    "context": _OWN,
+    "snapshot_index": "snapshot_index",
+    "group": "grp",
+    "channel": "channel",
+    "system": "system",
+    "packets": _OWN,
+    "size": "size",
+    "verdict": "verdict",
+    "delivered": _OWN,
+}
 """The fields of a message in their order, and the columns of ``messages.sqlite``."""
 
 
@@ -315,17 +353,23 @@ def _object(connection: sqlite3.Connection, row: sqlite3.Row, start_ns: int) -> 
     if row["entries"]:
         operations = [
             {
-                "index": entry["log_index"], "term": entry["term"], "op": entry["operation"], "key": entry["key"],
+                "index": entry["log_index"],
+                "term": entry["term"],
+                "op": entry["operation"],
+                "key": entry["key"],
                 "value": text_of(entry["value"]) if entry["key"] is not None and entry["value"] else None,
             }
             for entry in connection.execute(
                 "SELECT log_index, term, operation, key, value FROM entries WHERE message = ? ORDER BY position, part",
                 (row["id"],),
             )
-        ]  # fmt: skip
+        ]
     return {name: row[column] for name, column in _FIELDS.items()} | {
-        "at_s": round((row["time_ns"] - start_ns) / 1e9, 6), "zero_ns": start_ns, "operations": operations,
-        "reject": bool(row["reject"]), "context": context.hex() if context else None,
+        "at_s": round((row["time_ns"] - start_ns) / 1e9, 6),
+        "zero_ns": start_ns,
+        "operations": operations,
+        "reject": bool(row["reject"]),
+        "context": context.hex() if context else None,
         "packets": [row["first_packet"], row["last_packet"]],
         "delivered": None if row["delivered"] is None else bool(row["delivered"]),
-    }  # fmt: skip
+    }

@@ -23,11 +23,15 @@ from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.setup.errors import InputError
 
 FAILURES = {
-    "none": "none", "leader": "leader", "leader-recovery": "leader-recovery",
+    "none": "none",
+    "leader": "leader",
+    "leader-recovery": "leader-recovery",
     "partial-partition": "partial-partition@33.3333%..66.6667%",
     "intermittent-partial": "intermittent-partial@33.3333%..66.6667%",
-    "intermittent-full": "intermittent-full@33.3333%..66.6667%", "kill-n": "kill-n", "stat": "none",
-}  # fmt: skip
+    "intermittent-full": "intermittent-full@33.3333%..66.6667%",
+    "kill-n": "kill-n",
+    "stat": "none",
+}
 """reckon's failures as raftmon's faults.
 
 reckon spreads its faults evenly from second 0 to the end: kill and restart, or cut and heal, at one third and two
@@ -92,17 +96,28 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
     hosts = arguments.number_nodes if arguments.topo_type == "wan" else arguments.number_clients
     parameters = ("max_key", "payload_size", "write_ratio")
     return RunConfig(
-        system=arguments.system_type, server=with_server(arguments.system_type, arguments.server, {}).get("server"),
-        nodes=arguments.number_nodes, client_hosts=hosts, clients=hosts * arguments.threads,
-        rate=arguments.rate, arrival=arguments.arrival, faults=_fault(arguments), mtbf_s=arguments.mtbf,
-        duration_s=float(int(arguments.duration)), seed=arguments.seed or "0",
+        system=arguments.system_type,
+        server=with_server(arguments.system_type, arguments.server, {}).get("server"),
+        nodes=arguments.number_nodes,
+        client_hosts=hosts,
+        clients=hosts * arguments.threads,
+        rate=arguments.rate,
+        arrival=arguments.arrival,
+        faults=_fault(arguments),
+        mtbf_s=arguments.mtbf,
+        duration_s=float(int(arguments.duration)),
+        seed=arguments.seed or "0",
         name=f"reckon-{arguments.system_type}-{arguments.topo_type}-{arguments.failure_type}",
-        op_timeout_s=arguments.op_timeout, workload=arguments.workload_type,
+        op_timeout_s=arguments.op_timeout,
+        workload=arguments.workload_type,
         workload_options=tuple(f"{name}={getattr(arguments, name)}" for name in parameters),
-        topology=arguments.topo_type, link_latency_ms=arguments.link_latency,
-        link_jitter_ms=arguments.link_jitter * arguments.link_latency, link_loss_percent=arguments.link_loss,
-        options=_system_options(arguments), start_timeout_s=arguments.start_timeout,
-    )  # fmt: skip
+        topology=arguments.topo_type,
+        link_latency_ms=arguments.link_latency,
+        link_jitter_ms=arguments.link_jitter * arguments.link_latency,
+        link_loss_percent=arguments.link_loss,
+        options=_system_options(arguments),
+        start_timeout_s=arguments.start_timeout,
+    )
 
 
 def _fault(arguments: argparse.Namespace) -> str:

@@ -137,11 +137,17 @@ def new_text(name: str, file: str, kind: str, system: str) -> str:
     return scenario_source(
         f"{row.title.capitalize()}. (Say here what the bug is.)  raftmon reproduce ./{file} --repeat 5",
         {
-            "name": name, "system": system, "title": row.title, "seen": row.seen, "needs": row.needs,
-            **({"affected": (older,)} if older else {}), "why_no_control": "none is known", **row.fields,
+            "name": name,
+            "system": system,
+            "title": row.title,
+            "seen": row.seen,
+            "needs": row.needs,
+            **({"affected": (older,)} if older else {}),
+            "why_no_control": "none is known",
+            **row.fields,
         }.items(),
         row.steps.format(newer=f', server="{newer}"' if newer else "", join=_join(adapter)).splitlines(),
-    )  # fmt: skip
+    )
 
 
 def _supporting(system: str, needed: str) -> Adapter:

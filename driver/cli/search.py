@@ -89,11 +89,14 @@ def _drawn(arguments: argparse.Namespace) -> dict[str, Any]:
             f"the connections of {arguments.system} count on every message: leave --copies, --losses and --late out"
         )
     return {
-        "seconds": arguments.minutes * 60, "shrink_s": (arguments.shrink or _SHRINK_MINUTES) * 60,
-        "copies": arguments.copies, "losses": arguments.losses, "late": arguments.late,
+        "seconds": arguments.minutes * 60,
+        "shrink_s": (arguments.shrink or _SHRINK_MINUTES) * 60,
+        "copies": arguments.copies,
+        "losses": arguments.losses,
+        "late": arguments.late,
         "never": [kind for kind in arguments.never.split(",") if kind],
         "learns": arguments.seed is None and not arguments.blind,
-    }  # fmt: skip
+    }
 
 
 def _searched(arguments: argparse.Namespace, subject: Subject, order: dict[str, Any]) -> dict[str, Any]:

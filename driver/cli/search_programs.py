@@ -84,10 +84,16 @@ class ProgramSearch:
         memory = nodes_in_memory(folder) if api.in_memory and given.dask is None else contextlib.nullcontext()
         with memory, dask_workers(given.dask, say) as pool, self._players(folder.path, pool) as players:
             searcher = ProgramSearcher(
-                api, players, self.seed, say, lambda found: self._tell(api, found),
+                api,
+                players,
+                self.seed,
+                say,
+                lambda found: self._tell(api, found),
                 (given.shrink or _SHRINK_MINUTES) * 60,
-                folder.path / "findings", [*known, *earlier], given.upgrade_to,
-            )  # fmt: skip
+                folder.path / "findings",
+                [*known, *earlier],
+                given.upgrade_to,
+            )
             try:
                 with _ended_by_signals(players):
                     if again is None:
@@ -211,10 +217,20 @@ def shrink_program(arguments: argparse.Namespace, loaded: Loaded, target: Path) 
     if kind not in [*FindingKind]:
         raise InputError(f"{arguments.run} has the finding {kind!r}: give one of {', '.join(FindingKind)}")
     given = {
-        "system": scenario.system, "server": loaded.server(loaded.affected), "options": (), "only": "api", "seed": 1,
-        "output": target, "fresh": True, "blind": True, "jobs": None, "report": None, "hide": (),
-        "upgrade_to": program.other, "shrink": arguments.minutes,
-    }  # fmt: skip
+        "system": scenario.system,
+        "server": loaded.server(loaded.affected),
+        "options": (),
+        "only": "api",
+        "seed": 1,
+        "output": target,
+        "fresh": True,
+        "blind": True,
+        "jobs": None,
+        "report": None,
+        "hide": (),
+        "upgrade_to": program.other,
+        "shrink": arguments.minutes,
+    }
     search = ProgramSearch(argparse.Namespace(**{**vars(arguments), **given}))
     own = {name: value for name, value in scenario.options.items() if name not in api.options(program.settings)}
     search.subject, search.origin = replace(search.subject, options=own), f"Shrunk from {arguments.run}."

@@ -76,9 +76,7 @@ def _steps(arguments: argparse.Namespace) -> int:
     loaded = load_scenario(arguments.run)
     if "PROGRAM" in loaded.data:
         return shrink_program(arguments, loaded, target)
-    again = steps_again(
-        arguments.run, arguments.store, say, times=arguments.trials, shrink_s=arguments.minutes * 60
-    )  # fmt: skip
+    again = steps_again(arguments.run, arguments.store, say, times=arguments.trials, shrink_s=arguments.minutes * 60)
     found = again.found
     if found is None:
         print(f"no scenario: the steps showed nothing wrong in {again.of} plays")

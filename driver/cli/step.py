@@ -124,9 +124,17 @@ def main(arguments: argparse.Namespace) -> int:
         raise InputError(f"{whose}: raftmon step debugs {', '.join(_SYSTEMS)}, and adapters of your own (FILE.py)")
     path = with_server(system, server, {}).get("server")
     config = RunConfig(
-        system=system, server=path, clients=1, faults=arguments.faults, duration_s=_LENGTH_S, seed=seed,
-        name=f"step-{Path(system).stem}", options=options, nodes=arguments.nodes, codecs=codecs,
-    )  # fmt: skip
+        system=system,
+        server=path,
+        clients=1,
+        faults=arguments.faults,
+        duration_s=_LENGTH_S,
+        seed=seed,
+        name=f"step-{Path(system).stem}",
+        options=options,
+        nodes=arguments.nodes,
+        codecs=codecs,
+    )
     named = server or ("" if is_file(system) else Path(path or system).name)
     desk: Desk = Script(sys.stdin)
     if arguments.serve:

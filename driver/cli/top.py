@@ -99,12 +99,15 @@ def _nodes(record: sqlite3.Connection | None, now_ns: int) -> RenderableType:
     for group, found in sorted(groups.items()):
         for node, state in sorted(found["nodes"].items()):
             role, silent_s = state["role"], (now_ns - newest.get(node, now_ns)) / 1e9
-            rows.append([
-                node, *([group] if len(groups) > 1 else []),
-                Text(f"{_SIGNS.get(role, ' ')} {role}", style=_STYLES.get(role, "")),
-                *(str(state[name]) for name in ("term", "commit", "match")),
-                f"{silent_s:.0f} s" if silent_s >= _SILENT_S else "",
-            ])  # fmt: skip
+            rows.append(
+                [
+                    node,
+                    *([group] if len(groups) > 1 else []),
+                    Text(f"{_SIGNS.get(role, ' ')} {role}", style=_STYLES.get(role, "")),
+                    *(str(state[name]) for name in ("term", "commit", "match")),
+                    f"{silent_s:.0f} s" if silent_s >= _SILENT_S else "",
+                ]
+            )
     return _table(("node", *(["group"] if len(groups) > 1 else []), "role", "term", "commit", "match", "silent"), rows)
 
 

@@ -111,8 +111,22 @@ def cells(
 ) -> Iterator[Cell]:
     """The runs of these stages as a campaign does them."""
     for number, stage in enumerate(wanted):
-        given = ("--system", system, "--server", old, "--fault", stage.faults, "--duration", f"{stage.duration_s}",
-                 "--seed", f"{seed}", "--name", "upgrade-check", *stage.options, *options)  # fmt: skip
+        given = (
+            "--system",
+            system,
+            "--server",
+            old,
+            "--fault",
+            stage.faults,
+            "--duration",
+            f"{stage.duration_s}",
+            "--seed",
+            f"{seed}",
+            "--name",
+            "upgrade-check",
+            *stage.options,
+            *options,
+        )
         yield Cell(number, old, stage.what, stage.faults, "simple", 0, f"{seed}", given)
 
 
@@ -163,9 +177,27 @@ _MOST_MINUTES = 24 * 60
 
 def played_programs(system: str, arguments: argparse.Namespace) -> dict[str, Any]:
     """Search for a program that shows a fault, but only if a node has the new version."""
-    words = ["--system", system, "--server", arguments.old, "--upgrade-to", arguments.new, "--only", "api", "--json",
-             "--minutes", f"{arguments.programs}", "--shrink", "1", "--seed", f"{arguments.seed}",
-             "--store", f"{arguments.store}", "--output", f"{arguments.store / 'upgrade-check.py'}"]  # fmt: skip
+    words = [
+        "--system",
+        system,
+        "--server",
+        arguments.old,
+        "--upgrade-to",
+        arguments.new,
+        "--only",
+        "api",
+        "--json",
+        "--minutes",
+        f"{arguments.programs}",
+        "--shrink",
+        "1",
+        "--seed",
+        f"{arguments.seed}",
+        "--store",
+        f"{arguments.store}",
+        "--output",
+        f"{arguments.store / 'upgrade-check.py'}",
+    ]
     result = search_programs(search.parser().parse_args(words)).value
     for one in result["found"]:
         if any("upgrade" in step.get("fault", "") for step in one["program"]["steps"]):  # else one version has it alone

@@ -34,9 +34,15 @@ Behaviour = Callable[[Any, random.Random, int], Deed]
 
 
 def simulate(
-    behaviour: Behaviour, initial: Any, operations: int, processes: int, rng: random.Random, *,
-    indefinite: float = 0.0, latency_ns: int = 1000,
-) -> History:  # fmt: skip
+    behaviour: Behaviour,
+    initial: Any,
+    operations: int,
+    processes: int,
+    rng: random.Random,
+    *,
+    indefinite: float = 0.0,
+    latency_ns: int = 1000,
+) -> History:
     """Return ``operations`` operations of ``processes`` concurrent processes on one object.
 
     The share ``indefinite`` of them ends as *info*, half of these without an effect. Their process continues under a

@@ -78,10 +78,16 @@ class ScenarioAnswers:
     """
 
     def __init__(
-        self, loaded: Loaded, store: Path, jobs: int, say: Callable[[str], None], *,
-        server: Callable[[str], str] = str, made_by: str = "",
+        self,
+        loaded: Loaded,
+        store: Path,
+        jobs: int,
+        say: Callable[[str], None],
+        *,
+        server: Callable[[str], str] = str,
+        made_by: str = "",
         play: Callable[[Attempt, Path, str], dict[str, Any]] = play_once,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.loaded = loaded
         self.jobs = 1 if loaded.scenario.alone else jobs
         self._store, self._say, self._server, self._play = store, say, server, play
@@ -331,15 +337,20 @@ def to_json(findings: Sequence[BisectResult], answers: ScenarioAnswers) -> list[
     for finding in findings:
         answer, (before, after) = _answer(finding), finding.neighbours or (None, None)
         tried = [(version, answers.tally(version)) for version in finding.versions]
-        made.append({
-            "answer": answer, "before": before, "after": after, "chance": round(finding.step.chance, 4),
-            "detects": round(_rarest(finding, answers), 3) if answer == _FREE else None,
-            "versions": [
-                {"version": version, "shown": tally.shown, "of": tally.of, "run": answers[version].run}
-                for version, tally in tried
-            ],
-            "gone_round": finding.gone_round,
-        })  # fmt: skip
+        made.append(
+            {
+                "answer": answer,
+                "before": before,
+                "after": after,
+                "chance": round(finding.step.chance, 4),
+                "detects": round(_rarest(finding, answers), 3) if answer == _FREE else None,
+                "versions": [
+                    {"version": version, "shown": tally.shown, "of": tally.of, "run": answers[version].run}
+                    for version, tally in tried
+                ],
+                "gone_round": finding.gone_round,
+            }
+        )
     return made
 
 

@@ -299,6 +299,8 @@ def _both(one: AtlasTable, other: AtlasTable) -> AtlasTable:
         before = rows[row.name].cells if row.name in rows else {}
         rows[row.name] = replace(row, cells={**before, **row.cells})
     return replace(
-        other, columns=in_order(columns) if one.system else columns, rows=tuple(rows.values()),
+        other,
+        columns=in_order(columns) if one.system else columns,
+        rows=tuple(rows.values()),
         measured=tuple(dict.fromkeys((*one.measured, *other.measured))),
-    )  # fmt: skip
+    )

@@ -50,9 +50,15 @@ FIRST_PROCESS = LAST_READS.start
 
 
 def read_back(
-    cluster: Cluster, workload: Workload, op_timeout_s: float, folder: RunFolder | None = None, *,
-    random: Random | None = None, say: Callable[[str], None] = lambda _text: None, most_s: float = MOST_S,
-) -> FinalReads:  # fmt: skip
+    cluster: Cluster,
+    workload: Workload,
+    op_timeout_s: float,
+    folder: RunFolder | None = None,
+    *,
+    random: Random | None = None,
+    say: Callable[[str], None] = lambda _text: None,
+    most_s: float = MOST_S,
+) -> FinalReads:
     """Make a workload's last calls once through every node, and append them to the history, with own process ids.
 
     The history is in ``folder``, by default the cluster's. If ``most_s`` seconds are too short for all calls, each node

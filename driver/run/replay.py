@@ -111,9 +111,15 @@ def _is(value: Any, hint: Any) -> bool:
 
 
 _OPTIONS = {
-    "codecs": "codec", "faults": "fault", "monitored": "no-monitor", "record": "no-record", "rules": "rule",
-    "scripts": "rules", "server_flags": "server-flag", "workload_options": "workload-option",
-}  # fmt: skip
+    "codecs": "codec",
+    "faults": "fault",
+    "monitored": "no-monitor",
+    "record": "no-record",
+    "rules": "rule",
+    "scripts": "rules",
+    "server_flags": "server-flag",
+    "workload_options": "workload-option",
+}
 """Field of RunConfig -> option of ``raftmon run``, if its name is another one."""
 _UNITS = {"_s": "s", "_ms": "ms", "_percent": "%"}
 """How a field's name ends -> the unit of the option's value."""

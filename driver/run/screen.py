@@ -66,9 +66,12 @@ class RunScreen:
             return
         if self._bar is None:
             self._bar = Progress(
-                TextColumn("         working"), BarColumn(), TextColumn("{task.fields[counts]}"),
-                console=self._console, transient=True,
-            )  # fmt: skip
+                TextColumn("         working"),
+                BarColumn(),
+                TextColumn("{task.fields[counts]}"),
+                console=self._console,
+                transient=True,
+            )
             self._task = self._bar.add_task("work", total=whole_s, counts="")
             self._bar.start()
         self._bar.update(self._task, completed=done_s, counts=counts)

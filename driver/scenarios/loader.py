@@ -79,9 +79,11 @@ def _loaded(module: ModuleType, where: str, name: str, system: str = "") -> Load
     kind = SYSTEMS.get(scenario.system or system)
     page = kind.promised.source if scenario.promise and kind and kind.promised else ""
     scenario = replace(
-        scenario, name=scenario.name or as_name(name), system=scenario.system or system,
+        scenario,
+        name=scenario.name or as_name(name),
+        system=scenario.system or system,
         promise_source=scenario.promise_source or page,
-    )  # fmt: skip
+    )
     return Loaded(scenario, play, where, data)
 
 

@@ -111,10 +111,11 @@ class Reproduced:
         """Return the results for ``--json``. ``control`` is null if there is no version without the bug."""
         names = ("promise", "promise_source", "needs", "fixed_in", "fixed_source")
         return {
-            "name": self.scenario.name, "affected": self.affected.to_json(),
+            "name": self.scenario.name,
+            "affected": self.affected.to_json(),
             "control": self.control.to_json() if self.control else None,
             **{name: getattr(self.scenario, name) for name in names},
-        }  # fmt: skip
+        }
 
 
 def to_reproduce(loaded: Loaded, affected: str | None = None, control: str | None = None) -> Reproduced:
@@ -274,9 +275,15 @@ def play_once(one: Attempt, store: Path, call: str) -> Outcome:
     limit_s = ATTEMPT_S + max(0.0, scenario.start_timeout_s - START_S)
     began_s = time.time()
     order = {
-        "where": one.loaded.where, "version": one.version, "seed": f"{one.seed}", "store": str(store),
-        "control": one.side == CONTROL, "start_s": scenario.start_timeout_s, "call": call, "began_s": began_s,
-    }  # fmt: skip
+        "where": one.loaded.where,
+        "version": one.version,
+        "seed": f"{one.seed}",
+        "store": str(store),
+        "control": one.side == CONTROL,
+        "start_s": scenario.start_timeout_s,
+        "call": call,
+        "began_s": began_s,
+    }
     with kept("raftmon.driver.scenarios.worker") as process:
         try:
             outcome = process.ask(order, limit_s)
@@ -305,6 +312,10 @@ def not_set_up(why: str, began_s: float) -> Outcome:
     """Return the result of an attempt that could not be set up. ``began_s`` is UNIX time."""
     now_s = time.time()
     return {
-        "outcome": AttemptOutcome.NOT_SET_UP, "sentence": why, "seconds": now_s - began_s, "run": "",
-        "began_s": began_s, "ended_s": now_s,
-    }  # fmt: skip
+        "outcome": AttemptOutcome.NOT_SET_UP,
+        "sentence": why,
+        "seconds": now_s - began_s,
+        "run": "",
+        "began_s": began_s,
+        "ended_s": now_s,
+    }

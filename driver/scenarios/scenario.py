@@ -23,21 +23,23 @@ def scenario_source(
     ``of`` says where the scenario came from, ``fields`` are those of ``Scenario``, and ``play`` are the lines that play
     it. They may call ``uses``, a function of ``raftmon.scenario``, and name what the lines of ``data`` define.
     """
-    return "\n".join((
-        f'"""{of}"""',
-        "",
-        f"from raftmon.scenario import Scenario{f', {uses}' if uses else ''}",
-        "",
-        "SCENARIO = Scenario(",
-        *(f"    {name}={value!r}," for name, value in fields),
-        ")",
-        "",
-        *((*data, "") if data else ()),
-        "",
-        "def play(stage):",
-        *(f"    {line}" for line in play),
-        "",
-    ))  # fmt: skip
+    return "\n".join(
+        (
+            f'"""{of}"""',
+            "",
+            f"from raftmon.scenario import Scenario{f', {uses}' if uses else ''}",
+            "",
+            "SCENARIO = Scenario(",
+            *(f"    {name}={value!r}," for name, value in fields),
+            ")",
+            "",
+            *((*data, "") if data else ()),
+            "",
+            "def play(stage):",
+            *(f"    {line}" for line in play),
+            "",
+        )
+    )
 
 
 def as_name(text: str) -> str:

@@ -44,10 +44,13 @@ def results(found: Found) -> Table:
         table.add_column(name, justify="right" if name in ("shown", "seconds") else "left")
     for _, one in found:
         table.add_row(
-            one.scenario.name, one.affected.version, _counts(one.affected) if one.affected.of else "–",
-            one.control.label if one.control else "–", _counts(one.control) if one.control else "–",
+            one.scenario.name,
+            one.affected.version,
+            _counts(one.affected) if one.affected.of else "–",
+            one.control.label if one.control else "–",
+            _counts(one.control) if one.control else "–",
             f"{sum(side.seconds for side in _sides([(_, one)])):.1f}",
-        )  # fmt: skip
+        )
     return table
 
 
@@ -119,8 +122,15 @@ def _page(measured: str, rows: Mapping[str, _Row]) -> str:
 
 def _row(loaded: Loaded, one: Reproduced, affected: str, control: str) -> _Row:
     scenario = loaded.scenario
-    words = (scenario.name, scenario.seen, scenario.needs, one.affected.version, affected,
-             one.control.label if one.control else scenario.why_no_control, control)  # fmt: skip
+    words = (
+        scenario.name,
+        scenario.seen,
+        scenario.needs,
+        one.affected.version,
+        affected,
+        one.control.label if one.control else scenario.why_no_control,
+        control,
+    )
     return [*map(markdown_text, words), linked_fix(scenario.fixed_in, scenario.fixed_source, scenario.fixed)]
 
 

@@ -107,9 +107,15 @@ def runs_page(runs: Sequence[Mapping[str, Any]], where: str, error: str | None, 
 
 
 def run_page(
-    name: str, results: Mapping[str, Any], command: str, files: Sequence[tuple[str, int]], sql: str,
-    answer: QueryResult | str | None, *, live: bool = False,
-) -> str:  # fmt: skip
+    name: str,
+    results: Mapping[str, Any],
+    command: str,
+    files: Sequence[tuple[str, int]],
+    sql: str,
+    answer: QueryResult | str | None,
+    *,
+    live: bool = False,
+) -> str:
     """Return the page of a run. ``files`` are (path, size), and ``answer`` is the result of ``sql``, or an error."""
     scenario, sources = results.get("scenario"), []
     sentences = results.get("sentences") or [results.get("error")]

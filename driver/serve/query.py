@@ -102,9 +102,13 @@ def ask(rows: RunRows, sql: str) -> QueryResult:
     order = orjson.dumps({"run": str(rows.folder.path), "sql": sql, "most_s": MOST_S})
     try:
         done = subprocess.run(
-            module_command(__name__), input=order, capture_output=True, timeout=_READING_S + MOST_S, check=False,
+            module_command(__name__),
+            input=order,
+            capture_output=True,
+            timeout=_READING_S + MOST_S,
+            check=False,
             preexec_fn=end_with_parent,
-        )  # fmt: skip
+        )
     except subprocess.TimeoutExpired as error:
         raise InputError(f"the run's history cannot be read within {_READING_S:g} s") from error
     if done.returncode == -signal.SIGALRM:

@@ -20,9 +20,19 @@ INDEX = ".runs.sqlite"
 _VERSION = 3
 
 _TYPES = {
-    "path": "text", "name": "text", "time": "text", "verdict": "text", "system": "text", "server": "text",
-    "workload": "text", "fault": "text", "seed": "text", "nodes": "number", "duration": "number", "size_mb": "number",
-}  # fmt: skip
+    "path": "text",
+    "name": "text",
+    "time": "text",
+    "verdict": "text",
+    "system": "text",
+    "server": "text",
+    "workload": "text",
+    "fault": "text",
+    "seed": "text",
+    "nodes": "number",
+    "duration": "number",
+    "size_mb": "number",
+}
 FIELDS: tuple[str, ...] = tuple(_TYPES)
 """The fields of a run. ``verdict`` is valid, invalid or unknown, *live* while it goes on, *none* where it broke off; of
 an attempt at a scenario *shown*, *not shown* or *not set up*; *newer* where this raftmon cannot read the run."""

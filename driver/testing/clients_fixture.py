@@ -40,9 +40,16 @@ class TestClients:
 
     @contextlib.contextmanager
     def working(
-        self, name: str = "register", *, clients: int = 5, rate: float | None = None, pin: str | None = None,
-        op_timeout_s: float = 2.0, at_least: int = 1, **parameters: Any,
-    ) -> Iterator[Work]:  # fmt: skip
+        self,
+        name: str = "register",
+        *,
+        clients: int = 5,
+        rate: float | None = None,
+        pin: str | None = None,
+        op_timeout_s: float = 2.0,
+        at_least: int = 1,
+        **parameters: Any,
+    ) -> Iterator[Work]:
         """Run the workload ``name`` during the block, which begins after ``at_least`` successful operations.
 
         At the end of the block, the clients finish the operations in flight, and everything is read once through every

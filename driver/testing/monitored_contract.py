@@ -51,9 +51,16 @@ def _broken(arguments: argparse.Namespace, store: str) -> str:
     """Return what is wrong with a cluster behind the monitor, an empty text if nothing is."""
     own = {name: value for name, value in arguments.options.items() if name != "server"}
     options: dict[str, Any] = {
-        "system": arguments.system, "server": arguments.options.get("server"), "nodes": arguments.nodes,
-        "client_hosts": 1, "rules": (), "seed": "0", "store": store, "start_timeout": arguments.start_timeout, **own,
-    }  # fmt: skip
+        "system": arguments.system,
+        "server": arguments.options.get("server"),
+        "nodes": arguments.nodes,
+        "client_hosts": 1,
+        "rules": (),
+        "seed": "0",
+        "store": store,
+        "start_timeout": arguments.start_timeout,
+        **own,
+    }
     try:
         with start_cluster(options, "presented") as cluster:
             bench = TestCluster(cluster)

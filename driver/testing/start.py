@@ -26,9 +26,19 @@ from raftmon.setup.process.limits import START_S, check_start_timeout
 from raftmon.setup.topology import Topology
 
 _KNOWN = (
-    "system", "server", "nodes", "client_hosts", "rules", "seed", "store", "start_timeout",
-    "rule", "transparent", "server_flags", "shared",
-)  # fmt: skip
+    "system",
+    "server",
+    "nodes",
+    "client_hosts",
+    "rules",
+    "seed",
+    "store",
+    "start_timeout",
+    "rule",
+    "transparent",
+    "server_flags",
+    "shared",
+)
 
 
 @functools.cache  # an unavailable server is requested only once, not by every test

@@ -120,9 +120,19 @@ class Matrix:
         for number, (round_, system, workload, fault, topology, nodes) in enumerate(product):
             seed = str(self.seed + round_)
             options = (
-                *asked_system(system).options(), "--workload", workload, "--fault", fault, "--topology", topology,
-                "--nodes", str(nodes), "--seed", seed, *self.options,
-            )  # fmt: skip
+                *asked_system(system).options(),
+                "--workload",
+                workload,
+                "--fault",
+                fault,
+                "--topology",
+                topology,
+                "--nodes",
+                str(nodes),
+                "--seed",
+                seed,
+                *self.options,
+            )
             yield Cell(number, system, workload, fault, topology, nodes, seed, options)
 
     @property

@@ -89,9 +89,20 @@ def side_by_side(
 
 
 COLUMNS: dict[str, type] = {
-    "verdict": str, "sentence": str, "exit_status": int, "seconds": float, "ok": int, "fail": int, "info": int,
-    "p50_ms": float, "p99_ms": float, "outage_ms": float, "terms": int, "disturbed": bool, "path": str,
-}  # fmt: skip
+    "verdict": str,
+    "sentence": str,
+    "exit_status": int,
+    "seconds": float,
+    "ok": int,
+    "fail": int,
+    "info": int,
+    "p50_ms": float,
+    "p99_ms": float,
+    "outage_ms": float,
+    "terms": int,
+    "disturbed": bool,
+    "path": str,
+}
 """The columns of a run's row, with their types.
 
 ``outage_ms`` is the longest time without a successful operation. ``terms`` is the increase of the term from before the
@@ -127,8 +138,15 @@ def run_once(options: Sequence[str], store: Path, *, timeout_s: float) -> dict[s
     except (IndexError, orjson.JSONDecodeError):
         silent = f"it {how_it_ended(process.returncode)}, without any output"
         last = errors.decode(errors="replace").strip()[-1000:] or silent
-        return {**dict.fromkeys(COLUMNS), "verdict": "error", "sentence": last, "seconds": round(seconds, 2),
-                "exit_status": process.returncode, "disturbed": False, "results": None}  # fmt: skip
+        return {
+            **dict.fromkeys(COLUMNS),
+            "verdict": "error",
+            "sentence": last,
+            "seconds": round(seconds, 2),
+            "exit_status": process.returncode,
+            "disturbed": False,
+            "results": None,
+        }
     return {**row_of(results), "exit_status": process.returncode, "seconds": round(seconds, 2), "results": results}
 
 
@@ -250,9 +268,14 @@ class DaskWorkers:
             self._stack.enter_context(dask.config.set(temporary_directory=folder))
             with _deaf_to_ctrl_c():
                 cluster = distributed.LocalCluster(
-                    n_workers=int(where[6:]), threads_per_worker=1, processes=True, dashboard_address=None,
-                    local_directory=folder, silence_logs=40, host="127.0.0.1",
-                )  # fmt: skip
+                    n_workers=int(where[6:]),
+                    threads_per_worker=1,
+                    processes=True,
+                    dashboard_address=None,
+                    local_directory=folder,
+                    silence_logs=40,
+                    host="127.0.0.1",
+                )
             self._stack.callback(cluster.close)
             where = cluster.scheduler_address
         try:

@@ -207,9 +207,15 @@ class WatchWorkload(WithParameters):
     needs: tuple[type, ...] = (Watch, Revision)
 
     def __init__(
-        self, *, keys: int = 5, session_s: float = 1.0, slow: float = 0.25, slow_ms: float = 20.0,
-        choice: str = "uniform", skew: float = 0.99,
-    ) -> None:  # fmt: skip
+        self,
+        *,
+        keys: int = 5,
+        session_s: float = 1.0,
+        slow: float = 0.25,
+        slow_ms: float = 20.0,
+        choice: str = "uniform",
+        skew: float = 0.99,
+    ) -> None:
         super().__init__(locals(), session_s=(0.01, 60), slow=(0, 1), slow_ms=(0, 60_000))
         self._slow, self._slow_s = slow, slow_ms / 1000
         self._choose = key_chooser([f"{PREFIX}{number}" for number in range(keys)], choice, skew)
@@ -441,9 +447,15 @@ class MixedWorkload(WithParameters):
     needs: tuple[type, ...] = (Transactions, Watch, Revision)
 
     def __init__(
-        self, *, keys: int = 5, transactions: float = 0.3, watchers_every: int = 5, session_s: float = 1.0,
-        choice: str = "zipf", skew: float = 0.99,
-    ) -> None:  # fmt: skip
+        self,
+        *,
+        keys: int = 5,
+        transactions: float = 0.3,
+        watchers_every: int = 5,
+        session_s: float = 1.0,
+        choice: str = "zipf",
+        skew: float = 0.99,
+    ) -> None:
         super().__init__(locals(), transactions=(0, 1), watchers_every=(2, math.inf), session_s=(0.01, 60))
         self._registers = RegisterWorkload(keys=keys, choice=choice, skew=skew)
         self._lists = AppendWorkload(keys=3)

@@ -93,9 +93,12 @@ class WorkloadKind:
 
 
 _COMMON = {
-    "keys": "number of keys", "prefix": "prefix of every key", "choice": "distribution of keys: uniform, zipf or hot",
-    "skew": "skew of zipf or hot", "session_s": "duration of one watch in seconds",
-}  # fmt: skip
+    "keys": "number of keys",
+    "prefix": "prefix of every key",
+    "choice": "distribution of keys: uniform, zipf or hot",
+    "skew": "skew of zipf or hot",
+    "session_s": "duration of one watch in seconds",
+}
 """The meaning of parameters that several workloads have."""
 
 

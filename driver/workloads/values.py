@@ -21,7 +21,7 @@ from raftmon.driver.workloads.base import (
     WithParameters,
     key_chooser,
     read_before_write,
-)  # fmt: skip
+)
 from raftmon.setup.errors import InputError
 
 
@@ -37,9 +37,16 @@ class RegisterWorkload(WithParameters):
     name = "register"
 
     def __init__(
-        self, *, keys: int = 5, reads: float = 0.5, writes: float = 0.25, cas: float = 0.25, choice: str = "uniform",
-        skew: float = 0.99, prefix: str = "",
-    ) -> None:  # fmt: skip
+        self,
+        *,
+        keys: int = 5,
+        reads: float = 0.5,
+        writes: float = 0.25,
+        cas: float = 0.25,
+        choice: str = "uniform",
+        skew: float = 0.99,
+        prefix: str = "",
+    ) -> None:
         super().__init__(locals(), keys=SOME, reads=(0, math.inf), writes=(0, math.inf), cas=(0, math.inf))
         weights = {"reads": reads, "writes": writes, "cas": cas}
         if not sum(weights.values()) > 0:
@@ -162,9 +169,17 @@ class ReadsWorkload(WithParameters):
     needs: tuple[type, ...] = (PastReads, Revision)
 
     def __init__(
-        self, *, keys: int = 5, writes: float = 0.4, reads: float = 0.2, past: float = 0.2, local: float = 0.2,
-        far: int = 200, choice: str = "uniform", skew: float = 0.99,
-    ) -> None:  # fmt: skip
+        self,
+        *,
+        keys: int = 5,
+        writes: float = 0.4,
+        reads: float = 0.2,
+        past: float = 0.2,
+        local: float = 0.2,
+        far: int = 200,
+        choice: str = "uniform",
+        skew: float = 0.99,
+    ) -> None:
         super().__init__(locals(), keys=SOME, far=SOME)
         weights = {"write": writes, "read": reads, "read-at": past, "read-local": local}
         if min(weights.values()) < 0 or not sum(weights.values()) > 0:

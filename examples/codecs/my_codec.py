@@ -42,9 +42,16 @@ class MyTap(LengthPrefixedTap):
                 for place, one in enumerate(content["entries"], start=content["previous"] + 1)
             ]
             self.emit(
-                "MsgApp" if entries else "MsgHeartbeat", raw, first, mark, term=term, index=content["previous"],
-                log_term=content["previous_term"], commit=content["commit"], entries=entries,
-            )  # fmt: skip
+                "MsgApp" if entries else "MsgHeartbeat",
+                raw,
+                first,
+                mark,
+                term=term,
+                index=content["previous"],
+                log_term=content["previous_term"],
+                commit=content["commit"],
+                entries=entries,
+            )
         elif kind == "appended":
             self.emit("MsgAppResp", raw, first, mark, term=term, index=content["match"], reject=not content["ok"])
         else:

@@ -142,14 +142,22 @@ class RedisSentinel:
         data.mkdir(exist_ok=True)
         common = [f"bind {node.address}", "protected-mode no", f"dir {data}"]
         server = [
-            *common, f"port {SERVER}", "appendonly yes", f"appendfsync {self._fsync}", "repl-diskless-sync-delay 0",
-            f"min-replicas-to-write {self._min_replicas}", "min-replicas-max-lag 2",
+            *common,
+            f"port {SERVER}",
+            "appendonly yes",
+            f"appendfsync {self._fsync}",
+            "repl-diskless-sync-delay 0",
+            f"min-replicas-to-write {self._min_replicas}",
+            "min-replicas-max-lag 2",
             *([] if node.address == first else [f"replicaof {first} {SERVER}"]),
-        ]  # fmt: skip
+        ]
         sentinel = [
-            *common, f"port {SENTINEL}", f"sentinel monitor {GROUP} {first} {SERVER} {len(topology.nodes) // 2 + 1}",
-            f"sentinel down-after-milliseconds {GROUP} {self._down_ms}", f"sentinel failover-timeout {GROUP} 5000",
-        ]  # fmt: skip
+            *common,
+            f"port {SENTINEL}",
+            f"sentinel monitor {GROUP} {first} {SERVER} {len(topology.nodes) // 2 + 1}",
+            f"sentinel down-after-milliseconds {GROUP} {self._down_ms}",
+            f"sentinel failover-timeout {GROUP} 5000",
+        ]
         return NodeCommand(
             ("redis-server", written_once(data / "server.conf", server)),
             data,

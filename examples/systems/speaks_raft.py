@@ -28,8 +28,15 @@ class SpeaksRaft:
 
     def command(self, node, topology, folder):
         peers = {one.name: f"{one.presented}:{PEERS}" for one in topology.nodes}
-        settings = {"name": node.name, "folder": str(folder / "data"), "peers": peers, "advertise": peers[node.name],
-                    "bind": f"{node.address}:{PEERS}", "serve": f"{node.address}:{CLIENTS}", **TIMES}  # fmt: skip
+        settings = {
+            "name": node.name,
+            "folder": str(folder / "data"),
+            "peers": peers,
+            "advertise": peers[node.name],
+            "bind": f"{node.address}:{PEERS}",
+            "serve": f"{node.address}:{CLIENTS}",
+            **TIMES,
+        }
         (folder / "settings.json").write_text(json.dumps(settings))
         return NodeCommand((self.server, folder / "settings.json"), folder / "data")
 

@@ -99,9 +99,15 @@ class Node:
     def replicate(self, peer):
         previous = self.next[peer] - 1
         self.send(
-            peer, "append", term=self.journal.term, leader=self.name, previous=previous, commit=self.commit,
-            previous_term=self.term_of(previous), entries=self.journal.log[previous : previous + 100],
-        )  # fmt: skip
+            peer,
+            "append",
+            term=self.journal.term,
+            leader=self.name,
+            previous=previous,
+            commit=self.commit,
+            previous_term=self.term_of(previous),
+            entries=self.journal.log[previous : previous + 100],
+        )
 
     def answer(self, m):
         """A peer's request: the answer to it."""

@@ -268,9 +268,15 @@ class TakenMessages:
     """
 
     def __init__(
-        self, path: Path, author: str, group: str = "", timeout_s: float = 10.0, *, takes: bool = True,
+        self,
+        path: Path,
+        author: str,
+        group: str = "",
+        timeout_s: float = 10.0,
+        *,
+        takes: bool = True,
         in_order: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.stops: list[Stop] = []
         """The stops by rules, as ``new`` received them."""
         self._socket = connect(path, timeout_s)

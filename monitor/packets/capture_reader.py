@@ -301,9 +301,15 @@ def _pcap(
     number, buffer, place = 0, b"", 0
     while True:
         packets, place, plain = _records(
-            buffer, place, before, order == "<", tick_ns, number, skipped,
+            buffer,
+            place,
+            before,
+            order == "<",
+            tick_ns,
+            number,
+            skipped,
             lambda frame, cut: ip_packet(strip(frame), cut, notes),
-        )  # fmt: skip
+        )
         notes.packets += plain
         number += len(packets)
         yield packets

@@ -35,9 +35,15 @@ def _is_plain(data: bytes, at: int, size: int, skipped: int) -> bool:
 
 
 def pcap(
-    buffer: bytes, place: int, before: int, little: bool, tick_ns: int, number: int, skipped: int,
+    buffer: bytes,
+    place: int,
+    before: int,
+    little: bool,
+    tick_ns: int,
+    number: int,
+    skipped: int,
     other: Callable[[bytes, bool], bytes],
-) -> tuple[list[CapturedPacket], int, int]:  # fmt: skip
+) -> tuple[list[CapturedPacket], int, int]:
     """Return the packets of all complete records from ``place`` on, where the rest begins, and how many were plain.
 
     ``before`` is the size of a record's head, ``number`` that of the packet before. ``skipped`` is from ``LINK_BYTES``,

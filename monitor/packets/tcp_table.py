@@ -82,9 +82,16 @@ class HalfStream:
     """
 
     __slots__ = (
-        "acked_to", "budget", "duplicate_bytes", "limit", "next_seq", "pending", "pending_bytes", "stray_end",
+        "acked_to",
+        "budget",
+        "duplicate_bytes",
+        "limit",
+        "next_seq",
+        "pending",
+        "pending_bytes",
+        "stray_end",
         "strays",
-    )  # fmt: skip
+    )
 
     def __init__(self, limit: int = 4 << 20, budget: Budget | None = None) -> None:
         self.next_seq: int | None = None
@@ -297,9 +304,18 @@ class StreamTable:
     """
 
     __slots__ = (
-        "_closed", "_failed", "_halves", "_max_halves", "_open", "budget", "duplicate_bytes", "forgotten", "hole_bytes",
-        "other_packets", "segments",
-    )  # fmt: skip
+        "_closed",
+        "_failed",
+        "_halves",
+        "_max_halves",
+        "_open",
+        "budget",
+        "duplicate_bytes",
+        "forgotten",
+        "hole_bytes",
+        "other_packets",
+        "segments",
+    )
 
     def __init__(
         self,

@@ -138,10 +138,17 @@ class PacketHandler(FastPath):
     """Decides about single packets, and keeps them for the recorder."""
 
     def __init__(
-        self, config: MonitorConfig, book: AddressBook, engine: Engine, delivery: Delivery,
-        counters: MonitorCounters, log: EventLog, clock_ns: Callable[[], int] = time.monotonic_ns,
-        kernel_path: KernelPath | None = None, dialers: Dialers | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        config: MonitorConfig,
+        book: AddressBook,
+        engine: Engine,
+        delivery: Delivery,
+        counters: MonitorCounters,
+        log: EventLog,
+        clock_ns: Callable[[], int] = time.monotonic_ns,
+        kernel_path: KernelPath | None = None,
+        dialers: Dialers | None = None,
+    ) -> None:
         """``kernel_path``, if given, forwards the packets of links without rules. ``dialers``, if given, finds the node
         that opened a connection, which is necessary if nodes share an address.
         """

@@ -45,11 +45,40 @@ class Group:
     """
 
     __slots__ = (
-        "acks", "answered", "asked", "asked_ahead", "by_leader", "changed", "changes", "commit", "committed",
-        "committed_to", "entries", "followed", "fresh", "heartbeat_answers", "heartbeats", "known", "leaders",
-        "leading", "most_voters", "nodes", "number", "older_up_to", "pre_asked", "pre_voted", "reached", "reads",
-        "seen", "seen_as", "sent", "term", "terms", "told_to_stand", "votes",
-    )  # fmt: skip
+        "acks",
+        "answered",
+        "asked",
+        "asked_ahead",
+        "by_leader",
+        "changed",
+        "changes",
+        "commit",
+        "committed",
+        "committed_to",
+        "entries",
+        "followed",
+        "fresh",
+        "heartbeat_answers",
+        "heartbeats",
+        "known",
+        "leaders",
+        "leading",
+        "most_voters",
+        "nodes",
+        "number",
+        "older_up_to",
+        "pre_asked",
+        "pre_voted",
+        "reached",
+        "reads",
+        "seen",
+        "seen_as",
+        "sent",
+        "term",
+        "terms",
+        "told_to_stand",
+        "votes",
+    )
 
     def __init__(self) -> None:
         self.leaders: dict[int, Fact] = {}  # term -> the first message of its leader
@@ -212,9 +241,16 @@ class Group:
     def forget(self) -> None:
         """Remove the older half of each table that is too large."""
         tables: tuple[dict[Any, Any], ...] = (
-            self.leaders, self.votes, self.committed_to, self.asked, self.sent, self.answered, self.fresh, self.reads,
+            self.leaders,
+            self.votes,
+            self.committed_to,
+            self.asked,
+            self.sent,
+            self.answered,
+            self.fresh,
+            self.reads,
             self.heartbeats,
-        )  # fmt: skip
+        )
         for table in tables:
             if len(table) > _MAX_ROWS:
                 for key in list(islice(table, _MAX_ROWS // 2)):

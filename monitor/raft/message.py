@@ -20,8 +20,14 @@ from typing import Any
 from raftmon.setup.errors import InputError, suggestion
 
 STEADY_KINDS = (
-    "MsgApp", "MsgAppResp", "MsgHeartbeat", "MsgHeartbeatResp", "MsgProp", "MsgReadIndex", "MsgReadIndexResp",
-)  # fmt: skip
+    "MsgApp",
+    "MsgAppResp",
+    "MsgHeartbeat",
+    "MsgHeartbeatResp",
+    "MsgProp",
+    "MsgReadIndex",
+    "MsgReadIndexResp",
+)
 """Kinds of messages that are sent all the time while a cluster works. The others are rare, and show its main events."""
 
 KINDS: tuple[str, ...] = (

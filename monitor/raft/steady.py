@@ -121,9 +121,15 @@ class Steady:
         self._stream = (channel.stream, message.group)
         known = self._terms.get(self._stream)
         self._fact = (
-            message.time_ns, message.first_packet, message.last_packet, message.kind, message.source, message.target,
-            term, channel.opened_ns,
-        )  # fmt: skip
+            message.time_ns,
+            message.first_packet,
+            message.last_packet,
+            message.kind,
+            message.source,
+            message.target,
+            term,
+            channel.opened_ns,
+        )
         return (known is None or known[0] <= term) and len(self._terms) < _MOST_STREAMS
 
     def _in_term(self) -> None:

@@ -77,9 +77,15 @@ Fact = tuple[int, int, int, str, str | None, str | None, int, int]
 def fact_of(message: RaftMessage) -> Fact:
     """Return the fields of a message that a later violation may cite."""
     return (
-        message.time_ns, message.first_packet, message.last_packet, message.kind, message.source, message.target,
-        message.term, message.channel.opened_ns,
-    )  # fmt: skip
+        message.time_ns,
+        message.first_packet,
+        message.last_packet,
+        message.kind,
+        message.source,
+        message.target,
+        message.term,
+        message.channel.opened_ns,
+    )
 
 
 _ONE_MOMENT_NS = 100_000_000

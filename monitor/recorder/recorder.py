@@ -80,10 +80,16 @@ class Recorder:
     """
 
     def __init__(
-        self, book: AddressBook, file: PcapngFile | None, sink: MessageSink | None,
-        clock_ns: Callable[[], int] = time.monotonic_ns, *, most_waiting: int = _MOST_WAITING,
-        board: BoardWriter | None = None, scan: HeadScan | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        book: AddressBook,
+        file: PcapngFile | None,
+        sink: MessageSink | None,
+        clock_ns: Callable[[], int] = time.monotonic_ns,
+        *,
+        most_waiting: int = _MOST_WAITING,
+        board: BoardWriter | None = None,
+        scan: HeadScan | None = None,
+    ) -> None:
         self._file = file
         self._path = RecordPath(book, file.writer if file is not None else None)
         self._later = RecordPath(book, None)

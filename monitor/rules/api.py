@@ -25,10 +25,35 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 
 __all__ = [
-    "Action", "Context", "Copy", "Link", "MessageView", "PacketView", "Task", "Verdict", "accept", "corrupt", "delay",
-    "drop", "duplicate", "forge", "freeze", "hold", "kill", "loss", "loss_bursts", "mirror", "pause", "rate",
-    "reject", "reorder", "replay", "rewrite", "unrecorded", "work",
-]  # fmt: skip
+    "Action",
+    "Context",
+    "Copy",
+    "Link",
+    "MessageView",
+    "PacketView",
+    "Task",
+    "Verdict",
+    "accept",
+    "corrupt",
+    "delay",
+    "drop",
+    "duplicate",
+    "forge",
+    "freeze",
+    "hold",
+    "kill",
+    "loss",
+    "loss_bursts",
+    "mirror",
+    "pause",
+    "rate",
+    "reject",
+    "reorder",
+    "replay",
+    "rewrite",
+    "unrecorded",
+    "work",
+]
 
 accept = kinds.Accept
 drop = kinds.Drop

@@ -152,11 +152,19 @@ class Engine:
     """
 
     def __init__(
-        self, links: Sequence[Link], seed: str, started_ns: int, *, present: Callable[[bytes], bytes] | None = None,
-        listening: Collection[int] = (), on_error: Callable[[str, str], None] | None = None, strict: bool = False,
-        message_stage: MessageRules | None = None, watchdog: Watchdog | None = None,
+        self,
+        links: Sequence[Link],
+        seed: str,
+        started_ns: int,
+        *,
+        present: Callable[[bytes], bytes] | None = None,
+        listening: Collection[int] = (),
+        on_error: Callable[[str, str], None] | None = None,
+        strict: bool = False,
+        message_stage: MessageRules | None = None,
+        watchdog: Watchdog | None = None,
         nodes: NodeSignals | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._nodes = nodes
         self._message_stage = message_stage
         self._watchdog = watchdog or Watchdog()

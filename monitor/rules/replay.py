@@ -63,9 +63,16 @@ class ReplayResult:
 
 
 def craft(
-    link: Link, protocol: int = TCP, ports: tuple[int, int] = (40000, 2380), flags: int = PSH | ACK,
-    payload: bytes = b"", *, seq: int = 1000, ack: int = 2000, version: int = 4,
-) -> bytes:  # fmt: skip
+    link: Link,
+    protocol: int = TCP,
+    ports: tuple[int, int] = (40000, 2380),
+    flags: int = PSH | ACK,
+    payload: bytes = b"",
+    *,
+    seq: int = 1000,
+    ack: int = 2000,
+    version: int = 4,
+) -> bytes:
     """Return a packet with correct lengths and checksums. A host's address comes from the digits in its name."""
     ends = b"".join(port.to_bytes(2, "big") for port in ports)
     if protocol == TCP:

@@ -140,9 +140,20 @@ class MessageView:
     def of(cls, head: MessageHead, link: Link, now_ns: int, leader: str | None = None) -> MessageView:
         """Return the view of a message that passes on ``link``."""
         return cls(
-            link, head.kind, head.term, head.index, head.log_term, head.commit, head.entries,
-            tuple(head.keys), head.size, now_ns, head.context, tuple(head.operations), leader,
-        )  # fmt: skip
+            link,
+            head.kind,
+            head.term,
+            head.index,
+            head.log_term,
+            head.commit,
+            head.entries,
+            tuple(head.keys),
+            head.size,
+            now_ns,
+            head.context,
+            tuple(head.operations),
+            leader,
+        )
 
     @property
     def source(self) -> str:
@@ -226,10 +237,16 @@ class Scripts:
     """
 
     def __init__(
-        self, paths: Sequence[str | os.PathLike[str]], *, names: Sequence[str] = (), links: Sequence[Link] = (),
-        seed: str = "", options: Mapping[str, str] | None = None, note: Callable[[str], None] = lambda text: None,
+        self,
+        paths: Sequence[str | os.PathLike[str]],
+        *,
+        names: Sequence[str] = (),
+        links: Sequence[Link] = (),
+        seed: str = "",
+        options: Mapping[str, str] | None = None,
+        note: Callable[[str], None] = lambda text: None,
         strict: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._names = tuple(names)
         self._links = tuple(links)
         self._seed = seed

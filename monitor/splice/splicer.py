@@ -199,8 +199,11 @@ class Splicer:
             if needless:
                 return SplicedPackets(None)
             same = (new.seq, new.ack, new.window, new.options) == (
-                segment.seq, segment.ack, segment.window, segment.options,
-            )  # fmt: skip
+                segment.seq,
+                segment.ack,
+                segment.window,
+                segment.options,
+            )
             return SplicedPackets(packet if same else build(packet, new))
         if start > direction.map.next:
             self.dropped += 1
@@ -224,9 +227,16 @@ class Splicer:
         return SplicedPackets(packets[0] if packets else None, packets[1:] + answer)
 
     def _edited_segment(
-        self, direction: Direction, packet: bytes, segment: OutgoingSegment, new: OutgoingSegment, start: int, end: int,
-        fin: bool, edge: int | None,
-    ) -> list[bytes]:  # fmt: skip
+        self,
+        direction: Direction,
+        packet: bytes,
+        segment: OutgoingSegment,
+        new: OutgoingSegment,
+        start: int,
+        end: int,
+        fin: bool,
+        edge: int | None,
+    ) -> list[bytes]:
         """Return the packets for the parts of the segment that pass. Inserted bytes may have used up the window."""
         out = []
         pieces = direction.map.pieces(start, end)

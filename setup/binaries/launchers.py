@@ -120,10 +120,17 @@ def galera_launcher(folder: Path) -> None:
     _all_on_libraries(folder, "usr/bin/*", "usr/sbin/*")
     _on_libraries(folder, "mariadbd", "usr/sbin/mariadbd.elf")
     command = [
-        "bash", str(folder / "usr/bin/mariadb-install-db"), "--no-defaults", f"--basedir={folder / 'usr'}",
-        f"--datadir={folder / 'template'}", "--auth-root-authentication-method=normal", "--skip-test-db", "--force",
-        "--innodb-log-file-size=8M", *(["--user=root"] if os.geteuid() == 0 else []),
-    ]  # fmt: skip
+        "bash",
+        str(folder / "usr/bin/mariadb-install-db"),
+        "--no-defaults",
+        f"--basedir={folder / 'usr'}",
+        f"--datadir={folder / 'template'}",
+        "--auth-root-authentication-method=normal",
+        "--skip-test-db",
+        "--force",
+        "--innodb-log-file-size=8M",
+        *(["--user=root"] if os.geteuid() == 0 else []),
+    ]
     output = step(command, "make the first data of MariaDB")
     if not (folder / "template" / "ibdata1").exists():
         raise RaftmonError(f"cannot make the first data of MariaDB: {' '.join(output.split())[-800:]}")

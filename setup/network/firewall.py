@@ -137,9 +137,15 @@ class Firewall:
     """
 
     def __init__(
-        self, topology: Topology, queue_num: int, *, client_traffic: bool = False, wanted_clients: bool = False,
-        backend: Backend = "auto", ipv6: bool = False,
-    ) -> None:  # fmt: skip
+        self,
+        topology: Topology,
+        queue_num: int,
+        *,
+        client_traffic: bool = False,
+        wanted_clients: bool = False,
+        backend: Backend = "auto",
+        ipv6: bool = False,
+    ) -> None:
         if not 0 <= queue_num <= _MAX_QUEUE:
             raise InputError(f"queue {queue_num} does not exist: queues are numbered 0 to {_MAX_QUEUE}")
         self.backend = backend

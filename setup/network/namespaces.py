@@ -215,9 +215,14 @@ class Network:
             for link in links:
                 source, target = self.topology.host(link.source), self.topology.host(link.target)
                 router.rule(
-                    order, src=source.address, src_len=32, dst=target.address, dst_len=32, action="FR_ACT_BLACKHOLE",
+                    order,
+                    src=source.address,
+                    src_len=32,
+                    dst=target.address,
+                    dst_len=32,
+                    action="FR_ACT_BLACKHOLE",
                     priority=_CUT_PRIORITY,
-                )  # fmt: skip
+                )
 
     def popen(self, host_name: str, argv: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
         """Start ``argv`` on a host, in its own session and process group. The Popen's pid is that of the command.

@@ -13,9 +13,12 @@ LATEST = "latest"
 """The version name for the newest release."""
 
 _OTHER_NAMES: Mapping[str, str] = {
-    "nats-server": "nats", "mariadb": "galera", "apache-zookeeper": "zookeeper", "apache-kafka": "kafka",
+    "nats-server": "nats",
+    "mariadb": "galera",
+    "apache-zookeeper": "zookeeper",
+    "apache-kafka": "kafka",
     "openvswitch": "ovsdb",
-}  # fmt: skip
+}
 _SPEC = re.compile(r"(?P<system>[a-z][a-z-]*?)(?:\s*(?:@|:|==|\s|-(?=v?\d))\s*(?P<version>.*))?", re.IGNORECASE)
 
 

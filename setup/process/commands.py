@@ -79,10 +79,15 @@ def watched(
         with (
             tempfile.TemporaryFile("a+", errors="replace") as printed,
             subprocess.Popen(
-                command, cwd=folder, env=dict(environment), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
-                stderr=printed, preexec_fn=end_with_parent,
+                command,
+                cwd=folder,
+                env=dict(environment),
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                stderr=printed,
+                preexec_fn=end_with_parent,
             ) as process,
-        ):  # fmt: skip
+        ):
             try:
                 while process.poll() is None:
                     with contextlib.suppress(subprocess.TimeoutExpired):

@@ -66,9 +66,15 @@ class NodeProcess:
     """
 
     def __init__(
-        self, name: str, argv: Sequence[str], env: Mapping[str, str], folder: Path, popen: Popen = subprocess.Popen,
-        clock: Callable[[], float] = time.monotonic, beside: Mapping[str, Sequence[str]] | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        name: str,
+        argv: Sequence[str],
+        env: Mapping[str, str],
+        folder: Path,
+        popen: Popen = subprocess.Popen,
+        clock: Callable[[], float] = time.monotonic,
+        beside: Mapping[str, Sequence[str]] | None = None,
+    ) -> None:
         self.name = name
         self.log = folder / "stdout.log"
         self.restarts = 0

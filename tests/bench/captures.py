@@ -56,10 +56,15 @@ class EtcdTalk:
     def call(self, at_ms: float, method: str, request: bytes, response: bytes) -> None:
         """Send a request, and its response half a millisecond later, with the pings that grpc-go sends beside them."""
         fields = [
-            (":method", "POST"), (":scheme", "http"), (":path", f"/etcdserverpb.KV/{method}"),
-            (":authority", "10.0.0.9:2379"), ("content-type", "application/grpc"), ("user-agent", "grpc-go/1.71.1"),
-            ("te", "trailers"), ("grpc-timeout", f"{1_999_000 + round(at_ms * 7919) % 1000}u"),
-        ]  # fmt: skip
+            (":method", "POST"),
+            (":scheme", "http"),
+            (":path", f"/etcdserverpb.KV/{method}"),
+            (":authority", "10.0.0.9:2379"),
+            ("content-type", "application/grpc"),
+            ("user-agent", "grpc-go/1.71.1"),
+            ("te", "trailers"),
+            ("grpc-timeout", f"{1_999_000 + round(at_ms * 7919) % 1000}u"),
+        ]
         head = self._client.encode(fields)
         body = b"\0" + len(request).to_bytes(4, "big") + request
         self._talk.ask(at_ms, frame(1, 4, self._stream, head) + frame(0, 1, self._stream, body))

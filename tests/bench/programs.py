@@ -80,9 +80,18 @@ def searched(server: str, seed: int, minutes: float, shrink: float, bugs: Collec
     began = time.monotonic()
     with tempfile.TemporaryDirectory() as folder:
         words = [
-            *command, "--only", "api", "--minutes", str(minutes), "--shrink", str(shrink), "--seed", str(seed),
-            "--json", *(f"--hide={bug}" if bug else "--blind" for bug in bugs),
-        ]  # fmt: skip
+            *command,
+            "--only",
+            "api",
+            "--minutes",
+            str(minutes),
+            "--shrink",
+            str(shrink),
+            "--seed",
+            str(seed),
+            "--json",
+            *(f"--hide={bug}" if bug else "--blind" for bug in bugs),
+        ]
         search = subprocess.Popen(words, cwd=folder, stdout=subprocess.PIPE, text=True)
         ended = False
         while not ended and search.poll() is None:
@@ -96,18 +105,29 @@ def searched(server: str, seed: int, minutes: float, shrink: float, bugs: Collec
         raise SystemExit(f"the search on {server} ended before its time (status {search.returncode}): run this again")
     rows = [
         {
-            "after_s": one["confirmed_s"], "steps": len(one["program"]["steps"]), "kind": one["kind"],
-            "known": one["known"], "shown": [one["shown"], one["of"]],
+            "after_s": one["confirmed_s"],
+            "steps": len(one["program"]["steps"]),
+            "kind": one["kind"],
+            "known": one["known"],
+            "shown": [one["shown"], one["of"]],
             # A new finding is kept, so that it can be checked. One that may be a security problem is not.
             **({} if one["known"] or one["report_privately"] else {"seen": one["text"], "program": one["program"]}),
         }
         for one in result["found"]
-    ]  # fmt: skip
+    ]
     return {
-        "server": server, "seed": seed, "minutes": minutes, "shrink": shrink, "programs": result["programs"],
-        "found": rows, "vanished": len(result["vanished"]), "failed": result["failed"],
-        "took_s": round(time.monotonic() - began), "commit": commit, "processors": os.cpu_count(),
-    }  # fmt: skip
+        "server": server,
+        "seed": seed,
+        "minutes": minutes,
+        "shrink": shrink,
+        "programs": result["programs"],
+        "found": rows,
+        "vanished": len(result["vanished"]),
+        "failed": result["failed"],
+        "took_s": round(time.monotonic() - began),
+        "commit": commit,
+        "processors": os.cpu_count(),
+    }
 
 
 def doubtful(row: Mapping[str, Any]) -> list[Any]:

@@ -35,8 +35,10 @@ def test_a_goal_without_findings_needs_its_speed_and_allows_known_bugs(rows, rea
     assert table(rows, [Goal("etcd@3.7.4", 10, 0, 1, per_minute=100)])[1] is reached
 
 
-@pytest.mark.parametrize(("second", "reached"), [(finding("b", after_s=60), True), (finding("b", after_s=61), False),
-                                                 (finding("other"), False)])  # fmt: skip
+@pytest.mark.parametrize(
+    ("second", "reached"),
+    [(finding("b", after_s=60), True), (finding("b", after_s=61), False), (finding("other"), False)],
+)
 def test_a_seed_counts_if_it_confirms_the_bug_in_time(second, reached):
     rows = [row(9, finding("b")), row(9, second, seed=2)]
     assert table(rows, [Goal("etcd@3.7.4", 1, 2, 2, "b")])[1] is reached

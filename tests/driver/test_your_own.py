@@ -161,9 +161,21 @@ def test_what_is_wrong_with_one_is_said_before_anything_starts(raftmon, words, s
 @pytest.mark.net
 def test_a_run_is_made_of_all_of_them_and_their_checker_judges_it(raftmon, tmp_path):
     done = raftmon(
-        "run", "--system", "their-system", "--fault", "their-fault(word=hard)@0s..1s", "--workload", "their-workload",
-        "--topology", "their-topology:mars", "--duration", "3", "--store", str(tmp_path), "--json",
-    )  # fmt: skip
+        "run",
+        "--system",
+        "their-system",
+        "--fault",
+        "their-fault(word=hard)@0s..1s",
+        "--workload",
+        "their-workload",
+        "--topology",
+        "their-topology:mars",
+        "--duration",
+        "3",
+        "--store",
+        str(tmp_path),
+        "--json",
+    )
     assert done.stdout, done.stderr
     found = json.loads(done.stdout)
     assert found["valid"] == "valid", done.stderr

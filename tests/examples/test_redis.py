@@ -112,20 +112,26 @@ def said(*words: str) -> bytes:
 GREETING = said("CLIENT", "SETNAME", "sentinel-7c2e41d0-cmd")
 ASKED = ("SENTINEL", "is-master-down-by-addr", "10.77.1.2", "6379")
 TALK = [
-    ("client", GREETING), ("server", b"+OK\r\n"),
-    ("client", said("PING") + said(*ASKED, "1", "*")), ("server", b"+PONG\r\n*3\r\n:1\r\n$1\r\n*\r\n:0\r\n"),
-    ("client", said(*ASKED, "2", "aaaa")), ("server", b"*3\r\n:1\r\n$4\r\naaaa\r\n:2\r\n"),
-    ("client", said(*ASKED, "3", "aaaa")), ("server", b"*3\r\n:1\r\n$4\r\nbbbb\r\n:3\r\n"),
-]  # fmt: skip
+    ("client", GREETING),
+    ("server", b"+OK\r\n"),
+    ("client", said("PING") + said(*ASKED, "1", "*")),
+    ("server", b"+PONG\r\n*3\r\n:1\r\n$1\r\n*\r\n:0\r\n"),
+    ("client", said(*ASKED, "2", "aaaa")),
+    ("server", b"*3\r\n:1\r\n$4\r\naaaa\r\n:2\r\n"),
+    ("client", said(*ASKED, "3", "aaaa")),
+    ("server", b"*3\r\n:1\r\n$4\r\nbbbb\r\n:3\r\n"),
+]
 
 
 def test_the_codec_reads_who_asked_for_a_vote_and_who_got_it(tmp_path: Path) -> None:
     codec = codec_from(str(FOLDER / "sentinel_codec.py"))
     decoder, messages = decoded(codec, TALK)
     assert looks(messages) == [
-        ("MsgVote", "n2", "n1", 2, False), ("MsgVoteResp", "n1", "n2", 2, False),
-        ("MsgVote", "n2", "n1", 3, False), ("MsgVoteResp", "n1", "n2", 3, True),
-    ]  # fmt: skip
+        ("MsgVote", "n2", "n1", 2, False),
+        ("MsgVoteResp", "n1", "n2", 2, False),
+        ("MsgVote", "n2", "n1", 3, False),
+        ("MsgVoteResp", "n1", "n2", 3, True),
+    ]
     assert decoder.taps.unparsed == 0
     more = itertools.chain(TALK, *(TALK[4:] for _ in range(5)))
     assert broken_promises(codec, list(more), tmp_path) == []

@@ -172,8 +172,11 @@ def test_an_adapter_with_every_capability_of_its_time_is_valid(old_python: Calla
     more = ["--duration", "1", "--rate", "200", "--clients", "6"]
     said = old_python(RAFTMON, "sweep", "--systems", "./shelf.py", *words, "--", *more, cwd=OLDEST)
     assert {row["workload"]: row["verdict"] for row in json.loads(said)["runs"]} == {
-        "append": "valid", "lock": "valid", "lease": "valid", "watch": "valid",
-    }  # fmt: skip
+        "append": "valid",
+        "lock": "valid",
+        "lease": "valid",
+        "watch": "valid",
+    }
 
 
 @needs_cluster
@@ -184,9 +187,11 @@ def test_a_matrix_is_swept(tmp_path: Path) -> None:
     assert done.returncode == 1, done.stderr  # the system that keeps nothing is found out
     rows = list(csv.DictReader(table.open()))
     assert [(row["system"], row["workload"], row["verdict"]) for row in rows] == [
-        ("memory", "register", "valid"), ("memory", "set", "valid"),
-        ("nothing", "register", "invalid"), ("nothing", "set", "invalid"),
-    ]  # fmt: skip
+        ("memory", "register", "valid"),
+        ("memory", "set", "valid"),
+        ("nothing", "register", "invalid"),
+        ("nothing", "set", "invalid"),
+    ]
 
 
 @needs_cluster

@@ -31,9 +31,14 @@ def _said(name: str, folder: Path, *words: str | Path) -> str:
     shutil.copytree(OLDEST, folder / "work")
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     done = subprocess.run(
-        ["sh", f"{name}.sh", *map(str, words)], cwd=folder / "work", env={**os.environ, "PATH": path},
-        capture_output=True, text=True, timeout=300, check=False,
-    )  # fmt: skip
+        ["sh", f"{name}.sh", *map(str, words)],
+        cwd=folder / "work",
+        env={**os.environ, "PATH": path},
+        capture_output=True,
+        text=True,
+        timeout=300,
+        check=False,
+    )
     assert done.stderr == ""
     return done.stdout
 

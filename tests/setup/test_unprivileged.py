@@ -50,15 +50,22 @@ def as_user(user, *command):
     entry, clone = user
     kept = {name: value for name, value in os.environ.items() if name.startswith(("PIP_", "SSL_", "http", "HTTP"))}
     return subprocess.run(
-        ["setpriv", f"--reuid={entry.pw_uid}", f"--regid={entry.pw_gid}", "--clear-groups", "--bounding-set=-all",
-         "--no-new-privs", *command],
+        [
+            "setpriv",
+            f"--reuid={entry.pw_uid}",
+            f"--regid={entry.pw_gid}",
+            "--clear-groups",
+            "--bounding-set=-all",
+            "--no-new-privs",
+            *command,
+        ],
         cwd=clone,
         env={**kept, "HOME": entry.pw_dir, "PATH": "/usr/local/bin:/usr/bin:/bin", "USER": USER, "CFLAGS": "-O0"},
         capture_output=True,
         text=True,
         check=False,
         timeout=300,
-    )  # fmt: skip
+    )
 
 
 @pytest.mark.servers

@@ -107,13 +107,20 @@ def end(command: Long, how: str, top: Path) -> Ended:
     before, in_memory = leftovers.take(token), set(_MEMORY.glob("raftmon-*"))
     with (top / "output").open("wb") as output:
         process = subprocess.Popen(
-            _argv(command), cwd=top, stdin=subprocess.PIPE, stdout=output, stderr=output, start_new_session=True,
+            _argv(command),
+            cwd=top,
+            stdin=subprocess.PIPE,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
             preexec_fn=_hear_signals,
             env={
-                **os.environ, leftovers.TOKEN_VARIABLE: token, "TMPDIR": str(temporary),
+                **os.environ,
+                leftovers.TOKEN_VARIABLE: token,
+                "TMPDIR": str(temporary),
                 **({"RAFTMON_CACHE": str(top / "store")} if command.name == "servers install" else {}),
             },
-        )  # fmt: skip
+        )
         _until(lambda: process.poll() is not None or _works(command, top), _BEGINS_S)
         works = process.poll() is None and _works(command, top)
         began_s = time.monotonic()

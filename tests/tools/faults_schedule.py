@@ -58,11 +58,15 @@ DOWNGRADED = {"etcd": ("--server", "etcd@3.7.4")}
 ALONE = (*UPGRADES, *DOWNGRADES, "majority-ring", "member-replace", "join-as-learners")
 """They stay, need a cluster of five, or must not meet what member-add leaves on nats: each has a run of its own."""
 LONG_S = {
-    "member-add": 7.0, "member-remove": 7.0, "member-replace": 7.0, "join-as-learners": 20.0,
+    "member-add": 7.0,
+    "member-remove": 7.0,
+    "member-replace": 7.0,
+    "join-as-learners": 20.0,
     "rolling-upgrade": 12.0,
-    "downgrade": 12.0, "rolling-downgrade": 25.0,
+    "downgrade": 12.0,
+    "rolling-downgrade": 25.0,
     "upgrade": 6.0,
-}  # fmt: skip
+}
 """etcd changes its members after all were connected for 5 s; an upgraded node has to come up again; data that are to be
 rewritten are so within some 10 s."""
 RESTARTING = (

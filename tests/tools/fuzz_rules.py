@@ -42,9 +42,15 @@ _WORDS = (
     ),
 )
 _GOOD = (
-    "n1->n2 drop 10%", "cut: n1<->n2 drop", "* delay 5ms", "n1->n2 duplicate every 3", "* not n1->n2 accept",
-    "n1,n2->* drop count 2 after 5s for 3s", "(n1->n2 or n2->n1) drop", "n1->n2 rate 100kbit",
-)  # fmt: skip
+    "n1->n2 drop 10%",
+    "cut: n1<->n2 drop",
+    "* delay 5ms",
+    "n1->n2 duplicate every 3",
+    "* not n1->n2 accept",
+    "n1,n2->* drop count 2 after 5s for 3s",
+    "(n1->n2 or n2->n1) drop",
+    "n1->n2 rate 100kbit",
+)
 _OPERATIONS = ("rules", "add", "set", "remove", "heal", "stats", "when", "triggers", "held", "release", "deliver")
 
 

@@ -56,8 +56,13 @@ def main():
         fault = [] if kinds is None else ["--fault", f"{with_options(next(kinds))}@1%..99%"]
         with tempfile.TemporaryDirectory(prefix="raftmon-leftovers-") as store:  # a killed run keeps a fifth of a GB
             command = arguments.command or [
-                str(ROOT / ".venv/bin/raftmon"), "run", "--duration", "20", "--store", store,
-            ]  # fmt: skip
+                str(ROOT / ".venv/bin/raftmon"),
+                "run",
+                "--duration",
+                "20",
+                "--store",
+                store,
+            ]
             lines, still_ran = _end_once([*command, *fault], environment, moment_s, before, arguments)
         killed += still_ran
         failures += bool(lines)
@@ -83,9 +88,14 @@ def _end_once(command, environment, moment_s, before, arguments):
     token, settle_s = environment[leftovers.TOKEN_VARIABLE], arguments.settle
     with tempfile.TemporaryFile() as output:
         process = subprocess.Popen(
-            command, env=environment, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
+            command,
+            env=environment,
+            cwd=ROOT,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
             preexec_fn=_hear_hangups,
-        )  # fmt: skip
+        )
         try:
             status = process.wait(moment_s)
         except subprocess.TimeoutExpired:

@@ -66,9 +66,20 @@ def main() -> int:
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="raftmon-soak-") as store:
         command = [
-            sys.executable, "-m", "raftmon.driver.cli", "run", "--fault", "random", "--seed", str(arguments.seed),
-            "--duration", str(arguments.seconds), "--store", store, *arguments.options,
-        ]  # fmt: skip
+            sys.executable,
+            "-m",
+            "raftmon.driver.cli",
+            "run",
+            "--fault",
+            "random",
+            "--seed",
+            str(arguments.seed),
+            "--duration",
+            str(arguments.seconds),
+            "--store",
+            store,
+            *arguments.options,
+        ]
         with tempfile.TemporaryFile() as output:
             run = subprocess.Popen(command, stdout=output, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL)
             seen = _watch(psutil.Process(run.pid), run, Path(store))
@@ -100,9 +111,10 @@ def _watch(process: psutil.Process, run: subprocess.Popen[bytes], store: Path) -
             print(
                 f"{time.monotonic() - began:6.0f} s  "
                 + "  ".join(f"{name} {mb:.1f} MB" for name, mb in sorted(found.items()))
-                + "  |  " + "  ".join(f"{name} {mb:.1f}" for name, mb in disk_mb.items()),
+                + "  |  "
+                + "  ".join(f"{name} {mb:.1f}" for name, mb in disk_mb.items()),
                 flush=True,
-            )  # fmt: skip
+            )
     run.wait()
     return seen
 

@@ -22,8 +22,17 @@ from pathlib import Path
 from raftmon.setup.process.python_child import end_with_parent, module_command
 
 SYSTEMS = (
-    "etcd", "pysyncobj", "nats", "ovsdb", "hashicorp-raft", "zookeeper", "dqlite", "kafka", "redis", "galera",
-)  # fmt: skip
+    "etcd",
+    "pysyncobj",
+    "nats",
+    "ovsdb",
+    "hashicorp-raft",
+    "zookeeper",
+    "dqlite",
+    "kafka",
+    "redis",
+    "galera",
+)
 # The checker that may say invalid, and the known bug that the run must then name (docs/adapters.md); all else is false.
 KNOWN = {"redis": ("register", "redis-lost-writes"), "zookeeper": ("register", "zookeeper-4643")}
 ROOT = Path(__file__).parents[2]

@@ -60,8 +60,11 @@ def test_a_node_whose_votes_are_lost_wins_none_of_five_elections(cluster, monito
         cluster,
         "SELECT COUNT(*) FROM messages WHERE source = ? AND kind IN ('MsgApp', 'MsgHeartbeat') AND time_ns > ? AND grp "
         "IN (SELECT grp FROM messages WHERE kind IN ('MsgVote', 'MsgPreVote') AND source = ? AND time_ns > ?)",
-        loser, since_ns, loser, since_ns,
-    )[0][0]  # fmt: skip
+        loser,
+        since_ns,
+        loser,
+        since_ns,
+    )[0][0]
     assert won == 0, f"{loser} sent what only a leader sends"
     for name in rules:
         monitor.remove(name)

@@ -32,9 +32,14 @@ def play(stage: Stage) -> str | None:
     """Grant Ann the key b while n3 is behind, restore n3 from a snapshot, write b as Ann, and read b everywhere."""
     leader = stage.etcd("n1", 30.0)
     for words in (
-        "user add root:secret", "user grant-role root root", "role add writer", "user add ann:secret",
-        "user grant-role ann writer", "role grant-permission writer readwrite a", "auth enable",
-    ):  # fmt: skip
+        "user add root:secret",
+        "user grant-role root root",
+        "role add writer",
+        "user add ann:secret",
+        "user grant-role ann writer",
+        "role grant-permission writer readwrite a",
+        "auth enable",
+    ):
         _etcdctl(stage, leader, *words.split())
     _as(leader, ANN).put("a", "1")
     # newer versions need a login for a member's status; each login is a log entry, so there is one per member

@@ -243,10 +243,25 @@ class MsgAppStream(Frames):
             _learn(self.out.directory, found)
         self.out.message(
             RaftMessage(
-                self.out.now_ns, "MsgApp", channel.source, channel.target, term, term, index, commit, found, False, 0,
-                b"", channel, first, mark, stop - start, data[start:stop],
+                self.out.now_ns,
+                "MsgApp",
+                channel.source,
+                channel.target,
+                term,
+                term,
+                index,
+                commit,
+                found,
+                False,
+                0,
+                b"",
+                channel,
+                first,
+                mark,
+                stop - start,
+                data[start:stop],
             )
-        )  # fmt: skip
+        )
         return stop
 
 

@@ -24,7 +24,7 @@ _HEAD_PATTERN = rb"(?:\x08([\x00-\x7f]))?" + b"".join(rb"(?:%b%b)?" % (tag, VARI
 _TAIL_PATTERN = (
     rb"(?:\x40" + VARINT + rb")?" + _NO_SNAPSHOT + rb"(?:\x50([\x00\x01]))?(?:\x58" + VARINT + rb")?"
     rb"(?:\x62" + VARINT + rb"|\x68" + VARINT + rb")?"
-)  # fmt: skip
+)
 _WHOLE = re.compile(_HEAD_PATTERN + _TAIL_PATTERN, re.DOTALL).match
 _TAIL = re.compile(_TAIL_PATTERN, re.DOTALL).match
 _VOTE = re.compile(rb"\x68" + VARINT, re.DOTALL).match
@@ -93,9 +93,19 @@ def read_message(data: bytes, place: int, end: int) -> Message:
     if rest is None:
         return _by_field(data, place, end)
     return Message(
-        kind[0] if kind else 0, _number[to], _number[sender], _number[term], _number[log_term], _number[index], entries,
-        _number[commit], reject == b"\x01", _number[hint], rest[0], vote=rest[1],
-    )  # fmt: skip
+        kind[0] if kind else 0,
+        _number[to],
+        _number[sender],
+        _number[term],
+        _number[log_term],
+        _number[index],
+        entries,
+        _number[commit],
+        reject == b"\x01",
+        _number[hint],
+        rest[0],
+        vote=rest[1],
+    )
 
 
 def _context(data: bytes, place: int, end: int, size: bytes | None, vote: bytes | None) -> tuple[bytes, int] | None:
@@ -159,9 +169,21 @@ def _by_field(data: bytes, place: int, end: int) -> Message:
             unknown += len(value) if isinstance(value, bytes) else 1
     kind, to, sender, term, log_term, index, commit, reject, hint, vote = numbers.values()
     return Message(
-        kind, to, sender, term, log_term, index, tuple(entries), commit, bool(reject), hint, context, snapshot, vote,
+        kind,
+        to,
+        sender,
+        term,
+        log_term,
+        index,
+        tuple(entries),
+        commit,
+        bool(reject),
+        hint,
+        context,
+        snapshot,
+        vote,
         unknown,
-    )  # fmt: skip
+    )
 
 
 def _snapshot(data: bytes) -> tuple[int, int, tuple[int, ...]] | None:
@@ -181,9 +203,19 @@ def _snapshot(data: bytes) -> tuple[int, int, tuple[int, ...]] | None:
 
 
 def encode_message(
-    kind: int, sender: int, receiver: int, *, term: int = 0, log_term: int = 0, index: int = 0, commit: int = 0,
-    reject: bool = False, hint: int = 0, context: bytes = b"", entries: Iterable[Entry] = (),
-) -> bytes:  # fmt: skip
+    kind: int,
+    sender: int,
+    receiver: int,
+    *,
+    term: int = 0,
+    log_term: int = 0,
+    index: int = 0,
+    commit: int = 0,
+    reject: bool = False,
+    hint: int = 0,
+    context: bytes = b"",
+    entries: Iterable[Entry] = (),
+) -> bytes:
     """Encode a raftpb.Message as in etcd 3.4. Later versions can decode it."""
     numbers = (kind, receiver, sender, term, log_term, index)
     out = b"".join(bytes([number << 3]) + write_varint(value) for number, value in enumerate(numbers, 1))

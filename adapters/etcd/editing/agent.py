@@ -166,18 +166,32 @@ def _between(source: str, target: str, kind: str, **fields: Any) -> Make:
 def forged_message(link: Link, action: Forge) -> Make:
     """Return the function that creates a rule's forged message for a link."""
     return _between(
-        link.source, link.target, action.kind, term=action.term, log_term=action.log_term, index=action.index,
-        commit=action.commit, reject=action.reject,
-    )  # fmt: skip
+        link.source,
+        link.target,
+        action.kind,
+        term=action.term,
+        log_term=action.log_term,
+        index=action.index,
+        commit=action.commit,
+        reject=action.reject,
+    )
 
 
 def recorded_again(message: RaftMessage, target: str) -> Make:
     """Return the function that creates a copy of a recorded message, addressed to ``target``."""
     return _between(
-        message.source or "", target, message.kind, term=message.term, log_term=message.log_term, index=message.index,
-        commit=message.commit, reject=message.reject, hint=message.reject_hint, context=message.context,
+        message.source or "",
+        target,
+        message.kind,
+        term=message.term,
+        log_term=message.log_term,
+        index=message.index,
+        commit=message.commit,
+        reject=message.reject,
+        hint=message.reject_hint,
+        context=message.context,
         entries=message.entries,
-    )  # fmt: skip
+    )
 
 
 @dataclass(order=True, slots=True)

@@ -349,6 +349,12 @@ def message_of_entries(head: MessageHead, data: bytes) -> bytes | None:
         place = stop
     (commit,) = _U64.unpack_from(data, place)
     return encode_message(
-        KINDS.index("MsgApp"), head.sender, head.receiver, term=head.term, log_term=head.term, index=head.index,
-        commit=commit, entries=entries,
-    )  # fmt: skip
+        KINDS.index("MsgApp"),
+        head.sender,
+        head.receiver,
+        term=head.term,
+        log_term=head.term,
+        index=head.index,
+        commit=commit,
+        entries=entries,
+    )

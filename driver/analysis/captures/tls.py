@@ -35,11 +35,21 @@ class _Suite(NamedTuple):
 _AES_128, _AES_256 = _Suite(AESGCM, "sha256", 16), _Suite(AESGCM, "sha384", 32)
 _CHACHA = _Suite(ChaCha20Poly1305, "sha256", 32)
 _SUITES = {
-    0x1301: _AES_128, 0x1302: _AES_256, 0x1303: _CHACHA,
-    0xC02B: _AES_128, 0xC02F: _AES_128, 0x009C: _AES_128, 0x009E: _AES_128,
-    0xC02C: _AES_256, 0xC030: _AES_256, 0x009D: _AES_256, 0x009F: _AES_256,
-    0xCCA8: _CHACHA, 0xCCA9: _CHACHA, 0xCCAA: _CHACHA,
-}  # fmt: skip
+    0x1301: _AES_128,
+    0x1302: _AES_256,
+    0x1303: _CHACHA,
+    0xC02B: _AES_128,
+    0xC02F: _AES_128,
+    0x009C: _AES_128,
+    0x009E: _AES_128,
+    0xC02C: _AES_256,
+    0xC030: _AES_256,
+    0x009D: _AES_256,
+    0x009F: _AES_256,
+    0xCCA8: _CHACHA,
+    0xCCA9: _CHACHA,
+    0xCCAA: _CHACHA,
+}
 """Cipher suites with authenticated encryption, by their numbers at IANA."""
 
 

@@ -21,9 +21,15 @@ Check = Callable[[Checker, History], Result]
 
 
 def check_captures(
-    paths: Sequence[Path], check: Check, *, closed: bool = False, strict: bool = False, skew_ms: float | None = None,
-    memory_mb: float | None = None, tls_keys: Path | None = None,
-) -> tuple[History, list[Result]]:  # fmt: skip
+    paths: Sequence[Path],
+    check: Check,
+    *,
+    closed: bool = False,
+    strict: bool = False,
+    skew_ms: float | None = None,
+    memory_mb: float | None = None,
+    tls_keys: Path | None = None,
+) -> tuple[History, list[Result]]:
     """Read captures as one history, and return it with the results.
 
     ``closed``: all clients that write are in the captures. ``strict``: also check reads that may be late by the

@@ -51,9 +51,15 @@ _ROWS = f"""
 
 
 def collect(
-    result: Result, history: History, wire: sqlite3.Connection | None, events: Sequence[Mapping[str, Any]],
-    stores: Mapping[str, str], zero_ns: int, together: Iterable[LedTogether] = (), ruled: Iterable[str] = (),
-) -> Evidence:  # fmt: skip
+    result: Result,
+    history: History,
+    wire: sqlite3.Connection | None,
+    events: Sequence[Mapping[str, Any]],
+    stores: Mapping[str, str],
+    zero_ns: int,
+    together: Iterable[LedTogether] = (),
+    ruled: Iterable[str] = (),
+) -> Evidence:
     """Return the evidence about one *invalid* result. ``together`` and ``ruled`` are those of the complete run."""
     found = result.counterexample
     named, key = ((), None) if found is None else (found.operations, found.key)

@@ -81,8 +81,16 @@ def _forgot_term(evidence: Evidence) -> str | None:
     forgot = [
         one for one in _within(evidence) if one.term_after is not None and one.term_after < (one.term_before or 0)
     ]
-    if not forgot or evidence.rule not in (None, "term_remembered", "election_safety", "one_vote", "vote_own",
-                                           "leader_completeness", "state_machine_safety", "log_matching"):  # fmt: skip
+    if not forgot or evidence.rule not in (
+        None,
+        "term_remembered",
+        "election_safety",
+        "one_vote",
+        "vote_own",
+        "leader_completeness",
+        "state_machine_safety",
+        "log_matching",
+    ):
         return None
     first = forgot[0]
     how = "the power cut took it" if first.lost else "it was not kept over the restart"

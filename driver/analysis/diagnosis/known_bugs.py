@@ -58,11 +58,20 @@ SIGNATURES = (
     Signature("etcd-lock", "etcd", (("3", ""),), ("lock",), ("overlap",), mended="use the lock's token in each write"),
     Signature("nats-figure8", "nats", (("2.2", "2.12.6"),), _WIRE, ("commit_own_term",)),
     Signature(
-        "nats-two-votes", "nats", (("2.2", "2.10.23"),), _WIRE, ("one_vote", "election_safety"), after="power cut",
+        "nats-two-votes",
+        "nats",
+        (("2.2", "2.10.23"),),
+        _WIRE,
+        ("one_vote", "election_safety"),
+        after="power cut",
     ),
     Signature("nats-late-heartbeat", "nats", (("2.9.25", ""),), _WIRE, ("leader_completeness",)),
     Signature(
-        "nats-lazy-fsync", "nats", (("2.2", ""),), _CLIENTS, after="power cut",
+        "nats-lazy-fsync",
+        "nats",
+        (("2.2", ""),),
+        _CLIENTS,
+        after="power cut",
         mended="configure sync_interval: always",
     ),
     Signature("nats-cas", "nats", (("2.2", "2.9.21"),), ("register",), ("both replaced", IGNORED_CONDITION)),
@@ -72,23 +81,40 @@ SIGNATURES = (
     Signature("pysyncobj-journal", "pysyncobj", (("0.3", ""),), _CLIENTS, after="power cut"),
     Signature("dqlite-386", "dqlite", (("1", ""),), _WIRE, ("election_safety",)),
     Signature(  # while the disk is busy, Redis writes its log up to 2 s late
-        "redis-lost-writes", "redis", (("2.8", ""),), _CLIENTS, after="crash",
+        "redis-lost-writes",
+        "redis",
+        (("2.8", ""),),
+        _CLIENTS,
+        after="crash",
         mended="no version is free of it; --system-option wait=1 has writes wait for a replica",
     ),
     Signature(
-        "galera-stale-read", "galera", (("10.1", ""),), ("register",), ("stale",),
+        "galera-stale-read",
+        "galera",
+        (("10.1", ""),),
+        ("register",),
+        ("stale",),
         mended="configure wsrep_sync_wait=7",
     ),
     Signature(
-        "kafka-late-commit", "kafka", (("4.0", ""),), ("kafka",), ("aborted-read",), mended="use Kafka's own client",
+        "kafka-late-commit",
+        "kafka",
+        (("4.0", ""),),
+        ("kafka",),
+        ("aborted-read",),
+        mended="use Kafka's own client",
     ),
     Signature("kafka-last-replica", "kafka", (("4.0", "4.1"),), _LOGS, after="power cut"),
     Signature(
-        "kafka-power-cut", "kafka", (("4.0", ""),), _LOGS, after="power cut",
+        "kafka-power-cut",
+        "kafka",
+        (("4.0", ""),),
+        _LOGS,
+        after="power cut",
         mended="configure log.flush.interval.messages=1",
     ),
     Signature("zookeeper-4643", "zookeeper", (("3.8", "3.9.3"),), _CLIENTS, after="restart"),
-)  # fmt: skip
+)
 
 
 def looks_like(evidence: Evidence, config: Mapping[str, Any]) -> str:

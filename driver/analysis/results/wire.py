@@ -239,9 +239,12 @@ class Invariants:
             for row in rows[:_SHOWN]
         ]
         details = {
-            "messages": messages, "violations": first, "broken": len(rows), "deviations": _deviations(self._connection),
+            "messages": messages,
+            "violations": first,
+            "broken": len(rows),
+            "deviations": _deviations(self._connection),
             "not_asked": not_asked,
-        }  # fmt: skip
+        }
         silent, valid = f"; {not_asked}" if not_asked else "", Valid.UNKNOWN
         if rows:
             valid, name = Valid.NO, rows[0]["invariant"]

@@ -191,9 +191,16 @@ def _ranks(labels: Integers, source: Integers, target: Integers) -> Integers:
 
 
 def _path(
-    part: _Part, start: int, goal: int, allowed: int, search: CycleSearch, limit: int | None, *,
-    alternate: bool = False, ranks: list[int] | None = None,
-) -> tuple[int, ...] | None:  # fmt: skip
+    part: _Part,
+    start: int,
+    goal: int,
+    allowed: int,
+    search: CycleSearch,
+    limit: int | None,
+    *,
+    alternate: bool = False,
+    ranks: list[int] | None = None,
+) -> tuple[int, ...] | None:
     """Return the shortest path of edges from ``start`` to ``goal``, by breadth-first search. None if there is none.
 
     ``alternate``: rw edges are allowed too, but never two in a row, and neither first nor last. ``ranks`` increase

@@ -180,9 +180,15 @@ class Wire:
     """Other operations are skipped, because they have no entries to compare with."""
 
     def __init__(
-        self, committed: Iterable[Committed], *, complete: bool = True, foreign: bool = False, initial: Any = None,
-        unsaid: Sequence[str] = (), not_understood: str = "",
-    ) -> None:  # fmt: skip
+        self,
+        committed: Iterable[Committed],
+        *,
+        complete: bool = True,
+        foreign: bool = False,
+        initial: Any = None,
+        unsaid: Sequence[str] = (),
+        not_understood: str = "",
+    ) -> None:
         self._committed = committed
         self._complete = complete
         self._whole = complete and not foreign

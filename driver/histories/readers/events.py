@@ -279,10 +279,15 @@ class Events:
         kinds = [INFO if end is None else one for one, end in zip(kind, back, strict=True)]
         missing = [MISSING] * len(rows)
         for column, first, second in (
-            (self.line, line, line), (self.time, call, ends), (self.process, process, process),
-            (self.type, [INVOKE] * len(rows), kinds), (self.f, f, f), (self.key, key, key),
-            (self.index, missing, missing), (self.place, place, place),
-        ):  # fmt: skip
+            (self.line, line, line),
+            (self.time, call, ends),
+            (self.process, process, process),
+            (self.type, [INVOKE] * len(rows), kinds),
+            (self.f, f, f),
+            (self.key, key, key),
+            (self.index, missing, missing),
+            (self.place, place, place),
+        ):
             both = np.empty(2 * len(rows), column.typecode)
             both[::2], both[1::2] = first, second
             column.frombytes(both.tobytes())

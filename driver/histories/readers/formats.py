@@ -57,9 +57,13 @@ MOST_UNPACKED_BYTES = 4 << 30
 """Maximal size after decompression, to protect the disk and the memory."""
 _BLOCK = 1 << 20
 _PACKED = {
-    "gzip": b"\x1f\x8b", "zstd": b"\x28\xb5\x2f\xfd", "lz4": b"\x04\x22\x4d\x18", "bzip2": b"BZh",
-    "xz": b"\xfd7zXZ\x00", "zip": b"PK\x03\x04",
-}  # fmt: skip
+    "gzip": b"\x1f\x8b",
+    "zstd": b"\x28\xb5\x2f\xfd",
+    "lz4": b"\x04\x22\x4d\x18",
+    "bzip2": b"BZh",
+    "xz": b"\xfd7zXZ\x00",
+    "zip": b"PK\x03\x04",
+}
 _FOREIGN = {
     b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1": "an old Excel workbook (.xls): save the sheet as CSV",
     b"JEPSEN": "a binary file of a test of Jepsen's: check history.edn, which lies beside it",

@@ -25,8 +25,15 @@ _ESCAPE = re.compile(r"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-7]{
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "a": "\a", "b": "\b", "f": "\f", "v": "\v"}
 _CLOSES = {"(": ")", "[": "]", "{": "}"}
 _ABSENT = {"null", "nil", "none", "void", "<nil>", "<none>", "<absent>", "absent", "missing", "<missing>"} | {
-    "notfound", "errnokey", "errkeynotfound", "keynotfound", "nokey", "enoent", "not found", "key not found",
-}  # fmt: skip
+    "notfound",
+    "errnokey",
+    "errkeynotfound",
+    "keynotfound",
+    "nokey",
+    "enoent",
+    "not found",
+    "key not found",
+}
 _DOUBT = re.compile(
     r"\?|<?(unknown|indeterminate|info|pending|maybe|lost)\b|errmaybe|.*\b(err(or)?\b|time[- ]?d?[- ]?out|deadline|"
     r"unavailable|refused|cancell?ed|reset|crash|no leader|closed)|err[A-Z]\w*|error",

@@ -99,9 +99,14 @@ class Session:
     """
 
     def __init__(
-        self, connect: Callable[[], Any], workload: Workload, writer: EventWriter, process: int, step: int,
+        self,
+        connect: Callable[[], Any],
+        workload: Workload,
+        writer: EventWriter,
+        process: int,
+        step: int,
         where: Mapping[str, Any],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.process = process
         self.raised = ""
         self._connect, self._workload, self._put = connect, workload, writer.put
@@ -177,9 +182,14 @@ class Worker(threading.Thread):
     """
 
     def __init__(
-        self, config: HostConfig, slot: int, connect: Mapping[str, Callable[[], Client]], workload: Workload,
-        writer: EventWriter, start_signal: StartSignal,
-    ) -> None:  # fmt: skip
+        self,
+        config: HostConfig,
+        slot: int,
+        connect: Mapping[str, Callable[[], Client]],
+        workload: Workload,
+        writer: EventWriter,
+        start_signal: StartSignal,
+    ) -> None:
         super().__init__(name=f"slot-{slot}", daemon=True)
         plan, self.slot, self.node = config.plan, slot, config.targets[slot]
         self.counts = NodeCounts()

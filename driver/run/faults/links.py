@@ -31,8 +31,12 @@ from raftmon.setup.topology import Link
 _JAM_S = 600
 _ROLES = ("follower", "leader")
 _ACTED = {
-    "delay": "delayed", "loss": "lost", "duplicate": "duplicated", "reorder": "reordered", "rate": "held to the rate",
-}  # fmt: skip
+    "delay": "delayed",
+    "loss": "lost",
+    "duplicate": "duplicated",
+    "reorder": "reordered",
+    "rate": "held to the rate",
+}
 """For each rule action, what happened to the packets on which it acted."""
 _BECAME = {"hold": "held until the heal", "drop": "lost"}
 """For each rule action, what happens to single messages."""

@@ -110,9 +110,12 @@ class FaultWorkers:
     """All worker threads of a run. They log to the cluster's log. ``on_change`` is called with each event."""
 
     def __init__(
-        self, target: Target, planned: Sequence[PlannedFault], seed: str,
+        self,
+        target: Target,
+        planned: Sequence[PlannedFault],
+        seed: str,
         on_change: Callable[[str], None] = lambda _text: None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.target, self.log, self.records = target, target.log, list[FaultRecord]()
         self._planned, self._seed, self._on_change = planned, seed, on_change
         self._names = target.topology.node_names()

@@ -106,7 +106,7 @@ def measure(by_node: Mapping[str, NDArray[np.int64]], window: CutWindow, wire: s
         elections=started,
         won=won,
         leaders=wire.execute(leaders, span).fetchone()[0],
-    )  # fmt: skip
+    )
 
 
 HAOC = 'Jensen, Howard, Mortier, "Examining Raft\'s behaviour during partial network failures", HAOC 2021'
@@ -149,29 +149,61 @@ _ONE_FOLLOWER = "L2 L3 L4 23 24 34"  # only the links of the first follower rema
 EXPERIMENTS: tuple[Experiment, ...] = (
     Experiment("haoc21", 3, "the leader cannot reach one follower; both reach the third node", HAOC, (Step("L1"),)),
     Experiment(
-        "cloudflare-2020", 3, "the same link, cut for 2 s and joined for 2 s, again and again", CLOUDFLARE,
+        "cloudflare-2020",
+        3,
+        "the same link, cut for 2 s and joined for 2 s, again and again",
+        CLOUDFLARE,
         (Step("intermittent-partial(mtbf=2s)"),),
     ),
-    Experiment("chained", 5, "every node reaches its neighbors only; the leader is in the middle", OMNI,
-               (Step("L1 L4 13 14 23 24"),)),
+    Experiment(
+        "chained",
+        5,
+        "every node reaches its neighbors only; the leader is in the middle",
+        OMNI,
+        (Step("L1 L4 13 14 23 24"),),
+    ),
     Experiment("quorum-loss", 5, "only the links of one follower remain", OMNI, (Step(_ONE_FOLLOWER),)),
     Experiment(
-        "constrained-election", 5, "the leader is cut off; only one follower, whose log is behind, reaches the others",
-        OMNI, (Step("L1"), Step(_ONE_FOLLOWER, late_s=0.6)),
+        "constrained-election",
+        5,
+        "the leader is cut off; only one follower, whose log is behind, reaches the others",
+        OMNI,
+        (Step("L1"), Step(_ONE_FOLLOWER, late_s=0.6)),
     ),
-    Experiment("howard-abraham-1", 5, "links 1-2, 1-3, 2-3, 2-4 and 3-5 remain, and 3 leads", HOWARD,
-               (Step("L3 13 14 24 34"),)),
-    Experiment("howard-abraham-2", 5, "the leader reaches one follower only; all others reach each other", HOWARD,
-               (Step("L2 L3 L4"),)),
+    Experiment(
+        "howard-abraham-1", 5, "links 1-2, 1-3, 2-3, 2-4 and 3-5 remain, and 3 leads", HOWARD, (Step("L3 13 14 24 34"),)
+    ),
+    Experiment(
+        "howard-abraham-2",
+        5,
+        "the leader reaches one follower only; all others reach each other",
+        HOWARD,
+        (Step("L2 L3 L4"),),
+    ),
     Experiment("mute-leader", 3, "nothing that the leader sends arrives", ONE_WAY, (Step("mute"),)),
     Experiment("deaf-leader", 3, "nothing that the leader is sent arrives", ONE_WAY, (Step("deaf"),)),
-    Experiment("fail-slow-leader", 3, "300 ms more on all links of the leader", SLOW,
-               (Step("slow-node(delay=300ms,where={leader})"),)),
-    Experiment("figure-8", 5, "a leader is cut off, then its successor, and the first comes back (order of Figure 8)",
-               RAFT, (Step("full-partition", end=0.5), Step("full-partition", begin=0.5))),
-    Experiment("disjoint-majorities", 5, "every node reaches a majority, no two nodes the same one", RING,
-               (Step("majority-ring"),)),
-)  # fmt: skip
+    Experiment(
+        "fail-slow-leader",
+        3,
+        "300 ms more on all links of the leader",
+        SLOW,
+        (Step("slow-node(delay=300ms,where={leader})"),),
+    ),
+    Experiment(
+        "figure-8",
+        5,
+        "a leader is cut off, then its successor, and the first comes back (order of Figure 8)",
+        RAFT,
+        (Step("full-partition", end=0.5), Step("full-partition", begin=0.5)),
+    ),
+    Experiment(
+        "disjoint-majorities",
+        5,
+        "every node reaches a majority, no two nodes the same one",
+        RING,
+        (Step("majority-ring"),),
+    ),
+)
 
 
 def experiment(name: str) -> Experiment:
@@ -244,9 +276,15 @@ def contender(text: str) -> Contender:
 
 
 def play_all(
-    wanted: Iterable[tuple[Experiment, Contender, int]], seed: int, store: Path, cut_s: float, after_s: float,
-    jobs: int, stop_after_s: float | None = None, start_timeout_s: float = START_S,
-) -> Iterator[ExperimentResult]:  # fmt: skip
+    wanted: Iterable[tuple[Experiment, Contender, int]],
+    seed: int,
+    store: Path,
+    cut_s: float,
+    after_s: float,
+    jobs: int,
+    stop_after_s: float | None = None,
+    start_timeout_s: float = START_S,
+) -> Iterator[ExperimentResult]:
     """Run each (experiment, system, round), ``jobs`` at a time, and yield the results as the runs end.
 
     No run starts after ``stop_after_s`` seconds. A run that could not be set up next to others is repeated alone (see
@@ -267,9 +305,15 @@ def _play(
     row: Experiment, on: Contender, number: int, seed: int, store: Path, cut_s: float, after_s: float, start_s: float
 ) -> ExperimentResult:
     order = {
-        "experiment": row.name, "system": on.system, "server": on.server, "seed": str(seed + number),
-        "store": str(store), "cut_s": cut_s, "after_s": after_s, "start_s": start_s,
-    }  # fmt: skip
+        "experiment": row.name,
+        "system": on.system,
+        "server": on.server,
+        "seed": str(seed + number),
+        "store": str(store),
+        "cut_s": cut_s,
+        "after_s": after_s,
+        "start_s": start_s,
+    }
     try:
         with_server(on.system, on.server, {})  # found or fetched here, because the sandbox has no network
         with kept("raftmon.driver.scenarios.experiments.worker") as process:
@@ -277,6 +321,12 @@ def _play(
     except RaftmonError as error:
         return ExperimentResult(row.name, on.label, number, "not set up", None, str(error)[:300])
     return ExperimentResult(
-        row.name, on.label, number, found["verdict"], Measured.from_json(found), found["broken"] or "", found["run"],
+        row.name,
+        on.label,
+        number,
+        found["verdict"],
+        Measured.from_json(found),
+        found["broken"] or "",
+        found["run"],
         found["busy_percent"],
-    )  # fmt: skip
+    )

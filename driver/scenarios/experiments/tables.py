@@ -29,8 +29,10 @@ def by_cell(rows: Iterable[ExperimentResult]) -> Cells:
 
 def spread(values: Sequence[float], *, seconds: bool = False) -> str:
     """Format the median, with the range if the values differ: ``1.9 (1.2 to 2.4)``. ``seconds``: convert ms to s."""
-    shown = [f"{value / 1000:.1f}" if seconds else f"{value:g}" for value in
-             (statistics.median(values), min(values), max(values))]  # fmt: skip
+    shown = [
+        f"{value / 1000:.1f}" if seconds else f"{value:g}"
+        for value in (statistics.median(values), min(values), max(values))
+    ]
     return shown[0] if shown[1] == shown[2] else f"{shown[0]} ({shown[1]} to {shown[2]})"
 
 

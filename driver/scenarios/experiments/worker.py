@@ -69,8 +69,13 @@ def play(order: Mapping[str, Any]) -> dict[str, Any]:
     results = check_history(folder, "register")
     verdict = combine(results)
     broken = next((one.sentence for one in results if one.valid is Valid.NO), None)
-    found = {**asdict(measured), "verdict": verdict.value, "broken": broken, "run": str(folder.path),
-             "busy_percent": busy}  # fmt: skip
+    found = {
+        **asdict(measured),
+        "verdict": verdict.value,
+        "broken": broken,
+        "run": str(folder.path),
+        "busy_percent": busy,
+    }
     folder.save(RESULTS, {"valid": verdict.value, "experiment": found})
     tidy(folder, valid=verdict is Valid.YES, keep=False)
     folder.hand_over()

@@ -183,9 +183,11 @@ def cause_of(api: Api, program: Program, kind: FindingKind) -> Cause:
     shape |= {name for name in api.shape for step in program.steps if _sets(api, step, name)}
     asked = [part for step in program.steps if isinstance(step, RequestStep) for part in parts_of(step)]
     odd = frozenset(
-        (request, name) for request, arguments in asked for name, value in arguments.items()
+        (request, name)
+        for request, arguments in asked
+        for name, value in arguments.items()
         if (values := _values(api, name, request)) and value != values[0]
-    )  # fmt: skip
+    )
     requests = _names(api, asked) - {api.usual}
     faults = {one.kind for one in program.faults} - PAUSES
     operations = faults & {*api.operations, *_UNUSUAL}
@@ -253,9 +255,12 @@ def remember(path: Path, fault: KnownFault) -> None:
     """Append a finding to the file of earlier findings."""
     control = None if fault.control is None else fault.control.to_json()
     value = {
-        "name": fault.name, "kind": fault.kind, "without": fault.without, "program": fault.program.to_json(),
+        "name": fault.name,
+        "kind": fault.kind,
+        "without": fault.without,
+        "program": fault.program.to_json(),
         "control": control,
-    }  # fmt: skip
+    }
     with path.open("ab") as file:
         file.write(orjson.dumps(value) + b"\n")
 
@@ -270,7 +275,8 @@ def known_as(cause: Cause, known: Iterable[tuple[str, Cause]]) -> str | None:
         return len(one.requests | one.shape) + len(one.odd & cause.odd) - len(one.odd - cause.odd)
 
     fitting = [
-        (one.kind is cause.kind, special(one), name) for name, one in known
+        (one.kind is cause.kind, special(one), name)
+        for name, one in known
         if one.covers(cause) and (one.kind is cause.kind or cause.kind is not FindingKind.GONE)
-    ]  # fmt: skip
+    ]
     return max(fitting, default=(False, 0, None))[2]

@@ -12,9 +12,18 @@ from raftmon.driver.search.api.faults import AWAY
 from raftmon.driver.search.api.program import FaultStep, Program, RequestStep, Step
 
 FAULT_WEIGHTS: Mapping[str, float] = {
-    "kill": 5, "stop": 2, "pause": 2, "cut": 3, "restart": 2, "restart-all": 3, "stop-all": 1, "flap": 2,
-    "restart-others": 1, "roll": 1, "wait": 1,
-}  # fmt: skip
+    "kill": 5,
+    "stop": 2,
+    "pause": 2,
+    "cut": 3,
+    "restart": 2,
+    "restart-all": 3,
+    "stop-all": 1,
+    "flap": 2,
+    "restart-others": 1,
+    "roll": 1,
+    "wait": 1,
+}
 _WITH_ONE_AWAY: Mapping[str, float] = {"heal": 2, "swap": 2, "restart-all": 1, "restart-rest": 1.5}
 _KEPT = 0.8
 """Probability that a program has a certain kind of request."""

@@ -34,9 +34,15 @@ class ProgramObject:
     """
 
     def __init__(
-        self, nodes: Nodes, target: ApiObject, number: int, found: Callable[[FindingKind, str], None],
-        note: Callable[[str], None], *, wary: bool,
-    ) -> None:  # fmt: skip
+        self,
+        nodes: Nodes,
+        target: ApiObject,
+        number: int,
+        found: Callable[[FindingKind, str], None],
+        note: Callable[[str], None],
+        *,
+        wary: bool,
+    ) -> None:
         self.target, self.name, self.number, self.shape = target, target.name, number, target.shape
         self.states = PossibleStates(nodes.api, nodes.api.begin(target.shape))
         self.made = False

@@ -125,9 +125,14 @@ def program_of(value: Any, known: Mapping[str, Any] | None = None) -> Program:
     objects: tuple[Mapping[str, Any], ...] = tuple(value.get("objects") or ({},))
     steps = tuple(_step(one, number, len(objects), known) for number, one in enumerate(value["steps"], 1))
     return Program(
-        steps, objects, int(value.get("copies", 1)), dict(value.get("settings") or {}), int(value.get("nodes", 3)),
-        bool(value.get("calm")), value.get("other"),
-    )  # fmt: skip
+        steps,
+        objects,
+        int(value.get("copies", 1)),
+        dict(value.get("settings") or {}),
+        int(value.get("nodes", 3)),
+        bool(value.get("calm")),
+        value.get("other"),
+    )
 
 
 def _step(value: Any, number: int, objects: int, known: Mapping[str, Any] | None) -> Step:

@@ -60,12 +60,18 @@ for one in RUN.values(): one.kill()
 os._exit(bool(wrong))
 """
 _FAULTS: Mapping[str, tuple[str, ...]] = {
-    "kill": ("end({node})",), "stop": ('end({node}, how="terminate")',), "start": ("start({node})",),
-    "restart": ("end({node})", "start(*NODES)"), "restart-all": ("end(*NODES)", "start(*NODES)"),
-    "stop-all": ('end(*NODES, how="terminate")', "start(*NODES)"), "heal": ("start(*NODES)",),
-    "roll": ("for n in NODES:", '    end(n, how="terminate")', "    start(n)"), "wait": ("time.sleep(2)",),
-    "settle": ("sure(connect)",), "pause": ("RUN[{node}].send_signal(signal.SIGSTOP)",),
-}  # fmt: skip
+    "kill": ("end({node})",),
+    "stop": ('end({node}, how="terminate")',),
+    "start": ("start({node})",),
+    "restart": ("end({node})", "start(*NODES)"),
+    "restart-all": ("end(*NODES)", "start(*NODES)"),
+    "stop-all": ('end(*NODES, how="terminate")', "start(*NODES)"),
+    "heal": ("start(*NODES)",),
+    "roll": ("for n in NODES:", '    end(n, how="terminate")', "    start(n)"),
+    "wait": ("time.sleep(2)",),
+    "settle": ("sure(connect)",),
+    "pause": ("RUN[{node}].send_signal(signal.SIGSTOP)",),
+}
 """The lines of the faults that only need signals and processes."""
 
 
@@ -161,13 +167,20 @@ def run_script(text: str, server: Path) -> RanScript:
         own = server.parent
         environment = {
             "PATH": f"{own}:{own}/java/bin:{own}/usr/bin:/usr/local/bin:/usr/bin:/bin",
-            "PYTHONPATH": str(own / CLIENTS), "TMPDIR": folder, "HOME": folder,
-        }  # fmt: skip
+            "PYTHONPATH": str(own / CLIENTS),
+            "TMPDIR": folder,
+            "HOME": folder,
+        }
         try:
             done = subprocess.run(
-                sandboxed([sys.executable, "-P", str(script)]), cwd=folder, env=environment, capture_output=True,
-                text=True, timeout=_LONGEST_S, check=False,
-            )  # fmt: skip
+                sandboxed([sys.executable, "-P", str(script)]),
+                cwd=folder,
+                env=environment,
+                capture_output=True,
+                text=True,
+                timeout=_LONGEST_S,
+                check=False,
+            )
         except subprocess.TimeoutExpired:
             return RanScript(text, f"It did not end within {_LONGEST_S:.0f} s.", False, False)
     finished = " are wrong" in done.stdout
@@ -189,9 +202,13 @@ def tried_scripts(
 def write_scenario(found: FoundProgram, of: str, fields: Mapping[str, Any], target: Path) -> None:
     """Write a finding as a scenario file. ``of`` is its origin, and ``fields`` are more fields of ``Scenario``."""
     all_fields = {
-        "name": as_name(target.stem), "title": str(found.kind), "seen": in_short(found.text),
-        "needs": "; ".join(map(str, found.program.steps)), "nodes": found.program.nodes, **fields,
-    }  # fmt: skip
+        "name": as_name(target.stem),
+        "title": str(found.kind),
+        "seen": in_short(found.text),
+        "needs": "; ".join(map(str, found.program.steps)),
+        "nodes": found.program.nodes,
+        **fields,
+    }
     data, play = [f"PROGRAM = {program_source(found.program, found.kind)}"], "return play_program(stage, PROGRAM)"
     if found.control is not None:
         all_fields["control_without"] = found.without
@@ -246,16 +263,45 @@ def write_report(target: Path, loaded: Loaded, version: str, rates: Mapping[str,
     client = f"{package} of the same release" if installed is None else f"{package} {installed.version}"
     expected = f"{scenario.promise} {scenario.promise_source}".strip()
     lines = [
-        f"# {scenario.title[0].upper()}{scenario.title[1:]} ({server.system} {server.version})", "",
+        f"# {scenario.title[0].upper()}{scenario.title[1:]} ({server.system} {server.version})",
+        "",
         *([PRIVATE, ""] if private else []),
-        "### Observed behavior", "", seen, "", *steps, "", *([f"With {shape}.", ""] if shape else []),
-        "### Expected behavior", "", expected or "What was acknowledged is there, and all servers agree.", "",
-        "### Server and client version", "", "| server | shows it |", "|---|---|",
-        *(f"| {name} | {rate} |" for name, rate in rates.items()), "", f"Client: {client}.", "",
-        "### Host environment", "", f"{platform.system()} {platform.machine()}, all servers on one machine.", "",
-        "### Steps to reproduce", "", "```python", ran.text.rstrip(), "```", "",
-        f"The script {ran.outcome}. It printed:", "", "```text", ran.printed, "```", "",
-    ]  # fmt: skip
+        "### Observed behavior",
+        "",
+        seen,
+        "",
+        *steps,
+        "",
+        *([f"With {shape}.", ""] if shape else []),
+        "### Expected behavior",
+        "",
+        expected or "What was acknowledged is there, and all servers agree.",
+        "",
+        "### Server and client version",
+        "",
+        "| server | shows it |",
+        "|---|---|",
+        *(f"| {name} | {rate} |" for name, rate in rates.items()),
+        "",
+        f"Client: {client}.",
+        "",
+        "### Host environment",
+        "",
+        f"{platform.system()} {platform.machine()}, all servers on one machine.",
+        "",
+        "### Steps to reproduce",
+        "",
+        "```python",
+        ran.text.rstrip(),
+        "```",
+        "",
+        f"The script {ran.outcome}. It printed:",
+        "",
+        "```text",
+        ran.printed,
+        "```",
+        "",
+    ]
     if "CONTROL" in data:
         control = program_of(data["CONTROL"], api.requests)
         against = tried_scripts(api, control, server.path, scenario.options, once=True)
@@ -289,8 +335,9 @@ def report_scenario(target: Path, loaded: Loaded, result: Reproduced) -> RanScri
     sides = [result.affected, *([result.control] if result.control else [])]
     rates = {
         side.label + ", control" * bool(number): f"{side.shown} of {side.of}"
-        for number, side in enumerate(sides) if side.of
-    }  # fmt: skip
+        for number, side in enumerate(sides)
+        if side.of
+    }
     shown = result.affected.said["shown"] or "not shown this time"
     seen = f"After these steps {loaded.scenario.seen} ({shown})."
     return write_report(target, loaded, result.affected.version, rates, seen)

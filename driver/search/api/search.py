@@ -280,9 +280,10 @@ class ProgramSearcher:
         program = ProgramDrawer(self.api, random, other=self.other).program(settings)
         beyond_harmless = random.random() < _BEYOND_HARMLESS
         causes = [
-            one for one in self._confirmer.aside
+            one
+            for one in self._confirmer.aside
             if not (beyond_harmless if one.kind.harmless else random.random() < self._recurrence.tolerated(one))
-        ]  # fmt: skip
+        ]
         return avoiding(self.api, program, causes, random, _PLAIN), frozenset(causes)
 
     def _confirm_findings(self) -> None:
@@ -306,9 +307,10 @@ class ProgramSearcher:
 
         def fitting() -> list[_Seen]:
             return [
-                one for one in self._waiting
+                one
+                for one in self._waiting
                 if not any(behind(one, other) for other in self._busy) and not (self._lanes and self._explains(one))
-            ]  # fmt: skip
+            ]
 
         with self._changed:
             self._changed.wait_for(lambda: fitting() or not (self._lanes or self._waiting))

@@ -14,9 +14,15 @@ from raftmon.driver.search.api.generator import FAULT_WEIGHTS
 from raftmon.driver.search.api.program import FaultStep, Program, RequestStep, Step, program_of
 
 PLAINER = {
-    "flap": "restart", "roll": "stop-all", "kill": "restart", "swap": "restart", "restart-others": "restart-all",
-    "stop": "stop-all", "restart": "restart-all", "restart-rest": "restart-all",
-}  # fmt: skip
+    "flap": "restart",
+    "roll": "stop-all",
+    "kill": "restart",
+    "swap": "restart",
+    "restart-others": "restart-all",
+    "stop": "stop-all",
+    "restart": "restart-all",
+    "restart-rest": "restart-all",
+}
 """For a fault, the simpler one that often has the same effect."""
 _ABSENT = object()
 

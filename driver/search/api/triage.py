@@ -235,9 +235,10 @@ class Confirmer:
         """
         needs = self._needs()
         fitting = [
-            n for n, one in enumerate(needs)
+            n
+            for n, one in enumerate(needs)
             if one.covers(cause) and (not lacking or lacking & one.requests or (long and set() < one.odd <= cause.odd))
-        ]  # fmt: skip
+        ]
 
         def shows(number: int) -> bool:
             fault = self.known[number]
@@ -266,15 +267,33 @@ class Confirmer:
         ]
 
     def _found(
-        self, program: Program, shown: ObjectCount, control: Program | None, without: str, against: ObjectCount,
-        known: str | None, confirmed_s: float,
-    ) -> None:  # fmt: skip
+        self,
+        program: Program,
+        shown: ObjectCount,
+        control: Program | None,
+        without: str,
+        against: ObjectCount,
+        known: str | None,
+        confirmed_s: float,
+    ) -> None:
         least = worst(shown.wrong)
-        self.tell(FoundProgram(
-            self._many(program), least.kind, least.text, shown.shown, shown.of, control and self._many(control),
-            without, against.shown, against.of, known, *self._first, is_private(self.api, least.kind, program),
-            confirmed_s,
-        ))  # fmt: skip
+        self.tell(
+            FoundProgram(
+                self._many(program),
+                least.kind,
+                least.text,
+                shown.shown,
+                shown.of,
+                control and self._many(control),
+                without,
+                against.shown,
+                against.of,
+                known,
+                *self._first,
+                is_private(self.api, least.kind, program),
+                confirmed_s,
+            )
+        )
 
     def _play_all(self, programs: Sequence[Program], keep: Path | None = None) -> list[PlayedProgram]:
         with ThreadPoolExecutor(self.players.clusters) as pool:
@@ -284,9 +303,10 @@ class Confirmer:
         """Run the known faults of this kind, and report those that this server has. Each may come in several ways."""
         needs = self._needs()
         numbers = [
-            at for at, one in enumerate(self.known)
+            at
+            for at, one in enumerate(self.known)
             if not one.hidden and self._tried[at] < _ATTEMPTS and one.kind.same(kind)
-        ]  # fmt: skip
+        ]
         self._tried.update(numbers)
         faults = [self.known[number] for number in numbers]
         with ThreadPoolExecutor(max(1, len(faults))) as pool:

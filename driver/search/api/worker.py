@@ -78,7 +78,7 @@ class Bench:
             topology = Topology.star(program.nodes, 1, transparent=True)
             settings = ClusterOptions(
                 monitored=False, system=self._name, system_options=options, start_timeout_s=_START_S
-            )  # fmt: skip
+            )
             cluster = Cluster(topology, system(self._name, options), folder, settings)
             cluster.network = self._network_of(topology)
             self._nodes, self._of = Nodes(self._open.enter_context(cluster), self._api), wanted

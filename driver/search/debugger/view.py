@@ -99,9 +99,14 @@ def drawn(came: Sequence[str], came_at: Sequence[int], steps: Sequence[str]) -> 
     for name, at in zip(came, came_at, strict=False):
         source, target, kind = name.split()[:3]
         arrow = {
-            "name": name, "kind": kind, "source": source, "target": target, "sent": at, "ended": None,
+            "name": name,
+            "kind": kind,
+            "source": source,
+            "target": target,
+            "sent": at,
+            "ended": None,
             "fate": "in flight",
-        }  # fmt: skip
+        }
         arrows.append(arrow)
         open_ones[name].append(arrow)
         first.setdefault(name, arrow)
@@ -167,10 +172,18 @@ def nodes_now(folder: Path, alive: Collection[str], groups: str = "") -> list[No
                 if latest.get(name, group) != group:
                     continue
                 vote = record.execute(_VOTE, (name, node["term"], group, bool(latest))).fetchone()
-                found.append(NodeView(
-                    name, name in alive, node["role"], node["term"], vote[0] if vote else None, node["match"],
-                    node["commit"], "" if groups or latest else group,
-                ))  # fmt: skip
+                found.append(
+                    NodeView(
+                        name,
+                        name in alive,
+                        node["role"],
+                        node["term"],
+                        vote[0] if vote else None,
+                        node["match"],
+                        node["commit"],
+                        "" if groups or latest else group,
+                    )
+                )
     return sorted(found, key=lambda node: (node.group, node.name))
 
 

@@ -26,9 +26,12 @@ class OwnClients:
         folder.mkdir(exist_ok=True)
         with (folder / "asked.log").open("wb") as log:
             self._process = cluster.launch(
-                host, module_command("raftmon.driver.search.messages.client_process"), stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE, stderr=log,
-            )  # fmt: skip
+                host,
+                module_command("raftmon.driver.search.messages.client_process"),
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+            )
         assert self._process.stdout is not None
         self._output = self._process.stdout.fileno()
         os.set_blocking(self._output, False)

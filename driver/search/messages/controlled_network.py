@@ -52,9 +52,15 @@ class Asked:
         """Return the operation for a checker. An unanswered one may have happened, so it has no return time."""
         known = self.outcome is not Outcome.INFO
         return Operation(
-            process, self.f, self.key, self.value, self.call_ns, self.return_ns if known else None, self.outcome,
+            process,
+            self.f,
+            self.key,
+            self.value,
+            self.call_ns,
+            self.return_ns if known else None,
+            self.outcome,
             node=self.node,
-        )  # fmt: skip
+        )
 
     def __str__(self) -> str:
         if self.f in CHANGES:

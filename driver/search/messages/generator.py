@@ -236,8 +236,11 @@ class Drawn:
     def to_json(self) -> dict[str, Any]:
         """Return the schedule as JSON for the corpus. ``OrderDrawer.read`` parses it."""
         return {
-            "program": self.program, "changes": self.draw.changes, "copies": self.draw.copies, "seed": self.seed,
-        }  # fmt: skip
+            "program": self.program,
+            "changes": self.draw.changes,
+            "copies": self.draw.copies,
+            "seed": self.seed,
+        }
 
     def priorities(self, nodes: Sequence[str]) -> Priorities:
         """Return the chooser of the schedule's steps."""

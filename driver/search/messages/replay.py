@@ -64,9 +64,14 @@ def steps_again(file: str, store: Path, say: Callable[[str], None], *, times: in
     other = next((trace for trace in traces if trace != usual), None)
     wrong = [one["wrong"] for one in played if one["wrong"] is not None]
     return Again(
-        subject, len(wrong), len(played), traces.count(usual), wrong[0] if wrong else None,
-        None if other is None else _difference(usual, other), result["found"][0] if result["found"] else None,
-    )  # fmt: skip
+        subject,
+        len(wrong),
+        len(played),
+        traces.count(usual),
+        wrong[0] if wrong else None,
+        None if other is None else _difference(usual, other),
+        result["found"][0] if result["found"] else None,
+    )
 
 
 def _difference(usual: list[tuple[str, str]], other: list[tuple[str, str]]) -> str:

@@ -191,9 +191,14 @@ class Searcher:
         assert played.wrong is not None
         self._asks = played.on_wire
         found = FoundSchedule(
-            played.wrong, played.steps, played.trace, len(played.steps), result.schedules, round(result.seconds, 1),
+            played.wrong,
+            played.steps,
+            played.trace,
+            len(played.steps),
+            result.schedules,
+            round(result.seconds, 1),
             beyond_tcp=played.beyond_tcp,
-        )  # fmt: skip
+        )
         result.found.append(found)
         self._count(found)
         self.say(f"the same steps again: {found.again} of {found.of}")

@@ -52,13 +52,21 @@ def _done(order: Mapping[str, Any]) -> dict[str, Any]:
     broken = new_violations(folder.path)
     with _playing(row, order, folder) as (network, player):
         searcher = Searcher(
-            player, network.nodes, row, Random(order["seed"]), tell,
-            copies=order.get("copies", 0.0), losses=order.get("losses", 0.0), late=order.get("late", 0.0),
-            never=order.get("never", ()), shrink_s=order.get("shrink_s", 0.0),
-            broken=broken, learns=order.get("learns", False),
+            player,
+            network.nodes,
+            row,
+            Random(order["seed"]),
+            tell,
+            copies=order.get("copies", 0.0),
+            losses=order.get("losses", 0.0),
+            late=order.get("late", 0.0),
+            never=order.get("never", ()),
+            shrink_s=order.get("shrink_s", 0.0),
+            broken=broken,
+            learns=order.get("learns", False),
             corpus=Path(order["corpus"]) if order.get("corpus") else None,
             enough=Enough.of(order),
-        )  # fmt: skip
+        )
         if "steps" not in order:
             result = searcher.search(order["seconds"])
             if result.stopped is not None:

@@ -65,9 +65,24 @@ class FramedTap:
     def message(self, kind: str, term: int, first: int, mark: int, raw: bytes) -> RaftMessage:
         """Return a message of this channel with its kind, term and position. All other fields are empty."""
         return RaftMessage(
-            self.out.now_ns, kind, self.channel.source, self.channel.target, term, 0, 0, 0, (), False, 0, b"",
-            self.channel, first, mark, len(raw), raw,
-        )  # fmt: skip
+            self.out.now_ns,
+            kind,
+            self.channel.source,
+            self.channel.target,
+            term,
+            0,
+            0,
+            0,
+            (),
+            False,
+            0,
+            b"",
+            self.channel,
+            first,
+            mark,
+            len(raw),
+            raw,
+        )
 
     def lost(self) -> None:
         """Discard what was remembered of earlier messages, because bytes were lost."""

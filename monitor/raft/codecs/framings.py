@@ -27,14 +27,34 @@ MSGPACK_DEPTH = 32
 _MAX_SIZE = 1 << 30
 # first byte -> (bytes of the length field, added to that length, values per unit of length)
 _SIZED = {
-    0xC4: (1, 0, 0), 0xC5: (2, 0, 0), 0xC6: (4, 0, 0), 0xC7: (1, 1, 0), 0xC8: (2, 1, 0), 0xC9: (4, 1, 0),
-    0xD9: (1, 0, 0), 0xDA: (2, 0, 0), 0xDB: (4, 0, 0), 0xDC: (2, 0, 1), 0xDD: (4, 0, 1), 0xDE: (2, 0, 2),
+    0xC4: (1, 0, 0),
+    0xC5: (2, 0, 0),
+    0xC6: (4, 0, 0),
+    0xC7: (1, 1, 0),
+    0xC8: (2, 1, 0),
+    0xC9: (4, 1, 0),
+    0xD9: (1, 0, 0),
+    0xDA: (2, 0, 0),
+    0xDB: (4, 0, 0),
+    0xDC: (2, 0, 1),
+    0xDD: (4, 0, 1),
+    0xDE: (2, 0, 2),
     0xDF: (4, 0, 2),
-}  # fmt: skip
+}
 _FIXED = {0xC0: 0, 0xC2: 0, 0xC3: 0, 0xCA: 4, 0xCB: 8, 0xCC: 1, 0xCD: 2, 0xCE: 4, 0xCF: 8, 0xD0: 1, 0xD1: 2, 0xD2: 4,
           0xD3: 8, 0xD4: 2, 0xD5: 3, 0xD6: 5, 0xD7: 9, 0xD8: 17}  # fmt: skip
-_NUMBERS = {0xCA: ">f", 0xCB: ">d", 0xCC: ">B", 0xCD: ">H", 0xCE: ">I", 0xCF: ">Q", 0xD0: ">b", 0xD1: ">h",
-            0xD2: ">i", 0xD3: ">q"}  # fmt: skip
+_NUMBERS = {
+    0xCA: ">f",
+    0xCB: ">d",
+    0xCC: ">B",
+    0xCD: ">H",
+    0xCE: ">I",
+    0xCF: ">Q",
+    0xD0: ">b",
+    0xD1: ">h",
+    0xD2: ">i",
+    0xD3: ">q",
+}
 
 
 def _shape(data: bytes | bytearray, at: int) -> tuple[int, int] | None:
@@ -180,10 +200,21 @@ def made_message(
             raise Malformed(f"{name} is no number")
     entries: tuple[Entry, ...] = tuple(fields.pop("entries", ()))
     return RaftMessage(
-        time_ns=out.now_ns, kind=kind, source=channel.source, target=channel.target, entries=entries,
-        reject=bool(fields.pop("reject", False)), context=bytes(fields.pop("context", b"")), channel=channel,
-        first_packet=first, last_packet=mark, size=len(raw), raw=raw, **numbers, **fields,
-    )  # fmt: skip
+        time_ns=out.now_ns,
+        kind=kind,
+        source=channel.source,
+        target=channel.target,
+        entries=entries,
+        reject=bool(fields.pop("reject", False)),
+        context=bytes(fields.pop("context", b"")),
+        channel=channel,
+        first_packet=first,
+        last_packet=mark,
+        size=len(raw),
+        raw=raw,
+        **numbers,
+        **fields,
+    )
 
 
 class CodecTap(FramedTap):
@@ -372,9 +403,16 @@ def _json_value(data: bytes | bytearray) -> int | None:
 def _blank(tap: Any) -> FramedTap:
     """Return a tap that only finds the ends of messages. Raises InputError if that fails."""
     nowhere = SimpleNamespace(
-        now_ns=0, taps=TapCounters(), buffers=Budget(0), directory=Directory(), link_heartbeats={}, lost_at_join=0,
-        unknown_field_bytes=0, channel=lambda name, _flow, codec: Channel(0, name, codec), event=lambda *_: None,
-    )  # fmt: skip
+        now_ns=0,
+        taps=TapCounters(),
+        buffers=Budget(0),
+        directory=Directory(),
+        link_heartbeats={},
+        lost_at_join=0,
+        unknown_field_bytes=0,
+        channel=lambda name, _flow, codec: Channel(0, name, codec),
+        event=lambda *_: None,
+    )
     try:
         made: FramedTap = tap(nowhere, Flow("", 0, "", 0, True, True), joined=False)
     except Exception as error:

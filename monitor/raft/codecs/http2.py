@@ -160,9 +160,15 @@ class Http2TapInPython:
     """
 
     def __init__(
-        self, streams: Http2Streams, out: Output, *, client: bool, joined: bool, names_lost: bool = False,
+        self,
+        streams: Http2Streams,
+        out: Output,
+        *,
+        client: bool,
+        joined: bool,
+        names_lost: bool = False,
         only: frozenset[str] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._streams, self._out, self._names_lost, self._only = streams, out, names_lost, only
         self._preface = client and not joined
         self._joining = joined

@@ -166,9 +166,17 @@ def _hashable(key: Any) -> Any:
 _COMMON = _Type("struct", "CommonType", (("Name", _STRING), ("Id", _INT)))
 _WIRE: dict[int, _Type] = {
     16: _Type(
-        "struct", "wireType",
-        (("ArrayT", 17), ("SliceT", 19), ("StructT", 20), ("MapT", 23), ("GobEncoderT", 24), ("BinaryMarshalerT", 24),
-         ("TextMarshalerT", 24)),
+        "struct",
+        "wireType",
+        (
+            ("ArrayT", 17),
+            ("SliceT", 19),
+            ("StructT", 20),
+            ("MapT", 23),
+            ("GobEncoderT", 24),
+            ("BinaryMarshalerT", 24),
+            ("TextMarshalerT", 24),
+        ),
     ),
     17: _Type("struct", "arrayType", (("CommonType", 18), ("Elem", _INT), ("Len", _INT))),
     18: _COMMON,
@@ -178,7 +186,7 @@ _WIRE: dict[int, _Type] = {
     22: _Type("slice", "[]fieldType", (21,)),
     23: _Type("struct", "mapType", (("CommonType", 18), ("Key", _INT), ("Elem", _INT))),
     24: _Type("struct", "gobEncoderType", (("CommonType", 18),)),
-}  # fmt: skip
+}
 
 
 class GobTypes:

@@ -202,10 +202,18 @@ class MessageStore:
                 if operation.effect:
                     noted(self._effects, operation.name, operation.effect)
                 row = (
-                    ident, position, part, entry.index, entry.term, operation.name,
-                    text_of(operation.key) if operation.key else None, value[:KEPT_VALUE] or None, len(value),
-                    f"{operation.request_id:x}" if operation.request_id else None, operation.detail or None,
-                )  # fmt: skip
+                    ident,
+                    position,
+                    part,
+                    entry.index,
+                    entry.term,
+                    operation.name,
+                    text_of(operation.key) if operation.key else None,
+                    value[:KEPT_VALUE] or None,
+                    len(value),
+                    f"{operation.request_id:x}" if operation.request_id else None,
+                    operation.detail or None,
+                )
                 self._connection.insert(1, row)
         if len(self._sent) > MAX_SENT:
             for place in list(self._sent)[: MAX_SENT // 2]:

@@ -13,8 +13,13 @@ from raftmon.monitor.rules.language.cursor import Cursor, Word, constant, durati
 End = Literal["either", "source", "target"]
 
 FLAGS = {
-    "syn": packet.SYN, "ack": packet.ACK, "fin": packet.FIN, "rst": packet.RST, "psh": packet.PSH, "urg": packet.URG,
-}  # fmt: skip
+    "syn": packet.SYN,
+    "ack": packet.ACK,
+    "fin": packet.FIN,
+    "rst": packet.RST,
+    "psh": packet.PSH,
+    "urg": packet.URG,
+}
 PROTOCOLS = {"tcp": packet.TCP, "udp": packet.UDP, "icmp": packet.ICMP, "icmp6": packet.ICMPV6}
 
 

@@ -85,9 +85,18 @@ _TC_BYTES = {"b": 1, "k": 1 << 10, "kb": 1 << 10, "m": 1 << 20, "mb": 1 << 20, "
 _TC_RATES = {
     f"{prefix}{unit}": Decimal(factor) * bits / 1000
     for unit, bits in (("bit", 1), ("bps", 8))
-    for prefix, factor in (("", 1), ("k", 10**3), ("m", 10**6), ("g", 10**9), ("t", 10**12),
-                           ("ki", 1 << 10), ("mi", 1 << 20), ("gi", 1 << 30), ("ti", 1 << 40))
-}  # fmt: skip
+    for prefix, factor in (
+        ("", 1),
+        ("k", 10**3),
+        ("m", 10**6),
+        ("g", 10**9),
+        ("t", 10**12),
+        ("ki", 1 << 10),
+        ("mi", 1 << 20),
+        ("gi", 1 << 30),
+        ("ti", 1 << 40),
+    )
+}
 
 
 class Cursor(ExpressionReader[Match]):

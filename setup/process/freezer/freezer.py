@@ -162,9 +162,12 @@ _FUTEX: Final = b"\xb8\xca\0\0\0"
 _NANOSLEEP: Final = b"\xb8\xe6\0\0\0"
 _CANCELLED: Final = b"\x4c\x89\x5c\x24\x08"
 _CALLS: Final = {
-    _FUTEX: "futex", _NANOSLEEP: "clock_nanosleep", b"\xb8\x1e\x01\0\0": "timerfd_settime",
-    b"\x4c\x8b\x4c\x24\x08": "syscall", _CANCELLED: "__syscall_cancel_arch",
-}  # fmt: skip
+    _FUTEX: "futex",
+    _NANOSLEEP: "clock_nanosleep",
+    b"\xb8\x1e\x01\0\0": "timerfd_settime",
+    b"\x4c\x8b\x4c\x24\x08": "syscall",
+    _CANCELLED: "__syscall_cancel_arch",
+}
 """What stands before the instruction: the number of the call, or the function's last load or store.
 Five bytes each, as many as a jump has. A futex call with other instructions between has no time to wait until."""
 

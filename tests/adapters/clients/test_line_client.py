@@ -120,10 +120,15 @@ def test_without_an_answer_a_write_is_unknown_a_read_failed_and_nothing_is_sent_
     assert server.connections == 2
 
 
-@pytest.mark.parametrize(("code", "f", "outcome"), [
-    ("NO_LEADER", "write", Definite), ("NO_LEADER", "read", Definite), ("NEVER_HEARD_OF", "write", Indefinite),
-    ("NEVER_HEARD_OF", "read", Definite),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("code", "f", "outcome"),
+    [
+        ("NO_LEADER", "write", Definite),
+        ("NO_LEADER", "read", Definite),
+        ("NEVER_HEARD_OF", "write", Indefinite),
+        ("NEVER_HEARD_OF", "read", Definite),
+    ],
+)
 def test_what_the_server_says_is_judged_by_the_table(server, client, code, f, outcome):
     server.answer = lambda request: line(request, error=code)
     with pytest.raises(outcome, match=code):

@@ -9,8 +9,12 @@ from raftmon.adapters.etcd.adapter import EtcdAdapter, renamed, version_numbers
 from raftmon.adapters.registry import with_server
 from raftmon.setup.topology import Topology
 
-OLD = ["--experimental-compaction-batch-limit=1", "--backend-batch-interval=30s",
-       "--experimental-enable-lease-checkpoint=true", "--experimental-initial-corrupt-check"]  # fmt: skip
+OLD = [
+    "--experimental-compaction-batch-limit=1",
+    "--backend-batch-interval=30s",
+    "--experimental-enable-lease-checkpoint=true",
+    "--experimental-initial-corrupt-check",
+]
 
 
 def test_old_names_are_kept_as_long_as_etcd_knows_them():
@@ -20,9 +24,10 @@ def test_old_names_are_kept_as_long_as_etcd_knows_them():
 
 def test_what_became_a_feature_gate_is_one_from_3_7_on():
     assert renamed(OLD, (3, 7, 0)) == (
-        "--compaction-batch-limit=1", "--backend-batch-interval=30s",
+        "--compaction-batch-limit=1",
+        "--backend-batch-interval=30s",
         "--feature-gates=LeaseCheckpoint=true,InitialCorruptCheck=true",
-    )  # fmt: skip
+    )
     assert renamed(["--max-txn-ops=9"], (3, 7, 0)) == ("--max-txn-ops=9",)
 
 

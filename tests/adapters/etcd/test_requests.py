@@ -27,7 +27,9 @@ NOW = {"range": ["a", "z"], "revision": "now"}
 
 def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
     result = played(
-        tmp_path, "etcd", None,
+        tmp_path,
+        "etcd",
+        None,
         {"request": "grant", "arguments": {"slot": 0, "ttl_s": 60, "negative": True}},
         {"request": "write_many", "arguments": {"count": 300}},
         {"request": "put", "arguments": {**PUT, "lease": 0}},
@@ -39,9 +41,14 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         {"fault": "rotate", "during_s": 0.02},
         {"request": "time_to_live", "arguments": {"lease": 0}, "times": 50},
         {"fault": "cut", "node": "leader"},
-        {"request": "txn", "arguments": {
-            "if": [{"key": "a", "version": 1}], "then": [["delete", {"range": ["b", ""]}], ["get", NOW]], "else": [],
-        }},
+        {
+            "request": "txn",
+            "arguments": {
+                "if": [{"key": "a", "version": 1}],
+                "then": [["delete", {"range": ["b", ""]}], ["get", NOW]],
+                "else": [],
+            },
+        },
         {"fault": "heal"},
         {"fault": "defragment", "node": "follower"},
         {"request": "revoke", "arguments": {"lease": 0}},
@@ -52,7 +59,7 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         {"request": "get", "arguments": NOW},
         {"request": "delete", "arguments": {"range": ["a", "z"]}},
         copies=2,
-    )  # fmt: skip
+    )
     assert result.wrong == []
     assert (result.made, result.judged) == (2, 2)
     assert not [line for line in result.trace if "* " in line and "Error" in line]  # compact and defragment
@@ -65,23 +72,40 @@ def test_every_option_of_reads_and_writes_does_what_the_model_expects(tmp_path: 
     every, again = {"range": ["a", "z"], "revision": "now"}, {**PUT, "key": "b"}
     reads = [
         {"limit": limit, "only": only, "order": order}
-        for limit in (0, 1, 5) for only in ("", "keys", "count") for order in ("", "down", "created", "changed")
-    ]  # fmt: skip
+        for limit in (0, 1, 5)
+        for only in ("", "keys", "count")
+        for order in ("", "down", "created", "changed")
+    ]
     rest = ["delete", {"range": ["a", "\0"]}]
     result = played(
-        tmp_path, "etcd", None,
+        tmp_path,
+        "etcd",
+        None,
         ask("grant", slot=0, ttl_s=60, negative=False),
         ask("put", **{**PUT, "keeps": "value"}),  # there is no key yet
-        ask("put", **PUT | {"lease": 0}), ask("put", **again), ask("put", **PUT | {"key": "c"}),
-        ask("put", **again | {"keeps": "value", "lease": 0}), ask("put", **PUT | {"keeps": "lease"}),
+        ask("put", **PUT | {"lease": 0}),
+        ask("put", **again),
+        ask("put", **PUT | {"key": "c"}),
+        ask("put", **again | {"keeps": "value", "lease": 0}),
+        ask("put", **PUT | {"keeps": "lease"}),
         *[ask("get", **every, **one) for one in reads],
         ask("txn", **{"if": [], "then": [rest, ["put", PUT], ["get", every]], "else": []}),
-        ask("txn", **{"if": [{"key": "a", "version": 1}], "else": [], "then": [
-            ["put", again], ["txn", {"if": [{"key": "b", "version": 0}], "then": [["get", every]], "else": []}],
-        ]}),
-        ask("watch", revision="oldest"), ask("get", **every | {"revision": "old"}), ask("delete", range=["b", "\0"]),
+        ask(
+            "txn",
+            **{
+                "if": [{"key": "a", "version": 1}],
+                "else": [],
+                "then": [
+                    ["put", again],
+                    ["txn", {"if": [{"key": "b", "version": 0}], "then": [["get", every]], "else": []}],
+                ],
+            },
+        ),
+        ask("watch", revision="oldest"),
+        ask("get", **every | {"revision": "old"}),
+        ask("delete", range=["b", "\0"]),
         copies=2,
-    )  # fmt: skip
+    )
     assert result.wrong == []
     assert (result.made, result.judged) == (2, 2)
     refused = [line for line in result.trace if "'no'" in line or '"no"' in line]

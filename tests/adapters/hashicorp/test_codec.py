@@ -62,8 +62,9 @@ def test_a_refused_pre_vote_may_bear_the_term_that_was_asked_about() -> None:
         wire.client(vote(6, kind=4))
         wire.server(answer(Granted=False, Term=told))
     assert [(one.kind, one.reject, one.term) for one in wire.messages[1::2]] == [
-        ("MsgPreVoteResp", True, 6), ("MsgPreVoteResp", True, 5),
-    ]  # fmt: skip
+        ("MsgPreVoteResp", True, 6),
+        ("MsgPreVoteResp", True, 5),
+    ]
     assert broken(wire) == []
 
 
@@ -110,8 +111,11 @@ def test_consul_nomad_and_rqlite_write_a_byte_of_their_own_first(first: int, alo
     wire.client(append(4, 5, 5))
     wire.server(answer(Success=True, Term=5, LastLog=3))
     assert [(one.kind, one.index) for one in wire.messages] == [
-        ("MsgVote", 10), ("MsgVoteResp", 0), ("MsgApp", 3), ("MsgAppResp", 4),
-    ]  # fmt: skip
+        ("MsgVote", 10),
+        ("MsgVoteResp", 0),
+        ("MsgApp", 3),
+        ("MsgAppResp", 4),
+    ]
     assert wire.decoder.taps.foreign == wire.decoder.taps.unparsed == 0
 
 

@@ -17,10 +17,17 @@ def batch(offset: int, producer: int, value: str, attributes: int = 0) -> bytes:
 
 
 def test_only_the_aborted_transaction_of_a_producer_is_left_out() -> None:
-    log = b"".join([
-        batch(0, 7, "first"), batch(1, 7, "", CONTROL), batch(2, 7, "aborted"), batch(3, 8, "other"),
-        batch(4, 7, "aborted, too"), batch(5, 7, "", CONTROL), batch(6, 7, "last"),
-    ])  # fmt: skip
+    log = b"".join(
+        [
+            batch(0, 7, "first"),
+            batch(1, 7, "", CONTROL),
+            batch(2, 7, "aborted"),
+            batch(3, 8, "other"),
+            batch(4, 7, "aborted, too"),
+            batch(5, 7, "", CONTROL),
+            batch(6, 7, "last"),
+        ]
+    )
     assert list(committed(log, [{"producer": 7, "first": 2}])) == [(0, "first"), (3, "other"), (6, "last")]
     assert [offset for offset, _ in committed(log, [])] == [0, 2, 3, 4, 6]
 

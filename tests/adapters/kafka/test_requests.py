@@ -13,7 +13,9 @@ pytestmark = [pytest.mark.net, pytest.mark.servers]
 
 def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
     result = played(
-        tmp_path, "kafka", None,
+        tmp_path,
+        "kafka",
+        None,
         {"request": "send", "times": 20},
         {"request": "retain", "arguments": {"retention_ms": None}},
         {"fault": "restart", "node": "follower"},
@@ -29,8 +31,9 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         {"request": "commit", "times": 5},
         {"request": "reassign", "arguments": {"brokers": [3, 2]}},
         {"request": "send"},
-        objects=[{"retention_ms": None, "segment_ms": 20, "cleanup_policy": "compact,delete"}], copies=2,
-    )  # fmt: skip
+        objects=[{"retention_ms": None, "segment_ms": 20, "cleanup_policy": "compact,delete"}],
+        copies=2,
+    )
     assert result.wrong == []
     assert result.made == result.judged
     assert result.made

@@ -33,9 +33,12 @@ def test_a_sync_interval_that_is_none_is_refused(value: str) -> None:
 
 def test_a_request_that_is_dropped_during_the_election_does_not_fail_a_hand_over(monkeypatch):
     script = [
-        ("INFO", {"cluster": {"leader": "n1"}}), ("LEADER.STEPDOWN", {}), ("INFO", Definite("TimeoutError: timed out")),
-        ("INFO", {"cluster": {}}), ("INFO", {"cluster": {"leader": "n3"}}),
-    ]  # fmt: skip
+        ("INFO", {"cluster": {"leader": "n1"}}),
+        ("LEADER.STEPDOWN", {}),
+        ("INFO", Definite("TimeoutError: timed out")),
+        ("INFO", {"cluster": {}}),
+        ("INFO", {"cluster": {"leader": "n3"}}),
+    ]
 
     def api(_client, request, _body=None, *, read):
         expected, response = script.pop(0)

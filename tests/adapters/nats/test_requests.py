@@ -23,7 +23,9 @@ def test_a_copy_has_what_its_origin_had(tmp_path: Path) -> None:
         return [{**step, "object": index} for index in range(len(objects))]
 
     result = played(
-        tmp_path, "nats", None,
+        tmp_path,
+        "nats",
+        None,
         *every("publish", **PUBLISH, times=20),
         *every("publish_if", subject="b", size=0, expect="right"),
         *every("delete", message="first"),
@@ -35,14 +37,16 @@ def test_a_copy_has_what_its_origin_had(tmp_path: Path) -> None:
         *every("purge", subject="a", keep=3),
         *every("publish", **{**PUBLISH, "subject": "b"}),
         objects=objects,
-    )  # fmt: skip
+    )
     assert result.wrong == [], result.trace
     assert (result.made, result.judged) == (3, 3), result.trace
 
 
 def test_an_earlier_backup_brings_back_a_deleted_message(tmp_path: Path) -> None:
     result = played(
-        tmp_path, "nats", None,
+        tmp_path,
+        "nats",
+        None,
         {"request": "publish", "arguments": PUBLISH, "times": 5},
         {"fault": "settle"},  # after a slow request, the others before the next fault are skipped
         {"request": "backup"},
@@ -50,8 +54,9 @@ def test_an_earlier_backup_brings_back_a_deleted_message(tmp_path: Path) -> None
         {"request": "delete", "arguments": {"message": "last"}},
         {"fault": "settle"},
         {"request": "restore", "arguments": {"earlier": True}},
-        objects=[STREAM], copies=2,
-    )  # fmt: skip
+        objects=[STREAM],
+        copies=2,
+    )
     assert result.wrong == [], result.trace
     assert (result.made, result.judged) == (2, 2), result.trace
     assert [line for line in result.trace if "restore {'earlier': True} -> done" in line], result.trace
@@ -60,17 +65,21 @@ def test_an_earlier_backup_brings_back_a_deleted_message(tmp_path: Path) -> None
 def test_the_copy_of_a_restored_stream_has_each_message_once(tmp_path: Path) -> None:
     steps = [{"request": "publish", "arguments": PUBLISH, "times": 5}, {"request": "restore"}]
     result = played(
-        tmp_path, "nats", None,
+        tmp_path,
+        "nats",
+        None,
         *(part for step in [*steps, steps[0]] for part in (step, {**step, "object": 1}, {"fault": "wait"})),
         objects=[{**STREAM, "copy": "source"}, {**STREAM, "copy": "mirror"}],
-    )  # fmt: skip
+    )
     assert result.wrong == [], result.trace
     assert (result.made, result.judged) == (2, 2), result.trace
 
 
 def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
     result = played(
-        tmp_path, "nats", None,
+        tmp_path,
+        "nats",
+        None,
         {"request": "publish", "arguments": PUBLISH, "times": 20},
         {"request": "publish", "arguments": {**PUBLISH, "subject": "b", "size": 100}},
         {"request": "publish_if", "arguments": {"subject": "b", "size": 0, "expect": "right"}},
@@ -99,8 +108,9 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         {"fault": "settle"},  # after a slow request, the others before the next fault are skipped
         {"request": "restore"},
         {"request": "publish", "arguments": PUBLISH},
-        objects=[STREAM], copies=2,
-    )  # fmt: skip
+        objects=[STREAM],
+        copies=2,
+    )
     assert result.wrong == [], result.trace
     assert (result.made, result.judged) == (2, 2), result.trace
     assert [line for line in result.trace if " consume " in line and "-> [2, 3, 4, 5, 6]" in line], result.trace

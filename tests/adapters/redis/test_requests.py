@@ -33,9 +33,13 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
 @pytest.mark.parametrize("when", [[-1, 1800000000000], [-1, -1], ValueError("unknown command")])
 def test_nodes_must_agree_on_when_a_field_expires(monkeypatch: pytest.MonkeyPatch, when: object) -> None:
     responses = {
-        "KEYS": [b"s:h1"], "ROLE": [b"master"], "TYPE": b"hash", "PEXPIRETIME": -1,
-        "HGETALL": [b"f2", b"2.", b"f1", b"1."], "HPEXPIRETIME": when,
-    }  # fmt: skip
+        "KEYS": [b"s:h1"],
+        "ROLE": [b"master"],
+        "TYPE": b"hash",
+        "PEXPIRETIME": -1,
+        "HGETALL": [b"f2", b"2.", b"f1", b"1."],
+        "HPEXPIRETIME": when,
+    }
 
     class Server:
         def __init__(self, _host: object, _name: str) -> None: ...

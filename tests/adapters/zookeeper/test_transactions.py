@@ -17,6 +17,8 @@ def test_each_operation_of_a_multi_is_read() -> None:
     both = b"".join(struct.pack(">i", code) + buffer(one) for code, one in ((1, create), (5, change)))
     found = _read_operations(0, bytes(28) + struct.pack(">ii", 14, 2) + both)
     assert [(one.name, one.key, one.value) for one in found] == [
-        ("txn", b"", b""), ("create", b"/raftmon-k1", b"12"), ("set_data", b"/raftmon-k2", b"13"),
-    ]  # fmt: skip
+        ("txn", b"", b""),
+        ("create", b"/raftmon-k1", b"12"),
+        ("set_data", b"/raftmon-k2", b"13"),
+    ]
     assert _read_operations(0, bytes(28) + struct.pack(">ii", 14, 2) + both[:9])[0].name == "txn"  # cut off

@@ -112,11 +112,14 @@ def test_ranges_the_past_and_transactions_inside_agree_too():
         ("read", "the past is the present", saying(1, "results", 1, item("c", 3, 3, 3, 1))),
         ("read", "the past forgets", saying(3, "results", 0, None)),
         ("read", "a range deletes less", saying(2, "results", 1, "results", 0, 1)),
-        ("comparison", "the other branch inside",
-         saying(2, "results", 1, {"succeeded": False, "results": [item("c", 3, 3, 3, 1)]})),
+        (
+            "comparison",
+            "the other branch inside",
+            saying(2, "results", 1, {"succeeded": False, "results": [item("c", 3, 3, 3, 1)]}),
+        ),
         ("phantom", "a read inside of what nobody wrote", saying(2, "results", 1, "results", 1, 0, "value", 99)),
     ],
-)  # fmt: skip
+)
 def test_a_mistake_in_a_range_the_past_or_inside_is_found(name, _what, mistake):
     assert_found(Branches(), wide(), name, mistake)
 

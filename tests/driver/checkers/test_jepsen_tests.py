@@ -50,14 +50,17 @@ VARIANTS = [
     ("one-leader-a-term", [(n, "leader", {"leader": "ab"[n], "term": 3}) for n in (0, 1)], Valid.NO),
     ("one-leader-a-term", [(n, "leader", {"leader": "ab"[n], "term": n}) for n in (0, 1)], Valid.YES),
     ("bank", [(0, "transfer", {"from": 0, "to": 1, "amount": 3}), (1, "read", [7, 3]), (1, "read", [5, 5])], Valid.YES),
-]  # fmt: skip
+]
 
 
-@pytest.mark.parametrize(("name", "rows", "verdict"), [
-    *VARIANTS,
-    *((name, rows, Valid.YES) for name, rows in RIGHT.items()),
-    *((name, rows, Valid.NO) for name, rows in WRONG.items()),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("name", "rows", "verdict"),
+    [
+        *VARIANTS,
+        *((name, rows, Valid.YES) for name, rows in RIGHT.items()),
+        *((name, rows, Valid.NO) for name, rows in WRONG.items()),
+    ],
+)
 def test_a_history_is_judged_as_its_test_means_it(name, rows, verdict):
     checker, valid, sentence = judged(history(*story(*rows)))
     assert (checker, valid) == (name, verdict), sentence
@@ -77,11 +80,19 @@ def test_a_cas_may_name_its_key_beside_the_values(keyed):
         rows = [("write", "x", 1), ("cas", "x", ["x", 1, 2]), ("read", "x", last)]
         if keyed != "one":
             rows += [("write", "y", 5), ("cas", "y", ["y", 5, 6]), ("read", "y", 6)]
-        return history(*(
-            op(0, f, value if f == "cas" or keyed != "in-values" else [key, value], 10 * n, 10 * n + 5,
-               key=key if keyed == "in-fields" else None)
-            for n, (f, key, value) in enumerate(rows)
-        ))  # fmt: skip
+        return history(
+            *(
+                op(
+                    0,
+                    f,
+                    value if f == "cas" or keyed != "in-values" else [key, value],
+                    10 * n,
+                    10 * n + 5,
+                    key=key if keyed == "in-fields" else None,
+                )
+                for n, (f, key, value) in enumerate(rows)
+            )
+        )
 
     assert judged(made(2))[:2] == ("register", Valid.YES)
     assert judged(made(1))[:2] == ("register", Valid.NO)

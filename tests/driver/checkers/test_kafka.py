@@ -56,13 +56,19 @@ FAULTS = {
     "lost-write": [send(0, 0, 1, 0), send(0, 1, 2, 10), send(0, 2, 3, 20), poll(1, [[0, 1], [2, 3]], 30)],
     "inconsistent-offsets": [send(0, 0, 1, 0), send(1, 0, 2, 10)],
     "duplicate": [send(0, 0, 1, 0), poll(1, [[0, 1], [1, 1]], 10)],
-    "poll-skip": [send(0, 0, 1, 0), send(0, 1, 2, 10), send(0, 2, 3, 20), poll(1, [[0, 1], [1, 2], [2, 3]], 30),
-                  poll(2, [[0, 1]], 40), poll(2, [[2, 3]], 50)],
+    "poll-skip": [
+        send(0, 0, 1, 0),
+        send(0, 1, 2, 10),
+        send(0, 2, 3, 20),
+        poll(1, [[0, 1], [1, 2], [2, 3]], 30),
+        poll(2, [[0, 1]], 40),
+        poll(2, [[2, 3]], 50),
+    ],
     "nonmonotonic-poll": [send(0, 0, 1, 0), send(0, 1, 2, 10), poll(1, [[1, 2]], 20), poll(1, [[0, 1]], 30)],
     "nonmonotonic-send": [send(0, 1, 1, 0), send(0, 0, 2, 10)],
     "aborted-read": [op(0, "send", [["send", "a", 1]], 0, 5, outcome=FAIL), poll(1, [[0, 1]], 10)],
     "garbage-read": [poll(1, [[0, 7]], 10)],
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize("name", FAULTS)
@@ -164,8 +170,13 @@ def transaction(at, **more):
 def read_whole(process, log, records, at):
     """From the beginning until nothing more comes."""
     sought = op(process, "assign", [log], at, at + 1, **{"seek-to-beginning?": True})
-    return [sought, *(op(process, "poll", [["poll", {log: one}]], at + 2 * n, at + 2 * n + 1)
-                      for n, one in enumerate((records, []), 1))]  # fmt: skip
+    return [
+        sought,
+        *(
+            op(process, "poll", [["poll", {log: one}]], at + 2 * n, at + 2 * n + 1)
+            for n, one in enumerate((records, []), 1)
+        ),
+    ]
 
 
 @pytest.mark.parametrize("outcome", [INFO, OK])

@@ -93,8 +93,11 @@ MISTAKES = [
     ("bookmarkable", "a bookmark without its events", _bookmark_without_events),
     ("previous-value", "another previous value", saying(6, 1, "events", 1, "previous", "value", 7)),
     ("previous-value", "no previous value", NO_PREVIOUS),
-    ("is-create", "created what was there",
-     lambda rows: rows[6].value[1]["events"][1].update(create=4, version=1, previous=None)),
+    (
+        "is-create",
+        "created what was there",
+        lambda rows: rows[6].value[1]["events"][1].update(create=4, version=1, previous=None),
+    ),
     ("filter", "deletes were not wanted", having(6, without="nodelete")),
     ("header", "an event newer than its response", saying(6, 3, "revision", 5)),
     ("phantom", "nobody wrote it", _nobody_wrote),
@@ -102,11 +105,14 @@ MISTAKES = [
     ("list", "an old list", saying(7, 0, item("a", 3, 4, 2, 2))),
     ("list", "a list lacks one", LACKS_ONE),
     ("revision-back", "an older revision", having(7, revision=4, pages=[4])),
-    ("revision-twice", "two of one revision",
-     lambda rows: rows.append(operation(8, "create", "d", 12, revision=6, expected=0))),
+    (
+        "revision-twice",
+        "two of one revision",
+        lambda rows: rows.append(operation(8, "create", "d", 12, revision=6, expected=0)),
+    ),
     ("precondition", "expected another revision", having(2, expected=1)),
     ("disagree", "another value than the writer's", saying(6, 0, "events", 0, "value", 4)),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("name", "_what", "mistake"), MISTAKES)

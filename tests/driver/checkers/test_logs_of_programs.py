@@ -30,16 +30,19 @@ def http(*rows):
 PUTS = ((1, "put", 1), (1, "put", 2))
 CASES = {
     "a cas that met a conflict": (
-        VALID, operations((1, "put", 1), (2, "cas", [7, 2], {"result": "conflict"}), (1, "get", 1)),
+        VALID,
+        operations((1, "put", 1), (2, "cas", [7, 2], {"result": "conflict"}), (1, "get", 1)),
     ),
     "a cas that met one where there was none": (
-        INVALID, operations((1, "put", 1), (2, "cas", [1, 2], {"result": "conflict"}), (1, "get", 1)),
+        INVALID,
+        operations((1, "put", 1), (2, "cas", [1, 2], {"result": "conflict"}), (1, "get", 1)),
     ),
     "412 of HTTP": (VALID, http(("PUT", "1", 200), ("PUT", "2", 412), ("GET", "1", 200))),
     "204 of HTTP": (INVALID, http(("PUT", "1", 200), ("PUT", "2", 204), ("GET", "1", 200))),
     "503 of HTTP": (VALID, http(("PUT", "1", 200), ("PUT", "2", 503), ("GET", "2", 200))),
     "404 after a delete": (
-        VALID, http(("PUT", "1", 201), ("DELETE", None, 204), ("GET", "not found", 404)),
+        VALID,
+        http(("PUT", "1", 201), ("DELETE", None, 204), ("GET", "not found", 404)),
     ),
     "404 without one": (INVALID, http(("PUT", "1", 201), ("GET", "not found", 404))),
     "codes of gRPC": (
@@ -47,10 +50,12 @@ CASES = {
         operations((1, "put", 1, {"code": "OK"}), (2, "put", 2, {"code": "UNAVAILABLE"}), (1, "get", 2)),
     ),
     "a put that names another value before it": (
-        INVALID, operations((1, "put", 1), (2, "put", 2, {"prev": 1}), (1, "put", 3, {"prev": 1})),
+        INVALID,
+        operations((1, "put", 1), (2, "put", 2, {"prev": 1}), (1, "put", 3, {"prev": 1})),
     ),
     "a value that was taken out": (
-        VALID, operations((1, "put", 1), (2, "getdel", None, {"result": 1}), (1, "get", None)),
+        VALID,
+        operations((1, "put", 1), (2, "getdel", None, {"result": 1}), (1, "get", None)),
     ),
     "one that came back": (INVALID, operations((1, "put", 1), (2, "getdel", None, {"result": 1}), (1, "get", 1))),
     "a phase with a name": (
@@ -63,7 +68,7 @@ CASES = {
         '{"client":1,"call":{"Put":{"key":"x","value":1}},"ret":{"Ok":null},"start":1,"end":2}\n'
         '{"client":1,"call":{"Get":{"key":"x"}},"ret":{"Ok":{"Some":1}},"start":3,"end":4}\n',
     ),
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize(("expected", "text"), CASES.values(), ids=CASES)
@@ -76,11 +81,18 @@ def test_a_log_has_its_verdict(tmp_path, expected, text, capsys):
 @pytest.mark.parametrize(
     "field",
     [
-        {"consistency": "eventual"}, {"quorum": False}, {"read_preference": "secondary"}, {"follower_read": True},
-        {"max_staleness_ms": 100}, {"staleness": "10s"}, {"bounded": True}, {"snapshot": True}, {"allow_stale": "1"},
+        {"consistency": "eventual"},
+        {"quorum": False},
+        {"read_preference": "secondary"},
+        {"follower_read": True},
+        {"max_staleness_ms": 100},
+        {"staleness": "10s"},
+        {"bounded": True},
+        {"snapshot": True},
+        {"allow_stale": "1"},
     ],
     ids=lambda field: next(iter(field)),
-)  # fmt: skip
+)
 def test_a_read_that_may_be_stale_makes_nothing_invalid(tmp_path, field, capsys):
     path = tmp_path / "history"
     path.write_text(operations(*PUTS, (2, "get", 1, field)))

@@ -55,8 +55,10 @@ def test_the_sentence_names_who_is_alone():
 
 
 def run(folder, links, **plan):
-    events = [{"process": 0, "type": kind, "f": "write", "key": "x", "value": 1, "time_ns": at} for at, kind in
-              enumerate(("invoke", "ok"))]  # fmt: skip
+    events = [
+        {"process": 0, "type": kind, "f": "write", "key": "x", "value": 1, "time_ns": at}
+        for at, kind in enumerate(("invoke", "ok"))
+    ]
     (folder / "history.jsonl").write_bytes(b"".join(orjson.dumps(event) + b"\n" for event in events))
     (folder / "config.json").write_bytes(orjson.dumps({"config": {}, "nodes": {"n1": [], "n2": []}, **plan}))
     counters = {"finished": True, "links": links}

@@ -56,22 +56,32 @@ _TOGETHER = {
     "undone": _txns([["w", "x", 1]], [["r", "x", 1]], [["r", "x", None]]),
 }
 _FORK = {
-    "two-reads": [*_txns([["w", "x", 1]], [["w", "y", 1]]),
-                  op(5, "txn", [["r", "x", 1], ["r", "y", None]], 100, 105),
-                  op(6, "txn", [["r", "x", None], ["r", "y", 1]], 100, 105)],
-    "three-keys": [*_txns([["w", "x", 1]], [["w", "y", 1]], [["w", "z", 1]]),
-                   op(5, "txn", [["r", "x", 1], ["r", "y", None]], 100, 105),
-                   op(6, "txn", [["r", "y", 1], ["r", "z", None]], 100, 105),
-                   op(7, "txn", [["r", "z", 1], ["r", "x", None]], 100, 105)],
+    "two-reads": [
+        *_txns([["w", "x", 1]], [["w", "y", 1]]),
+        op(5, "txn", [["r", "x", 1], ["r", "y", None]], 100, 105),
+        op(6, "txn", [["r", "x", None], ["r", "y", 1]], 100, 105),
+    ],
+    "three-keys": [
+        *_txns([["w", "x", 1]], [["w", "y", 1]], [["w", "z", 1]]),
+        op(5, "txn", [["r", "x", 1], ["r", "y", None]], 100, 105),
+        op(6, "txn", [["r", "y", 1], ["r", "z", None]], 100, 105),
+        op(7, "txn", [["r", "z", 1], ["r", "x", None]], 100, 105),
+    ],
     "never-written": _txns([["w", "x", 1]], [["r", "x", 5]]),
     "failed-write": [op(0, "txn", [["w", "x", 1]], 0, 5, outcome=FAIL), op(1, "txn", [["r", "x", 1]], 10, 15)],
-    "reads-and-writes-apart": [op(0, "write", [["w", "x", 1]], 0, 5), op(0, "write", [["w", "y", 1]], 10, 15),
-                               op(1, "read", [["r", "x", 1], ["r", "y", None]], 20, 25),
-                               op(2, "read", [["r", "y", 1], ["r", "x", None]], 20, 25)],
-    "indefinite-write": [op(0, "txn", [["w", "x", 1]], 0, None, outcome=INFO), op(0, "txn", [["w", "y", 1]], 10, 15),
-                         op(1, "txn", [["r", "x", 1], ["r", "y", None]], 20, 25),
-                         op(2, "txn", [["r", "y", 1], ["r", "x", None]], 20, 25)],
-}  # fmt: skip
+    "reads-and-writes-apart": [
+        op(0, "write", [["w", "x", 1]], 0, 5),
+        op(0, "write", [["w", "y", 1]], 10, 15),
+        op(1, "read", [["r", "x", 1], ["r", "y", None]], 20, 25),
+        op(2, "read", [["r", "y", 1], ["r", "x", None]], 20, 25),
+    ],
+    "indefinite-write": [
+        op(0, "txn", [["w", "x", 1]], 0, None, outcome=INFO),
+        op(0, "txn", [["w", "y", 1]], 10, 15),
+        op(1, "txn", [["r", "x", 1], ["r", "y", None]], 20, 25),
+        op(2, "txn", [["r", "y", 1], ["r", "x", None]], 20, 25),
+    ],
+}
 _IDS = {
     "twice": _story((0, "generate", 1), (1, "generate", 1)),
     "twice-by-one": _story((0, "generate", 1), (0, "generate", 1)),
@@ -245,10 +255,14 @@ _REVISIONS = {
     "past-differs": [_told("write", 1, 0, 2), _told("write", 2, 10, 3), _told("read-at", 2, 20, 3, at=2)],
     "local-differs": [_told("write", 1, 0, 2), _told("write", 2, 10, 3), _told("read-local", 2, 20, 2)],
     "never-written": [_told("write", 1, 0, 2), _told("read", 7, 10, 2)],
-    "revision-back": [_told("write", 1, 0, 2), _told("write", 2, 10, 3), _told("read", 2, 20, 3),
-                      _told("read", 1, 30, 2)],
+    "revision-back": [
+        _told("write", 1, 0, 2),
+        _told("write", 2, 10, 3),
+        _told("read", 2, 20, 3),
+        _told("read", 1, 30, 2),
+    ],
     "duplicate-revision": [_told("write", 1, 0, 2), _told("write", 2, 10, 2)],
-}  # fmt: skip
+}
 
 
 def _nth(f, value, call, version, **more):

@@ -57,8 +57,11 @@ def test_a_planted_fault_of_an_unordered_queue_is_found_by_its_name(operations, 
 @pytest.mark.parametrize("order", ["fifo", "any"])
 def test_a_drain_takes_what_is_there_and_an_empty_queue_is_right_behind_it(order):
     operations = [
-        _op("enqueue", 1, 0, 1), _op("enqueue", 2, 2, 3), _op("drain", [1, 2], 4, 5), _op("dequeue", None, 6, 7),
-    ]  # fmt: skip
+        _op("enqueue", 1, 0, 1),
+        _op("enqueue", 2, 2, 3),
+        _op("drain", [1, 2], 4, 5),
+        _op("dequeue", None, 6, 7),
+    ]
     assert Queue(order).check(history(*operations)).valid is Valid.YES
     operations[2].value = [1]
     assert Queue(order).check(history(*operations)).valid is Valid.NO

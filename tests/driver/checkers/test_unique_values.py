@@ -188,13 +188,27 @@ def test_a_planted_fault_is_found(name, fault):
 def test_a_pop_that_never_ended_takes_the_value_that_would_be_in_the_way():
     """No value alone says that another must be gone: several do together."""
     rows = [
-        (5, "push", 3, 90, 2013), (2, "push", 4, 281, 1434), (0, "pop", None, 381, 700), (3, "push", 2, 453, 1399),
-        (4, "push", 1, 561, 691), (4, "pop", 1, 832, 1440), (1, "push", 5, 853, 1938), (0, "pop", 6, 864, 2438),
-        (3, "push", 6, 1425, 2064), (2, "push", 9, 1528, 2998), (4, "pop", 5, 1624, 2547), (5, "push", 10, 2030, None),
-        (3, "push", 8, 2075, 2631), (1, "push", 7, 2082, 2686), (0, "push", 11, 2521, 2924), (4, "pop", 9, 2677, 4043),
-        (6, "pop", None, 2677, None), (3, "pop", None, 2801, None), (1, "pop", 4, 2802, 3804),
+        (5, "push", 3, 90, 2013),
+        (2, "push", 4, 281, 1434),
+        (0, "pop", None, 381, 700),
+        (3, "push", 2, 453, 1399),
+        (4, "push", 1, 561, 691),
+        (4, "pop", 1, 832, 1440),
+        (1, "push", 5, 853, 1938),
+        (0, "pop", 6, 864, 2438),
+        (3, "push", 6, 1425, 2064),
+        (2, "push", 9, 1528, 2998),
+        (4, "pop", 5, 1624, 2547),
+        (5, "push", 10, 2030, None),
+        (3, "push", 8, 2075, 2631),
+        (1, "push", 7, 2082, 2686),
+        (0, "push", 11, 2521, 2924),
+        (4, "pop", 9, 2677, 4043),
+        (6, "pop", None, 2677, None),
+        (3, "pop", None, 2801, None),
+        (1, "pop", 4, 2802, 3804),
         (2, "pop", 8, 3112, 3987),
-    ]  # fmt: skip
+    ]
     made = history(*(op(*row, outcome=INFO if row[-1] is None else Outcome.OK) for row in rows))
     result = checker("linearizable-stack").check(made)
     assert (result.valid, result.details["decided_by"]) == (Valid.YES, "order")

@@ -72,12 +72,27 @@ def main(middle, python, etcd, folder):
         at = f"http://{address}"
         servers.append(
             host.popen(
-                [etcd, "--name", host.name, "--data-dir", f"{folder}/{host}", "--initial-cluster", peers,
-                 "--listen-peer-urls", f"{at}:2380", "--initial-advertise-peer-urls", f"{at}:2380",
-                 "--listen-client-urls", f"{at}:2379", "--advertise-client-urls", f"{at}:2379"],
-                stdout=log, stderr=log,
+                [
+                    etcd,
+                    "--name",
+                    host.name,
+                    "--data-dir",
+                    f"{folder}/{host}",
+                    "--initial-cluster",
+                    peers,
+                    "--listen-peer-urls",
+                    f"{at}:2380",
+                    "--initial-advertise-peer-urls",
+                    f"{at}:2380",
+                    "--listen-client-urls",
+                    f"{at}:2379",
+                    "--advertise-client-urls",
+                    f"{at}:2379",
+                ],
+                stdout=log,
+                stderr=log,
             )
-        )  # fmt: skip
+        )
 
     def appends():
         done = subprocess.run(

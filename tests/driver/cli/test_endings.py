@@ -17,9 +17,10 @@ SERVE = next(one for one in COMMANDS if one.name == "serve")
 
 
 @pytest.mark.parametrize(
-    ("command", "how", "status"), [(RUN, "TERM", 2), (RUN, "HUP", 2), (SWEEP, "INT", 2), (SERVE, "TERM", 0)],
+    ("command", "how", "status"),
+    [(RUN, "TERM", 2), (RUN, "HUP", 2), (SWEEP, "INT", 2), (SERVE, "TERM", 0)],
     ids=lambda one: getattr(one, "name", str(one)),
-)  # fmt: skip
+)
 def test_a_command_ends_in_time_and_in_words(tmp_path: Path, command: Long, how: str, status: int) -> None:
     found = end(command, how, tmp_path)
     assert found.wrong == [], found.said

@@ -20,10 +20,13 @@ def folder_of(tmp_path, second_expected):
     """A run in which process 0 replaced 1 by 2 and process 1 replaced ``second_expected`` by 3."""
     folder = RunFolder.create(tmp_path, "run")
     rows = [
-        (0, 1, "invoke", 0, "write", 1), (1, 2, "ok", 0, "write", 1),
-        (2, 3, "invoke", 0, "cas", [1, 2]), (3, 4, "invoke", 1, "cas", [second_expected, 3]),
-        (4, 5, "ok", 0, "cas", [1, 2]), (5, 6, "ok", 1, "cas", [second_expected, 3]),
-    ]  # fmt: skip
+        (0, 1, "invoke", 0, "write", 1),
+        (1, 2, "ok", 0, "write", 1),
+        (2, 3, "invoke", 0, "cas", [1, 2]),
+        (3, 4, "invoke", 1, "cas", [second_expected, 3]),
+        (4, 5, "ok", 0, "cas", [1, 2]),
+        (5, 6, "ok", 1, "cas", [second_expected, 3]),
+    ]
     with folder.history.open("w") as out:
         for index, time_ms, kind, process, f, value in rows:
             event = {"index": index, "time_ns": time_ms * MS, "process": process, "type": kind, "f": f, "key": "k"}

@@ -222,8 +222,10 @@ def test_wireshark_shows_the_messages_of_an_export(tmp_path: Path) -> None:
     assert main(["export", str(HEAD), "--pcapng", str(target)]) == 0
     shown = subprocess.run(
         ["tshark", "-r", str(target), "-Y", 'frame.comment contains "MsgVote "', "-T", "fields", "-e", "frame.comment"],
-        capture_output=True, text=True, check=True,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        check=True,
+    )
     assert shown.stdout.split("\n")[0].startswith("MsgVote n2->n0 term 2")
     assert shown.stdout.count("MsgVote ") == 2
 

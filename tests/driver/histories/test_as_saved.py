@@ -74,11 +74,11 @@ def test_a_code_page_keeps_texts_apart(tmp_path, text):
         lambda text: text.replace('"', "“"),
         lambda text: "".join(f"{json.loads(line)}\n" for line in text.splitlines()),
         lambda text: text.replace("000}", "000.0}").replace(": 0,", ": 0.0,"),
-        lambda text: text.replace(": 0,", ': "0",').replace('1000}', '"1000"}'),
+        lambda text: text.replace(": 0,", ': "0",').replace("1000}", '"1000"}'),
         lambda text: text.replace('"ok"', '" OK."'),
         lambda text: text.replace('"rot"}', '"rot", "seen": NaN}'),
     ],
-)  # fmt: skip
+)
 def test_lines_that_are_nearly_json(tmp_path, change):
     assert told(tmp_path, change(JSONL)) == SAME
 
@@ -131,10 +131,15 @@ def test_a_history_larger_than_the_memory_is_refused_in_a_sentence(tmp_path, mon
 @pytest.mark.parametrize(
     ("value", "time"),
     [
-        (2000.0, 2000), ("2000.0", 2000), ("1E+06", 10**6), ("１２", 12), (0.5, Fraction(500_000_000)),
-        ("1700000000.123456789", Fraction(1700000000123456789)), ("2024-01-05 10:00:00.5Z", 1704448800500000000),
+        (2000.0, 2000),
+        ("2000.0", 2000),
+        ("1E+06", 10**6),
+        ("１２", 12),
+        (0.5, Fraction(500_000_000)),
+        ("1700000000.123456789", Fraction(1700000000123456789)),
+        ("2024-01-05 10:00:00.5Z", 1704448800500000000),
     ],
-)  # fmt: skip
+)
 def test_times_are_exact_however_they_are_written(value, time):
     assert moment_of(value) == time
     assert type(moment_of(value)) is type(time)

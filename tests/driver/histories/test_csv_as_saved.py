@@ -71,7 +71,7 @@ def semicolons(text):
         lambda text: semicolons(text).replace("000000;", "000000,0;"),
         lambda text: "\n".join(";".join(reversed(line.split(","))) for line in text.splitlines()),
     ],
-)  # fmt: skip
+)
 def test_the_same_table_saved_in_another_way_is_the_same_history(tmp_path, change):
     history = read(tmp_path, change(PLAIN))
     assert told(history) == SAME
@@ -129,8 +129,11 @@ def test_what_was_read_may_have_a_column_of_its_own(tmp_path):
     rows = ("0,put,x,5,ok,1,2", "1,get,x,,5,3,4", "1,get,x,,timeout,5,6", "2,cas,x,[5 6],false,7,8")
     history = read(tmp_path, "\n".join(("client,op,key,value,result,start,end", *rows, "")))
     assert [(one.f, one.value, one.outcome.value) for one in history] == [
-        ("put", 5, "ok"), ("get", 5, "ok"), ("get", None, "info"), ("cas", [5, 6], "fail"),
-    ]  # fmt: skip
+        ("put", 5, "ok"),
+        ("get", 5, "ok"),
+        ("get", None, "info"),
+        ("cas", [5, 6], "fail"),
+    ]
 
 
 @pytest.mark.parametrize(

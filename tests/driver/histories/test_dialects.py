@@ -79,11 +79,20 @@ OBJECTS = {
     "queue": (queue, (), ("enqueue", "dequeue"), 1),
 }
 SPELLED = {
-    "put": "put PUT write set Write", "get": "get GET read Read", "cas": "cas CAS compareAndSet compare_and_swap",
-    "delete": "delete DELETE del", "exists": "exists containsKey", "create": "putIfAbsent setnx put-if-absent",
-    "replace": "getset getAndSet swap", "add": "add Add", "contains": "contains", "remove": "remove",
-    "incr": "incr INCR increment", "enqueue": "enqueue enq", "dequeue": "dequeue deq",
-}  # fmt: skip
+    "put": "put PUT write set Write",
+    "get": "get GET read Read",
+    "cas": "cas CAS compareAndSet compare_and_swap",
+    "delete": "delete DELETE del",
+    "exists": "exists containsKey",
+    "create": "putIfAbsent setnx put-if-absent",
+    "replace": "getset getAndSet swap",
+    "add": "add Add",
+    "contains": "contains",
+    "remove": "remove",
+    "incr": "incr INCR increment",
+    "enqueue": "enqueue enq",
+    "dequeue": "dequeue deq",
+}
 
 
 def drawn(rng, name):

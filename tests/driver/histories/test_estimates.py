@@ -20,7 +20,7 @@ FORMS = {
     "Python, lines": lambda: "\n".join(map(str, ROWS)),
     "log": lambda: "\n".join(f"10:02:11 INFO {json.dumps(row)}" for row in ROWS),
     "logfmt": lambda: "\n".join(" ".join(f"{name}={value}" for name, value in row.items()) for row in ROWS),
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize(("form", "most"), [("JSON", 24), ("log", 24)])

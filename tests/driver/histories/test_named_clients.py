@@ -12,8 +12,10 @@ from tests.driver.analysis.report.test_linearization import drawing
 
 TABLE = "client,op,value,start,end\nalice,write,1,1,2\nbob,write,2,3,4\nbob,read,1,5,6\n"
 EVENTS = [
-    ("alice", "write", 1, 1, 2), ("bob", "write", 2, 3, 4), ("bob", "read", 1, 5, 6),
-]  # fmt: skip
+    ("alice", "write", 1, 1, 2),
+    ("bob", "write", 2, 3, 4),
+    ("bob", "read", 1, 5, 6),
+]
 LINES = "".join(
     json.dumps({"process": process, "type": kind, "f": f, "value": value, "time": at}) + "\n"
     for process, f, value, *times in EVENTS

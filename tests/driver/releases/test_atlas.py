@@ -43,8 +43,11 @@ def test_known_bugs_by_release_are_measured_once(tmp_path, monkeypatch, capfd):
         if spec == "nats@2.12.9":
             raise RaftmonError(f"cannot build it; see {tmp_path}/store/build.log")
 
-    monkeypatch.setattr(bisect.ScenarioAnswers.__init__, "__kwdefaults__", {
-        **bisect.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once})  # fmt: skip
+    monkeypatch.setattr(
+        bisect.ScenarioAnswers.__init__,
+        "__kwdefaults__",
+        {**bisect.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once},
+    )
     monkeypatch.setattr(bisect, "with_server", with_server)
     monkeypatch.chdir(tmp_path)
     (tmp_path / "late.py").write_text(SCENARIO)
@@ -124,8 +127,11 @@ def test_systems_under_faults_are_a_sweep_that_is_gone_on_with(tmp_path):
     found = table.rows[1].cells["halves"]
     assert (found.said, found.means, found.why) == ("invalid 1 of 3", "bad", "two leaders. Every node answered.")
     assert found.facts == (
-        "neither consistent nor available", "1,269 lost, 2 stale", "7 requests without an answer", "silent 1.5 s",
-    )  # fmt: skip
+        "neither consistent nor available",
+        "1,269 lost, 2 stale",
+        "7 requests without an answer",
+        "silent 1.5 s",
+    )
     assert "--system nats" in found.command
     assert "--fault halves" in found.command
     assert len(pool.done) == table.runs == 12
@@ -160,9 +166,18 @@ def _bug(name, **shown):
         for version, count in shown.items()
     }
     return AtlasRow(
-        name, "<title>", cells, ("https://example.org/1", "javascript:alert(1)"), "<set x>", "<promise>", "https://b/#c",
-        "<needs>", "a@2", ("2",), "https://b/fix"
-    )  # fmt: skip
+        name,
+        "<title>",
+        cells,
+        ("https://example.org/1", "javascript:alert(1)"),
+        "<set x>",
+        "<promise>",
+        "https://b/#c",
+        "<needs>",
+        "a@2",
+        ("2",),
+        "https://b/fix",
+    )
 
 
 def test_the_page_fetches_nothing_and_has_no_markup_of_others():
@@ -254,8 +269,9 @@ def test_a_bug_that_has_another_name_today_is_known_by_its_old_one():
     cell = replace(table.rows[0].cells["etcd@3.5.1"], command="raftmon reproduce etcd-20418 --affected etcd@3.5.1")
     (row,) = atlas.renewed(replace(table, rows=(replace(table.rows[0], cells={"a": cell}),)), by_any_name()).rows
     assert (row.name, row.cells["a"].command) == (
-        "etcd-copied-read", "raftmon reproduce etcd-copied-read --affected etcd@3.5.1",
-    )  # fmt: skip
+        "etcd-copied-read",
+        "raftmon reproduce etcd-copied-read --affected etcd@3.5.1",
+    )
 
 
 def test_systems_that_were_measured_apart_stand_in_one_table():

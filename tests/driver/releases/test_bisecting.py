@@ -37,15 +37,22 @@ def played(tmp_path, monkeypatch):
             return {"outcome": BROKEN, "sentence": "no leader", "seconds": 1.0, "run": ""}
         has = tables.ordered([version, "2.12.5"])[1] == "2.12.5"
         folder = RunFolder.create(store, f"reproduce-{one.of[0]}")
-        return {"outcome": SHOWN if has else NOT, "sentence": "it was seen" if has else None, "seconds": 1.0,
-                "run": str(folder.path)}  # fmt: skip
+        return {
+            "outcome": SHOWN if has else NOT,
+            "sentence": "it was seen" if has else None,
+            "seconds": 1.0,
+            "run": str(folder.path),
+        }
 
     def with_server(system, spec, options):
         if spec == "nats@2.12.4":
             raise RaftmonError("cannot build it")
 
-    monkeypatch.setattr(bisect.ScenarioAnswers.__init__, "__kwdefaults__", {
-        **bisect.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once})  # fmt: skip
+    monkeypatch.setattr(
+        bisect.ScenarioAnswers.__init__,
+        "__kwdefaults__",
+        {**bisect.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once},
+    )
     monkeypatch.setattr(bisect, "with_server", with_server)
     monkeypatch.setattr(tables, "releases", lambda system: RELEASES)
     monkeypatch.chdir(tmp_path)
@@ -108,8 +115,13 @@ def test_a_binary_that_was_built_anew_is_asked_anew(tmp_path, monkeypatch):
 
     def shown_of(text):
         binary.write_text(text)
-        made = bisect.ScenarioAnswers(loaded, tmp_path, 1, lambda said: None, play=lambda one, *given: {
-            "outcome": SHOWN, "sentence": "seen", "seconds": 1.0, "run": ""})  # fmt: skip
+        made = bisect.ScenarioAnswers(
+            loaded,
+            tmp_path,
+            1,
+            lambda said: None,
+            play=lambda one, *given: {"outcome": SHOWN, "sentence": "seen", "seconds": 1.0, "run": ""},
+        )
         made.ask([str(binary)])
         made.close()
         return made[str(binary)].shown

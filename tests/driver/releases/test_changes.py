@@ -17,8 +17,14 @@ def row(outage_ms=300.0, verdict="valid", broken=(), sentence="said"):
     checkers = {"register": {"valid": "valid", "sentence": "fine"}}
     checkers |= {name: {"valid": "invalid", "sentence": f"{name} is broken"} for name in broken}
     verdict = "invalid" if broken else verdict
-    return {"verdict": verdict, "sentence": sentence, "outage_ms": outage_ms, "path": f"/runs/{outage_ms}",
-            "seconds": 1.0, "results": {"checkers": checkers}}  # fmt: skip
+    return {
+        "verdict": verdict,
+        "sentence": sentence,
+        "outage_ms": outage_ms,
+        "path": f"/runs/{outage_ms}",
+        "seconds": 1.0,
+        "results": {"checkers": checkers},
+    }
 
 
 BASE = [row(ms) for ms in (300.0, 320.0, 310.0, 900.0, 305.0)]
@@ -143,9 +149,13 @@ def test_a_full_disk_ends_the_comparison_with_what_was_compared(monkeypatch, tmp
 
 @pytest.mark.parametrize(
     ("options", "sentence"),
-    [(["--runs", "0"], "--runs is 0"), (["--most-runs", "-1"], "--most-runs is -1"),
-     (["--faults", "halves,,"], "has an empty entry"), (["--system", "memory"], "are the same server")],
-)  # fmt: skip
+    [
+        (["--runs", "0"], "--runs is 0"),
+        (["--most-runs", "-1"], "--most-runs is -1"),
+        (["--faults", "halves,,"], "has an empty entry"),
+        (["--system", "memory"], "are the same server"),
+    ],
+)
 def test_what_cannot_be_compared_is_refused_before_any_run(options, sentence, tmp_path, capfd, monkeypatch):
     monkeypatch.setattr(change_check, "with_server", lambda system, spec, options: {"server": "/the/same"})
     command = ["change-check", "--from", "etcd@3.5", "--to", "etcd@3.5.36", "--store", str(tmp_path / "store")]

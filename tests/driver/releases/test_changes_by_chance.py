@@ -11,8 +11,9 @@ from raftmon.driver.cli.change_check import FEWEST_RUNS, MOST_RUNS, ChangeVerdic
 
 VALID = {"verdict": "valid", "sentence": "", "path": "/run", "results": {}}
 INVALID = VALID | {
-    "verdict": "invalid", "results": {"checkers": {"register": {"valid": "invalid", "sentence": "stale"}}}
-}  # fmt: skip
+    "verdict": "invalid",
+    "results": {"checkers": {"register": {"valid": "invalid", "sentence": "stale"}}},
+}
 
 
 def a_run(chance: random.Random, invalid: float, outage_ms: float) -> dict[str, object]:

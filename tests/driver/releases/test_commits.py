@@ -19,8 +19,12 @@ SCENARIO = Scenario("late", "nats", "a title", "seen", "needs", affected=("nats@
 def play(stage):
     return None
 """
-BUILD = ("--build", "mkdir -p out && test ! -e broken && cp server.sh out/nats && chmod +x out/nats",
-         "--binary", "out/nats")  # fmt: skip
+BUILD = (
+    "--build",
+    "mkdir -p out && test ! -e broken && cp server.sh out/nats && chmod +x out/nats",
+    "--binary",
+    "out/nats",
+)
 
 
 def _git(folder, *words):
@@ -66,8 +70,11 @@ def played(tmp_path, monkeypatch):
         made[one.version] += 1
         return {"outcome": SHOWN if has else NOT, "sentence": "seen" if has else None, "seconds": 1.0, "run": ""}
 
-    monkeypatch.setattr(answers.ScenarioAnswers.__init__, "__kwdefaults__", {
-        **answers.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once})  # fmt: skip
+    monkeypatch.setattr(
+        answers.ScenarioAnswers.__init__,
+        "__kwdefaults__",
+        {**answers.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once},
+    )
     monkeypatch.setattr(bisect, "cache_home", lambda: tmp_path / "cache")
     monkeypatch.chdir(tmp_path)
     (tmp_path / "late.py").write_text(SCENARIO)

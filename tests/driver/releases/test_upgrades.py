@@ -24,8 +24,13 @@ def _fault(name="rolling-upgrade", did="upgrades n2", receipt="confirmed", **mor
 def test_every_fault_ends_before_its_run_and_the_way_back_is_the_system_s_own(asks_first, back):
     wanted = stages("etcd@3.5.30", "etcd@3.6.17", asks_first=asks_first)
     for stage in (*stages_with_a_past("etcd@3.6.17", EtcdAdapter(), leases=True), *wanted):
-        planned = plan_faults(stage.faults, functools.partial(fault_kind, nodes=NODES), stage.duration_s, seed="1",
-                              random_from=random_faults())  # fmt: skip
+        planned = plan_faults(
+            stage.faults,
+            functools.partial(fault_kind, nodes=NODES),
+            stage.duration_s,
+            seed="1",
+            random_from=random_faults(),
+        )
         assert [fault.cut_short for fault in planned] == [""] * len(planned)
     last = [fault for fault in planned if fault.options.get("to") == "etcd@3.5.30"]
     assert [fault.name for fault in last] == [back]
@@ -127,8 +132,9 @@ def pool(monkeypatch):
     monkeypatch.setattr(upgrade_check, "search_programs", _searched)
     monkeypatch.setattr(change_check, "with_server", lambda system, spec, options: {"server": f"/{spec}"})
     versions = {"etcd": "3.4.23"}
-    monkeypatch.setattr(upgrade_check, "resolve", lambda spec: SimpleNamespace(
-        version=versions.get(spec, spec.partition("@")[2])))  # fmt: skip
+    monkeypatch.setattr(
+        upgrade_check, "resolve", lambda spec: SimpleNamespace(version=versions.get(spec, spec.partition("@")[2]))
+    )
     return _Pool
 
 
@@ -139,9 +145,14 @@ def test_one_unsafe_run_makes_the_upgrade_unsafe(pool, monkeypatch, tmp_path, ca
     assert main(command) == status
     found = json.loads(capfd.readouterr().out)
     assert found["answer"] == answer
-    tried = ["mixed versions", "upgrade node by node", "there and back",
-             "members that joined as learners, a compacted store, a defragmented store",
-             "authentication, leases", "programs over the API"]  # fmt: skip
+    tried = [
+        "mixed versions",
+        "upgrade node by node",
+        "there and back",
+        "members that joined as learners, a compacted store, a defragmented store",
+        "authentication, leases",
+        "programs over the API",
+    ]
     assert [one["what"] for one in found["stages"]] == tried
     assert found["sentence"] == (f"no fault found in: {'; '.join(tried)}" if bad is None else f"not safe: {bad}")
 

@@ -29,8 +29,14 @@ def _loaded(name, control=("etcd@2",), **options):
 
 
 def _outcome(outcome, began_s=0.0, ended_s=2.0, sentence="said"):
-    return {"outcome": outcome, "sentence": sentence, "seconds": 1.0, "run": "r", "began_s": began_s,
-            "ended_s": ended_s}  # fmt: skip
+    return {
+        "outcome": outcome,
+        "sentence": sentence,
+        "seconds": 1.0,
+        "run": "r",
+        "began_s": began_s,
+        "ended_s": ended_s,
+    }
 
 
 def _found(*loaded):
@@ -40,9 +46,13 @@ def _found(*loaded):
 def test_attempts_come_in_rounds_over_all_scenarios_and_both_versions():
     made = attempts(_found(_loaded("a"), _loaded("b", control=())), repeat=2, seed=5)
     assert [(*one.of, one.version, one.seed) for one in made] == [
-        ("a", AFFECTED, "etcd@1", 5), ("a", CONTROL, "etcd@2", 5), ("b", AFFECTED, "etcd@1", 5),
-        ("a", AFFECTED, "etcd@1", 6), ("a", CONTROL, "etcd@2", 6), ("b", AFFECTED, "etcd@1", 6),
-    ]  # fmt: skip
+        ("a", AFFECTED, "etcd@1", 5),
+        ("a", CONTROL, "etcd@2", 5),
+        ("b", AFFECTED, "etcd@1", 5),
+        ("a", AFFECTED, "etcd@1", 6),
+        ("a", CONTROL, "etcd@2", 6),
+        ("b", AFFECTED, "etcd@1", 6),
+    ]
     assert {one.side for one in attempts(_found(_loaded("a")), 2, 1, only=CONTROL)} == {CONTROL}
 
 
@@ -130,8 +140,10 @@ def test_a_page_is_renewed_with_today_s_words_and_the_counts_of_today_s_versions
 
 
 def test_rows_of_earlier_pages_are_read():
-    for older, needs in (("| b | seen | needs | etcd@1 | 1 of 1 | etcd@2 | 0 of 1 | 5.0 | 3.5 |\n", "needs"),
-                         ("| b | seen | etcd@1 | 1 of 1 | etcd@2 | 0 of 1 | 3.5 |\n", "–")):  # fmt: skip
+    for older, needs in (
+        ("| b | seen | needs | etcd@1 | 1 of 1 | etcd@2 | 0 of 1 | 5.0 | 3.5 |\n", "needs"),
+        ("| b | seen | etcd@1 | 1 of 1 | etcd@2 | 0 of 1 | 3.5 |\n", "–"),
+    ):
         assert page(_found(_loaded("a")), "Linux 6", older).endswith(
             f"\n| b | seen | {needs} | etcd@1 | 1 of 1 | etcd@2 | 0 of 1 | 3.5 |\n"
         )

@@ -76,8 +76,11 @@ def test_the_exit_status_says_what_came_of_it(affected, control, status):
 def test_json_names_both_versions_with_counts_and_the_mean_time():
     value = Reproduced(PLAIN, _side("a", SHOWN, NOT), _side("b", NOT)).to_json()
     assert {name: value["affected"][name] for name in ("version", "shown", "of", "seconds")} == {
-        "version": "a", "shown": 1, "of": 2, "seconds": 2.0,
-    }  # fmt: skip
+        "version": "a",
+        "shown": 1,
+        "of": 2,
+        "seconds": 2.0,
+    }
     assert value["control"]["shown"] == 0
     told = to_reproduce(scenarios()["nats-cas"]).to_json()
     assert told["promise"] == "An update of a key is a compare-and-set, and atomic."

@@ -54,8 +54,20 @@ class FakeNetwork:
     def say(self, source: str, target: str, kind: str, index: int, entries: int = 0) -> None:
         self.number += 1
         one = TakenMessage(
-            self.number, source, target, kind, self.term, 0, index, entries, 0, "", "message", "", b"",
-        )  # fmt: skip
+            self.number,
+            source,
+            target,
+            kind,
+            self.term,
+            0,
+            index,
+            entries,
+            0,
+            "",
+            "message",
+            "",
+            b"",
+        )
         self.out.append(one)
 
     def new(self) -> list[TakenMessage]:

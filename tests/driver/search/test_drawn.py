@@ -78,9 +78,15 @@ def test_a_later_search_goes_on_with_what_an_earlier_one_has_learnt(tmp_path: Pa
     def searched(learns: bool) -> int:
         network, clock = FakeNetwork(), iter(range(1000))
         searcher = Searcher(
-            Player(network), network.nodes, SEARCHED["etcd"], Random(3), print, clock=lambda: next(clock),
-            corpus=tmp_path / "c", learns=learns,
-        )  # fmt: skip
+            Player(network),
+            network.nodes,
+            SEARCHED["etcd"],
+            Random(3),
+            print,
+            clock=lambda: next(clock),
+            corpus=tmp_path / "c",
+            learns=learns,
+        )
         return searcher.search(200.0).new
 
     first = searched(learns=False)

@@ -62,9 +62,12 @@ def test_a_cluster_that_has_not_started_is_not_waited_for(tmp_path: Path) -> Non
 def test_in_a_terminal(tmp_path: Path) -> None:
     with (tmp_path / "said").open("wb") as said:
         process = subprocess.Popen(
-            command_line("search", "--only", "orders", "--seed", 1, "--minutes", 5), cwd=tmp_path, stdout=said,
-            stderr=said, start_new_session=True,
-        )  # fmt: skip
+            command_line("search", "--only", "orders", "--seed", 1, "--minutes", 5),
+            cwd=tmp_path,
+            stdout=said,
+            stderr=said,
+            start_new_session=True,
+        )
     try:
         eventually(lambda: "three nodes" in (tmp_path / "said").read_text(), "a cluster", 120.0)
         os.killpg(process.pid, signal.SIGINT)  # as a terminal does: each process that it started hears of it

@@ -146,8 +146,10 @@ class Node:
     def __init__(self, address, port, *prefix):
         self.process = subprocess.Popen(
             [*prefix, sys.executable, "-c", NODE, address, str(port)],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
-        )  # fmt: skip
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
         assert self.process.stdout.readline() == "ready\n"
 
     def dial(self, address, port):

@@ -60,15 +60,23 @@ def test_a_dialler_that_is_no_node_costs_no_second_search_of_all_processes(tmp_p
     rows = [row(2380, 0, "0A", 11), row(12380, 0, "0A", 99), row(50001, 2380, "01", 31), row(50002, 2380, "01", 12)]
     found = PortOwners({2380: "n1", 12380: "n2"}, proc(tmp_path, rows, {7: [11, 12], 9: [31]}))  # n2's is hidden
     assert found.owners([(50001, 2380), (50002, 2380), (50003, 2380)]) == {
-        (50001, 2380): None, (50002, 2380): "n1", (50003, 2380): None,
-    }  # fmt: skip
+        (50001, 2380): None,
+        (50002, 2380): "n1",
+        (50003, 2380): None,
+    }
     monkeypatch.setattr(found, "_find_nodes", lambda _: 1 / 0)
     assert found.owner(50001, 2380) is None
     assert found.owner(50002, 2380) == "n1"
 
 
 def test_all_connections_to_nodes_are_known_at_once(tmp_path):
-    rows = [row(2380, 0, "0A", 11), row(12380, 0, "0A", 21), row(50000, 12380, "01", 12), row(12380, 50000, "01", 22),
-            row(50001, 12380, "01", 31), row(50002, 80, "01", 13)]  # fmt: skip
+    rows = [
+        row(2380, 0, "0A", 11),
+        row(12380, 0, "0A", 21),
+        row(50000, 12380, "01", 12),
+        row(12380, 50000, "01", 22),
+        row(50001, 12380, "01", 31),
+        row(50002, 80, "01", 13),
+    ]
     found = PortOwners({2380: "n1", 12380: "n2"}, proc(tmp_path, rows, {7: [11, 12, 13], 8: [21, 22], 9: [31]}))
     assert found.present() == {(50000, 12380): "n1", (50001, 12380): None}

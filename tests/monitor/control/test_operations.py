@@ -113,8 +113,13 @@ def test_each_change_is_an_event_with_its_author(served, client):
     client.pause()
     client.resume()
     assert [event for event, _ in served.log.events] == [
-        "rule-added", "rule-removed", "rules-set", "rules-healed", "paused", "resumed",
-    ]  # fmt: skip
+        "rule-added",
+        "rule-removed",
+        "rules-set",
+        "rules-healed",
+        "paused",
+        "resumed",
+    ]
     assert {fields["author"] for _, fields in served.log.events} == {"kim"}
 
 

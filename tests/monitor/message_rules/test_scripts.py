@@ -42,8 +42,16 @@ def test_the_view_has_what_the_head_of_a_message_tells(tmp_path: Path) -> None:
     assert (view.source, view.target, view.link) == ("n1", "n2", LINKS[0])  # type: ignore[attr-defined]
     fields = ("kind", "term", "index", "log_term", "commit", "entries", "keys", "size", "now_ns")
     assert [getattr(view, name) for name in fields] == [
-        "MsgVoteResp", 7, 4, 3, 2, 0, (), len(VOTE) + 8, bench.now_ns,
-    ]  # fmt: skip
+        "MsgVoteResp",
+        7,
+        4,
+        3,
+        2,
+        0,
+        (),
+        len(VOTE) + 8,
+        bench.now_ns,
+    ]
 
 
 def test_the_view_tells_who_leads(tmp_path: Path) -> None:

@@ -58,7 +58,7 @@ class Bench(Playbook):
         self.now_ns += MS
         verdict = self.engine.chain(link)(
             build(heads[link], OutgoingSegment(seq, ack, flags, 60000, data, b"")), self.now_ns
-        )  # fmt: skip
+        )
         return verdict, [parse(copy.data) if copy.data else None for copy in verdict.copies]
 
     def say(self, data):

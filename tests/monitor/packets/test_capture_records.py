@@ -60,8 +60,15 @@ def pcapng(order: str, ticks: int, link: int, found: list[tuple[bytes, int, bool
 
 
 @settings(max_examples=150, deadline=None)
-@given(packets, st.sampled_from("<>"), st.sampled_from(sorted(LINKS)), st.sampled_from([3, 6, 9, 10, 0x8A]),
-       st.booleans(), st.integers(0, 3000), st.binary(max_size=3))  # fmt: skip
+@given(
+    packets,
+    st.sampled_from("<>"),
+    st.sampled_from(sorted(LINKS)),
+    st.sampled_from([3, 6, 9, 10, 0x8A]),
+    st.booleans(),
+    st.integers(0, 3000),
+    st.binary(max_size=3),
+)
 def test_any_file_gives_the_same_compiled_and_interpreted_and_record_by_record(
     tmp_path_factory: pytest.TempPathFactory,
     found: list[tuple[bytes, int, bool, str]],

@@ -47,8 +47,11 @@ def test_two_systems_on_the_same_hosts_have_no_terms_in_common() -> None:
         wire.client(bytes([first]) + (append(4, 5, 5, sender) if sender else append(4, 5, 5)))
         messages += wire.messages
     assert [(one.source, one.group) for one in messages[1:]] == [
-        ("n1", ""), ("n2", "hashicorp-raft"), ("n3", "service 2"), ("n1", "hashicorp-raft"),
-    ]  # fmt: skip
+        ("n1", ""),
+        ("n2", "hashicorp-raft"),
+        ("n3", "service 2"),
+        ("n1", "hashicorp-raft"),
+    ]
     assert broken(messages) == ["election_safety", "log_matching"]  # n1 and n2 of one Consul
 
 

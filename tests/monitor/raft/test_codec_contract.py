@@ -15,9 +15,13 @@ from raftmon.setup.errors import InputError
 from tests.monitor.raft.wire import DATA
 
 CAPTURES = {
-    "etcd": "etcd-3.4.23-head", "nats-server": "nats-2.15.1", "hashicorp-raft": "hashicorp-raft-1.1.2",
-    "dqlite": "dqlite-1.11.5", "zookeeper": "zookeeper-3.9.3", "ovsdb": "ovsdb-3.1.0",
-}  # fmt: skip
+    "etcd": "etcd-3.4.23-head",
+    "nats-server": "nats-2.15.1",
+    "hashicorp-raft": "hashicorp-raft-1.1.2",
+    "dqlite": "dqlite-1.11.5",
+    "zookeeper": "zookeeper-3.9.3",
+    "ovsdb": "ovsdb-3.1.0",
+}
 
 
 @pytest.fixture(autouse=True)

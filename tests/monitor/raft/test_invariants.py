@@ -213,7 +213,7 @@ def test_the_entry_before_belongs_to_an_entry_too() -> None:
         # A probe resends what is there.
         tuple(message("MsgApp", "n1", target, 5, entries=[E], index=10) for target in ("n2", "n3")),
     ],
-)  # fmt: skip
+)
 def test_what_raft_allows_breaks_nothing(messages: tuple[RaftMessage, ...]) -> None:
     assert _broken(*messages) == []
 

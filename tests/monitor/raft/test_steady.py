@@ -94,7 +94,7 @@ changes = st.one_of(
     st.tuples(st.just("reject"), st.booleans()),
     st.tuples(st.just("extra"), st.sampled_from([None, {"request_term": 1}, {"stored": True}])),
     st.tuples(st.just("entries"), st.integers(0, len(STEADY) - 1).map(lambda place: STEADY[place].entries)),
-)  # fmt: skip
+)
 
 
 def changed(message: RaftMessage, field: str, value: Any) -> RaftMessage:

@@ -42,10 +42,19 @@ def put(key: bytes, value: bytes, ident: int = 7) -> bytes:
 
 
 def raftpb(
-    kind: int, to: int = B, sender: int = A, term: int = 2, log_term: int = 0, index: int = 0,
-    entries: Iterable[bytes] = (), commit: int = 0, reject: bool = False, hint: int = 0, context: bytes = b"",
+    kind: int,
+    to: int = B,
+    sender: int = A,
+    term: int = 2,
+    log_term: int = 0,
+    index: int = 0,
+    entries: Iterable[bytes] = (),
+    commit: int = 0,
+    reject: bool = False,
+    hint: int = 0,
+    context: bytes = b"",
     snapshot: bytes | None = None,
-) -> bytes:  # fmt: skip
+) -> bytes:
     """A raftpb.Message as etcd 3.4 writes it: every scalar, in order."""
     out = scalar(1, kind) + scalar(2, to) + scalar(3, sender) + scalar(4, term) + scalar(5, log_term) + scalar(6, index)
     out += b"".join(sized(7, item) for item in entries) + scalar(8, commit)
@@ -65,9 +74,7 @@ def full(message: bytes) -> bytes:
 
 
 def append_entries(entries: list[bytes], commit: int) -> bytes:
-    return (
-        b"\x01" + struct.pack(">Q", len(entries)) + b"".join(map(frame, entries)) + struct.pack(">Q", commit)
-    )  # fmt: skip
+    return b"\x01" + struct.pack(">Q", len(entries)) + b"".join(map(frame, entries)) + struct.pack(">Q", commit)
 
 
 def chunk(body: bytes) -> bytes:
@@ -109,7 +116,7 @@ class Wire:
         number = self.seq[side] if seq is None else seq
         tcp = struct.pack(
             ">HHIIBBHHH", *ports, number & 0xFFFFFFFF, self.seq[other] & 0xFFFFFFFF, 0x50, flags, 500, 0, 0
-        )  # fmt: skip
+        )
         total = 20 + len(tcp) + len(payload)
         return struct.pack(">BBHHHBBH4s4s", 0x45, 0, total, 0, 0, 64, 6, 0, *ends) + tcp + payload
 
@@ -149,15 +156,43 @@ _channels: dict[tuple[str, str, str], Channel] = {}
 
 
 def message(
-    kind: str, source: str = "n1", target: str = "n2", term: int = 2, *, log_term: int = 0, index: int = 0,
-    commit: int = 0, entries: Iterable[tuple[int, int, bytes]] = (), reject: bool = False, context: bytes = b"",
-    at_ms: float = 0, packet: int = 1, stream: str = "msgapp", group: str = "",
-) -> RaftMessage:  # fmt: skip
+    kind: str,
+    source: str = "n1",
+    target: str = "n2",
+    term: int = 2,
+    *,
+    log_term: int = 0,
+    index: int = 0,
+    commit: int = 0,
+    entries: Iterable[tuple[int, int, bytes]] = (),
+    reject: bool = False,
+    context: bytes = b"",
+    at_ms: float = 0,
+    packet: int = 1,
+    stream: str = "msgapp",
+    group: str = "",
+) -> RaftMessage:
     """A RaftMessage as a decoder would give it; ``entries`` are (term, index, data)."""
     key = (source, target, stream)
     channel = _channels.setdefault(key, Channel(len(_channels) + 1, stream, "etcd", source, target))
     found = tuple(Entry(t, i, data) for t, i, data in entries)
     return RaftMessage(
-        int(at_ms * 1e6), kind, source, target, term, log_term, index, commit, found, reject, 0, context, channel,
-        packet, packet, 0, b"", group,
-    )  # fmt: skip
+        int(at_ms * 1e6),
+        kind,
+        source,
+        target,
+        term,
+        log_term,
+        index,
+        commit,
+        found,
+        reject,
+        0,
+        context,
+        channel,
+        packet,
+        packet,
+        0,
+        b"",
+        group,
+    )

@@ -35,12 +35,16 @@ def _tcp(source, target, payload, options, fragment):
 
 packets = st.one_of(
     st.builds(_tcp, addresses, addresses, payloads, st.sampled_from([[], [], b"\0\0\0\0"]), st.sampled_from([0, 0, 5])),
-    st.builds(lambda source, target, data: bytes(IP(src=source, dst=target) / UDP() / Raw(data)), addresses, addresses,
-              payloads),
+    st.builds(
+        lambda source, target, data: bytes(IP(src=source, dst=target) / UDP() / Raw(data)),
+        addresses,
+        addresses,
+        payloads,
+    ),
     st.builds(lambda data: bytes(IPv6(src="fd77:0:0:1::2", dst="fd78:0:0:2::2") / UDP() / Raw(data)), payloads),
     st.binary(max_size=60),
     st.builds(lambda size: b"\x45" + bytes(size), st.integers(0, 60)),
-)  # fmt: skip
+)
 times = st.integers(0, 2**62)
 links = st.sampled_from([0, 1, 2, 3, NO_LINK])
 frames = st.one_of(

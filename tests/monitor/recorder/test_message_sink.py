@@ -71,9 +71,12 @@ def test_compiled_and_interpreted_write_the_same_record(name: str, tmp_path: Pat
     script = "import sys, pathlib; from raftmon.monitor.recorder.message_sink import decode_capture as decode\n"
     script += "print(decode(*map(pathlib.Path, sys.argv[1:])))"
     done = subprocess.run(
-        [sys.executable, "-c", script, capture, theirs], env=os.environ | {"RAFTMON_INTERPRETED": "1"},
-        capture_output=True, text=True, check=True,
-    )  # fmt: skip
+        [sys.executable, "-c", script, capture, theirs],
+        env=os.environ | {"RAFTMON_INTERPRETED": "1"},
+        capture_output=True,
+        text=True,
+        check=True,
+    )
     assert done.stdout.strip() == str(summary)
     dumps = [list(sqlite3.connect(path).iterdump()) for path in (mine, theirs)]
     assert len(dumps[0]) > summary["messages"] > 0
@@ -286,8 +289,10 @@ def test_the_cluster_now_is_what_the_wire_showed_last(connection: sqlite3.Connec
     found = cluster_now(connection)[""]
     assert found["leader"] == "n2"
     assert {name: state["role"] for name, state in found["nodes"].items()} == {
-        "n0": "follower", "n1": "follower", "n2": "leader",
-    }  # fmt: skip
+        "n0": "follower",
+        "n1": "follower",
+        "n2": "leader",
+    }
     (match,) = connection.execute(
         "SELECT MAX(log_index) FROM messages WHERE kind = 'MsgAppResp' AND source = 'n1' AND reject = 0"
     ).fetchone()

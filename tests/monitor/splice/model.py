@@ -117,7 +117,7 @@ class End:
         self.announced = max(self.announced, edge)
         return build(
             self.head, OutgoingSegment(self.isn + 1 + start, ack, flags, self.room() >> self.scale, data, options)
-        )  # fmt: skip
+        )
 
     def _blocks(self) -> bytes:
         runs: list[list[int]] = []

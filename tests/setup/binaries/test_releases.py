@@ -37,8 +37,12 @@ def registry(monkeypatch, tmp_path):
 
 def test_releases_are_ordered_by_their_numbers_and_candidates_come_before():
     assert ordered(["3.10.0", "3.9.1", "3.9.1-rc.10", "3.9.1-rc.9", "3.9.1-alpha.1"]) == [
-        "3.9.1-alpha.1", "3.9.1-rc.9", "3.9.1-rc.10", "3.9.1", "3.10.0",
-    ]  # fmt: skip
+        "3.9.1-alpha.1",
+        "3.9.1-rc.9",
+        "3.9.1-rc.10",
+        "3.9.1",
+        "3.10.0",
+    ]
 
 
 def test_any_release_is_made_once_by_its_name_whatever_the_binary_says(registry):

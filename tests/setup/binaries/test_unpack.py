@@ -110,11 +110,15 @@ def test_pips_warnings_are_left_out_of_its_error(tmp_path, monkeypatch):
 @pytest.fixture
 def pool(apt, tmp_path, monkeypatch):
     """apt's helper, which has one package and checks it; ``uris`` is what it was asked for."""
-    stub(apt, "apt-helper", f"""
+    stub(
+        apt,
+        "apt-helper",
+        f"""
 echo "$3" >> {tmp_path}/uris
 [ "$5" = SHA256:right ] || {{ echo "E: Hash Sum mismatch"; exit 100; }}
 echo a package > "$4"
-""")  # fmt: skip
+""",
+    )
     monkeypatch.setattr(unpack, "_APT_HELPER", apt / "apt-helper")
     return tmp_path / "uris"
 

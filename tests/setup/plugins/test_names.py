@@ -29,7 +29,9 @@ def test_other_names_and_paths(said, means):
 
 def test_a_version_alone_is_one_of_the_system():
     assert [of_system(said, "nats") for said in ("2.10", "v2.10.27", "latest")] == [
-        "nats@2.10", "nats@v2.10.27", "nats@latest",
-    ]  # fmt: skip
+        "nats@2.10",
+        "nats@v2.10.27",
+        "nats@latest",
+    ]
     assert of_system("etcd@3.5.16", "nats") == "etcd@3.5.16"
     assert of_system("./2.10", "nats") == "./2.10"

@@ -34,9 +34,12 @@ _MOST_PICTURES, _MOST_TRANSACTIONS = 4, 12
 _LEFT, _RIGHT, _HIGH, _STEP = 270, 730, 54, 84  # of the boxes, which are below each other
 _LINES, _LETTERS = 2, 72
 _WORDS = {
-    "ww": "ww: overwrote it", "wr": "wr: read it", "rw": "rw: did not see it", "process": "same process, later",
+    "ww": "ww: overwrote it",
+    "wr": "wr: read it",
+    "rw": "rw: did not see it",
+    "process": "same process, later",
     "realtime": "real time: called after the return",
-}  # fmt: skip
+}
 
 
 def _cycles(examples: _Examples) -> str:
@@ -228,8 +231,11 @@ def _sets(operations: Sequence[Operation], examples: _Examples, zero_ns: int | N
         row = frame.row(f"{add.value}: {', '.join(dict.fromkeys(names))}")
         end_ns = add.return_ns if add.return_ns is not None else frame.axis.end_ns
         frame.bar(row, add.call_ns, end_ns, "held", f"add of {add.value!r} by {_who(add)}")
-        later = [(read, freeze(add.value) in seen) for read, seen in reads
-                 if read.key == add.key and (read.return_ns or read.call_ns) >= add.call_ns]  # fmt: skip
+        later = [
+            (read, freeze(add.value) in seen)
+            for read, seen in reads
+            if read.key == add.key and (read.return_ns or read.call_ns) >= add.call_ns
+        ]
         step, before = max(1, len(later) // 100), None
         for number, (read, sees) in enumerate(later):
             if number % step == 0 or number + 1 == len(later) or sees != before:  # where it changes, and every k-th
@@ -322,8 +328,13 @@ def _told(session: Operation) -> Iterator[tuple[int, int]]:
 
 MAX_OPERATIONS = 200_000  # of a longer history, the operations are not drawn
 _DRAWN: Mapping[str, Callable[[Sequence[Operation], _Examples, int | None], str]] = {
-    "set-full": _sets, "g-set": _sets, "watch": _watches, "kubernetes": _watches, "lock": _locks, "lease": _leases,
-}  # fmt: skip
+    "set-full": _sets,
+    "g-set": _sets,
+    "watch": _watches,
+    "kubernetes": _watches,
+    "lock": _locks,
+    "lease": _leases,
+}
 _OF_TRANSACTIONS = ("list-append", "rw-register")
 
 

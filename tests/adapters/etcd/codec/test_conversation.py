@@ -32,7 +32,7 @@ from tests.monitor.raft.wire import (
     scalar,
     sized,
     stream_request,
-)  # fmt: skip
+)
 
 HEAD = DATA / "etcd-3.4.23-head.pcap.gz"
 needs_golden = pytest.mark.skipif(not GOLDEN.exists(), reason=f"{GOLDEN} is not here")
@@ -40,9 +40,16 @@ needs_golden = pytest.mark.skipif(not GOLDEN.exists(), reason=f"{GOLDEN} is not 
 
 def _same(message: RaftMessage) -> tuple[object, ...]:
     return (
-        message.kind, message.term, message.log_term, message.index, message.commit, message.reject,
-        message.reject_hint, message.context, tuple((e.type, e.term, e.index, e.data) for e in message.entries),
-    )  # fmt: skip
+        message.kind,
+        message.term,
+        message.log_term,
+        message.index,
+        message.commit,
+        message.reject,
+        message.reject_hint,
+        message.context,
+        tuple((e.type, e.term, e.index, e.data) for e in message.entries),
+    )
 
 
 @needs_golden

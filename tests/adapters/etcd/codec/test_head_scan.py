@@ -80,25 +80,34 @@ streams = st.lists(
     st.one_of(
         st.builds(
             lambda kind, term, size, to: message(kind, term, size, to),
-            st.integers(0, 25), st.integers(0, 1 << 40), st.sampled_from([0, 3, 300]), st.integers(0, 2),
+            st.integers(0, 25),
+            st.integers(0, 1 << 40),
+            st.sampled_from([0, 3, 300]),
+            st.integers(0, 2),
         ),
         st.builds(
             lambda term, sizes, lean: entries(term, sizes, lean=lean),
-            st.integers(1, 1 << 20), st.lists(st.sampled_from([0, 5, 700]), max_size=4), st.booleans(),
+            st.integers(1, 1 << 20),
+            st.lists(st.sampled_from([0, 5, 700]), max_size=4),
+            st.booleans(),
         ),
         st.just(b"\x08\x08"),
         st.just(b"\x00"),
     ),
     max_size=8,
-)  # fmt: skip
+)
 
 
 @settings(max_examples=300, deadline=None)
 @given(
-    streams, st.sampled_from(["message", "msgapp"]), st.lists(st.integers(1, 90)), st.lists(st.integers(1, 200)),
-    st.lists(st.integers(1, 400)), st.lists(st.tuples(st.integers(0, 2000), st.integers(0, 255)), max_size=3),
+    streams,
+    st.sampled_from(["message", "msgapp"]),
+    st.lists(st.integers(1, 90)),
+    st.lists(st.integers(1, 200)),
+    st.lists(st.integers(1, 400)),
+    st.lists(st.tuples(st.integers(0, 2000), st.integers(0, 255)), max_size=3),
     st.lists(st.integers(0, 30), max_size=3),
-)  # fmt: skip
+)
 @example([message(0, 0)] * 3, "message", [42, 1], [51], [], [], [])  # a zero alone in a chunk, inside a frame
 @example([message(1, 1)], "message", [90], [200], [], [(4, 255)], [])  # a frame of more than 2**63 bytes
 def test_compiled_and_interpreted_find_the_same_in_any_bytes(

@@ -43,9 +43,13 @@ def _tap(consumer: Any) -> Any:
     tap = getattr(consumer, "tap", None)
     body = getattr(tap, "_body", None)
     return (
-        getattr(tap, "_state", None), bytes(getattr(tap, "_held", b"")), type(body).__name__,
-        bytes(getattr(body, "_held", b"")), getattr(body, "term", None), getattr(body, "index", None),
-    )  # fmt: skip
+        getattr(tap, "_state", None),
+        bytes(getattr(tap, "_held", b"")),
+        type(body).__name__,
+        bytes(getattr(body, "_held", b"")),
+        getattr(body, "term", None),
+        getattr(body, "index", None),
+    )
 
 
 def same(given_packets: Iterable[Packet]) -> tuple[int, int]:
@@ -103,8 +107,14 @@ def test_damaged_lost_and_reordered_packets_give_the_same_both_ways(
 
 
 @settings(max_examples=200, deadline=None)
-@given(st.lists(st.tuples(st.integers(0, 26), st.integers(0, (1 << 64) - 1), st.integers(0, 8), st.binary(max_size=9)),
-                min_size=1, max_size=4), st.integers(0, 3))  # fmt: skip
+@given(
+    st.lists(
+        st.tuples(st.integers(0, 26), st.integers(0, (1 << 64) - 1), st.integers(0, 8), st.binary(max_size=9)),
+        min_size=1,
+        max_size=4,
+    ),
+    st.integers(0, 3),
+)
 def test_any_numbers_in_a_message_are_read_the_same_both_ways(
     fields: list[tuple[int, int, int, bytes]], padding: int
 ) -> None:

@@ -33,7 +33,7 @@ from tests.monitor.raft.wire import (
     scalar,
     sized,
     stream_request,
-)  # fmt: skip
+)
 
 VERSIONS = ["3.6.0", "3.6.7", "3.7.0-rc.0"]
 
@@ -70,9 +70,12 @@ def test_messages_of_newer_versions_are_read_to_the_last_byte(version: str) -> N
     wire.server(chunk(frame(lean(17, 3)) + frame(lean(5, 4, log_term=3, index=12) + scalar(13, 5))))
     wire.server(chunk(frame(lean(4, 4, index=12) + sized(14, raftpb(4)))))  # what a local append will answer
     assert seen(wire.messages) == [
-        ("MsgHeartbeat", 3, 0, 9, counter), ("MsgHeartbeat", 3, 0, 9, counter), ("MsgPreVote", 3, 0, 0, b""),
-        ("MsgVote", 4, 12, 0, b""), ("MsgAppResp", 4, 12, 0, b""),
-    ]  # fmt: skip
+        ("MsgHeartbeat", 3, 0, 9, counter),
+        ("MsgHeartbeat", 3, 0, 9, counter),
+        ("MsgPreVote", 3, 0, 0, b""),
+        ("MsgVote", 4, 12, 0, b""),
+        ("MsgAppResp", 4, 12, 0, b""),
+    ]
     assert wire.decoder.taps.unparsed == wire.decoder.taps.skipped == wire.decoder.unknown_field_bytes == 0
     assert any(version in event.text for event in wire.decoder.events)
 
@@ -95,8 +98,11 @@ def test_appends_of_newer_versions_are_read_and_nothing_is_broken(version: str, 
     wire.server(chunk(append_entries([], 7)))
     wire.server(chunk(append_entries([entry(2, 8), entry(2, 9)], 7)))
     assert [(m.index, m.commit, [e.index for e in m.entries]) for m in wire.messages] == [
-        (4, 4, [5]), (5, 5, [6, 7]), (7, 7, []), (7, 7, [8, 9]),
-    ]  # fmt: skip
+        (4, 4, [5]),
+        (5, 5, [6, 7]),
+        (7, 7, []),
+        (7, 7, [8, 9]),
+    ]
     assert [o.key for m in wire.messages for e in m.entries for o in e.operations if o.name == "put"] == [b"k", b"k"]
     assert wire.decoder.taps.unparsed == 0
     checkers = InvariantChecker({}), ConformanceChecker({}, variants=variants_of())

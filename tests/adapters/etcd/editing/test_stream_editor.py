@@ -22,7 +22,7 @@ from tests.monitor.raft.wire import (
     put,
     raftpb,
     stream_request,
-)  # fmt: skip
+)
 
 LOCAL = {"MsgHup", "MsgBeat", "MsgUnreachable", "MsgSnapStatus", "MsgCheckQuorum"}
 

@@ -41,8 +41,13 @@ def test_clients_of_consul(tmp_path):
     verdict, history, _ = judged(tmp_path, packets, closed=True)
     assert verdict == "valid"
     assert [(o.f, o.value) for o in history if o.node is not None][:6] == [
-        ("cas", [None, "1"]), ("read", "1"), ("cas", ["1", "2"]), ("cas", ["1", "3"]), ("read", "2"), ("read", "2")
-    ]  # fmt: skip
+        ("cas", [None, "1"]),
+        ("read", "1"),
+        ("cas", ["1", "2"]),
+        ("cas", ["1", "3"]),
+        ("read", "2"),
+        ("read", "2"),
+    ]
 
 
 @pytest.mark.parametrize(("mode", "expected"), [("?consistent", "invalid"), ("", "valid"), ("?stale", "valid")])

@@ -61,15 +61,21 @@ class Kafka(Talk):
         records = batch(0, (0, key, value))
         records = struct.pack(">i", len(records)) + records
         self.call(
-            at_ms, 0, 3, struct.pack(">hhiih1sii", -1, acks, 1000, 1, 1, b"t", 1, 0) + records,
+            at_ms,
+            0,
+            3,
+            struct.pack(">hhiih1sii", -1, acks, 1000, 1, 1, b"t", 1, 0) + records,
             struct.pack(">ih1siihqqi", 1, 1, b"t", 1, 0, 0, offset, -1, 0),
-        )  # fmt: skip
+        )
 
     def fetch(self, at_ms, begin, records):
         self.call(
-            at_ms, 1, 4, struct.pack(">iiiibih1siiqi", -1, 500, 1, 1 << 20, 0, 1, 1, b"t", 1, 0, begin, 1 << 20),
+            at_ms,
+            1,
+            4,
+            struct.pack(">iiiibih1siiqi", -1, 500, 1, 1 << 20, 0, 1, 1, b"t", 1, 0, begin, 1 << 20),
             struct.pack(">iih1siihqqii", 0, 1, 1, b"t", 1, 0, 0, 9, 9, -1, len(records)) + records,
-        )  # fmt: skip
+        )
 
 
 def judged(tmp_path, packets):

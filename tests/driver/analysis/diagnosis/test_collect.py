@@ -70,8 +70,9 @@ def test_each_operation_that_was_sent_together_under_one_index_is_found(wire, ke
     tried = [Operation(of, "cas", "k", (65, of), 10, 50, Outcome.OK, node="n1") for of in (42, 89)]
     found = collect(wrong(*tried), History(tried), wire, [], {}, 0)
     assert [[one.named() for one in of.entries] for of in found.operations] == [
-        ["57 (operation 2)"], ["57 (operation 3)"],
-    ]  # fmt: skip
+        ["57 (operation 2)"],
+        ["57 (operation 3)"],
+    ]
 
 
 def test_of_bytes_that_are_not_read_the_first_and_its_copies_are_the_write(wire):

@@ -48,8 +48,12 @@ def said(at_ms, node, role, term=0):
 
 
 def test_the_nodes_own_word_counts_where_no_message_tells():
-    events = [said(500, "n1", "leader"), said(4900, "n2", "leader"), said(20_000, "n1", "follower"),
-              {"event": "workload ended", "time_ns": 30_000 * MS}]  # fmt: skip
+    events = [
+        said(500, "n1", "leader"),
+        said(4900, "n2", "leader"),
+        said(20_000, "n1", "follower"),
+        {"event": "workload ended", "time_ns": 30_000 * MS},
+    ]
     (found,) = led_together(None, events)
     assert (found.nodes, found.witness, found.ms) == (("n1", "n2"), "status", 15_100.0)
 

@@ -14,9 +14,13 @@ from raftmon.driver.analysis.results.verdict import unread_words
 S = 10**9
 ROW = {"ok": 900, "fail": 90, "info": 3, "latency_ms": {"p50": 2.0, "p99": 9.0, "max": 40.0}}
 CUT = {
-    "name": "halves", "did": "cut n1<->n2", "start_ns": 1 * S, "in_force_ns": 3 * S, "stop_ns": 6 * S,
+    "name": "halves",
+    "did": "cut n1<->n2",
+    "start_ns": 1 * S,
+    "in_force_ns": 3 * S,
+    "stop_ns": 6 * S,
     "receipt": {"verdict": "confirmed", "sentence": "81 of 81 packets stopped"},
-}  # fmt: skip
+}
 VALID = {
     "valid": "valid",
     "began_ns": 0,

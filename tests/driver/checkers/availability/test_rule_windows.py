@@ -22,9 +22,14 @@ def test_rules_that_were_in_force_for_a_part_of_the_run_are_rows_like_faults():
     }
     first, late = rule_windows(monitor, 100, 900)
     assert first == {
-        "name": "rule r1", "did": "rule r1: n1->n2 drop (acted on 1,234)", "start_ns": 100, "stop_ns": 300,
-        "links": ["n2->n1", "n1->n2"], "nodes": ["n1", "n2"], "hits": 1234,
-    }  # fmt: skip
+        "name": "rule r1",
+        "did": "rule r1: n1->n2 drop (acted on 1,234)",
+        "start_ns": 100,
+        "stop_ns": 300,
+        "links": ["n2->n1", "n1->n2"],
+        "nodes": ["n1", "n2"],
+        "hits": 1234,
+    }
     assert (late["name"], late["stop_ns"]) == ("rule late", None)
     assert len(rule_windows(monitor)) == 6  # where the times of the work are not known, all but those of faults
     assert rule_windows(None) == rule_windows({}) == []

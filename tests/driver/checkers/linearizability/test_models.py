@@ -80,8 +80,15 @@ WORLDS = {
     "lock": (polite_lock, None),
     "multi-register": (several, ((), 1)),
 }
-LOOKS = {"register": "read", "cas-register": "read", "key-value": "get", "set": "read", "fifo-queue": "dequeue",
-         "counter": "read", "multi-register": "txn"}  # fmt: skip
+LOOKS = {
+    "register": "read",
+    "cas-register": "read",
+    "key-value": "get",
+    "set": "read",
+    "fifo-queue": "dequeue",
+    "counter": "read",
+    "multi-register": "txn",
+}
 
 
 def looks(operations, name, start):

@@ -5,34 +5,52 @@ from tests.driver.checkers.making import steps
 from tests.driver.checkers.scenarios.scenario import scenario
 
 INSERTS = [
-    scenario("G2", "Write skew over predicates: each of two transactions found no row of key 7, and inserted one.",
-             *steps("0 insert [1, null] @0-3; 1 insert [null, 2] @1-4", key=7)),
-]  # fmt: skip
+    scenario(
+        "G2",
+        "Write skew over predicates: each of two transactions found no row of key 7, and inserted one.",
+        *steps("0 insert [1, null] @0-3; 1 insert [null, 2] @1-4", key=7),
+    ),
+]
 ROWS = [
-    scenario("causal-reverse", "A row was seen, and not an older one.",
-             *steps("0 write 1; 1 write 2; 2 read [2] @1-4")),
+    scenario(
+        "causal-reverse", "A row was seen, and not an older one.", *steps("0 write 1; 1 write 2; 2 read [2] @1-4")
+    ),
     scenario("aborted-read", "A row was seen whose write certainly failed.", *steps("0 write 1 !; 1 read [1]")),
-]  # fmt: skip
+]
 SUBKEYS = [
-    scenario("later-without-earlier",
-             "Of 4's subkeys, inserted one after the other, the last was there, and then not the one before it.",
-             *steps('0 write 4 @0-3; 1 read [4, ["4_2", null, "4_0"]] @1-4')),
-]  # fmt: skip
+    scenario(
+        "later-without-earlier",
+        "Of 4's subkeys, inserted one after the other, the last was there, and then not the one before it.",
+        *steps('0 write 4 @0-3; 1 read [4, ["4_2", null, "4_0"]] @1-4'),
+    ),
+]
 GROWING = [
     scenario("shrank", "A process saw a lower number than before.", *steps('1 read {"a": 2}; 1 read {"a": 1}')),
-    scenario("timestamp-order", "A register held less at a later timestamp.",
-             *steps('1 read-at ["T1", 5] @0-1; 2 read-at ["T2", 4] @0-1')),
-    scenario("no-order", "Neither read can have come first, if both registers only grow.",
-             *steps('1 read {"a": 1, "b": 2} @0-1; 2 read {"a": 2, "b": 1} @0-1')),
-]  # fmt: skip
+    scenario(
+        "timestamp-order",
+        "A register held less at a later timestamp.",
+        *steps('1 read-at ["T1", 5] @0-1; 2 read-at ["T2", 4] @0-1'),
+    ),
+    scenario(
+        "no-order",
+        "Neither read can have come first, if both registers only grow.",
+        *steps('1 read {"a": 1, "b": 2} @0-1; 2 read {"a": 2, "b": 1} @0-1'),
+    ),
+]
 DIRTY = [
-    scenario("aborted-read", "A row held what a failed transaction had written.",
-             *steps("0 write 1 @0-2 !; 1 read [0, 1, 0] @1-3"), also=["mixed-rows"]),
-    scenario("dirty-read", "A row was read that no node has once all is quiet.",
-             *steps("1 read 1; 0 strong-read [2]")),
-    scenario("nodes-disagree", "Once all is quiet two nodes hold different rows.",
-             *steps("1 read 2; 0 strong-read [2]; 1 strong-read [1, 2] @2-3")),
-]  # fmt: skip
+    scenario(
+        "aborted-read",
+        "A row held what a failed transaction had written.",
+        *steps("0 write 1 @0-2 !; 1 read [0, 1, 0] @1-3"),
+        also=["mixed-rows"],
+    ),
+    scenario("dirty-read", "A row was read that no node has once all is quiet.", *steps("1 read 1; 0 strong-read [2]")),
+    scenario(
+        "nodes-disagree",
+        "Once all is quiet two nodes hold different rows.",
+        *steps("1 read 2; 0 strong-read [2]; 1 strong-read [1, 2] @2-3"),
+    ),
+]
 LEADERS = [scenario("two-leaders", "A term had two leaders.", *steps('0 inspect ["n1", 3]; 1 inspect ["n2", 3]'))]
 
 GROUPS = [

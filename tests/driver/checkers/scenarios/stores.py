@@ -9,19 +9,26 @@ from tests.driver.checkers.making import FAIL, op, steps
 from tests.driver.checkers.scenarios.scenario import scenario
 
 SETS = [
-    scenario("lost", "An element was acknowledged, and from some read on it is gone for good.",
-             *steps("0 add 1; 1 read [1]; 1 read []")),
-    scenario("stale", "An acknowledged element was missing in a read, and came back.",
-             *steps("0 add 1; 1 read []; 1 read [1]")),
-    scenario("never-read",
-             "Nobody read after the element was acknowledged: nothing is known of it. No fault in itself.",
-             *steps("1 read []; 0 add 1")),
+    scenario(
+        "lost",
+        "An element was acknowledged, and from some read on it is gone for good.",
+        *steps("0 add 1; 1 read [1]; 1 read []"),
+    ),
+    scenario(
+        "stale",
+        "An acknowledged element was missing in a read, and came back.",
+        *steps("0 add 1; 1 read []; 1 read [1]"),
+    ),
+    scenario(
+        "never-read",
+        "Nobody read after the element was acknowledged: nothing is known of it. No fault in itself.",
+        *steps("1 read []; 0 add 1"),
+    ),
     scenario("duplicated", "An element is twice in one read.", *steps("0 add 1; 1 read [1, 1]")),
     scenario("unexpected", "An element that nobody added.", *steps("1 read [9]")),
     scenario("resurrected", "An element whose add certainly failed.", *steps("0 add 1 !; 1 read [1]")),
-    scenario("premature", "An element was read before its add was called.",
-             *steps("1 read [1]; 0 add 1; 1 read [1]")),
-]  # fmt: skip
+    scenario("premature", "An element was read before its add was called.", *steps("1 read [1]; 0 add 1; 1 read [1]")),
+]
 
 BANKS = [
     scenario("wrong-total", "Money was made or lost.", op(0, "read", {"a": 5, "b": 6}, 0, 1)),
@@ -39,18 +46,27 @@ def lock(title, text, told):
 
 LOCKS = [
     lock("overlap", "Two processes held the lock at one time.", "0 acquire; 1 acquire; 0 release; 1 release"),
-    lock("overlap-by-revision",
-         "By time it may have been right; by revisions one got its token within the other's hold.",
-         "0 acquire 10 @0-1; 0 release 20 @2-5; 1 acquire 15 @3-6; 1 release 22 @7-8"),
+    lock(
+        "overlap-by-revision",
+        "By time it may have been right; by revisions one got its token within the other's hold.",
+        "0 acquire 10 @0-1; 0 release 20 @2-5; 1 acquire 15 @3-6; 1 release 22 @7-8",
+    ),
     lock("double-acquire", "A process got the lock that it held already.", "0 acquire; 0 acquire; 0 release"),
     lock("release-without-hold", "A process released what it did not hold.", "0 release; 0 acquire; 0 release"),
-    lock("duplicate-token", "One fencing token was handed out twice.",
-         "0 acquire 10; 0 release; 1 acquire 10; 1 release"),
-    lock("token-order", "A later holder got a lower token: a fence cannot tell them apart.",
-         "0 acquire 10; 0 release; 1 acquire 9; 1 release"),
-    lock("stale-token-accepted", "A protected resource took an action with a token lower than one it had seen.",
-         "0 acquire 10; 0 release; 1 guarded 12; 0 guarded 10"),
-]  # fmt: skip
+    lock(
+        "duplicate-token", "One fencing token was handed out twice.", "0 acquire 10; 0 release; 1 acquire 10; 1 release"
+    ),
+    lock(
+        "token-order",
+        "A later holder got a lower token: a fence cannot tell them apart.",
+        "0 acquire 10; 0 release; 1 acquire 9; 1 release",
+    ),
+    lock(
+        "stale-token-accepted",
+        "A protected resource took an action with a token lower than one it had seen.",
+        "0 acquire 10; 0 release; 1 guarded 12; 0 guarded 10",
+    ),
+]
 
 
 def lease(title, text, seconds, told):
@@ -65,16 +81,22 @@ def lease(title, text, seconds, told):
 LEASES = [
     lease("gone-while-alive", "A key was gone while its lease was still promised.", 10, "1 read @4-5"),
     lease("outlives", "A key was there long after the last possible end of its lease.", 1, "1 read 1 @7000-7001"),
-    lease("survives-revoke", "A key was there after its lease had been revoked.", 10,
-          "0 revoke @4-5; 1 read 1 @6-7"),
-    lease("expired-early", "The lease was said to be gone while it was still promised.", 10,
-          "1 read 1 @4-5; 0 keepalive 0 @6-7"),
-    lease("alive-after-revoke", "A lease was kept alive after it had been revoked.", 10,
-          "0 revoke @4-5; 1 read @6-7; 0 keepalive 10 @8-9"),
-    lease("resurrected", "A key that was gone came back without a write.", 1,
-          "1 read @2000-2001; 1 read 1 @2002-2003"),
+    lease("survives-revoke", "A key was there after its lease had been revoked.", 10, "0 revoke @4-5; 1 read 1 @6-7"),
+    lease(
+        "expired-early",
+        "The lease was said to be gone while it was still promised.",
+        10,
+        "1 read 1 @4-5; 0 keepalive 0 @6-7",
+    ),
+    lease(
+        "alive-after-revoke",
+        "A lease was kept alive after it had been revoked.",
+        10,
+        "0 revoke @4-5; 1 read @6-7; 0 keepalive 10 @8-9",
+    ),
+    lease("resurrected", "A key that was gone came back without a write.", 1, "1 read @2000-2001; 1 read 1 @2002-2003"),
     lease("duplicate-lease", "Two leases of one name.", 10, "1 grant 10 @4-5; 1 read 1 @6-7"),
-]  # fmt: skip
+]
 
 
 def store(node, call, revision, digest, **more):
@@ -82,20 +104,35 @@ def store(node, call, revision, digest, **more):
 
 
 STORES = [
-    scenario("hash-differs", "Two nodes hold different stores at one revision.", store("n1", 0, 7, 1),
-             store("n2", 2, 7, 2)),
-    scenario("hash-changed", "One node's store changed, its revision did not.", store("n1", 0, 7, 1),
-             store("n1", 2, 7, 2)),
-    scenario("revision-differs", "After healing, the nodes end at different revisions.", store("n1", 0, 7, 1),
-             store("n2", 2, 8, 2)),
+    scenario(
+        "hash-differs", "Two nodes hold different stores at one revision.", store("n1", 0, 7, 1), store("n2", 2, 7, 2)
+    ),
+    scenario(
+        "hash-changed", "One node's store changed, its revision did not.", store("n1", 0, 7, 1), store("n1", 2, 7, 2)
+    ),
+    scenario(
+        "revision-differs",
+        "After healing, the nodes end at different revisions.",
+        store("n1", 0, 7, 1),
+        store("n2", 2, 8, 2),
+    ),
     scenario("revision-back", "A node's revision went down.", store("n1", 0, 8, 1), store("n1", 2, 7, 2)),
-    scenario("compacted-apart", "The hashes cannot be compared: the verdict is unknown.",
-             store("n1", 0, 7, 1, compact_revision=3), store("n2", 2, 7, 2, compact_revision=5)),
-    scenario("no-answer", "A node never told its hash: the verdict is unknown.", store("n1", 0, 7, 1),
-             op(0, "store", None, 2, 3, node="n2", outcome=FAIL)),
-    scenario("unreadable", "An answer without revision and hash.", store("n1", 0, 7, 1),
-             op(0, "store", "?", 2, 3, node="n1")),
-]  # fmt: skip
+    scenario(
+        "compacted-apart",
+        "The hashes cannot be compared: the verdict is unknown.",
+        store("n1", 0, 7, 1, compact_revision=3),
+        store("n2", 2, 7, 2, compact_revision=5),
+    ),
+    scenario(
+        "no-answer",
+        "A node never told its hash: the verdict is unknown.",
+        store("n1", 0, 7, 1),
+        op(0, "store", None, 2, 3, node="n2", outcome=FAIL),
+    ),
+    scenario(
+        "unreadable", "An answer without revision and hash.", store("n1", 0, 7, 1), op(0, "store", "?", 2, 3, node="n1")
+    ),
+]
 
 GROUPS = [
     ("Sets (`set-full`)", SetFull, SETS),

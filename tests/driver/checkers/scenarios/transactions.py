@@ -20,37 +20,89 @@ def txn(process, call, back, text, **more):
 
 
 LISTS = [
-    scenario("G0", "Dirty write: two transactions overwrote each other, x in one order and y in the other.",
-             txn(0, 0, 4, "a x 1; a y 1"), txn(1, 1, 5, "a x 2; a y 2"), txn(2, 6, 8, "r x 1 2; r y 2 1")),
-    scenario("G1a", "Aborted read: what a failed transaction wrote was read.", txn(0, 0, 2, "a x 1", outcome=FAIL),
-             txn(1, 3, 4, "r x 1")),
-    scenario("G1b", "Intermediate read: a list was read between two appends of one transaction.",
-             txn(0, 0, 4, "a x 1; a x 2"), txn(1, 1, 3, "r x 1"), also=["G-single"]),
-    scenario("G1c", "Circular information flow: each of two transactions read what the other wrote.",
-             txn(0, 0, 4, "a x 1; r y 1"), txn(1, 1, 5, "a y 1; r x 1")),
-    scenario("G-single", "Read skew: a transaction saw one write of another and missed the other one.",
-             txn(0, 0, 4, "a x 1; a y 1"), txn(1, 1, 5, "r x; r y 1")),
-    scenario("G-nonadjacent",
-             "Long fork: two writes were seen in two orders. Snapshot isolation forbids it, "
-             "parallel snapshot isolation does not.",
-             txn(0, 0, 6, "a x 1"), txn(1, 1, 7, "a y 1"), txn(2, 2, 8, "r x 1; r y"), txn(3, 3, 9, "r x; r y 1")),
-    scenario("G2-item",
-             "Write skew: each of two transactions missed what the other wrote. Snapshot isolation allows it.",
-             txn(0, 0, 4, "r x; a y 1"), txn(1, 1, 5, "r y; a x 1")),
-    scenario("lost-update", "Lost update: two transactions read the same version and both wrote on it.",
-             txn(0, 0, 4, "r x; a x 1"), txn(1, 1, 5, "r x; a x 2"), txn(2, 6, 7, "r x 1 2"), also=["G-single"]),
+    scenario(
+        "G0",
+        "Dirty write: two transactions overwrote each other, x in one order and y in the other.",
+        txn(0, 0, 4, "a x 1; a y 1"),
+        txn(1, 1, 5, "a x 2; a y 2"),
+        txn(2, 6, 8, "r x 1 2; r y 2 1"),
+    ),
+    scenario(
+        "G1a",
+        "Aborted read: what a failed transaction wrote was read.",
+        txn(0, 0, 2, "a x 1", outcome=FAIL),
+        txn(1, 3, 4, "r x 1"),
+    ),
+    scenario(
+        "G1b",
+        "Intermediate read: a list was read between two appends of one transaction.",
+        txn(0, 0, 4, "a x 1; a x 2"),
+        txn(1, 1, 3, "r x 1"),
+        also=["G-single"],
+    ),
+    scenario(
+        "G1c",
+        "Circular information flow: each of two transactions read what the other wrote.",
+        txn(0, 0, 4, "a x 1; r y 1"),
+        txn(1, 1, 5, "a y 1; r x 1"),
+    ),
+    scenario(
+        "G-single",
+        "Read skew: a transaction saw one write of another and missed the other one.",
+        txn(0, 0, 4, "a x 1; a y 1"),
+        txn(1, 1, 5, "r x; r y 1"),
+    ),
+    scenario(
+        "G-nonadjacent",
+        "Long fork: two writes were seen in two orders. Snapshot isolation forbids it, "
+        "parallel snapshot isolation does not.",
+        txn(0, 0, 6, "a x 1"),
+        txn(1, 1, 7, "a y 1"),
+        txn(2, 2, 8, "r x 1; r y"),
+        txn(3, 3, 9, "r x; r y 1"),
+    ),
+    scenario(
+        "G2-item",
+        "Write skew: each of two transactions missed what the other wrote. Snapshot isolation allows it.",
+        txn(0, 0, 4, "r x; a y 1"),
+        txn(1, 1, 5, "r y; a x 1"),
+    ),
+    scenario(
+        "lost-update",
+        "Lost update: two transactions read the same version and both wrote on it.",
+        txn(0, 0, 4, "r x; a x 1"),
+        txn(1, 1, 5, "r x; a x 2"),
+        txn(2, 6, 7, "r x 1 2"),
+        also=["G-single"],
+    ),
     scenario("internal", "Internal: a transaction did not read its own write.", txn(0, 0, 2, "a x 1; r x")),
-    scenario("future-read", "Future read: a transaction read what it appended only afterwards.",
-             txn(0, 0, 2, "r x 1; a x 1")),
-    scenario("incompatible-order",
-             "Incompatible order: two reads of a list, neither the beginning of the other. One must have been undone.",
-             txn(0, 0, 5, "a x 1"), txn(1, 1, 6, "a x 2"), txn(2, 2, 7, "r x 1 2"), txn(3, 3, 8, "r x 2 1")),
-    scenario("dirty-update", "Dirty update: a committed transaction wrote on top of what a failed one wrote.",
-             txn(0, 0, 1, "a x 1", outcome=FAIL), txn(1, 2, 3, "a x 2"), txn(2, 4, 5, "r x 1 2"), also=["G1a"]),
-    scenario("duplicate-elements", "Duplicates: an element appended once is there twice.", txn(0, 0, 1, "a x 1"),
-             txn(1, 2, 3, "r x 1 1")),
+    scenario(
+        "future-read", "Future read: a transaction read what it appended only afterwards.", txn(0, 0, 2, "r x 1; a x 1")
+    ),
+    scenario(
+        "incompatible-order",
+        "Incompatible order: two reads of a list, neither the beginning of the other. One must have been undone.",
+        txn(0, 0, 5, "a x 1"),
+        txn(1, 1, 6, "a x 2"),
+        txn(2, 2, 7, "r x 1 2"),
+        txn(3, 3, 8, "r x 2 1"),
+    ),
+    scenario(
+        "dirty-update",
+        "Dirty update: a committed transaction wrote on top of what a failed one wrote.",
+        txn(0, 0, 1, "a x 1", outcome=FAIL),
+        txn(1, 2, 3, "a x 2"),
+        txn(2, 4, 5, "r x 1 2"),
+        also=["G1a"],
+    ),
+    scenario(
+        "duplicate-elements",
+        "Duplicates: an element appended once is there twice.",
+        txn(0, 0, 1, "a x 1"),
+        txn(1, 2, 3, "r x 1 1"),
+    ),
     scenario("garbage-read", "Garbage read: an element that nobody appended.", txn(0, 0, 1, "r x 9")),
-]  # fmt: skip
+]
 
 # name, what it means, and operations as a function of the process of the later one
 _ORDERED = {
@@ -96,21 +148,36 @@ REGISTERS = [
         "G1a", "Aborted read.", txn(0, 0, 1, "w x 1", outcome=FAIL), txn(1, 2, 3, "r x =1"), facts={"quiet": True}
     ),
     scenario(
-        "G1b", "Intermediate read.", txn(0, 0, 4, "w x 1; w x 2"), txn(1, 1, 3, "r x =1"), also=["G-single"],
+        "G1b",
+        "Intermediate read.",
+        txn(0, 0, 4, "w x 1; w x 2"),
+        txn(1, 1, 3, "r x =1"),
+        also=["G-single"],
         facts={"quiet": True},
     ),
     scenario(
-        "lost-update", "Lost update.", txn(9, 0, 1, "w x 1"), txn(0, 2, 5, "r x =1; w x 2"),
-        txn(1, 3, 6, "r x =1; w x 3"), also=["G2-item"], facts={"quiet": True},
+        "lost-update",
+        "Lost update.",
+        txn(9, 0, 1, "w x 1"),
+        txn(0, 2, 5, "r x =1; w x 2"),
+        txn(1, 3, 6, "r x =1; w x 3"),
+        also=["G2-item"],
+        facts={"quiet": True},
     ),
     scenario(
-        "dirty-update", "Dirty update.", txn(0, 0, 1, "w x 1", outcome=FAIL), txn(1, 2, 3, "r x =1; w x 2"),
-        also=["G1a"], facts={"quiet": True},
+        "dirty-update",
+        "Dirty update.",
+        txn(0, 0, 1, "w x 1", outcome=FAIL),
+        txn(1, 2, 3, "r x =1; w x 2"),
+        also=["G1a"],
+        facts={"quiet": True},
     ),
     scenario("internal", "Internal.", txn(0, 0, 1, "w x 1; r x =2"), facts={"quiet": True}),
     scenario("future-read", "Future read.", txn(0, 0, 1, "r x =1; w x 1"), facts={"quiet": True}),
     scenario("garbage-read", "Garbage read.", txn(0, 0, 1, "r x =7"), facts={"quiet": True}),
-]  # fmt: skip
+]
 
-GROUPS = [("Transactions on lists (`list-append`)", ListAppend, LISTS),
-          ("Transactions on registers (`rw-register`)", RwRegister, REGISTERS)]  # fmt: skip
+GROUPS = [
+    ("Transactions on lists (`list-append`)", ListAppend, LISTS),
+    ("Transactions on registers (`rw-register`)", RwRegister, REGISTERS),
+]

@@ -140,9 +140,11 @@ def test_descriptions_of_its_pages_are_read_back(description, f, value, fields):
 
 def test_a_page_of_its_history_is_judged(tmp_path):
     said = (
-        'put("/a/1", "1") -> ok, rev: 2', 'guaranteedCreate("/a/2", "2") -> success(ok), rev: 3',
-        'list("/a/") -> [/a/1:"1",/a/2:"2"], count: 2, rev: 3', 'list("/a/", limit=1) -> [/a/1:"1"], count: 2, rev: 3',
-    )  # fmt: skip
+        'put("/a/1", "1") -> ok, rev: 2',
+        'guaranteedCreate("/a/2", "2") -> success(ok), rev: 3',
+        'list("/a/") -> [/a/1:"1",/a/2:"2"], count: 2, rev: 3',
+        'list("/a/", limit=1) -> [/a/1:"1"], count: 2, rev: 3',
+    )
     assert [is_described_by_etcd(text) for text in said] == [False, True, True, True]
     for last, verdict in ((said[3], "valid"), ('list("/a/") -> [/a/1:"1"], count: 1, rev: 3', "invalid")):
         rows = [

@@ -107,8 +107,12 @@ def test_operations_as_json_are_read_where_they_name_what_they_do(tmp_path):
 
 
 def test_its_logs_with_hints_are_logs_of_jepsen(tmp_path):
-    lines = ("6 \t:invoke :write \t38 \t:hint 0", "6 \t:ok :write \t38 \t:hint 2", "4 \t:invoke :read \tnil \t:hint 0",
-             "4 \t:ok :read \t38 \t:hint 2")  # fmt: skip
+    lines = (
+        "6 \t:invoke :write \t38 \t:hint 0",
+        "6 \t:ok :write \t38 \t:hint 2",
+        "4 \t:invoke :read \tnil \t:hint 0",
+        "4 \t:ok :read \t38 \t:hint 2",
+    )
     history, verdict, _ = _judged(tmp_path / "a.log", "".join(f"INFO  jepsen.util - {line}\n" for line in lines))
     assert (history.meta.format, len(history), history.problems, verdict) == ("jepsen-log", 2, [], "valid")
 
@@ -178,9 +182,11 @@ def test_a_put_whose_value_cannot_be_told_is_no_put_of_nothing(tmp_path):
 
 def test_puts_on_versions_are_compare_and_sets(tmp_path):
     rows = (
-        (0, 0, 1, "put('a', 'red', '0') -> ('OK')"), (1, 2, 3, "get('a') -> ('red', '1', 'OK')"),
-        (0, 4, 5, "put('a', 'blue', '1') -> ('ErrMaybe')"), (1, 6, 7, "put('a', 'grey', '0') -> ('ErrVersion')"),
-    )  # fmt: skip
+        (0, 0, 1, "put('a', 'red', '0') -> ('OK')"),
+        (1, 2, 3, "get('a') -> ('red', '1', 'OK')"),
+        (0, 4, 5, "put('a', 'blue', '1') -> ('ErrMaybe')"),
+        (1, 6, 7, "put('a', 'grey', '0') -> ('ErrVersion')"),
+    )
     assert _operations(tmp_path, *rows) == [
         ("cas", "a", [None, "red (version 1)"], "ok"),
         ("get", "a", "red (version 1)", "ok"),

@@ -13,9 +13,16 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Topology
 
 ASKED = RunConfig(
-    system="nothing", clients=5, keys=7, rate=90.0, arrival="poisson", op_timeout_s=0.5, pin="n2", seed="8",
+    system="nothing",
+    clients=5,
+    keys=7,
+    rate=90.0,
+    arrival="poisson",
+    op_timeout_s=0.5,
+    pin="n2",
+    seed="8",
     options={},
-)  # fmt: skip
+)
 
 
 def test_what_was_asked_for_is_what_each_client_host_reads(tmp_path: Path):

@@ -111,8 +111,11 @@ def test_nothing_is_ever_sent_again_whatever_the_error(tmp_path):
 def test_a_definite_failure_keeps_process_and_connection(tmp_path):
     _, script, events = work(tmp_path, [Definite("refused"), None])
     assert [(event["type"], event["process"]) for event in events] == [
-        ("invoke", 1), ("fail", 1), ("invoke", 1), ("ok", 1),
-    ]  # fmt: skip
+        ("invoke", 1),
+        ("fail", 1),
+        ("invoke", 1),
+        ("ok", 1),
+    ]
     assert events[1]["error"] == "refused"
     assert len(script.connections) == 1
 

@@ -34,8 +34,11 @@ def test_faults_follow_each_other_and_end_before_the_run_does():
 
 def test_an_upgrade_has_a_run_of_its_own_and_the_leader_stands_for_all_selectors():
     assert groups_of(["jam", "upgrade", "full-disk", "mute", "deaf"], 2) == [
-        ["jam", "mute"], ["deaf"], ["full-disk"], ["upgrade"],
-    ]  # fmt: skip
+        ["jam", "mute"],
+        ["deaf"],
+        ["full-disk"],
+        ["upgrade"],
+    ]
     assert {"kill-leader", "defragment", "bit-flip"} <= set(rows())
     assert not {"kill-all", "pause-one", "defragment-leader"} & set(rows())
 

@@ -94,8 +94,12 @@ def test_outages_are_measured_within_the_cut_and_after_the_heal():
     wire = sqlite3.connect(":memory:")
     with contextlib.closing(wire):
         wire.executescript(TABLES)
-        for at, what, node, value in ((90, "term", "n1", 2), (150, "term", "n2", 5), (151, "leader", "n2", 5),
-                                      (300, "term", "n1", 6)):  # fmt: skip
+        for at, what, node, value in (
+            (90, "term", "n1", 2),
+            (150, "term", "n2", 5),
+            (151, "leader", "n2", 5),
+            (300, "term", "n1", 6),
+        ):
             wire.execute("INSERT INTO changes VALUES (?, '', ?, ?, ?, 1)", (at * MS, what, node, str(value)))
         wire.execute("INSERT INTO elections VALUES ('', 5, 'n2', ?, 'silence', 1, ?, 'n2', '{}', NULL)", (140 * MS, 1))
         wire.execute("INSERT INTO elections VALUES ('', 6, 'n1', ?, 'silence', 1, NULL, NULL, '{}', NULL)", (290 * MS,))

@@ -242,8 +242,11 @@ def test_a_program_is_read_as_it_was_written() -> None:
     program = program_of(value)
     assert program_of(program.to_json()) == program
     assert list(map(str, program.steps)) == [
-        "put key=a size=0", "5 x get key=a", "restart n2", "kill leader, 0.1 s after the next requests began"
-    ]  # fmt: skip
+        "put key=a size=0",
+        "5 x get key=a",
+        "restart n2",
+        "kill leader, 0.1 s after the next requests began",
+    ]
 
 
 def test_steps_after_the_end_of_a_node_count_as_skipped(tmp_path: Path) -> None:

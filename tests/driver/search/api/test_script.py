@@ -60,8 +60,15 @@ def test_a_script_of_etcd_has_the_flags_that_the_finding_needs() -> None:
 def test_what_no_client_can_do_has_no_script() -> None:
     api = declared_api("nats")
     with pytest.raises(InputError, match="a script without raftmon cannot do cut leader"):
-        script_of(api, program_of({"steps": [{"fault": "cut"}], "objects": [{"replicas": 3, "max_msgs": -1,
-            "max_msgs_per_subject": -1, "discard": "old"}]}))  # fmt: skip
+        script_of(
+            api,
+            program_of(
+                {
+                    "steps": [{"fault": "cut"}],
+                    "objects": [{"replicas": 3, "max_msgs": -1, "max_msgs_per_subject": -1, "discard": "old"}],
+                }
+            ),
+        )
     with pytest.raises(InputError, match="the official client has no line for grant"):
         check_scenario_report(load_scenario("etcd-12535"))
     with pytest.raises(InputError, match="has no PROGRAM over the server's API"):

@@ -64,9 +64,14 @@ def test_the_object_that_ends_a_node_is_found_by_bisection(tmp_path: Path) -> No
     players, api = FaultyAfterDelete(tmp_path, "end"), LossyApi(LossyCluster(tmp_path))
     players.clusters, confirmed_after, found = 1, [], []
     confirmer = Confirmer(
-        api, players, Random(1), lambda _: confirmed_after.append(len(players.programs)), found.append, 60,
+        api,
+        players,
+        Random(1),
+        lambda _: confirmed_after.append(len(players.programs)),
+        found.append,
+        60,
         clock=Ticks(),
-    )  # fmt: skip
+    )
     asks = [RequestStep("delete" if number == 6 else "put", {"key": "a"}, object=number) for number in range(8)]
     program = Program((*asks, FaultStep("restart")), ({"colour": "red"},) * 8)
     assert confirmer.confirm(1, program, Wrong(FindingKind.ENDED, "n1"), 1.0, tmp_path) is Confirmation.REPORTED

@@ -13,10 +13,20 @@ from tests.driver.search.debugger.fake import Stepped
 @pytest.mark.parametrize(
     "command",
     [
-        "info threads", "bt", "bt full", "thread apply all bt", "thread apply 1 2 info registers", "print x",
-        "print/x *node->next[3]", "x/20i $pc", "p arr@5", "list raft.go:120", "ptype struct timespec", "info line main",
+        "info threads",
+        "bt",
+        "bt full",
+        "thread apply all bt",
+        "thread apply 1 2 info registers",
+        "print x",
+        "print/x *node->next[3]",
+        "x/20i $pc",
+        "p arr@5",
+        "list raft.go:120",
+        "ptype struct timespec",
+        "info line main",
     ],
-)  # fmt: skip
+)
 def test_what_looks_is_allowed(command: str) -> None:
     check_look(command)
 

@@ -24,8 +24,10 @@ def test_a_node_that_votes_on_a_connection_of_its_own_is_shown_once(tmp_path):
     record(tmp_path, *votes, *led)
     seen = nodes_now(tmp_path, {"n1", "n2"})
     assert [(node.name, node.role, node.group) for node in seen] == [
-        ("n1", "leader", ""), ("n2", "follower", ""), ("n3", "candidate", ""),
-    ]  # fmt: skip
+        ("n1", "leader", ""),
+        ("n2", "follower", ""),
+        ("n3", "candidate", ""),
+    ]
 
 
 def test_several_groups_are_told_apart(tmp_path):
@@ -33,5 +35,6 @@ def test_several_groups_are_told_apart(tmp_path):
     second = message("MsgHeartbeat", "n2", "n3", 2, at_ms=2000, group="other")
     record(tmp_path, first, second)
     assert [(node.name, node.group) for node in nodes_now(tmp_path, {"n1", "n2"}) if node.role == "leader"] == [
-        ("n1", ""), ("n2", "other"),
-    ]  # fmt: skip
+        ("n1", ""),
+        ("n2", "other"),
+    ]

@@ -46,9 +46,19 @@ def test_a_schedule_is_read_back_from_its_text(times: list[tuple[float, float]],
 
 def test_every_reduction_ends() -> None:
     config = RunConfig(
-        nodes=7, clients=40, client_hosts=4, keys=64, duration_s=60, faults="none", rate=50.0, link_latency_ms=2.0,
-        pin="n1", scripts=("a.py",), workload_options=("size=3",), topology="wan",
-    )  # fmt: skip
+        nodes=7,
+        clients=40,
+        client_hosts=4,
+        keys=64,
+        duration_s=60,
+        faults="none",
+        rate=50.0,
+        link_latency_ms=2.0,
+        pin="n1",
+        scripts=("a.py",),
+        workload_options=("size=3",),
+        topology="wan",
+    )
     for what, change in REDUCTIONS:
         steps = 0
         while changed := change(config):

@@ -50,10 +50,14 @@ def explorer(tmp_path: Path, once: Any = None, **cluster: Any) -> tuple[Explorer
         return started[-1]
 
     made = Explorer(
-        RunConfig(system="memory", seed="s"), Corpus.open(tmp_path / "c", Schedule.reader(3.0)),
-        FaultDrawer(POOL, 3.0, Random(1)), tmp_path, start, said.append,
+        RunConfig(system="memory", seed="s"),
+        Corpus.open(tmp_path / "c", Schedule.reader(3.0)),
+        FaultDrawer(POOL, 3.0, Random(1)),
+        tmp_path,
+        start,
+        said.append,
         once=once or (lambda *_args, **_kw: {"results": None}),
-    )  # fmt: skip
+    )
     return made, started, said
 
 

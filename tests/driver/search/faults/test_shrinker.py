@@ -33,9 +33,14 @@ INVALID = {"set": {"checker": "set", "valid": "invalid", "sentence": "invalid: 3
 
 def fault(name: str, start_s: float, nodes: list[str], **options: str) -> dict[str, Any]:
     return {
-        "name": name, "options": options, "start_ns": round(start_s * 1e9), "stop_ns": round((start_s + 1) * 1e9),
-        "did": "done", "nodes": nodes, "when": None,
-    }  # fmt: skip
+        "name": name,
+        "options": options,
+        "start_ns": round(start_s * 1e9),
+        "stop_ns": round((start_s + 1) * 1e9),
+        "did": "done",
+        "nodes": nodes,
+        "when": None,
+    }
 
 
 FAULTS = [
@@ -122,9 +127,13 @@ def test_a_scenario_of_a_users_files_plays_from_any_folder(tmp_path: Path, monke
         (mine / name).write_text("")
     (mine / "fault.py").write_text(FAULT)
     config = RunConfig(
-        system=str(mine / "system.py"), codecs=(str(mine / "codec.py"),), scripts=(str(mine / "rule.py"),),
-        client_hosts=2, start_timeout_s=90.0, faults="none",
-    )  # fmt: skip
+        system=str(mine / "system.py"),
+        codecs=(str(mine / "codec.py"),),
+        scripts=(str(mine / "rule.py"),),
+        client_hosts=2,
+        start_timeout_s=90.0,
+        faults="none",
+    )
     faults = [PlannedFault(str(mine / "fault.py"), 1.0, 2.0)]
     folder = tmp_path / "scenarios"
     folder.mkdir()

@@ -60,9 +60,13 @@ class ToyCalls(GrpcCalls):
 
 
 CODEC = Codec(
-    "grpc-raft", "gRPC", lambda start, from_start: start.startswith(b"PRI * ") if from_start else False,
-    grpc_taps_of(ToyCalls), systems=("grpc-raft",), why_not="nobody can",
-)  # fmt: skip
+    "grpc-raft",
+    "gRPC",
+    lambda start, from_start: start.startswith(b"PRI * ") if from_start else False,
+    grpc_taps_of(ToyCalls),
+    systems=("grpc-raft",),
+    why_not="nobody can",
+)
 
 
 def frame(kind: int, flags: int, stream: int, body: bytes) -> bytes:
@@ -124,8 +128,11 @@ def test_calls_and_streams_are_read_by_the_descriptor() -> None:
     assert looks(messages)[:3] == LOOK
     kinds = [message.kind for message in messages]
     assert {kind: kinds.count(kind) for kind in kinds} == {
-        "MsgVote": 4, "MsgVoteResp": 4, "MsgApp": 11, "MsgAppResp": 10,
-    }  # fmt: skip
+        "MsgVote": 4,
+        "MsgVoteResp": 4,
+        "MsgApp": 11,
+        "MsgAppResp": 10,
+    }
     assert [m.term for m in messages if m.kind == "MsgVoteResp"] == [2, 5, 7, 9]
     assert decoder.taps.unparsed == decoder.taps.skipped == decoder.buffers.used == 0
     assert decoder.taps.foreign == len(grpc(Ask(term=7)))

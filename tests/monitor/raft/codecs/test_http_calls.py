@@ -30,9 +30,13 @@ class JsonCalls(HttpCalls):
 
 
 CODEC = Codec(
-    "http-raft", "JSON in HTTP bodies", lambda start, _: start[:5] in (b"POST ", b"HTTP/", b"GET /"),
-    http_taps_of(JsonCalls), systems=("http-raft",), why_not="nobody can",
-)  # fmt: skip
+    "http-raft",
+    "JSON in HTTP bodies",
+    lambda start, _: start[:5] in (b"POST ", b"HTTP/", b"GET /"),
+    http_taps_of(JsonCalls),
+    systems=("http-raft",),
+    why_not="nobody can",
+)
 
 
 def request(path: str, content: object, *, chunked: bool = False) -> bytes:

@@ -80,26 +80,50 @@ def test_the_bytes_of_gobs_documentation() -> None:
 
 
 @given(
-    st.integers(-(1 << 63), (1 << 63) - 1), st.integers(0, (1 << 64) - 1), st.floats(allow_nan=False), st.binary(),
-    st.text(), st.booleans(), st.lists(st.integers(-9, 1 << 40), max_size=5),
+    st.integers(-(1 << 63), (1 << 63) - 1),
+    st.integers(0, (1 << 64) - 1),
+    st.floats(allow_nan=False),
+    st.binary(),
+    st.text(),
+    st.booleans(),
+    st.lists(st.integers(-9, 1 << 40), max_size=5),
     st.dictionaries(st.text(max_size=5), st.integers(-5, 300), max_size=4),
-)  # fmt: skip
+)
 def test_values_of_every_kind_are_read(
     number: int, plain: int, real: float, raw: bytes, text: str, flag: bool, many: list[int], table: dict[str, int]
 ) -> None:
-    stream = struct_type(
-        65, "All",
-        [("I", INT), ("U", UINT), ("F", FLOAT), ("B", BYTES), ("S", STRING), ("T", BOOL), ("L", 66), ("M", 67),
-         ("P", 68)],
-    ) + slice_type(66, "[]int", INT) + map_type(67, STRING, INT) + struct_type(68, "Inner", [("X", INT)])  # fmt: skip
+    stream = (
+        struct_type(
+            65,
+            "All",
+            [
+                ("I", INT),
+                ("U", UINT),
+                ("F", FLOAT),
+                ("B", BYTES),
+                ("S", STRING),
+                ("T", BOOL),
+                ("L", 66),
+                ("M", 67),
+                ("P", 68),
+            ],
+        )
+        + slice_type(66, "[]int", INT)
+        + map_type(67, STRING, INT)
+        + struct_type(68, "Inner", [("X", INT)])
+    )
     bits = int.from_bytes(struct.pack("<d", real), "big")
     values: dict[str, tuple[Any, bytes]] = {
-        "I": (number, i(number)), "U": (plain, u(plain)), "F": (real, u(bits)), "B": (raw, u(len(raw)) + raw),
-        "S": (text, s(text)), "T": (flag, u(flag)),
+        "I": (number, i(number)),
+        "U": (plain, u(plain)),
+        "F": (real, u(bits)),
+        "B": (raw, u(len(raw)) + raw),
+        "S": (text, s(text)),
+        "T": (flag, u(flag)),
         "L": (many, u(len(many)) + b"".join(map(i, many))),
         "M": (table, u(len(table)) + b"".join(s(key) + i(value) for key, value in table.items())),
         "P": ({"X": number}, struct_value([i(number)])),
-    }  # fmt: skip
+    }
     sent: list[bytes | None] = [coded if value else None for value, coded in values.values()]
     stream += sized(i(65) + struct_value(sent))
     assert messages(GobTypes(), stream) == [("All", {name: value for name, (value, _) in values.items() if value})]
@@ -169,9 +193,11 @@ TALK: Talk = [
             ("server", answer("Raft.Append", n, 2, n % 3 > 0)),
         )
     ),
-    ("server", NOTHING + sized(i(65) + struct_value([s("Raft.Vote"), u(99), s("can't find method")]))
-     + sized(i(67) + b"\x00")),
-]  # fmt: skip
+    (
+        "server",
+        NOTHING + sized(i(65) + struct_value([s("Raft.Vote"), u(99), s("can't find method")])) + sized(i(67) + b"\x00"),
+    ),
+]
 
 
 def test_a_raft_over_net_rpc_is_read() -> None:

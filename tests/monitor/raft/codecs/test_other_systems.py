@@ -32,8 +32,12 @@ def test_every_byte_of_a_real_cluster_is_read(path: Path) -> None:
 def test_nats_groups_are_told_apart_and_their_elections_found() -> None:
     _, messages = decode(NATS)
     assert Counter(m.kind for m in messages) == {
-        "MsgAppResp": 264, "MsgApp": 132, "MsgHeartbeat": 132, "MsgVote": 10, "MsgVoteResp": 10,
-    }  # fmt: skip
+        "MsgAppResp": 264,
+        "MsgApp": 132,
+        "MsgHeartbeat": 132,
+        "MsgVote": 10,
+        "MsgVoteResp": 10,
+    }
     assert {m.source for m in messages} == {"n1", "n2", "n3"}
     assert all(m.source != m.target for m in messages)
     tracker = Tracker()

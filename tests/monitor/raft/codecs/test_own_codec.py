@@ -27,12 +27,21 @@ TALK = [
         pair
         for n in range(20)
         for pair in (
-            ("client", framed(type="append", term=2, previous=n, previous_term=2 if n else 0, commit=n,
-                              entries=[{"term": 2, "command": {"key": "k", "value": n}}])),
+            (
+                "client",
+                framed(
+                    type="append",
+                    term=2,
+                    previous=n,
+                    previous_term=2 if n else 0,
+                    commit=n,
+                    entries=[{"term": 2, "command": {"key": "k", "value": n}}],
+                ),
+            ),
             ("server", framed(type="appended", term=2, match=n + 1, ok=True)),
         )
     ),
-]  # fmt: skip
+]
 
 
 def test_its_messages_entries_and_nodes_are_read() -> None:

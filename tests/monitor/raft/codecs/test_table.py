@@ -115,9 +115,14 @@ def test_a_system_has_the_codec_that_its_nodes_speak() -> None:
     names = ("etcd", "etcd-pre-vote", "nats", "pysyncobj", "zookeeper", "ovsdb", None)
     spoken = {name: codec_of(name) for name in names}
     assert {name: codec and codec.name for name, codec in spoken.items()} == {
-        "etcd": "etcd", "etcd-pre-vote": "etcd", "nats": "nats-server", "pysyncobj": "pysyncobj",
-        "zookeeper": "zookeeper", "ovsdb": "ovsdb", None: None,
-    }  # fmt: skip
+        "etcd": "etcd",
+        "etcd-pre-vote": "etcd",
+        "nats": "nats-server",
+        "pysyncobj": "pysyncobj",
+        "zookeeper": "zookeeper",
+        "ovsdb": "ovsdb",
+        None: None,
+    }
     assert [codec.name for codec in BUILT_IN if codec.editable] == ["etcd"]
 
 
@@ -192,9 +197,12 @@ def _silent(out: Output) -> PairTaps:
 def _patient(name: str, needs: int) -> Codec:
     """Says nothing until it has seen ``needs`` bytes, then yes if the last of them is an X."""
     return Codec(
-        name, name, lambda start, _: None if len(start) < needs else start[needs - 1 : needs] == b"X", _silent,
+        name,
+        name,
+        lambda start, _: None if len(start) < needs else start[needs - 1 : needs] == b"X",
+        _silent,
         why_not="-",
-    )  # fmt: skip
+    )
 
 
 def test_a_codec_that_needs_more_bytes_gets_them_up_to_a_bound() -> None:

@@ -183,7 +183,7 @@ EXPLAINED: dict[str, tuple[RaftMessage, ...]] = {
         message("MsgHeartbeatResp", "n3", "n1", 2, context=b"new", stream="message"),
         message("MsgReadIndexResp", "n1", "n2", 2, context=b"r1"),
     ),
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize("why", EXPLAINED)
@@ -246,8 +246,9 @@ def test_a_codec_s_own_row_may_ask_more_rules() -> None:
         ConformanceChecker(variants={"mine": Variant(acks_match=True)}),
     )
     assert [[found.invariant for one in record for found in checker.feed(one)] for checker in checkers] == [
-        [], ["ack_true"],
-    ]  # fmt: skip
+        [],
+        ["ack_true"],
+    ]
 
 
 def test_after_a_change_of_members_nobody_knows_how_many_vote() -> None:

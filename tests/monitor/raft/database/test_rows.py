@@ -109,16 +109,23 @@ def put(key: bytes, value: bytes, ident: int | None, request: int, padding: int,
 
 keys = st.one_of(st.binary(max_size=20), st.text(max_size=8).map(str.encode), st.just(b"key-17"))
 puts = st.builds(
-    put, keys, st.binary(max_size=600), st.none() | st.integers(0, (1 << 64) - 1), st.integers(0, (1 << 64) - 1),
-    st.integers(0, 5), st.sampled_from([0, 0, 77]),
-)  # fmt: skip
+    put,
+    keys,
+    st.binary(max_size=600),
+    st.none() | st.integers(0, (1 << 64) - 1),
+    st.integers(0, (1 << 64) - 1),
+    st.integers(0, 5),
+    st.sampled_from([0, 0, 77]),
+)
 
 
 @settings(max_examples=300, deadline=None)
 @given(
     st.lists(st.tuples(st.one_of(puts, st.binary(max_size=40)), st.integers(0, 2), st.integers(0, 3)), max_size=6),
-    st.integers(0, 60), st.integers(0, 255), st.integers(1, 20),
-)  # fmt: skip
+    st.integers(0, 60),
+    st.integers(0, 255),
+    st.integers(1, 20),
+)
 def test_any_entry_gives_the_same_rows(
     given_entries: list[tuple[bytes, int, int]], place: int, byte: int, times: int
 ) -> None:
