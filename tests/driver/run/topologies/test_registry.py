@@ -47,9 +47,9 @@ def test_a_wans_latency_is_half_the_measured_round_trip():
 
 def test_a_wan_with_a_latency_has_it_between_all_sites():
     (rule,) = place("wan", 3, 1, transparent=False, quality=Quality(20)).rules
-    assert (
-        rule
-        == "latency-1: c1->n2,n3 or c2->n1,n3 or c3->n1,n2 or n1->c2,c3,n2,n3 or n2->c1,c3,n1,n3 or n3->c1,c2,n1,n2 delay 20ms"
+    assert rule == (
+        "latency-1: c1->n2,n3 or c2->n1,n3 or c3->n1,n2 "
+        "or n1->c2,c3,n2,n3 or n2->c1,c3,n1,n3 or n3->c1,c2,n1,n2 delay 20ms"
     )
 
 
