@@ -172,6 +172,9 @@ class MessageHead:
     database. MsgReadIndex and its response have their ``context`` in an entry. ``group`` is empty in systems with one
     Raft group. The functions in ``wanted`` are called when the message is complete. ``raw`` is then the complete
     raftpb.Message.
+
+    ``logged`` has the same operations as ``operations``, each with its key, value and detail. ``channel`` and
+    ``system`` are the ``name`` and ``system`` of the message's ``Channel``. An empty ``channel`` means ``carrier``.
     """
 
     kind: str
@@ -191,6 +194,13 @@ class MessageHead:
     operations: list[str] = field(default_factory=list)
     group: str = ""
     reject: bool | None = None
+    reject_hint: int | None = None
+    snapshot_index: int | None = None
+    first_index: int | None = None
+    last_index: int | None = None
+    logged: list[LoggedOperation] = field(default_factory=list)
+    channel: str = ""
+    system: str = ""
 
 
 ALL_KINDS: tuple[str, ...] = (
