@@ -19,8 +19,10 @@ from raftmon.driver.quantities import duration_s
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.monitor.control.possible_rules import check_rules
 from raftmon.monitor.rules.scripts import script_code
+from raftmon.setup.disks import disk
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.limits import START_S, check_start_timeout
 from raftmon.setup.topology import Topology
@@ -38,6 +40,11 @@ _KNOWN = (
     "transparent",
     "server_flags",
     "shared",
+    "disks",
+    "spares",
+    "codecs",
+    "unless",
+    "judge",
 )
 
 
@@ -92,13 +99,19 @@ def start_cluster(options: Mapping[str, Any], test: str) -> Iterator[Cluster]:
     if flags := options.get("server_flags"):
         adapter_options["server_flags"] = list(flags)
     adapter = system(options["system"], adapter_options)
+    if (unless := options.get("unless")) and (reason := unless(adapter)):
+        not_applicable(reason)
+    if options.get("disks") and (reason := disk.why_not()):
+        not_applicable(reason)
+    codecs = tuple(options.get("codecs", ()))
     scripts = tuple(os.path.abspath(path) for path in options["rules"])
     for script in scripts:
         script_code(script)
     transparent = bool(options.get("transparent", False)) or hooks(adapter).transparent
     topology = Topology.star(options["nodes"], options["client_hosts"], transparent=transparent)
+    topology = topology.with_spares(options.get("spares", 0))
     if rules := tuple(options.get("rule", ())):
-        check_rules(rules, topology, spoken_codec(adapter))
+        check_rules(rules, topology, spoken_codec(adapter, codecs))
     name = "test-" + re.sub(r"[^\w.-]+", "-", test).strip("-")
     folder = RunFolder.create(Path(options["store"]).absolute(), name)  # nodes run in their own folders
     config: dict[str, Any] = {"workload": "register", **{k: options[k] for k in ("system", "nodes", "seed")}}
@@ -109,6 +122,8 @@ def start_cluster(options: Mapping[str, Any], test: str) -> Iterator[Cluster]:
         seed=str(options["seed"]),
         rules=rules,
         scripts=scripts,
+        codecs=codecs,
+        disks=bool(options.get("disks")),
         system=options["system"],
         system_options=adapter_options,
         start_timeout_s=start_s,

@@ -1,0 +1,39 @@
+"""The ways in which a test with a cluster ends, and the line that reports what happened in it."""
+
+from __future__ import annotations
+
+from typing import NoReturn
+
+import pytest
+
+
+class NotSetUp(AssertionError):
+    """The test could not create the condition that it names, so it proves nothing.
+
+    The test fails under pytest. ``raftmon test`` exits with status 2 unless another test found a violation.
+    """
+
+
+class RuleBroken(AssertionError):
+    """The system broke the rule that the test checks. The message is shown without a traceback."""
+
+
+def not_applicable(reason: str) -> NoReturn:
+    """End a test of something that the system does not offer or promise. pytest reports it as skipped."""
+    pytest.skip(reason)
+
+
+# A process runs one test at a time, and the plugin takes the notes after each of its phases.
+_notes: list[str] = []
+
+
+def note(text: str) -> None:
+    """Add an observation to the running test's line, such as ``term 2 -> 3``. Further lines are printed below it."""
+    _notes.append(text)
+
+
+def take_notes() -> list[str]:
+    """Return the notes since the last call."""
+    notes = list(_notes)
+    _notes.clear()
+    return notes
