@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 from raftmon.monitor.packets.view import ACK, RST, SYN, TCP, PacketView
 from raftmon.monitor.rules.actions.decision import ActionEffect, Decision, Order, Scene
 from raftmon.monitor.rules.actions.effects import bind
-from raftmon.monitor.rules.actions.kinds import Accept, Call, Rewrite
+from raftmon.monitor.rules.actions.kinds import Accept, Call, Corrupt, Rewrite
 from raftmon.monitor.rules.conditions import ALWAYS, Age, Always, Dialled, leaves
 from raftmon.monitor.rules.language import write_rule
 from raftmon.monitor.rules.rule import Rule, RuleCounters, RuleGate, RuleSet, RunClock, Tallies, named_roles
@@ -134,6 +134,8 @@ class PacketRule(RuleGate):
         self.test = None if isinstance(rule.match, Always) else rule.match.compile(line.connections)
         self.effect = bind(rule.action, replace(line.scene, rule=rule.name))
         self.user_code = isinstance(rule.action, Call | Rewrite)
+        # The receiver's kernel discards a damaged packet unless its checksum is repaired.
+        self.delivers_damage = not isinstance(rule.action, Corrupt) or rule.action.repair
         self.hung = False  # disabled, because its code did not return
 
 
@@ -314,9 +316,16 @@ class Engine:
         if rule.hung or not rule.fires():
             return decision
         decision = decision or Decision(view)
+        data_before = decision.data
+        corrupts_before = len(decision.corrupts)
         if self._applied(rule, rule.effect, decision):
             rule.acted(view.size)
             decision.rules.append(rule.name)
+
+            damaged = len(decision.corrupts) > corrupts_before and rule.delivers_damage
+            replaced = decision.data is not data_before or decision.verdict is not None
+            if damaged or (replaced and _changes_payload(decision)):
+                rule.changed_data()
         return decision if decision.rules else None
 
     def _ask(self, stage: ActionEffect, view: PacketView, decision: Decision | None) -> Decision | None:
@@ -353,13 +362,13 @@ class Engine:
     def unread(self, error: BaseException) -> None:
         """Count an exception of the code that reads messages. The first is reported, and a strict run raises it."""
         self.codec_failures["codec_failures"] += 1
-        text = f"{type(error).__name__}: {error} ({short_place(error)})"[:_MOST_LETTERS]
-        self.codec_failures["codec_failure"] = self.codec_failures["codec_failure"] or text
+        self.codec_failures["codec_failure"] = self.codec_failures["codec_failure"] or _describe_error(error)
         self.user_error("messages", self._messages.counters, error)
 
     def user_error(self, name: str, counters: RuleCounters, error: BaseException) -> None:
         """Handle an exception of user code: count it, report the first one of each rule, and raise in a strict run."""
         counters.errors += 1
+        counters.first_error = counters.first_error or _describe_error(error)
         if self._strict or counters.errors == 1:
             self._report(name, trimmed_traceback(error), error)
 
@@ -368,6 +377,18 @@ class Engine:
             raise UserCodeError(f"rule {name}: {text}") from error
         if self._on_error is not None:
             self._on_error(name, text)
+
+
+def _describe_error(error: BaseException) -> str:
+    """Format an exception as ``KeyError: 3 (my_rules.py:12)``."""
+    text = f"{type(error).__name__}: {error}"[:_MOST_LETTERS]
+    return text if error.__traceback__ is None else f"{text} ({short_place(error)})"
+
+
+def _changes_payload(decision: Decision) -> bool:
+    """Whether the receiver gets another payload than was sent. Changed headers, such as the TTL, do not count."""
+    packets = [decision.data] if decision.verdict is None else [copy.data for copy in decision.verdict.copies]
+    return any(isinstance(data, bytes) and PacketView(data).payload != decision.view.payload for data in packets)
 
 
 def _is_bare_ack(data: bytes) -> bool:

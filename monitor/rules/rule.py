@@ -230,6 +230,8 @@ class RunClock:
 
 _COUNTED = ("packets", "hits", "bytes", "errors")
 _MOST_WINDOWS = 200
+_MOST_REASONS = 8
+_OTHER_REASONS = "other reasons"
 RuleWindow = tuple[Rule, int, int | None, int]
 """A rule that acted, when it began and ended to be active (ns; None: it still is), and how often it acted."""
 
@@ -249,6 +251,17 @@ class RuleCounters:
         self.bytes = 0  # total size of these hits
         self.errors = 0  # exceptions of user code
         self._earlier = dict.fromkeys(_COUNTED, 0) if before is None else before.sums()
+
+        # These three continue those of the former rule. ``unable`` is shared with it, because a message that the former
+        # rule delayed may still fail to arrive.
+        self.unable: dict[str, int] = {} if before is None else before.unable
+        self.changed: int = 0 if before is None else before.changed
+        self.first_error: str = "" if before is None else before.first_error
+
+    def remarks(self) -> dict[str, Any]:
+        """Return those of ``unable``, ``changed`` and ``first_error`` that are not empty; see ``Tallies.stats``."""
+        remarks = {"unable": dict(self.unable), "changed": self.changed, "first_error": self.first_error}
+        return {name: value for name, value in remarks.items() if value}
 
     def sums(self) -> dict[str, int]:
         """Return the counts of this rule and of the former ones."""
@@ -309,6 +322,20 @@ class RuleGate:
         self.counters.hits += 1
         self.counters.bytes += size_bytes
 
+    def changed_data(self) -> None:
+        """Count an item whose content the rule changed or invented. No server has to tolerate such an item."""
+        self.counters.changed += 1
+
+    def could_not_act(self, reason: str) -> None:
+        """Count an item on which the rule should have acted and did not. This makes a run's verdict *unknown*.
+
+        ``reason`` completes "could not act on 3 of its matches: ...". Equal reasons are counted together.
+        """
+        unable = self.counters.unable
+        if reason not in unable and len(unable) >= _MOST_REASONS:
+            reason = _OTHER_REASONS
+        unable[reason] = unable.get(reason, 0) + 1
+
     def failed(self, error: BaseException) -> None:
         """Count an exception of user code, and show the rule's first. Raises UserCodeError if the run is strict."""
         if self._on_failure is None:
@@ -363,9 +390,13 @@ class Tallies:
         They are ``packets`` that matched, ``hits`` on which the rule acted, their ``bytes``, and ``errors`` of user
         code. User code, which is called for each packet, has ``"scripted": true``. Removed rules have ``"removed":
         true``.
+
+        Three more are present only if they are not empty. ``unable`` counts by reason the items on which the rule could
+        not act. ``changed`` counts the items whose content it changed. ``first_error`` is its first exception.
         """
         return {
             name: tally.sums()
+            | tally.remarks()
             | ({} if tally.rule.action.parsable else {"scripted": True})
             | ({} if tally.in_force else {"removed": True})
             for name, tally in self._tallies.items()
