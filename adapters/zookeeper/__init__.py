@@ -12,9 +12,10 @@ SYSTEMS = {
         "zookeeper",
         raft_is_read=True,
         promised=Documented(
-            "Updates take effect in one order, and persist. A read may be old, unless a sync precedes it, as it does "
-            "here.",
-            "https://zookeeper.apache.org/doc/r3.8.0/zookeeperProgrammers.html#ch_zkGuarantees",
+            "Updates take effect in one order, and persist. A read may be stale. A sync before it, as here, makes "
+            "that rare but does not exclude it, because a sync asks no quorum.",
+            "https://github.com/apache/zookeeper/blob/release-3.9.3/zookeeper-docs/src/main/resources/markdown/"
+            "zookeeperInternals.md#L278",
         ),
     )
 }

@@ -252,6 +252,8 @@ def _in_words(row: AtlasRow, loaded: Loaded) -> AtlasRow:
         control=control.label if control else scenario.why_no_control,
         fixed_in=scenario.fixed_in,
         fixed_source=scenario.fixed_source,
+        status=scenario.status.value,
+        status_source=scenario.status_source,
     )
 
 

@@ -197,7 +197,7 @@ def main(arguments: argparse.Namespace) -> int:
         print("\n" + f"began in {', '.join(begun)}\n" * bool(begun), end="")
         print(f"fixed in {', '.join(mended)}" if mended else "not fixed in any of these")
         fixed = f"the project says: fixed in {', '.join(scenario.fixed_in)} ({scenario.fixed_source})"
-        print(fixed if scenario.fixed_in else f"the scenario says of a fix: {scenario.fix}")
+        print(fixed if scenario.fixed_in else f"the bug's status: {scenario.fix}")
     return EXIT_UNKNOWN if any(one.step.verdict is RowVerdict.OPEN for one in found) else 0
 
 

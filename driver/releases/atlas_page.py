@@ -9,14 +9,13 @@ from raftmon.driver.analysis.report.templates import render
 from raftmon.driver.escaping import is_web_address, markdown_code, markdown_link, markdown_table, markdown_text
 from raftmon.driver.quantities import counted
 from raftmon.driver.releases.tables import BAD, AtlasCell, AtlasRow, AtlasTable
-from raftmon.driver.scenarios.scenario import fix_in_words
-from raftmon.driver.scenarios.tables import linked_fix
+from raftmon.driver.scenarios.status import BugStatus, format_status, link_status
 
 _SINCE = ("first with it", "first without it")
-_FACTS = ("needs", "control", *_SINCE, "fixed in")
+_FACTS = ("needs", "control", *_SINCE, "status")
 _BUGS = (
-    "m of n: so many attempts showed the bug. Fixed in: the releases that have the fix, as the project says in the "
-    "text that is linked. Not with TCP alone: no real network causes it. Only raftmon does, which reorders or copies "
+    "m of n: so many attempts showed the bug. The status links to the fix, the report or the "
+    "documentation. Not with TCP alone: no real network causes it. Only raftmon does, which reorders or copies "
     "messages."
 )
 _FAULTS = (
@@ -73,7 +72,8 @@ def _spans(row: AtlasRow) -> tuple[str, str]:
 
 def _facts(row: AtlasRow) -> dict[str, str]:
     """Return what is known of a bug, by heading."""
-    texts = (row.needs or "–", row.control or "–", *_spans(row), fix_in_words(row.fixed_in, row.fixed))
+    status = format_status(row.status or BugStatus.UNKNOWN, row.fixed_in, row.fixed)
+    texts = (row.needs or "–", row.control or "–", *_spans(row), status)
     return dict(zip(_FACTS, texts, strict=True))
 
 
@@ -107,8 +107,10 @@ def _described(table: AtlasTable, row: AtlasRow) -> list[str]:
         return [markdown_text(row.name)]
     commands = (cell.command.partition(" --affected ")[0] for cell in row.cells.values())
     command = next((one for one in commands if one.startswith("raftmon reproduce ")), row.name)
-    *known, _fixed = _facts(row).values()
-    return [markdown_code(command), *map(markdown_text, known), linked_fix(row.fixed_in, row.fixed_source, row.fixed)]
+    *known, _status = _facts(row).values()
+    source = row.fixed_source or row.status_source
+    status = link_status(row.status or BugStatus.UNKNOWN, row.fixed_in, source, row.fixed)
+    return [markdown_code(command), *map(markdown_text, known), status]
 
 
 def _notes(table: AtlasTable) -> Iterator[str]:

@@ -219,6 +219,8 @@ class AtlasRow:
     control: str = ""
     fixed_in: tuple[str, ...] = ()
     fixed_source: str = ""
+    status: str = ""
+    status_source: str = ""
 
     def since(self) -> Since:
         """Return since when the bug exists, by the measured cells."""
@@ -261,7 +263,18 @@ class AtlasTable:
         return made
 
 
-_WORDS = ("name", "about", "fixed", "promise", "promise_source", "needs", "control", "fixed_source")
+_WORDS = (
+    "name",
+    "about",
+    "fixed",
+    "promise",
+    "promise_source",
+    "needs",
+    "control",
+    "fixed_source",
+    "status",
+    "status_source",
+)
 
 
 def _row(value: Mapping[str, Any]) -> AtlasRow:

@@ -78,8 +78,10 @@ def _loaded(module: ModuleType, where: str, name: str, system: str = "") -> Load
         raise InputError(f"{where} names no system: write Scenario(system=...)")
     kind = SYSTEMS.get(scenario.system or system)
     page = kind.promised.source if scenario.promise and kind and kind.promised else ""
+    addresses = (scenario.report, scenario.related_report, scenario.proposed_fix, *scenario.sources)
     scenario = replace(
         scenario,
+        sources=tuple(dict.fromkeys(filter(None, addresses))),
         name=scenario.name or as_name(name),
         system=scenario.system or system,
         promise_source=scenario.promise_source or page,

@@ -109,7 +109,17 @@ class Reproduced:
 
     def to_json(self) -> dict[str, Any]:
         """Return the results for ``--json``. ``control`` is null if there is no version without the bug."""
-        names = ("promise", "promise_source", "needs", "fixed_in", "fixed_source")
+        names = (
+            "promise",
+            "promise_source",
+            "needs",
+            "fixed_in",
+            "fixed_source",
+            "status",
+            "report",
+            "found_with_raftmon",
+            "newest_tried",
+        )
         return {
             "name": self.scenario.name,
             "affected": self.affected.to_json(),

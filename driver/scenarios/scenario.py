@@ -8,10 +8,11 @@ reproduced. The history contains the operations of ``stage.client``, and ``stage
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from raftmon.driver.scenarios.status import BugStatus
 from raftmon.setup.process.limits import START_S
 
 
@@ -55,8 +56,6 @@ def in_short(sentence: str, most: int = 200) -> str:
 BEYOND_TCP = "not with TCP alone"
 """How ``Scenario.needs`` begins if messages must overtake each other on one TCP connection, or come twice."""
 
-NO_FIX = "no fix promised"
-
 
 class CouldNotSetUp(Exception):
     """The conditions of the bug could not be reproduced; the message says which and why."""
@@ -83,8 +82,13 @@ class Scenario:
     ``seen`` is what a client or the wire shows, ``needs`` the events required; it begins with "not with TCP alone" if
     no real network can cause them.
     ``fixed_in`` has the releases with the fix as the project says, the first of each line (``("3.4.38", "3.5.22")``);
-    ``fixed_source`` is the address of the project's own text: a change log, pull request, commit or its source. Without
-    both, the project has promised no fix. ``fixed`` is what else is known, such as a setting that avoids the bug.
+    ``fixed_source`` is the address of the project's own text: a change log, pull request, commit or its source.
+    ``fixed`` is what else is known, such as a setting that avoids the bug.
+    ``report`` is the address of the original report, and ``proposed_fix`` that of a fix which is not released.
+    ``related_report`` is the address of a report of the same cause elsewhere, or of a similar bug.
+    ``documented`` says that the system's documentation allows the behaviour.
+    ``found_with_raftmon`` says that no report or fix is known from before raftmon showed the bug.
+    ``newest_tried`` is the newest release on which the bug was looked for, such as ``3.7.4``.
     ``formerly`` has the scenario's earlier names, which stay accepted.
     ``promise`` is what the system's documentation promises there, or that it promises nothing, in your own words;
     ``promise_source`` is the address of that very page, by default the one with all that the system promises.
@@ -119,6 +123,12 @@ class Scenario:
     fixed_source: str = ""
     formerly: tuple[str, ...] = ()
     control_without: str = ""
+    report: str = ""
+    related_report: str = ""
+    proposed_fix: str = ""
+    documented: bool = False
+    found_with_raftmon: bool = False
+    newest_tried: str = ""
 
     @property
     def beyond_tcp(self) -> bool:
@@ -126,11 +136,33 @@ class Scenario:
         return self.needs.startswith(BEYOND_TCP)
 
     @property
+    def status(self) -> BugStatus:
+        """Return the bug's status, which follows from the declared report and fix."""
+        if self.fixed_in:
+            return BugStatus.FIXED
+        if self.documented:
+            return BugStatus.DOCUMENTED
+        if self.proposed_fix:
+            return BugStatus.FIX_PROPOSED
+        if self.report:
+            return BugStatus.REPORTED
+        if self.found_with_raftmon:
+            return BugStatus.NOT_REPORTED
+        return BugStatus.UNKNOWN
+
+    @property
+    def status_source(self) -> str:
+        """Return the address of the evidence for ``status``, or "" if there is none."""
+        sources = {
+            BugStatus.FIXED: self.fixed_source,
+            BugStatus.DOCUMENTED: self.promise_source,
+            BugStatus.FIX_PROPOSED: self.proposed_fix,
+            BugStatus.REPORTED: self.report,
+        }
+        return sources.get(self.status, "")
+
+    @property
     def fix(self) -> str:
-        """Return the releases with the fix, according to the project, and further notes (see ``fix_in_words``)."""
-        return fix_in_words(self.fixed_in, self.fixed)
-
-
-def fix_in_words(releases: Sequence[str], otherwise: str) -> str:
-    """Return ``3.4.38, 3.5.22`` or ``no fix promised``, and after a semicolon what else is known."""
-    return "; ".join(filter(None, (", ".join(releases) or NO_FIX, otherwise)))
+        """Return the releases with the fix or else the status, and after a semicolon what else is known."""
+        state = ", ".join(self.fixed_in) or self.status.value
+        return f"{state}; {self.fixed}" if self.fixed else state

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from rich.table import Table
 
@@ -11,22 +12,50 @@ from raftmon.driver.escaping import markdown_link, markdown_table, markdown_text
 from raftmon.driver.quantities import counted
 from raftmon.driver.scenarios.loader import Loaded
 from raftmon.driver.scenarios.runner import Reproduced, Side, to_reproduce
-from raftmon.driver.scenarios.scenario import fix_in_words
+from raftmon.driver.scenarios.scenario import Scenario
+from raftmon.driver.scenarios.status import format_status, link_report, link_status
 
 Found = Sequence[tuple[Loaded, Reproduced]]
-HEAD = """# Known bugs, reproduced
+HEAD = """# Bugs that raftmon reproduces
 
 `raftmon reproduce NAME` runs a scenario on an affected version and on a control. *m of n*: attempts that showed it.
-*Fixed in*: the releases that have the fix, as the project says in the text that is linked. *Not with TCP alone*: no
-real network causes it, only raftmon, which reorders or copies messages.
+*Not with TCP alone*: no real network causes it, only raftmon, which reorders or copies messages.
+*Newest tried*: the newest release on which the bug was looked for. Later releases may behave differently.
+
+The status links to its evidence:
+
+- *fixed in*: these releases have the fix.
+- *fix proposed*: a pull request exists, and no release is known to contain it.
+- *reported*: the project has a report, and no fix is known.
+- *not reported yet*: no report to the project is known. Its maintainers have not confirmed the bug.
+- *documented behaviour*: the system breaks no promise. The scenario shows what its users have to expect.
 
 """
-_COLUMNS = ("name", "what the client sees", "needs", "affected", "shown", "control", "shown", "fixed in")
+_FOUND_HEADING = "## Found with raftmon"
+_KNOWN_HEADING = "## Reported, fixed or documented by others"
+_COLUMNS = (
+    "name",
+    "what the client sees",
+    "needs",
+    "affected",
+    "shown",
+    "control",
+    "shown",
+    "status",
+    "report",
+    "newest tried",
+)
+_COLUMNS_TO_STATUS = _COLUMNS.index("status") + 1
 _MEASURED = re.compile(r"^Measured on (.*?)\.?$", re.MULTILINE)
 _AND = "; and on "
 _NOT_MEASURED = "not measured"
-_Row = list[str]
-"""The cells of one scenario, as Markdown, in the order of ``_COLUMNS``."""
+
+
+class _Row(NamedTuple):
+    """One scenario: the heading of its table, and its cells as Markdown in the order of ``_COLUMNS``."""
+
+    heading: str
+    cells: list[str]
 
 
 def time_taken(found: Found) -> str:
@@ -57,7 +86,7 @@ def results(found: Found) -> Table:
 def listed(scenarios: Iterable[Loaded]) -> Table:
     """Return what ``raftmon reproduce --list`` prints into a file or a pipe: one line per scenario."""
     table = Table(box=None, pad_edge=False, header_style="dim")
-    for name in ("name", "what", "needs", "affected", "control", "fixed in"):
+    for name in ("name", "what", "needs", "affected", "control", "tried", "report", "status"):
         table.add_column(name, no_wrap=True)
     for loaded in scenarios:
         table.add_row(loaded.scenario.name, loaded.scenario.title, *(fact for _, fact in _facts(loaded)))
@@ -76,15 +105,18 @@ def _facts(loaded: Loaded) -> Iterator[tuple[str, str]]:
     yield "needs", scenario.needs
     yield "affected", ", ".join(scenario.affected)
     yield "control", control.label if control else scenario.why_no_control or "–"
-    yield "fixed in", scenario.fix
+    yield "tried", f"up to {scenario.newest_tried}" if scenario.newest_tried else "–"
+    yield "report", scenario.report or ("found with raftmon" if scenario.found_with_raftmon else "–")
+    yield "status", format_status(scenario.status, scenario.fixed_in, scenario.fixed)
 
 
-def linked_fix(releases: Sequence[str], source: str, otherwise: str) -> str:
-    """Return ``fix_in_words`` as Markdown, with a link from the releases to the project's announcement."""
-    link = markdown_link(source, ", ".join(releases)) if releases else ""
-    if not link:
-        return markdown_text(fix_in_words(releases, otherwise))
-    return "; ".join(filter(None, (link, markdown_text(otherwise))))
+def format_report_cell(scenario: Scenario) -> str:
+    """Return a Markdown link to the bug's original report, or else to the closest thing to one."""
+    if scenario.report:
+        return link_report(scenario.report)
+    if scenario.related_report:
+        return f"related: {link_report(scenario.related_report)}"
+    return markdown_link(scenario.fixed_source, "the fix") or "–"
 
 
 def page(found: Found, machine: str, there: str = "") -> str:
@@ -110,14 +142,18 @@ def renewed(there: str, known: Mapping[str, Loaded]) -> str:
         one, name = to_reproduce(loaded), loaded.scenario.name
         row = rows[name] = _row(loaded, one, _NOT_MEASURED, _NOT_MEASURED if one.control else "–")
         for version in (3, 5) if name in old else ():
-            if old[name][version] == row[version]:
-                row[version + 1] = old[name][version + 1]
+            if old[name].cells[version] == row.cells[version]:
+                row.cells[version + 1] = old[name].cells[version + 1]
     return _page(measured[0] if measured else "", rows)
 
 
 def _page(measured: str, rows: Mapping[str, _Row]) -> str:
-    lines = markdown_table(_COLUMNS, (rows[name] for name in sorted(rows)))
-    return HEAD + (f"{measured}\n\n" if measured else "") + "\n".join(lines) + "\n"
+    paragraphs = [measured] if measured else []
+    for heading in (_FOUND_HEADING, _KNOWN_HEADING):
+        cells = [row.cells for _, row in sorted(rows.items()) if row.heading == heading]
+        if cells:
+            paragraphs += [heading, "\n".join(markdown_table(_COLUMNS, cells))]
+    return HEAD + "\n\n".join(paragraphs) + "\n"
 
 
 def _row(loaded: Loaded, one: Reproduced, affected: str, control: str) -> _Row:
@@ -131,21 +167,37 @@ def _row(loaded: Loaded, one: Reproduced, affected: str, control: str) -> _Row:
         one.control.label if one.control else scenario.why_no_control,
         control,
     )
-    return [*map(markdown_text, words), linked_fix(scenario.fixed_in, scenario.fixed_source, scenario.fixed)]
+    cells = [
+        *map(markdown_text, words),
+        link_status(scenario.status, scenario.fixed_in, scenario.status_source, scenario.fixed),
+        format_report_cell(scenario),
+        markdown_text(scenario.newest_tried or "–"),
+    ]
+    return _Row(_FOUND_HEADING if scenario.found_with_raftmon else _KNOWN_HEADING, cells)
 
 
 def _rows_of(there: str) -> dict[str, _Row]:
-    """The rows of such a page by name; pages of earlier versions lack what a bug needs, or have the seconds as well."""
-    found = {}
+    """Return the rows of a page by name.
+
+    The rows of earlier versions end with the status. Some also lack what a bug needs, or have the seconds.
+    """
+    rows = {}
+    heading = _KNOWN_HEADING
     for line in there.splitlines():
+        if line in (_FOUND_HEADING, _KNOWN_HEADING):
+            heading = line
+
         cells = [cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
-        if len(cells) == len(_COLUMNS) + 1:
-            del cells[7]
-        elif len(cells) == len(_COLUMNS) - 1:
-            cells.insert(2, "–")
+        if len(cells) == _COLUMNS_TO_STATUS + 1:
+            del cells[-2]
+        elif len(cells) == _COLUMNS_TO_STATUS - 1:
+            cells.insert(_COLUMNS.index("needs"), "–")
+        if len(cells) == _COLUMNS_TO_STATUS:
+            cells += ["–"] * (len(_COLUMNS) - len(cells))
+
         if len(cells) == len(_COLUMNS) and re.fullmatch(r"(?!name$)[\w.-]*\w[\w.-]*", cells[0]):
-            found[cells[0]] = cells
-    return found
+            rows[cells[0]] = _Row(heading, cells)
+    return rows
 
 
 def _counts(side: Side) -> str:

@@ -11,30 +11,16 @@ from pathlib import Path
 import orjson
 
 from raftmon.driver.cli.atlas import renewed as renewed_table
-from raftmon.driver.escaping import markdown_code, markdown_link, markdown_text
+from raftmon.driver.escaping import markdown_code, markdown_link, markdown_table, markdown_text
 from raftmon.driver.releases.atlas_page import markdown
 from raftmon.driver.releases.tables import AtlasCell, AtlasTable
 from raftmon.driver.scenarios.loader import by_any_name
-from raftmon.driver.scenarios.tables import renewed
+from raftmon.driver.scenarios.scenario import Scenario
+from raftmon.driver.scenarios.status import link_status
+from raftmon.driver.scenarios.tables import format_report_cell, renewed
 
 ATLAS = Path(__file__).parents[2] / "docs" / "atlas.json"
-IN_README = (
-    "kafka-old-retention",
-    "etcd-22376",
-    "nats-raised-limit",
-    "nats-two-limits",
-    "nats-old-backup",
-    "rabbitmq-new-queue",
-    "etcd-18667",
-    "nats-cas",
-    "hashicorp-695",
-    "kafka-last-replica",
-    "nats-two-votes",
-    "dqlite-386",
-    "etcd-reversed",
-    "zookeeper-4643",
-    "redis-lost-writes",
-)
+IN_README = ("kafka-old-retention", "nats-raised-limit", "nats-two-limits", "etcd-13766", "nats-cas", "hashicorp-695")
 """Bugs that real networks, disks or plain use cause."""
 _BEGIN, _END = "<!-- bugs: begin -->\n", "<!-- bugs: end -->\n"
 _FIRST_TABLE = re.compile(r"^## ", re.MULTILINE)
@@ -59,9 +45,10 @@ def atlas(page: str) -> str:
                 lines.append(f"- {markdown_code(row.name)} promises ({source}): {markdown_text(row.promise)}")
                 lines += [f"  - {fault}: {_in_words(cell)}" for fault, cell in row.cells.items()]
         mine = [one for _, one in known if one.system == system]
-        for one in (one for one in mine if not one.fixed_in):
-            avoided = f"; {markdown_text(one.fixed)}" if one.fixed else ""
-            lines.append(f"- Not fixed: {markdown_code(one.name)}, {markdown_text(one.title)}{avoided}")
+        for scenario in mine:
+            if not scenario.fixed_in:
+                status = link_status(scenario.status, (), scenario.status_source, scenario.fixed)
+                lines.append(f"- {markdown_code(scenario.name)}, {markdown_text(scenario.title)}: {status}")
         if fixed := [markdown_code(one.name) for one in mine if one.fixed_in]:
             lines.append(f"- Fixed in newer releases: {', '.join(fixed)}")
         lines.append("")
@@ -83,11 +70,26 @@ def reproduced(page: str) -> str:
 
 
 def readme(page: str) -> str:
-    """``README.md`` with its table of some bugs."""
-    lines = ["| `raftmon reproduce …` | what is shown | needs | fixed in |", "|---|---|---|---|"]
-    for name in IN_README:
-        one = by_any_name()[name].scenario
-        fixed = ", ".join(one.fixed_in) or "no fix promised"
-        lines.append(f"| {markdown_code(name)} | {markdown_text(one.title)} | {markdown_text(one.needs)} | {fixed} |")
+    """Return ``README.md`` with its two tables of bugs."""
+    known = by_any_name()
+    selected = [known[name].scenario for name in IN_README]
+    columns = ("scenario", "what happens", "status", "report", "newest tried")
+
+    paragraphs = []
+    for title, is_ours in (("**Found with raftmon**", True), ("**Found by others, and reproduced**", False)):
+        rows = [_format_readme_row(scenario) for scenario in selected if scenario.found_with_raftmon == is_ours]
+        paragraphs += [title, "\n".join(markdown_table(columns, rows))]
+
     before, _, rest = page.partition(_BEGIN)
-    return f"{before}{_BEGIN}{chr(10).join(lines)}\n{_END}{rest.partition(_END)[2]}"
+    after = rest.partition(_END)[2]
+    return before + _BEGIN + "\n\n".join(paragraphs) + "\n" + _END + after
+
+
+def _format_readme_row(scenario: Scenario) -> list[str]:
+    return [
+        markdown_code(scenario.name),
+        markdown_text(scenario.title),
+        link_status(scenario.status, scenario.fixed_in, scenario.status_source),
+        format_report_cell(scenario),
+        scenario.newest_tried,
+    ]

@@ -14,6 +14,8 @@ SCENARIO = Scenario(
     options={"stale_read": False},
     control_options={"use_locks": False},
     fixed="use_locks=0 avoids it, and then transactions may read what is not committed",
+    found_with_raftmon=True,
+    newest_tried="1.3.1",
     sources=(
         "https://git.yourcmc.ru/vitalif/antietcd/src/branch/master/antilocker.js",
         "https://git.yourcmc.ru/vitalif/antietcd/src/branch/master/anticluster.js",

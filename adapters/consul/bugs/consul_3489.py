@@ -14,7 +14,8 @@ SCENARIO = Scenario(
     control_options={"node_id": "given"},
     fixed="a node id on the command line (-node-id) avoids it",
     disks=True,
-    sources=("https://github.com/hashicorp/consul/issues/3489",),
+    report="https://github.com/hashicorp/consul/issues/3489",
+    newest_tried="1.8.7",
     promise=(
         "A server without a node id on its command line makes one, and keeps it in its data directory, so that it stays"
         " the same across restarts."

@@ -15,7 +15,8 @@ SCENARIO = Scenario(
     needs="two transfers of leadership, to different nodes, while the connections between them and the leader stall",
     affected=("dqlite@1.11.5",),
     why_no_control="no release is known to be free of it",
-    sources=("https://github.com/canonical/raft/issues/386",),
+    report="https://github.com/canonical/raft/issues/386",
+    newest_tried="1.11.5",
     promise="Only the current leader replicates, and no two nodes commit different transactions.",
     promise_source=(
         "https://canonical.com/dqlite/docs/explanation/faq#how-does-dqlite-behave-during-conflict-situations"

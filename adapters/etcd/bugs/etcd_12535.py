@@ -13,7 +13,9 @@ SCENARIO = Scenario(
     control=("etcd@3.5.16",),
     fixed_in=("3.4.20", "3.5.3", "3.6.0"),
     fixed_source="https://github.com/etcd-io/etcd/pull/13676",
-    sources=("https://github.com/etcd-io/etcd/issues/12535", "https://github.com/etcd-io/etcd/pull/14239"),
+    report="https://github.com/etcd-io/etcd/issues/12535",
+    newest_tried="3.7.4",
+    sources=("https://github.com/etcd-io/etcd/pull/14239",),
     promise=(
         "All operations on keys are strictly serializable: they take effect one after the other, in an order that"
         " agrees with real time."

@@ -15,7 +15,8 @@ SCENARIO = Scenario(
     options={"server_flags": ["--quota-backend-bytes=403456"]},
     fixed_in=("3.5.7",),
     fixed_source="https://github.com/etcd-io/etcd/blob/main/CHANGELOG/CHANGELOG-3.5.md",
-    sources=("https://github.com/etcd-io/etcd/issues/13429",),
+    report="https://github.com/etcd-io/etcd/issues/13429",
+    newest_tried="3.5.16",
     promise="Once the quota is exceeded, etcd accepts only key reads and deletes.",
     promise_source="https://etcd.io/docs/v3.5/op-guide/maintenance/#space-quota",
 )

@@ -15,7 +15,8 @@ SCENARIO = Scenario(
     fixed_source="https://github.com/etcd-io/etcd/pull/13854",
     options={"snapshot_count": 100, "server_flags": ["--backend-batch-interval=1ms"]},
     alone=True,
-    sources=("https://github.com/etcd-io/etcd/issues/13766",),
+    report="https://github.com/etcd-io/etcd/issues/13766",
+    newest_tried="3.5.16",
     promise="All operations on keys take effect in one total order, which the store's revision tells.",
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#strict-serializability",
 )

@@ -13,7 +13,8 @@ SCENARIO = Scenario(
     fixed_source="https://github.com/etcd-io/etcd/pull/14400",
     nodes=1,
     disks=True,
-    sources=("https://github.com/etcd-io/etcd/issues/14370",),
+    report="https://github.com/etcd-io/etcd/issues/14370",
+    newest_tried="3.7.4",
     promise="Every operation that completed is durable, and a read returns nothing that is not.",
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#durability",
 )

@@ -20,7 +20,9 @@ SCENARIO = Scenario(
     fixed_source="https://github.com/etcd-io/etcd/pull/14574",
     options={"snapshot_count": 500},
     leader="n1",
-    sources=("https://github.com/etcd-io/etcd/issues/13883", "https://github.com/etcd-io/etcd/issues/14571"),
+    report="https://github.com/etcd-io/etcd/issues/14571",
+    newest_tried="3.7.4",
+    sources=("https://github.com/etcd-io/etcd/issues/13883",),
     promise="A read returns a value at least as recent as the last write that had completed when it began.",
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#linearizability",
 )

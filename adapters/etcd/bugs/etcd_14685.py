@@ -15,7 +15,8 @@ SCENARIO = Scenario(
     fixed_in=("3.5.6", "3.6.0"),
     fixed_source="https://github.com/etcd-io/etcd/pull/14730",
     options={"server_flags": ["--backend-batch-interval=1s"]},
-    sources=("https://github.com/etcd-io/etcd/issues/14685",),
+    report="https://github.com/etcd-io/etcd/issues/14685",
+    newest_tried="3.7.4",
     promise="All operations on keys take effect in one total order, which the store's revision tells.",
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#strict-serializability",
 )

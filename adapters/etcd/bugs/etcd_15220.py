@@ -14,7 +14,9 @@ SCENARIO = Scenario(
     control=("etcd@3.5.16",),
     fixed_in=("3.4.25", "3.5.8", "3.6.0"),
     fixed_source="https://github.com/etcd-io/etcd/pull/15237",
-    sources=("https://github.com/etcd-io/etcd/issues/15220", "https://github.com/etcd-io/etcd/pull/15237"),
+    report="https://github.com/etcd-io/etcd/issues/15220",
+    newest_tried="3.7.4",
+    sources=("https://github.com/etcd-io/etcd/pull/15237",),
     promise="When a watch is notified of its progress, it has been given every event up to that revision.",
     promise_source="https://etcd.io/docs/v3.4/learning/api_guarantees/#watch-apis",
 )

@@ -19,7 +19,8 @@ SCENARIO = Scenario(
     control=("etcd@3.5.16",),
     fixed_in=("3.4.24", "3.5.8", "3.6.0"),
     fixed_source="https://github.com/etcd-io/etcd/blob/main/CHANGELOG/CHANGELOG-3.5.md",
-    sources=("https://github.com/etcd-io/etcd/pull/15248",),
+    report="https://github.com/etcd-io/etcd/pull/15248",
+    newest_tried="3.7.4",
     promise="No event appears twice on a watch.",
     promise_source="https://etcd.io/docs/v3.4/learning/api_guarantees/#watch-apis",
 )

@@ -12,7 +12,8 @@ SCENARIO = Scenario(
     fixed_in=("3.4.25", "3.5.8", "3.6.0"),
     fixed_source="https://github.com/etcd-io/etcd/pull/15492",
     options={"snapshot_count": 100},
-    sources=("https://github.com/etcd-io/etcd/issues/15271",),
+    report="https://github.com/etcd-io/etcd/issues/15271",
+    newest_tried="3.7.4",
     promise="A watch gives events in the order of their revisions: none after a later one, and none twice.",
     promise_source="https://etcd.io/docs/v3.4/learning/api_guarantees/#watch-apis",
 )

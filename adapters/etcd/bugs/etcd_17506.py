@@ -16,7 +16,8 @@ SCENARIO = Scenario(
     fixed_in=("3.4.32", "3.5.14", "3.6.0"),
     fixed_source="https://github.com/etcd-io/etcd/pull/17642",
     leader="n1",
-    sources=("https://github.com/etcd-io/etcd/issues/17506",),
+    report="https://github.com/etcd-io/etcd/issues/17506",
+    newest_tried="3.7.4",
     promise="A lease ends if it is not renewed within its time to live.",
     promise_source="https://etcd.io/docs/v3.4/learning/api/#lease-api",
 )

@@ -15,7 +15,8 @@ SCENARIO = Scenario(
     control=("etcd@3.5.16",),
     fixed_in=("3.4.31", "3.5.13", "3.6.0"),
     fixed_source="https://github.com/etcd-io/etcd/pull/17555",
-    sources=("https://github.com/etcd-io/etcd/issues/17529",),
+    report="https://github.com/etcd-io/etcd/issues/17529",
+    newest_tried="3.7.4",
     promise="A watch that cannot keep up with a compaction is canceled, and told the oldest revision that there is.",
     promise_source="https://etcd.io/docs/v3.4/learning/api/#watch-streams",
 )

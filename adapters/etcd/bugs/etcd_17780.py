@@ -16,7 +16,9 @@ SCENARIO = Scenario(
     fixed_in=("3.4.32", "3.5.14", "3.6.0"),
     fixed_source="https://github.com/etcd-io/etcd/pull/17815",
     options={"server_flags": ["--experimental-compaction-batch-limit=1", "--backend-batch-interval=30s"]},
-    sources=("https://github.com/etcd-io/etcd/issues/17780", "https://github.com/etcd-io/etcd/pull/17815"),
+    report="https://github.com/etcd-io/etcd/issues/17780",
+    newest_tried="3.7.4",
+    sources=("https://github.com/etcd-io/etcd/pull/17815",),
     promise="The store's revision only grows, by one for each operation that changes it.",
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#revision",
 )

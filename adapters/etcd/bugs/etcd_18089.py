@@ -11,7 +11,8 @@ SCENARIO = Scenario(
     control=("etcd@3.5.16",),
     fixed_in=("3.4.34", "3.5.16", "3.6.0"),
     fixed_source="https://github.com/etcd-io/etcd/pull/18274",
-    sources=("https://github.com/etcd-io/etcd/issues/18089",),
+    report="https://github.com/etcd-io/etcd/issues/18089",
+    newest_tried="3.7.4",
     promise="A watch can ask for all events from the compacted revision on, and none of them is left out.",
     promise_source="https://etcd.io/docs/v3.4/learning/api/#watch-streams",
 )

@@ -13,7 +13,8 @@ SCENARIO = Scenario(
     control=("etcd@3.7.4",),
     fixed_in=("3.7.0",),
     fixed_source="https://github.com/etcd-io/etcd/pull/21432",
-    sources=("https://github.com/etcd-io/etcd/issues/18667",),
+    report="https://github.com/etcd-io/etcd/issues/18667",
+    newest_tried="3.7.4",
     promise="A read returns a value at least as recent as the last write that had completed when it began.",
     promise_source="https://etcd.io/docs/v3.4/learning/api_guarantees/#linearizability",
 )

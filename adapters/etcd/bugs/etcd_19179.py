@@ -18,7 +18,9 @@ SCENARIO = Scenario(
     options={
         "server_flags": ["--experimental-compaction-batch-limit=1", "--experimental-compaction-sleep-interval=300ms"]
     },
-    sources=("https://github.com/etcd-io/etcd/issues/19179", "https://github.com/etcd-io/etcd/pull/19188"),
+    report="https://github.com/etcd-io/etcd/issues/19179",
+    newest_tried="3.7.4",
+    sources=("https://github.com/etcd-io/etcd/pull/19188",),
     promise="A watch can ask for all events from the compacted revision on, and none of them is left out.",
     promise_source="https://etcd.io/docs/v3.5/learning/api/#watch-streams",
 )

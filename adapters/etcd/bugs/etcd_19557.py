@@ -16,7 +16,8 @@ SCENARIO = Scenario(
     fixed_in=("3.5.20",),
     fixed_source="https://github.com/etcd-io/etcd/blob/main/CHANGELOG/CHANGELOG-3.5.md",
     leader="n1",
-    sources=("https://github.com/etcd-io/etcd/issues/19557",),
+    report="https://github.com/etcd-io/etcd/issues/19557",
+    newest_tried="3.5.30",
     promise="A healthy cluster is upgraded from 3.5 to 3.6 one member after the other, without downtime.",
     promise_source="https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/",
 )

@@ -19,7 +19,9 @@ SCENARIO = Scenario(
     fixed_source="https://github.com/etcd-io/etcd/pull/20281",
     options={"snapshot_count": 100, "server_flags": ["--experimental-snapshot-catchup-entries=100"]},
     leader="n1",
-    sources=("https://github.com/etcd-io/etcd/issues/20221", "https://github.com/etcd-io/etcd/pull/20281"),
+    report="https://github.com/etcd-io/etcd/issues/20221",
+    newest_tried="3.7.4",
+    sources=("https://github.com/etcd-io/etcd/pull/20281",),
     promise="A watch begins with the revision that it was given.",
     promise_source="https://etcd.io/docs/v3.5/learning/api/#watch-streams",
 )

@@ -21,7 +21,9 @@ SCENARIO = Scenario(
     fixed_source="https://github.com/etcd-io/etcd/pull/20553",
     options={"snapshot_count": 100, "server_flags": ["--experimental-snapshot-catchup-entries=100"]},
     leader="n1",
-    sources=("https://github.com/etcd-io/etcd/issues/20271", "https://github.com/etcd-io/etcd/pull/20653"),
+    report="https://github.com/etcd-io/etcd/issues/20271",
+    newest_tried="3.7.4",
+    sources=("https://github.com/etcd-io/etcd/pull/20653",),
     promise="Every operation that completed is durable, and every read sees it.",
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#durability",
 )

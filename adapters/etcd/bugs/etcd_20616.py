@@ -24,7 +24,9 @@ SCENARIO = Scenario(
     fixed_source="https://github.com/etcd-io/etcd/pull/20590",
     leader="n1",
     options={"server_flags": ["--experimental-enable-lease-checkpoint=true"]},
-    sources=("https://github.com/etcd-io/etcd/pull/20616", "https://github.com/etcd-io/etcd/pull/20590"),
+    report="https://github.com/etcd-io/etcd/pull/20590",
+    newest_tried="3.7.4",
+    sources=("https://github.com/etcd-io/etcd/pull/20616",),
     promise="A revoked lease is over, and its keys are deleted. What a renewal after that is answered is not said.",
     promise_source="https://etcd.io/docs/v3.5/learning/api/#lease-api",
 )

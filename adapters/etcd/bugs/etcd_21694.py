@@ -14,7 +14,8 @@ SCENARIO = Scenario(
     fixed_in=("3.5.31", "3.6.12"),
     fixed_source="https://github.com/etcd-io/etcd/blob/main/CHANGELOG/CHANGELOG-3.6.md",
     spares=2,
-    sources=("https://github.com/etcd-io/etcd/issues/21694",),
+    report="https://github.com/etcd-io/etcd/issues/21694",
+    newest_tried="3.6.17",
     promise="The list of members says which member is a learner, and a cluster has one learner at most.",
     promise_source="https://etcd.io/docs/v3.5/learning/design-learner/",
 )

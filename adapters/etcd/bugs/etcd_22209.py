@@ -11,7 +11,9 @@ SCENARIO = Scenario(
     needs="a key with a lease, and a read with keys_only",
     affected=("etcd@3.7.4",),
     control=("etcd@3.5.30",),
-    sources=("https://github.com/etcd-io/etcd/issues/22209", "https://github.com/etcd-io/etcd/pull/22212"),
+    report="https://github.com/etcd-io/etcd/issues/22209",
+    proposed_fix="https://github.com/etcd-io/etcd/pull/22212",
+    newest_tried="3.7.4",
     promise="With keys_only, only the values are left out of the response.",
     promise_source="https://etcd.io/docs/v3.6/learning/api/#range",
 )

@@ -13,7 +13,9 @@ SCENARIO = Scenario(
     needs="a transaction that deletes all keys from one on and writes it again; a compaction of this revision",
     affected=("etcd@3.7.4",),
     control=("etcd@3.5.1",),
-    sources=("https://github.com/etcd-io/etcd/issues/22376", "https://github.com/etcd-io/etcd/pull/22377"),
+    report="https://github.com/etcd-io/etcd/issues/22376",
+    proposed_fix="https://github.com/etcd-io/etcd/pull/22377",
+    newest_tried="3.7.4",
     promise="A compaction discards only what was replaced or deleted before its revision.",
     promise_source="https://etcd.io/docs/v3.6/op-guide/maintenance/#history-compaction-v3-api-key-value-database",
 )

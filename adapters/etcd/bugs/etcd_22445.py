@@ -12,7 +12,9 @@ SCENARIO = Scenario(
     needs="no fault: a transaction that writes a key and deletes all keys from it on; a compaction of this revision",
     affected=("etcd@3.7.4",),
     control_without="the compaction",
-    sources=("https://github.com/etcd-io/etcd/issues/22445", "https://github.com/etcd-io/etcd/pull/22395"),
+    report="https://github.com/etcd-io/etcd/issues/22445",
+    proposed_fix="https://github.com/etcd-io/etcd/pull/22395",
+    newest_tried="3.7.4",
     promise="A watch can ask for all events from the compacted revision on, and none of them is left out.",
     promise_source="https://etcd.io/docs/v3.6/learning/api/#watch-streams",
 )

@@ -22,7 +22,9 @@ SCENARIO = Scenario(
     leader="n1",
     alone=True,
     options={"heartbeat_ms": 20, "election_ms": 200},
-    sources=("https://github.com/etcd-io/etcd/pull/22652",),
+    fixed="3.6.17 has the bug",
+    report="https://github.com/etcd-io/etcd/pull/22652",
+    newest_tried="3.6.17",
     promise="A read returns a value at least as recent as the last write that had completed when it began.",
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#linearizability",
 )

@@ -21,6 +21,7 @@ SCENARIO = Scenario(
     fixed_source="https://github.com/etcd-io/raft/pull/397",
     options={"election_ms": ELECTION_MS},
     formerly=("etcd-20418",),
+    newest_tried="3.7.4",
     sources=("https://github.com/etcd-io/etcd/issues/20418",),
     promise="A read returns a value at least as recent as the last write that had completed when it began.",
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#linearizability",

@@ -19,6 +19,8 @@ SCENARIO = Scenario(
         "election_ms": 500,
         "server_flags": [f"--{name}={value}" for name, value in _SETTINGS.items()],
     },
+    found_with_raftmon=True,
+    newest_tried="3.7.4",
     promise=(
         "The periodic check raises the alarm CORRUPT if a member's data differ. It does not handle slow followers or "
         "frequent compactions, as the documentation of 3.6 adds."

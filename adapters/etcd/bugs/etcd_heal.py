@@ -14,7 +14,8 @@ SCENARIO = Scenario(
     control=("etcd@3.5.30",),
     fixed_in=("3.5.0",),
     fixed_source="https://github.com/etcd-io/etcd/pull/12770",
-    sources=("https://www.repository.cam.ac.uk/items/ffdd9742-4ca6-43ce-ab90-c4489e940e8e",),
+    report="https://www.repository.cam.ac.uk/items/ffdd9742-4ca6-43ce-ab90-c4489e940e8e",
+    newest_tried="3.7.4",
     promise=(
         "Once a partition has cleared, the side that was cut off accepts the other side's leader and catches up "
         "by itself."

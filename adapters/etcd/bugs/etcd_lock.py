@@ -11,7 +11,9 @@ SCENARIO = Scenario(
     fixed="by design: each write has to check the lock's revision",
     why_no_control="a lock under a lease is not exclusive in any version",
     workload="lock",
-    sources=("https://jepsen.io/analyses/etcd-3.4.3",),
+    report="https://jepsen.io/analyses/etcd-3.4.3",
+    documented=True,
+    newest_tried="3.7.4",
     promise=(
         "Nothing. The documentation says that holding a lock, or its lease, does not exclude others by itself, "
         "and has writes check the lock's revision."

@@ -19,7 +19,9 @@ SCENARIO = Scenario(
     affected=("etcd@3.4.23", "etcd@3.5.1", "etcd@3.5.30", "etcd@3.7.4"),
     formerly=("etcd-15247",),
     why_no_control="every release up to 3.7.4 is affected",
-    sources=("https://github.com/etcd-io/etcd/issues/15247",),
+    found_with_raftmon=True,
+    related_report="https://github.com/etcd-io/etcd/issues/15247",
+    newest_tried="3.7.4",
     promise="A new leader extends all leases, so that none ends before the time to live that was granted.",
     promise_source="https://etcd.io/docs/v3.4/op-guide/failures/#leader-failure",
 )

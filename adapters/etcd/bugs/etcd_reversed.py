@@ -14,6 +14,7 @@ SCENARIO = Scenario(
     control=("etcd@3.7.4",),
     fixed_in=("3.7.3",),
     fixed_source="https://github.com/etcd-io/etcd/blob/v3.7.3/server/etcdserver/raft.go",
+    newest_tried="3.7.4",
     sources=("https://github.com/etcd-io/etcd/pull/21778",),
     promise=(
         "Once a partition has cleared, the member that was cut off catches up by itself. Nothing is promised "

@@ -16,7 +16,9 @@ SCENARIO = Scenario(
     options={"server_flags": ["--innodb-snapshot-isolation=OFF"]},
     control_options={"server_flags": ["--innodb-snapshot-isolation=ON"]},
     fixed="innodb_snapshot_isolation=ON avoids it",
-    sources=("https://github.com/mariadb-corporation/galera/issues/618",),
+    report="https://github.com/mariadb-corporation/galera/issues/618",
+    documented=True,
+    newest_tried="10.11",
     promise="Nothing: the manual has lost updates among the known limitations of isolation between nodes.",
     promise_source="https://mariadb.com/docs/galera-cluster/reference/mariadb-galera-cluster-known-limitations",
 )

@@ -11,10 +11,10 @@ SCENARIO = Scenario(
     options={"sync_wait": 0},
     control_options={"sync_wait": 7},
     fixed="wsrep_sync_wait=7 avoids it",
-    sources=(
-        "https://jepsen.io/blog/2026-03-16-mariadb-galera-cluster-12.1.2",
-        "https://mariadb.com/docs/galera-cluster/readme/mariadb-galera-cluster-usage-guide",
-    ),
+    report="https://jepsen.io/blog/2026-03-16-mariadb-galera-cluster-12.1.2",
+    documented=True,
+    newest_tried="10.11",
+    sources=("https://mariadb.com/docs/galera-cluster/readme/mariadb-galera-cluster-usage-guide",),
     promise=(
         "Nothing by default. The documentation says that a read through another node may be stale, and has "
         "wsrep_sync_wait against it."

@@ -11,6 +11,8 @@ SCENARIO = Scenario(
     options={"sync_wait": 7},
     fixed="a common row that both change, or one node for all writes, avoids it",
     workload="append",
+    documented=True,
+    newest_tried="10.11",
     sources=("http://galeracluster.com/library/documentation/isolation-levels.html",),
     promise=(
         "A variant of snapshot isolation, in which updates can be lost. Snapshot isolation allows this anomaly too."

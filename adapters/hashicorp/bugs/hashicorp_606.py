@@ -19,7 +19,8 @@ SCENARIO = Scenario(
     fixed_source="https://github.com/hashicorp/raft/pull/605",
     leader="n1",
     alone=True,
-    sources=("https://github.com/hashicorp/raft/issues/606",),
+    report="https://github.com/hashicorp/raft/issues/606",
+    newest_tried="1.7.2",
     promise="A follower refuses a pre-vote if another node than the candidate is the leader.",
     promise_source="https://github.com/hashicorp/raft/pull/605",
 )

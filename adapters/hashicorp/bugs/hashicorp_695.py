@@ -24,7 +24,9 @@ SCENARIO = Scenario(
     fixed="a transport that leaves heartbeats to the main loop avoids it",
     nodes=5,
     leader="n1",
-    sources=("https://github.com/hashicorp/raft/issues/695",),
+    report="https://github.com/hashicorp/raft/issues/695",
+    proposed_fix="https://github.com/hashicorp/raft/pull/701",
+    newest_tried="1.8.0",
     promise=(
         "An entry is committed once its leader has stored it on a majority of the nodes; from then on it can "
         "safely be applied."

@@ -11,7 +11,8 @@ SCENARIO = Scenario(
     options={"extra": "offsets.retention.check.interval.ms=1000"},
     fixed_in=("4.0.1", "4.1.0"),
     fixed_source="https://github.com/apache/kafka/pull/19496",
-    sources=("https://issues.apache.org/jira/browse/KAFKA-19163",),
+    report="https://issues.apache.org/jira/browse/KAFKA-19163",
+    newest_tried="4.1.1",
     promise="Offsets that are sent to a transaction are committed if the transaction is committed.",
     promise_source="https://kafka.apache.org/41/javadoc/org/apache/kafka/clients/producer/KafkaProducer.html",
 )

@@ -18,7 +18,8 @@ SCENARIO = Scenario(
     disks=True,
     start_timeout_s=180.0,
     workload="log",
-    sources=("https://jack-vanlightly.com/blog/2023/8/17/kafka-kip-966-fixing-the-last-replica-standing-issue",),
+    report="https://jack-vanlightly.com/blog/2023/8/17/kafka-kip-966-fixing-the-last-replica-standing-issue",
+    newest_tried="4.1.1",
     promise=(
         "A committed record stays as long as one replica that is in sync is alive. Here the only one loses power,"
         " for which nothing is promised."

@@ -21,7 +21,8 @@ SCENARIO = Scenario(
     start_timeout_s=180.0,
     workload="log",
     rules=(str(Path(kafka_late_ends.__file__)),),
-    sources=("https://github.com/confluentinc/librdkafka/issues/5423",),
+    report="https://github.com/confluentinc/librdkafka/issues/5423",
+    newest_tried="4.1.1",
     promise="With isolation.level=read_committed, a consumer is given no record of a transaction that was aborted.",
     promise_source="https://kafka.apache.org/41/configuration/consumer-configs/#consumerconfigs_isolation.level",
 )

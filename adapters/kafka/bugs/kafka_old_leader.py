@@ -17,6 +17,8 @@ SCENARIO = Scenario(
     options={"reads": "end"},
     control_options={"reads": "log"},
     fixed="a consumer that appends a mark and reads up to it avoids it",
+    documented=True,
+    newest_tried="4.1.1",
     sources=(  # it mends the new leader's answers; the old one's stay
         "https://cwiki.apache.org/confluence/display/KAFKA/KIP-207%3A+Offsets+returned+by+ListOffsetsResponse+should+be"
         "+monotonically+increasing+even+during+a+partition+leader+change",

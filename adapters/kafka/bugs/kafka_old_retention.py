@@ -11,7 +11,11 @@ SCENARIO = Scenario(
     options={  # the brokers look at retention every half second, instead of every five minutes
         "extra": "log.retention.check.interval.ms=500;log.initial.task.delay.ms=500;log.segment.delete.delay.ms=500"
     },
-    sources=("https://github.com/apache/kafka/pull/14206", "https://github.com/AutoMQ/automq/issues/3556"),
+    fixed="AutoMQ, a fork, has fixed the same cause",
+    found_with_raftmon=True,
+    related_report="https://github.com/AutoMQ/automq/issues/3556",
+    newest_tried="4.4.0",
+    sources=("https://github.com/apache/kafka/pull/14206",),
     promise="A topic without retention.ms keeps its records for log.retention.hours, which is seven days by default.",
     promise_source="https://kafka.apache.org/documentation/#topicconfigs_retention.ms",
 )

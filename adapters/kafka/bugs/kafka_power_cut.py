@@ -13,6 +13,8 @@ SCENARIO = Scenario(
     disks=True,
     start_timeout_s=180.0,
     workload="log",
+    documented=True,
+    newest_tried="4.1.1",
     sources=("https://jack-vanlightly.com/blog/2023/8/17/kafka-kip-966-fixing-the-last-replica-standing-issue",),
     promise=(
         "Nothing. Records are to survive by replication alone, and the documentation advises against syncing each"

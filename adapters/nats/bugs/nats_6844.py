@@ -11,9 +11,10 @@ SCENARIO = Scenario(
     needs="no fault: a consumer with two filters, one of which extends the other",
     affected=("nats@2.11.2",),
     control=("nats@2.11.3",),
-    fixed_in=("2.11.3",),
+    fixed_in=("2.10.29", "2.11.3"),
     fixed_source="https://github.com/nats-io/nats-server/pull/6845",
-    sources=("https://github.com/nats-io/nats-server/issues/6844",),
+    report="https://github.com/nats-io/nats-server/issues/6844",
+    newest_tried="2.11.3",
     promise="A consumer with filter subjects receives only the messages whose subjects match one of them.",
     promise_source="https://docs.nats.io/nats-concepts/jetstream/consumers#filter-subjects",
 )

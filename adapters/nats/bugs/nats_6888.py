@@ -11,7 +11,9 @@ SCENARIO = Scenario(
     fixed_in=("2.10.23", "2.11.0"),
     fixed_source="https://github.com/nats-io/nats-server/pull/5700",
     options={"sync_interval": "always"},
-    sources=("https://github.com/nats-io/nats-server/issues/6888", "https://jepsen.io/analyses/nats-2.12.1"),
+    report="https://github.com/nats-io/nats-server/issues/6888",
+    newest_tried="2.15.3",
+    sources=("https://jepsen.io/analyses/nats-2.12.1",),
     promise=(
         "With sync_interval: always, what is acknowledged is on disk. Without it, too, only a failure of the "
         "operating system is said to lose anything."

@@ -17,7 +17,8 @@ SCENARIO = Scenario(
     control=("nats@2.12.7",),
     fixed_in=("2.12.5", "2.14.0"),
     fixed_source="https://github.com/nats-io/nats-server/pull/7845",
-    sources=("https://github.com/nats-io/nats-server/issues/7817",),
+    report="https://github.com/nats-io/nats-server/issues/7817",
+    newest_tried="2.12.7",
     promise="A work queue keeps a message until a consumer has acknowledged it.",
     promise_source="https://docs.nats.io/jetstream/model_deep_dive",
 )

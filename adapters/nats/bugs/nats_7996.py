@@ -16,7 +16,8 @@ SCENARIO = Scenario(
     control=("nats@2.12.7",),
     fixed_in=("2.12.7", "2.14.0"),
     fixed_source="https://github.com/nats-io/nats-server/pull/8003",
-    sources=("https://github.com/nats-io/nats-server/issues/7996",),
+    report="https://github.com/nats-io/nats-server/issues/7996",
+    newest_tried="2.12.7",
     promise="What is published on a subject of a stream flows into the stream.",
     promise_source="https://docs.nats.io/running-a-nats-service/nats_admin/jetstream_admin/streams",
 )

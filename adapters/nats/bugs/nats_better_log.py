@@ -17,6 +17,7 @@ SCENARIO = Scenario(
     control=("nats@2.10.27",),
     fixed_in=("2.9.15", "2.10.0"),
     fixed_source="https://github.com/nats-io/nats-server/commit/c5860144777d6fa928370b113c068508828fbccf",
+    newest_tried="2.15.3",
     sources=("https://raft.github.io/raft.pdf",),
     promise="Two servers of three are enough to store messages.",
     promise_source=(

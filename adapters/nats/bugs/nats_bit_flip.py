@@ -12,7 +12,9 @@ SCENARIO = Scenario(
     needs="one bit of one node's stream is inverted while the node is down; later it leads",
     affected=("nats@2.10.27", "nats@2.15.1", "nats@2.9.10"),
     control=("nats@2.10.7",),
-    sources=("https://github.com/nats-io/nats-server/issues/7549", "https://jepsen.io/analyses/nats-2.12.1"),
+    report="https://github.com/nats-io/nats-server/issues/7549",
+    newest_tried="2.15.3",
+    sources=("https://jepsen.io/analyses/nats-2.12.1",),
     promise="Streams stay consistent even when something fails. Nothing is said of a disk that changes data.",
 )
 FILLING, SIZE = 12, 400_000  # more than a block of 4 MB

@@ -10,7 +10,8 @@ SCENARIO = Scenario(
     control=("nats@2.10.27",),
     fixed_in=("2.9.21", "2.10.0"),
     fixed_source="https://github.com/nats-io/nats-server/commit/244dda809cadf1deff33d08821696ba42b85cba5",
-    sources=("https://github.com/nats-io/nats-server/issues/4320",),
+    report="https://github.com/nats-io/nats-server/issues/4320",
+    newest_tried="2.15.3",
     promise="An update of a key is a compare-and-set, and atomic.",
     promise_source=(
         "https://docs.nats.io/nats-concepts/jetstream/key-value-store"

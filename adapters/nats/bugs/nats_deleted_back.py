@@ -8,7 +8,8 @@ SCENARIO = Scenario(
     needs="a stream that keeps one message per subject, as a key-value bucket does; the newest is deleted; a crash",
     affected=("nats@2.15.3", "nats@2.14.10"),
     control_without="delete message=last",
-    sources=("https://github.com/nats-io/nats-server/issues/8505",),
+    report="https://github.com/nats-io/nats-server/issues/8505",
+    newest_tried="2.15.3",
     promise="A key-value bucket with a history of 1 keeps the latest value of a key alone.",
     promise_source="https://docs.nats.io/nats-concepts/jetstream/key-value-store",
 )

@@ -15,6 +15,7 @@ SCENARIO = Scenario(
     control=("nats@2.10.27",),
     fixed_in=("2.9.15", "2.10.0"),
     fixed_source="https://github.com/nats-io/nats-server/commit/c5860144777d6fa928370b113c068508828fbccf",
+    newest_tried="2.15.3",
     sources=("https://github.com/nats-io/nats-server/pull/5315",),
     promise="Two servers of three are enough to store messages. Nothing is said of how soon they have a leader.",
     promise_source=(

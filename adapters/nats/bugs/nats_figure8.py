@@ -15,6 +15,7 @@ SCENARIO = Scenario(
     fixed_in=("2.12.6", "2.14.0"),
     fixed_source="https://github.com/nats-io/nats-server/pull/7955",
     why_no_control="from 2.11.5 on it cannot be brought about this way: nats-late-ack has a control",
+    newest_tried="2.10.27",
     sources=("https://raft.github.io/raft.pdf",),
     promise=(
         "Writes are linearizable, and replicated by a variant of Raft. Raft has a leader count copies only of "

@@ -16,6 +16,7 @@ SCENARIO = Scenario(
     control=("nats@2.12.6",),
     fixed_in=("2.12.6", "2.14.0"),
     fixed_source="https://github.com/nats-io/nats-server/pull/7955",
+    newest_tried="2.15.3",
     sources=("https://raft.github.io/raft.pdf",),
     promise=(
         "Writes are linearizable, and replicated by a variant of Raft. Raft has a leader count copies only of "

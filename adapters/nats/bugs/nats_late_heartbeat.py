@@ -14,6 +14,8 @@ SCENARIO = Scenario(
     needs="not with TCP alone: the next append overtakes a heartbeat on one connection; then the leader dies",
     affected=("nats@2.15.1", "nats@2.10.27"),
     control=("nats@2.9.10",),
+    found_with_raftmon=True,
+    newest_tried="2.15.3",
     sources=("https://raft.github.io/raft.pdf",),
     promise=(
         "A write is acknowledged once a quorum has it, and only failures of the operating system are said to lose"

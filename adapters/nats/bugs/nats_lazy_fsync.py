@@ -12,7 +12,10 @@ SCENARIO = Scenario(
     fixed="sync_interval: always avoids it (2.10 and newer)",
     disks=True,
     workload="set",
-    sources=("https://github.com/nats-io/nats-server/issues/7564", "https://jepsen.io/analyses/nats-2.12.1"),
+    report="https://github.com/nats-io/nats-server/issues/7564",
+    documented=True,
+    newest_tried="2.15.3",
+    sources=("https://jepsen.io/analyses/nats-2.12.1",),
     promise=(
         "Nothing by default. Data is synced every two minutes, and if several servers lose power, acknowledged "
         "messages may be lost."

@@ -12,6 +12,9 @@ SCENARIO = Scenario(
     needs="a backup by 2.14, an upgrade to 2.15.3, a restore; then all servers are killed and started",
     affected=("nats@2.14.10",),
     control=("nats@2.15.3",),
+    fixed="2.15.3 loses the data: affected and control are the releases that take the backup",
+    found_with_raftmon=True,
+    newest_tried="2.15.3",
     promise="A restore brings back the stream's messages, which it then keeps until one of its limits is reached.",
     promise_source="https://docs.nats.io/running-a-nats-service/nats_admin/jetstream_admin/disaster_recovery",
 )

@@ -8,6 +8,8 @@ SCENARIO = Scenario(
     needs="a server is stopped, max_msgs is raised, messages come, and the server starts: a rolling restart",
     affected=("nats@2.15.3", "nats@2.14.10"),
     control_without="update limit=max_msgs",
+    found_with_raftmon=True,
+    newest_tried="2.15.3",
     promise="A stream keeps every acknowledged message until one of its limits is reached.",
     promise_source="https://docs.nats.io/nats-concepts/jetstream/streams",
 )

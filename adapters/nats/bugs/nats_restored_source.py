@@ -11,6 +11,8 @@ SCENARIO = Scenario(
     needs="a restore; a new stream sources the restored one; then all servers are restarted",
     affected=("nats@2.15.3",),
     control_without="the restore",
+    found_with_raftmon=True,
+    newest_tried="2.15.3",
     promise="Sourcing begins again only if the origin was deleted and created again.",
     promise_source="https://github.com/nats-io/nats-server/pull/8384",
 )

@@ -16,7 +16,10 @@ SCENARIO = Scenario(
     fixed="sync_interval: always avoids it (2.10 and newer)",
     nodes=5,
     disks=True,
-    sources=("https://github.com/nats-io/nats-server/issues/7567", "https://jepsen.io/analyses/nats-2.12.1"),
+    report="https://github.com/nats-io/nats-server/issues/7567",
+    documented=True,
+    newest_tried="2.15.3",
+    sources=("https://jepsen.io/analyses/nats-2.12.1",),
     promise="Nothing by default. The documentation describes this very loss, and has sync_interval: always against it.",
 )
 WRITES = 20

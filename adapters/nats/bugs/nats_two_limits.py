@@ -8,6 +8,8 @@ SCENARIO = Scenario(
     needs="a stream with max_msgs and max_msgs_per_subject; then all servers are killed and started",
     affected=("nats@2.15.3", "nats@2.14.10"),
     control_without="max_msgs=30",
+    found_with_raftmon=True,
+    newest_tried="2.15.3",
     promise="A stream keeps every acknowledged message until one of its limits is reached.",
     promise_source="https://docs.nats.io/nats-concepts/jetstream/streams",
 )

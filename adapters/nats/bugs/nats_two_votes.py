@@ -18,6 +18,7 @@ SCENARIO = Scenario(
     fixed_in=("2.10.23", "2.11.0"),
     fixed_source="https://github.com/nats-io/nats-server/commit/2681ce0e4226bc6d9f134e703bfad65daea3daf6",
     disks=True,
+    newest_tried="2.15.3",
     sources=("https://raft.github.io/raft.pdf", "https://jepsen.io/analyses/nats-2.12.1"),
     promise=(
         "Servers elect leaders by a variant of Raft, for which each keeps a log of its state. In Raft, a node "

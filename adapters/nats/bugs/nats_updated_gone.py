@@ -13,6 +13,7 @@ SCENARIO = Scenario(
     control_without="update",
     fixed_in=("2.12.3", "2.14.0"),
     fixed_source="https://github.com/nats-io/nats-server/commit/11a62066d289e7f5a4fd1cc41b93ba8d1b6b395c",
+    newest_tried="2.12.1",
     promise="A stream keeps every acknowledged message until one of its limits is reached.",
     promise_source="https://docs.nats.io/nats-concepts/jetstream/streams",
 )

@@ -11,7 +11,8 @@ SCENARIO = Scenario(
     fixed_in=("0.3.12",),
     fixed_source="https://github.com/bakwc/PySyncObj/pull/168",
     leader="n1",
-    sources=("https://github.com/bakwc/PySyncObj/issues/166",),
+    report="https://github.com/bakwc/PySyncObj/issues/166",
+    newest_tried="0.3.17",
     promise="The library replicates by the Raft protocol, in which what is committed stays so.",
 )
 COMMIT = "SELECT max(commit_index) FROM messages WHERE source = 'n1' AND kind IN ('MsgApp', 'MsgHeartbeat')"

@@ -14,7 +14,8 @@ SCENARIO = Scenario(
     control=("pysyncobj@0.3.17",),
     fixed_in=("0.3.16",),
     fixed_source="https://pypi.org/project/pysyncobj/0.3.16/",
-    sources=("https://github.com/bakwc/PySyncObj/pull/202",),
+    report="https://github.com/bakwc/PySyncObj/pull/202",
+    newest_tried="0.3.17",
     promise="The library replicates by the Raft protocol, in which a committed entry stays in the log.",
 )
 

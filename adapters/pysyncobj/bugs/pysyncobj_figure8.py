@@ -14,7 +14,9 @@ SCENARIO = Scenario(
     control=("pysyncobj@0.3.17",),
     fixed_in=("0.3.12",),
     fixed_source="https://github.com/bakwc/PySyncObj/pull/170",
-    sources=("https://github.com/bakwc/PySyncObj/issues/110", "https://github.com/bakwc/PySyncObj/issues/169"),
+    report="https://github.com/bakwc/PySyncObj/issues/110",
+    newest_tried="0.3.17",
+    sources=("https://github.com/bakwc/PySyncObj/issues/169",),
     promise=(
         "The library replicates by the Raft protocol, in which a leader counts copies only of entries of its own term."
     ),

@@ -9,7 +9,9 @@ SCENARIO = Scenario(
     affected=("pysyncobj@0.3.17", "pysyncobj@0.3.11"),
     why_no_control="no version syncs its journal",
     disks=True,
-    sources=("https://github.com/bakwc/PySyncObj/issues/84", "https://github.com/bakwc/PySyncObj/issues/197"),
+    report="https://github.com/bakwc/PySyncObj/issues/84",
+    newest_tried="0.3.17",
+    sources=("https://github.com/bakwc/PySyncObj/issues/197",),
     promise="With journalFile, each record is saved as soon as it is received. Nothing is said of syncing the file.",
     promise_source="https://github.com/bakwc/PySyncObj/blob/master/pysyncobj/config.py",
 )

@@ -10,7 +10,9 @@ SCENARIO = Scenario(
     control=("pysyncobj@0.3.17",),
     fixed_in=("0.3.16",),
     fixed_source="https://pypi.org/project/pysyncobj/0.3.16/",
-    sources=("https://github.com/bakwc/PySyncObj/issues/84", "https://github.com/bakwc/PySyncObj/issues/201"),
+    report="https://github.com/bakwc/PySyncObj/issues/84",
+    newest_tried="0.3.17",
+    sources=("https://github.com/bakwc/PySyncObj/issues/201",),
     promise="The library replicates by the Raft protocol, in which a node remembers its term over a restart.",
 )
 TERM = 20

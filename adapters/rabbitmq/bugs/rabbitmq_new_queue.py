@@ -8,10 +8,10 @@ SCENARIO = Scenario(
     needs="all brokers are killed within half a second of the declaration of a quorum queue that got messages",
     affected=("rabbitmq@3.10.8", "rabbitmq@sid"),
     control_without="the crash within half a second",
-    sources=(
-        "https://github.com/rabbitmq/ra/blob/main/src/ra_directory.erl",
-        "https://github.com/rabbitmq/rabbitmq-server/issues/15725",
-    ),
+    found_with_raftmon=True,
+    related_report="https://github.com/rabbitmq/rabbitmq-server/issues/15725",
+    newest_tried="3.10.8",
+    sources=("https://github.com/rabbitmq/ra/blob/main/src/ra_directory.erl",),
     promise="A confirmed message is not lost unless most brokers of its queue are gone for good.",
     promise_source="https://www.rabbitmq.com/docs/quorum-queues#data-safety",
 )

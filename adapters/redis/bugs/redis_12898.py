@@ -10,6 +10,7 @@ SCENARIO = Scenario(
     control=("redis@8.0.2",),
     fixed_in=("7.4.0",),
     fixed_source="https://github.com/redis/redis/pull/12898",
+    newest_tried="8.0.2",
     promise='entries-read: the logical "read counter" of the last entry delivered to the group\'s consumers',
     promise_source="https://redis.io/docs/latest/commands/xinfo-groups/",
 )

@@ -10,7 +10,8 @@ SCENARIO = Scenario(
     control=("redis@8.0.2",),
     fixed_in=("7.2.7", "7.4.2"),
     fixed_source="https://github.com/redis/redis/pull/13338",
-    sources=("https://github.com/redis/redis/issues/13337",),
+    report="https://github.com/redis/redis/issues/13337",
+    newest_tried="8.0.2",
     promise="The lag is the number of entries that are still waiting to be delivered to the group, or null.",
     promise_source="https://redis.io/docs/latest/commands/xinfo-groups/",
 )

@@ -10,7 +10,11 @@ SCENARIO = Scenario(
     needs="no fault: a new consumer reads a stream that has no new message",
     affected=("redis@8.0.2",),
     control=("redis@7.0.15",),
-    sources=("https://github.com/redis/redis/pull/14963",),
+    fixed_in=("8.8.0",),
+    fixed_source="https://github.com/redis/redis/pull/14963",
+    fixed="8.0.6 has the bug, and no release in between was tried",
+    report="https://github.com/redis/redis/pull/14963",
+    newest_tried="8.8.0",
     promise="Consumers are auto-created the first time they are mentioned, no need for explicit creation.",
     promise_source="https://redis.io/docs/latest/commands/xreadgroup/",
 )

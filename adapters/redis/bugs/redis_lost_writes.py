@@ -13,7 +13,9 @@ SCENARIO = Scenario(
     affected=("redis@7.0.15", "valkey@8.1.1"),
     control_options={"wait": 1},
     fixed="WAIT 1 after each write makes it rarer",
-    sources=("https://aphyr.com/posts/283-jepsen-redis",),
+    report="https://aphyr.com/posts/283-jepsen-redis",
+    documented=True,
+    newest_tried="7.0.15",
     promise=(
         "Nothing. Replication is asynchronous, and the documentation says that acknowledged writes may be lost in"
         " a failover."

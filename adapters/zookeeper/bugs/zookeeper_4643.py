@@ -18,7 +18,9 @@ SCENARIO = Scenario(
         "apache/zookeeper/server/quorum/Learner.java"
     ),
     disks=True,
-    sources=("https://issues.apache.org/jira/browse/ZOOKEEPER-4643", "https://github.com/apache/zookeeper/pull/2028"),
+    report="https://issues.apache.org/jira/browse/ZOOKEEPER-4643",
+    newest_tried="3.9.3",
+    sources=("https://github.com/apache/zookeeper/pull/2028",),
     promise="An update that was answered with success persists until a client overwrites it.",
 )
 ACKNOWLEDGED = "SELECT id FROM messages WHERE kind = 'MsgAppResp' AND source = ?1 AND id > ?2 LIMIT 1"

@@ -76,7 +76,7 @@ def test_known_bugs_by_release_are_measured_once(tmp_path, monkeypatch, capfd):
     assert len(made) == 9
     page = (tmp_path / "atlas.html").read_text()
     assert "&lt;seen&gt;" in page
-    assert '2.12.6 <a href="https://example.org/fix">the project says</a>' in page
+    assert '2.12.6 <a href="https://example.org/fix">source</a>' in page
 
 
 RESULTS = {
@@ -185,12 +185,12 @@ def test_the_page_fetches_nothing_and_has_no_markup_of_others():
     text = html([table])
     page = _Page(text)
     assert page.fetched == []
-    assert page.orders == ["<needs>", "a@2", "1 or earlier", "2", "2; <set x>", "0 3 of 3", "2 0 of 3", "3"]
+    assert page.orders == ["<needs>", "a@2", "1 or earlier", "2", "fixed in 2; <set x>", "0 3 of 3", "2 0 of 3", "3"]
     assert "javascript:alert" not in text
     assert "<title>T" not in text
     assert '&lt;promise&gt; <a href="https://b/#c">documentation</a>' in text
     said = markdown([table])
-    known = "&lt;needs> | a@2 | 1 or earlier | 2 | [2](https://b/fix); &lt;set x>"
+    known = "&lt;needs> | a@2 | 1 or earlier | 2 | [fixed in 2](https://b/fix); &lt;set x>"
     assert rf"| a\|b | {known} | **3 of 3** | 0 of 3 | – |" in said
     assert "Promised: &lt;promise> [documentation](https://b/#c)" in said
 

@@ -2,8 +2,9 @@
 
 import pytest
 
-from raftmon.driver.releases.tables import AtlasRow
+from raftmon.driver.releases.tables import AtlasRow, in_order
 from raftmon.driver.scenarios.loader import scenarios
+from raftmon.driver.scenarios.status import BugStatus
 from tests.tools.bug_tables import IN_README, tables
 
 BUGS = [row for table in tables() if table.system for row in table.rows]
@@ -19,6 +20,36 @@ def test_the_atlas_agrees_with_a_scenario(row: AtlasRow) -> None:
     if not scenario.control:
         assert all(shown.values()), "a release was free of it: name it as control"
     assert row.since().disagrees == ""
+
+
+@pytest.mark.parametrize("name", scenarios())
+def test_a_scenario_has_a_status_with_evidence_and_its_newest_tried_release(name: str) -> None:
+    scenario = scenarios()[name].scenario
+    assert scenario.status is BugStatus.NOT_REPORTED or scenario.status_source.startswith("https://")
+    if scenario.promise.startswith("Nothing") and not scenario.fixed_in:
+        assert scenario.status is BugStatus.DOCUMENTED
+
+    server = scenario.affected[0].partition("@")[0]
+    cells = next((row.cells for row in BUGS if row.name == name), {})
+    measured = [release for release, cell in cells.items() if cell.shown is not None]
+    tried = [release for release in (*scenario.affected, *scenario.control, *measured) if release.startswith(server)]
+    numbered = [release for release in tried if not release.endswith("@sid")]
+    newest = f"{server}@{scenario.newest_tried}"
+    assert in_order([*numbered, newest])[-1] == newest
+
+
+@pytest.mark.parametrize(
+    ("name", "status"),
+    [
+        ("redis-14963", "fixed"),
+        ("etcd-22376", "fix proposed"),
+        ("consul-3489", "reported"),
+        ("kafka-old-retention", "not reported yet"),  # a fork's report does not count
+        ("nats-lazy-fsync", "documented behaviour"),  # although it has a report
+    ],
+)
+def test_the_status_follows_from_report_and_fix(name: str, status: str) -> None:
+    assert scenarios()[name].scenario.status == status
 
 
 def test_the_readme_s_bugs_need_a_real_network_or_none() -> None:

@@ -134,9 +134,23 @@ def test_a_page_is_renewed_with_today_s_words_and_the_counts_of_today_s_versions
     text = renewed(old, {"old": one, "a": one, "b": two})
     assert "Measured on Linux 6.\n" in text
     assert text.splitlines()[-2:] == [
-        "| a | s | n | etcd@1 | 1 of 1 | etcd@2 | not measured | [2.1](https://example.org/fix) |",
-        "| b | s | n | etcd@1 | not measured |  | – | no fix promised; a setting avoids it |",
+        "| a | s | n | etcd@1 | 1 of 1 | etcd@2 | not measured | [fixed in 2.1](https://example.org/fix) "
+        "| [the fix](https://example.org/fix) | – |",
+        "| b | s | n | etcd@1 | not measured |  | – | no fix known; a setting avoids it | – | – |",
     ]
+
+
+def test_a_bug_found_with_raftmon_stays_in_its_own_table_when_another_one_is_measured():
+    first_page = page(_found(_loaded("ours", found_with_raftmon=True)), "Linux 6")
+    theirs = _loaded("theirs", report="https://github.com/etcd-io/etcd/issues/7", newest_tried="3.7.4")
+
+    _, own_table, others_table = page(_found(theirs), "Linux 6", first_page).split("\n## ")
+
+    assert own_table.startswith("Found with raftmon")
+    assert "| ours |" in own_table
+    assert "| not reported yet |" in own_table
+    assert "| ours |" not in others_table
+    assert others_table.endswith("| [etcd-io/etcd 7](https://github.com/etcd-io/etcd/issues/7) | 3.7.4 |\n")
 
 
 def test_rows_of_earlier_pages_are_read():
@@ -145,7 +159,7 @@ def test_rows_of_earlier_pages_are_read():
         ("| b | seen | etcd@1 | 1 of 1 | etcd@2 | 0 of 1 | 3.5 |\n", "–"),
     ):
         assert page(_found(_loaded("a")), "Linux 6", older).endswith(
-            f"\n| b | seen | {needs} | etcd@1 | 1 of 1 | etcd@2 | 0 of 1 | 3.5 |\n"
+            f"\n| b | seen | {needs} | etcd@1 | 1 of 1 | etcd@2 | 0 of 1 | 3.5 | – | – |\n"
         )
 
 

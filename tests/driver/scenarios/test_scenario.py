@@ -97,8 +97,7 @@ def test_every_scenario_of_ours_says_what_it_needs_and_where_it_is_known_from():
         assert scenario.title
         assert scenario.needs
         assert scenario.seen
-        found_by_raftmon = "PROGRAM" in loaded.data  # and there is no public report of some
-        assert scenario.sources or scenario.fixed_source or found_by_raftmon
+        assert scenario.sources or scenario.fixed_source or scenario.found_with_raftmon
         assert bool(scenario.fixed_in) == scenario.fixed_source.startswith("https://")
         assert scenario.promise
         assert scenario.promise_source.startswith("https://")
