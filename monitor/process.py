@@ -212,6 +212,7 @@ class Monitor:
             "compiled": loader.is_built(loader.TWINS[0]),
             "links": {str(link): self.handler.link_packets[number] for number, link in enumerate(self._book.links)},
             "rules": self.engine.stats(),
+            "message_rules": self.engine.tallies.list_message_rules(),
             "messages": {**self.messages.stats(), **self.engine.codec_failures},
             "node_acts": [asdict(act) for act in list(self.nodes.acts)[-_MOST_ACTS:]],
             "rules_forgotten": self.engine.tallies.forgotten,

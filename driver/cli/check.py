@@ -25,7 +25,8 @@ from typing import Any
 import orjson
 
 from raftmon.driver.analysis.exports.archive import is_packed_run, unpack
-from raftmon.driver.analysis.results.recovery import kept_last_reads, kept_of_nodes
+from raftmon.driver.analysis.results.recovery import kept_last_reads, kept_of_nodes, read_kept_results
+from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT, describe_interventions
 from raftmon.driver.analysis.results.verdict import stores_result
 from raftmon.driver.analysis.results.wire import wire_results
 from raftmon.driver.checkers.assumptions import Assumptions
@@ -234,7 +235,7 @@ def _judge(history: History, arguments: argparse.Namespace) -> list[Result]:
     if history.meta.folder is None:
         return results
     folder = RunFolder(history.meta.folder)
-    results += [*kept_last_reads(folder, history), *kept_of_nodes(folder)]
+    results += [*kept_last_reads(folder, history), *kept_of_nodes(folder), *read_kept_results(folder, [EXPERIMENT])]
     if not chosen:
         results += wire_results(folder, history, str(workload))
         results += stores_result(folder, list(history.meta.config.get("nodes") or ()))
@@ -281,6 +282,9 @@ def _json(value: Any) -> str:
 def _print(name: str, history: History, results: Sequence[Result], seconds: float) -> None:
     processes = len(set(history.columns.process.tolist()))
     print(f"{name}: {len(history)} operations of {processes} processes, read as {history.meta.format}")
+    if history.meta.folder is not None:
+        for sentence in describe_interventions(RunFolder(history.meta.folder).read("monitor.json")):
+            print(sentence)
     if history.meta.read_as:
         print(f"read as: {history.meta.read_as}")
     for title, found in (("problems", history.problems), ("notes", history.notes)):

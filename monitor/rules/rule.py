@@ -384,6 +384,10 @@ class Tallies:
         """Return the counters of an active rule. A changed rule of the same name has a different object."""
         return self._tallies[name]
 
+    def list_message_rules(self) -> list[str]:
+        """Return the names of the current and former rules that act on single messages."""
+        return [name for name, tally in self._tallies.items() if tally.rule.stage == "message"]
+
     def stats(self) -> dict[str, dict[str, Any]]:
         """Return the counts of each name.
 

@@ -17,6 +17,7 @@ import numpy as np
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, SURVIVES, UNCLEAR
 from raftmon.driver.analysis.diagnosis.evidence import MAJORITY, RECOVERY
 from raftmon.driver.analysis.results.results import FinalReads, RunFacts
+from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data, list_node_acts
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import SAID, Result, Valid
 from raftmon.driver.histories.history import OUTCOMES, History
@@ -51,10 +52,13 @@ def recovery_result(
     config, nodes = plan.get("config") or {}, list(plan.get("nodes") or ())
     if config.get("allow_crash") or facts.interrupted or facts.running is None or not nodes:
         return []
-    if config.get("scripts") and (monitor or {}).get("modified"):
+    if changes := describe_changed_data(monitor or {}):
+        tampered = [*tampered, *changes]
+    elif config.get("scripts") and (monitor or {}).get("modified"):
         tampered = [*tampered, "rules in Python may have changed what nodes sent"]
     survives = frozenset(plan.get("survives", SURVIVES))
-    hard = list(_hard(facts.faults, len(nodes), survives))
+    kills = [{**act, "hard": CRASH} for act in list_node_acts(monitor or {}, facts.ended_ns) if act["what"] == "killed"]
+    hard = list(_hard([*facts.faults, *kills], len(nodes), survives))
     zero_ns = 0 if facts.began_ns is None else facts.began_ns
     wrong: list[str] = []
     unsure: list[str] = []
@@ -78,9 +82,14 @@ def recovery_result(
 
 def kept_of_nodes(folder: RunFolder) -> list[Result]:
     """Return the results about nodes in results.json (``ABOUT_NODES``), which only the live run can determine."""
+    return read_kept_results(folder, ABOUT_NODES)
+
+
+def read_kept_results(folder: RunFolder, names: Sequence[str]) -> list[Result]:
+    """Return those of the named results that results.json has."""
     with contextlib.suppress(KeyError, TypeError, AttributeError):  # a damaged file says nothing
         kept = folder.read(RESULTS).get("checkers") or {}
-        found = [kept[name] for name in ABOUT_NODES if name in kept]
+        found = [kept[name] for name in names if name in kept]
         return [Result(one["valid"], one["checker"], one["sentence"], one.get("details") or {}) for one in found]
     return []
 

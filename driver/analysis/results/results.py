@@ -94,6 +94,8 @@ class Results:
     - ``rule_windows`` has rules that were active for a part of the run, as rows like those of faults.
     - ``disturbed`` states why the monitor influenced times. This does not affect the verdict.
     - ``leaders_at_once`` has nodes that were leaders at the same time (raftmon.driver.analysis.diagnosis.evidence).
+    - ``interventions`` states which rules changed data, or killed or paused a node.
+    - ``warnings`` states which rules and faults had no effect. This does not affect the verdict.
     - ``error`` is why the run itself failed, or None. With an error, only ``facts`` are known.
     """
 
@@ -111,6 +113,8 @@ class Results:
     rule_windows: list[dict[str, Any]] = field(default_factory=list)
     disturbed: list[str] = field(default_factory=list)
     leaders_at_once: list[dict[str, Any]] = field(default_factory=list)
+    interventions: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
 
     def to_json(self) -> dict[str, Any]:
         """Return the content of ``results.json``."""

@@ -13,6 +13,7 @@ from rich.table import Table
 from rich.text import Text
 
 from raftmon.driver.analysis.results.results import Results
+from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
 from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS, in_force_ns
 from raftmon.driver.checkers.base import Valid, what_to_do
@@ -59,7 +60,7 @@ def fault_lines(results: Results, *, receipts: bool = True) -> list[Text]:
             lines.append(Text(f"not done: {fault['name']}: {fault['unavailable']}", style="yellow"))
         if fault.get("error"):
             lines.append(Text(f"failed: {fault['name']}: {fault['error']}", style="red"))
-    return lines or [Text("none")]
+    return lines or [Text("those of the rules" if results.interventions else "none")]
 
 
 def leader_words(results: Results) -> list[Text]:
@@ -167,7 +168,10 @@ def box(results: Results, folder: str, *, verbose: bool = False) -> Panel:
             body.add_row(name, Group(*listed))
     verdict = results.valid.value
     title, colour = Text(verdict.upper(), style=COLOURS[verdict]), COLOURS[verdict]
-    return Panel(Group(*_said(results), Text(), body), title=title, title_align="left", border_style=colour)
+    interventions = [Text(f"In this run, {sentence}.", style="bold") for sentence in results.interventions]
+    return Panel(
+        Group(*interventions, *_said(results), Text(), body), title=title, title_align="left", border_style=colour
+    )
 
 
 def _said(results: Results) -> Iterator[Text]:
@@ -199,7 +203,9 @@ def _said(results: Results) -> Iterator[Text]:
 def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str, Iterable[RenderableType]]]:
     """Yield (name, lines) in the order of time and importance."""
     config, where = results.config, shlex.quote(folder)
-    yield "because", (Text(reason, style="yellow") for reason in results.reasons)
+    causes = results.checkers.get(EXPERIMENT, {}).get("details", {}).get("causes", ())  # shown above the rows
+    yield "because", (Text(reason, style="yellow") for reason in results.reasons if reason not in causes)
+    yield "warning", _first([Text(warning, style="yellow") for warning in results.warnings], "results.json")
     if verbose:
         table = Table("operation", box=None, pad_edge=False, header_style="dim")
         for name in (*_COUNTS, *_QUANTILES):

@@ -19,6 +19,7 @@ from rich.filesize import decimal
 
 from raftmon.driver.analysis.diagnosis.evidence import MAJORITY
 from raftmon.driver.analysis.diagnosis.explain import Explanation, explain_results, leaders_together, tampered
+from raftmon.driver.analysis.results.experiment import check_experiment, collect_warnings, describe_failure
 from raftmon.driver.analysis.results.recovery import (
     ABOUT_NODES,
     kept_of_nodes,
@@ -27,6 +28,12 @@ from raftmon.driver.analysis.results.recovery import (
     recovery_result,
 )
 from raftmon.driver.analysis.results.results import Results, RunFacts
+from raftmon.driver.analysis.results.rule_outcomes import (
+    describe_changed_data,
+    describe_interventions,
+    list_node_acts,
+    select_user_rules,
+)
 from raftmon.driver.analysis.results.statistics import client_outages, operation_table, split, with_terms
 from raftmon.driver.analysis.results.wire import Invariants, unread_wire, wire_results
 from raftmon.driver.checkers.assumptions import Assumptions, disturbances_of
@@ -187,7 +194,7 @@ def check_history(folder: RunFolder, workload: str) -> list[Result]:
 def _reasons(history: History, facts: RunFacts) -> list[str]:
     """Return problems other than anomalies. With one of them, a run is not valid."""
     reasons = [str(problem) for problem in history.problems]
-    reasons += [f"the fault {fault['name']} failed: {fault['error']}" for fault in facts.faults if fault["error"]]
+    reasons += [describe_failure(fault) for fault in facts.faults if fault["error"]]
     if facts.interrupted:
         reasons.append("the run was interrupted: only what was recorded until then was checked")
     if not len(history):
@@ -200,6 +207,27 @@ def _replicates_by_raft(record: Path) -> bool:
         entries = "SELECT 1 FROM messages WHERE kind = 'MsgApp' AND entries > 0 LIMIT 1"
         return wire.execute(entries).fetchone() is not None
     return False
+
+
+def _make_availability(
+    results: Sequence[Result],
+    facts: RunFacts,
+    counters: Mapping[str, Any],
+    outages: Sequence[Mapping[str, float]],
+    disturbed: Sequence[str],
+) -> Availability:
+    """Return the checker of availability. What rules did to links and nodes counts as a fault."""
+    # Invariants and the results about nodes concern the servers. The others concern what clients observed.
+    consistency = [result for result in results if result.checker not in (Invariants.name, *ABOUT_NODES)]
+    cutting = rule_windows(counters, facts.began_ns, facts.ended_ns, lasting_cuts=True)
+    longest_outage_ms = max((outage["ms"] for outage in outages), default=0.0)
+    return Availability(
+        fault_windows([*facts.faults, *cutting, *list_node_acts(counters, facts.ended_ns)]),
+        consistency,
+        outage_ms=None if facts.ended_ns is None else longest_outage_ms,
+        disturbed=disturbed,
+        rules=[name for name, counts in select_user_rules(counters).items() if counts.get("hits")],
+    )
 
 
 def judge_run(folder: RunFolder, facts: RunFacts) -> Results:
@@ -224,18 +252,8 @@ def judge_run(folder: RunFolder, facts: RunFacts) -> Results:
         disturbed = [one.sentence for one in found if one.spoils is Spoils.TIMES]
     began_ns = facts.began_ns or 0
     without = client_outages(history, config, facts)
-    # Invariants and the results about nodes concern the servers. The others concern what clients observed.
-    consistency = [result for result in results if result.checker not in (Invariants.name, *ABOUT_NODES)]
-    cutting = rule_windows(monitor, facts.began_ns, facts.ended_ns, lasting_cuts=True)
-    availability = check_safely(
-        Availability(
-            fault_windows([*facts.faults, *cutting]),
-            consistency,
-            outage_ms=None if facts.ended_ns is None else max((one["ms"] for one in without), default=0.0),
-            disturbed=disturbed,
-        ),
-        history,
-    )
+    results += check_experiment(history, facts.faults, monitor)
+    availability = check_safely(_make_availability(results, facts, monitor or {}, without, disturbed), history)
     reasons = _reasons(history, facts)
     kept = (one for one in [*results, availability] if one.checker != Assumptions().name or one.valid is not Valid.YES)
     sentences = [result.sentence for result in kept]
@@ -263,6 +281,8 @@ def judge_run(folder: RunFolder, facts: RunFacts) -> Results:
         rule_windows=ruled,
         disturbed=disturbed,
         leaders_at_once=[one.to_json(began_ns) for one in leaders_together(folder.path)],
+        interventions=describe_interventions(monitor or {}),
+        warnings=collect_warnings(facts.faults, monitor),
     )
 
 
@@ -309,4 +329,14 @@ def explained(
     """Return an explanation for each *invalid* result. Times count from ``began_ns``, or from the first call."""
     calls = history.columns.call_ns
     zero_ns = began_ns or (int(calls.min()) if len(calls) else 0)
-    return explain_results(folder.path, results, history, store_words(folder), zero_ns)
+    explanations = explain_results(folder.path, results, history, store_words(folder), zero_ns)
+
+    # A server has to survive lost messages and crashes. It cannot defend itself against false messages.
+    changes = describe_changed_data(folder.read("monitor.json"))
+    if not changes:
+        return explanations
+    blame = (
+        f"{'; '.join(changes)}. Consensus assumes that messages arrive unchanged, so this shows no bug of the server "
+        "unless it also happens without the rule"
+    )
+    return [replace(explanation, blame=blame, known="") for explanation in explanations]

@@ -74,7 +74,7 @@ def answered(operation: Operation) -> bool | None:
         return operation.ok
     if operation.has_seen or (operation.extra or {}).get("mismatch"):
         return True
-    return False if operation.f in WRITES or _reads(operation) else None
+    return False if operation.f in WRITES or only_reads(operation) else None
 
 
 def measure(
@@ -135,7 +135,7 @@ def _calm_spans(start_ns: int, end_ns: int, windows: Sequence[FaultWindow]) -> l
 def _served(
     node: str, window: str, operations: Sequence[tuple[Operation, bool | None]], **more: Any
 ) -> NodeAvailability:
-    flags = [(_reads(operation), good) for operation, good in operations if good is not None]
+    flags = [(only_reads(operation), good) for operation, good in operations if good is not None]
 
     def share(*kinds: bool) -> float | None:
         chosen = [good for is_read, good in flags if is_read in kinds]
@@ -149,7 +149,8 @@ def _served(
     )
 
 
-def _reads(operation: Operation) -> bool:
+def only_reads(operation: Operation) -> bool:
+    """Whether the operation is a read, or a transaction of reads."""
     value = operation.value
     if operation.f in READS:
         return True
@@ -192,13 +193,14 @@ def cap_verdict(
     windows: Sequence[FaultWindow],
     consistency: Sequence[Result],
     outage_ms: float | None = None,
+    rules: Sequence[str] = (),
 ) -> CapVerdict:
     """Return the verdict over all windows that cut links.
 
     ``outage_ms`` is the longest time during which no client was served. A node is *unserved* in a window if less than
     80% of its operations got a response, compared with the time without faults, or if it gave no response for half of
     the window at a stretch. If consistency failed, a node that served its reads (or its updates) counts as served,
-    because that is how an inconsistent response is given.
+    because that is how an inconsistent response is given. ``rules`` names the user's rules that acted.
     """
     consistent = combine(consistency)
     partly = _cut_off(served, windows, False)
@@ -209,7 +211,7 @@ def cap_verdict(
     if consistent is Valid.NO:
         anomaly = _anomaly(windows, consistency)
         if not windows:
-            return _without_faults(served, anomaly, outage_ms)
+            return _without_faults(served, anomaly, outage_ms, rules)
         unserved = _cut_off(served, windows, True)
         if unserved:
             nodes = ", ".join(dict.fromkeys(one.node for one in unserved))
@@ -222,7 +224,7 @@ def cap_verdict(
         sentence = f"Available and inconsistent: every node answered{kinds} during the partition, some incorrectly."
         return CapVerdict(Label.AP, sentence, f"{anomaly} {where}".strip())
     if not windows:
-        return _without_faults(served, "", outage_ms)
+        return _without_faults(served, "", outage_ms, rules)
     if partly:
         return CapVerdict(Label.CP, "Consistent, partially unavailable (CP)", where)
     if cuts and not any(one.requests for one in served if one.window in cuts):
@@ -247,17 +249,26 @@ def _unsure(served: bool, consistency: Sequence[Result], unserved: bool) -> str:
     return f"Whether it was consistent is unknown{'' if known else why}."
 
 
-def _without_faults(served: Sequence[NodeAvailability], anomaly: str, outage_ms: float | None) -> CapVerdict:
+def _without_faults(
+    served: Sequence[NodeAvailability], anomaly: str, outage_ms: float | None, rules: Sequence[str]
+) -> CapVerdict:
     """Return the verdict over a run without faults, of known consistency. ``anomaly`` is empty if it was consistent."""
     # a single request without an answer may have been under way when the run ended
     few = [one.node for one in served if one.operations - one.answered > 1 and (one.share or 0) < SERVED_SHARE]
     where = f"{', '.join(few)} answered too few requests." if few else ""
+    under_rules = f" under rule {', '.join(rules)}" if rules else ""
+
     if anomaly or few:
         words = " and ".join(["inconsistent"] * bool(anomaly) + ["unavailable"] * bool(few)).capitalize()
-        return CapVerdict(Label.NEITHER, f"{words} even without faults.", f"{anomaly} {where}".strip())
+        return CapVerdict(
+            Label.NEITHER, f"{words}{under_rules or ' even without faults'}.", f"{anomaly} {where}".strip()
+        )
     if outage_ms:
-        sentence = f"Consistent; no client was served for {_duration(outage_ms)}, though no fault was injected."
+        circumstance = under_rules or ", though no fault was injected"
+        sentence = f"Consistent; no client was served for {_duration(outage_ms)}{circumstance}."
         return CapVerdict(Label.NEITHER, sentence)
+    if rules:
+        return CapVerdict(Label.UNHURT, f"Consistent and available{under_rules}.")
     return CapVerdict(Label.BOTH, "Consistent and available, but no fault was injected.")
 
 
@@ -315,7 +326,7 @@ def _anomaly(windows: Sequence[FaultWindow], consistency: Sequence[Result]) -> s
     found = result.counterexample
     nodes = sorted({one.node for one in found.operations if one.node}) if found is not None else []
     text += f", seen at {', '.join(nodes)}" if nodes else ""
-    if found is None or found.at_ns is None:
+    if found is None or found.at_ns is None or not windows:
         return f"{text}."
     during = " and ".join(window.name for window in windows if _inside(found.at_ns, window))
     healed = [(window.stop_ns, window.name) for window in windows if (window.stop_ns or NEVER) <= found.at_ns]
@@ -332,7 +343,8 @@ class Availability:
     outside of all periods), ``windows`` and ``disturbed``.
 
     ``outage_ms`` is the longest time during which no client was served, or None if no client sent requests.
-    ``disturbed`` has the reasons why the monitor contributed to the times. The message names them.
+    ``disturbed`` has the reasons why the monitor contributed to the times. The message names them. ``rules`` names the
+    user's rules that acted, because a run with them is not one without faults.
     """
 
     windows: Sequence[FaultWindow] = ()
@@ -340,6 +352,7 @@ class Availability:
     answered: Callable[[Operation], bool | None] = answered
     outage_ms: float | None = None
     disturbed: Sequence[str] = ()
+    rules: Sequence[str] = ()
     name: str = field(default="availability", init=False)
 
     def check(self, history: History) -> Result:
@@ -351,7 +364,7 @@ class Availability:
             number = seen[window.name]
             windows.append(window if number == 1 else replace(window, name=f"{window.name} #{number}"))
         served = measure(history.operations, windows, self.answered)
-        verdict = cap_verdict(served, windows, self.consistency, self.outage_ms)
+        verdict = cap_verdict(served, windows, self.consistency, self.outage_ms, self.rules)
         details = {
             "label": verdict.label.value,
             "sentence": verdict.sentence,

@@ -23,11 +23,14 @@ from raftmon.driver.run.faults.base import (
 )
 from raftmon.monitor.message_rules.stage import Reach, unread_words
 from raftmon.monitor.raft.message import KINDS, PAPER_NAMES, kinds_named
+from raftmon.monitor.rules.actions.kinds import Loss
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import unknown
 from raftmon.setup.topology import Link
 
+_IMPLAUSIBLE = 1e-6
+"""If a random fault spares all packets, and that is less likely than this, the fault did not work."""
 _JAM_S = 600
 _ROLES = ("follower", "leader")
 _ACTED = {
@@ -243,12 +246,13 @@ class BadLinks(_RulesOnLinks):
 
     def __init__(self, name: str, action: str, where: str = "all") -> None:
         try:
-            ruleset_from_items([f"a->b {action}"], ("a", "b"))
+            (rule,) = ruleset_from_items([f"a->b {action}"], ("a", "b"))
         except InputError as error:
             raise InputError(f"--fault {name}: {error}") from error
         super().__init__(name)
         self._action = self._words = action
         self._where = where
+        self._chance = rule.probability * (rule.action.probability if isinstance(rule.action, Loss) else 1)
 
     def start(self, target: Target, random: Random) -> Effect:
         """Add the rule to the links."""
@@ -262,7 +266,12 @@ class BadLinks(_RulesOnLinks):
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of packets on which the rule acted."""
-        return of_rules(target, self._rules or "", _ACTED[self._action.split()[0]])
+        receipt = of_rules(target, self._rules or "", _ACTED[self._action.split()[0]])
+        if receipt.verdict == "mismatch":
+            matched, _ = target.rule_counts(self._rules or "")
+            if (1 - self._chance) ** matched > _IMPLAUSIBLE:
+                return Receipt("inconclusive", f"{receipt.sentence}, which can be chance with so few")
+        return receipt
 
 
 class Jam(BadLinks):

@@ -23,6 +23,7 @@ from random import Random
 
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, select
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.waiting import until
 
 
 class NodeFault(OnNodes):
@@ -117,6 +118,9 @@ class Restart(Kill):
         return Receipt("confirmed", f"{', '.join(self._again)} ended by SIGKILL and run again as new processes")
 
 
+_STOPS_WITHIN_S = 0.4
+
+
 class Pause(NodeFault):
     """Stops nodes with SIGSTOP until the fault ends. They do not notice that time has passed."""
 
@@ -133,6 +137,8 @@ class Pause(NodeFault):
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if all threads are stopped (state T in /proc)."""
+        # A thread stops only when it gets a CPU or returns from the disk, so a short pause may not show yet.
+        until(lambda: all(map(target.stopped, self._hit)), _STOPS_WITHIN_S)
         return _of_all(self._hit, "paused", [node for node in self._hit if not target.stopped(node)], "stood still")
 
     def stop(self, target: Target) -> None:

@@ -60,6 +60,10 @@ def test_cuts_are_confirmed_by_the_packets_that_they_stopped() -> None:
     target.counts = (0, 0)
     assert shown(made("halves"), target).verdict == "inconclusive"
     target.counts = (9, 0)
+    assert shown(made("slow-links"), target).verdict == "mismatch"
+    for name in ("lossy-links", "duplicated-packets", "reordered-packets"):
+        assert shown(made(name), target).verdict == "inconclusive"
+    target.counts = (900, 0)
     assert shown(made("lossy-links"), target).verdict == "mismatch"
     assert not target.rules
 

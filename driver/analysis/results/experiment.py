@@ -1,0 +1,134 @@
+"""Decides whether the experiment took place: rules acted, faults had their effect, and clients wrote something.
+
+The result is never *invalid*. It prevents a *valid* verdict, and leaves the findings of other checkers unchanged.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+import numpy as np
+
+from raftmon.adapters.hooks import CRASH, POWER_CUT
+from raftmon.driver.analysis.results.rule_outcomes import (
+    EXPERIMENT,
+    Counters,
+    Shortfall,
+    describe_idle_rules,
+    find_rule_shortfalls,
+    list_node_acts,
+)
+from raftmon.driver.checkers.availability.checker import answered, only_reads
+from raftmon.driver.checkers.base import SAID, Result, Valid
+from raftmon.driver.histories.functions import MUTATING, TAKING, words
+from raftmon.driver.histories.history import NEVER, OUTCOMES, History
+from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.quantities import counted
+
+FaultRow = Mapping[str, Any]
+
+_WRITING = MUTATING | words("txn transact transfer send create update grant attach acquire")
+_STORING_NOTHING = TAKING | words("list watch observe assign drain compact")
+"""Functions whose success does not show that the system accepts data. Unknown functions may store something."""
+
+_ERROR_LENGTH = 200
+
+
+def check_experiment(history: History, faults: Sequence[FaultRow], counters: Counters | None) -> list[Result]:
+    """Return an *unknown* result with the causes if something requested did not happen, otherwise nothing.
+
+    ``faults`` are ``FaultRecord.to_json``. ``counters`` is the content of monitor.json, or None without a monitor.
+    """
+    counters = counters or {}
+    shortfalls = [
+        *find_rule_shortfalls(counters),
+        *_find_fault_shortfalls(faults, counters),
+        *_find_write_shortfall(history),
+    ]
+    if not shortfalls:
+        return []
+
+    causes = [shortfall.sentence for shortfall in shortfalls]
+    advice = "; ".join(dict.fromkeys(shortfall.advice for shortfall in shortfalls))
+    sentence = f"unknown: the experiment did not take place as requested: {'; '.join(causes)}. {SAID}{advice}"
+    return [Result(Valid.UNKNOWN, EXPERIMENT, sentence, {"causes": causes})]
+
+
+def collect_warnings(faults: Sequence[FaultRow], counters: Counters | None) -> list[str]:
+    """Return what had no effect although nothing failed. Warnings do not change the verdict."""
+    counters = counters or {}
+    warnings = list(describe_idle_rules(counters).values())
+    for fault in faults:
+        if fault.get("unavailable"):
+            warnings.append(f"the fault {fault['name']} was not injected: {fault['unavailable']}")
+        elif _is_mismatch(fault) and (rival := _find_rival(fault, faults, counters)):
+            warnings.append(f"the fault {fault['name']} is not confirmed, because {rival} hit the same node meanwhile")
+    return warnings
+
+
+def describe_failure(fault: FaultRow) -> str:
+    """Return the sentence for a fault that raised an exception."""
+    return f"the fault {fault['name']} failed: {fault['error']}"
+
+
+def _is_mismatch(fault: FaultRow) -> bool:
+    return (fault.get("receipt") or {}).get("verdict") == "mismatch"
+
+
+def _find_fault_shortfalls(faults: Sequence[FaultRow], counters: Counters) -> Iterator[Shortfall]:
+    advice = "see the fault's events in events.jsonl, and run it again without other faults at the same time"
+    for fault in faults:
+        if fault.get("error"):
+            yield Shortfall(fault["name"], describe_failure(fault), advice)
+        elif _is_mismatch(fault) and not _find_rival(fault, faults, counters):
+            sentence = f"the fault {fault['name']} did not have its effect: {fault['receipt']['sentence']}"
+            yield Shortfall(fault["name"], sentence, advice)
+
+
+def _find_rival(fault: FaultRow, faults: Sequence[FaultRow], counters: Counters) -> str | None:
+    """Return the name of another fault or rule that killed or paused a node of ``fault`` while it lasted, or None.
+
+    The receipt of a fault on a process looks at that process when the fault ends. If a paused node was killed in the
+    meantime, the receipt is a mismatch, although both faults took place.
+    """
+    if fault.get("links"):
+        return None
+
+    on_processes = [
+        other
+        for other in faults
+        if other is not fault and (other.get("hard") in (CRASH, POWER_CUT) or other["name"].startswith("pause"))
+    ]
+    for other in [*on_processes, *list_node_acts(counters)]:
+        if not set(other["nodes"]) & set(fault["nodes"]):
+            continue
+        if other["start_ns"] < (fault["stop_ns"] or NEVER) and fault["start_ns"] < (other["stop_ns"] or NEVER):
+            return str(other["name"])
+    return None
+
+
+def _find_write_shortfall(history: History) -> Iterator[Shortfall]:
+    """Yield a shortfall if clients tried to write and never succeeded. Reads of an empty store prove nothing."""
+    columns = history.columns
+    succeeded = columns.outcome == OUTCOMES.index(Outcome.OK)
+    if not succeeded.any():
+        return  # a broken assumption already reports this
+
+    may_store = np.array([name not in _STORING_NOTHING for name in columns.f_names])[columns.f]
+    if any(not only_reads(columns.operation(int(row))) for row in np.flatnonzero(succeeded & may_store)):
+        return
+
+    errors: Counter[str] = Counter()
+    for row in np.flatnonzero(~succeeded & may_store):
+        operation = columns.operation(int(row))
+        # A compare-and-set that found another value was served correctly.
+        if operation.f in _WRITING and not only_reads(operation) and not answered(operation):
+            errors[str(operation.error or "no response")[:_ERROR_LENGTH]] += 1
+    if not errors:
+        return
+
+    error, count = errors.most_common(1)[0]
+    sentence = f"no write succeeded, and {count:,} of {counted(errors.total(), 'attempt')} ended with: {error}"
+    yield Shortfall("writes", sentence, "remove the cause of that error, or let clients write outside of the faults")

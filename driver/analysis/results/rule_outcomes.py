@@ -1,0 +1,146 @@
+"""Describes from the monitor's counters what rules did and what they failed to do.
+
+``counters`` is the content of monitor.json, or the same counters of a live monitor. Runs, tests, ``raftmon ctl`` and an
+attached monitor all use these functions, so they agree on whether a rule worked.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
+
+from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS
+from raftmon.driver.quantities import counted
+from raftmon.monitor.message_rules.stage import reach_of, unread_words
+
+Counters = Mapping[str, Any]
+
+EXPERIMENT = "experiment"
+"""The name of the result that lists the shortfalls, in results.json."""
+
+_SETUP_RULE = re.compile(r"first-leader(-refused)?|(latency|loss|rate)-\d+")
+"""The names of the rules behind ``--leader`` and behind the links of a topology."""
+
+_UNREAD_AT_START = 10
+"""The packets that may pass unread while a rule that joins open connections searches the start of a message."""
+
+
+class Shortfall(NamedTuple):
+    """Something that was requested and did not happen. ``subject`` stays the same while the counts grow."""
+
+    subject: str
+    sentence: str
+    advice: str
+
+
+def select_user_rules(counters: Counters) -> dict[str, Mapping[str, Any]]:
+    """Return the counts of each rule that the user wrote, without those of faults, topologies and ``--leader``."""
+    return {
+        name: counts
+        for name, counts in (counters.get("rules") or {}).items()
+        if not name.startswith(RULES_OF_FAULTS) and not _SETUP_RULE.fullmatch(name)
+    }
+
+
+def find_rule_shortfalls(counters: Counters) -> Iterator[Shortfall]:
+    """Yield the rules that raised, that could not act on a match, or that could not read the messages."""
+    hung_rules = counters.get("rules_hung") or ()  # the monitor reports these as disturbances
+    for name, counts in (counters.get("rules") or {}).items():
+        if _SETUP_RULE.fullmatch(name):
+            continue
+
+        if counts.get("errors") and name not in hung_rules:
+            calls = f"{counts['errors']:,} of {counted(counts['packets'], 'call')}"
+            sentence = f"rule {name} raised in {calls}: {counts.get('first_error', 'see monitor.log')}"
+            yield Shortfall(f"{name} raised", sentence, "fix the rule (--strict stops at its first exception)")
+
+        for reason, count in (counts.get("unable") or {}).items():
+            sentence = f"rule {name} could not act on {count:,} of its matches: {reason}"
+            yield Shortfall(f"{name}: {reason}", sentence, "narrow the rule, or use a rule on packets")
+
+    yield from _find_unread_traffic(counters)
+
+
+def _find_unread_traffic(counters: Counters) -> Iterator[Shortfall]:
+    """Yield a shortfall if messages passed the user's message rules unread. Faults report that in their receipts."""
+    names = [name for name in select_user_rules(counters) if name in counters.get("message_rules", ())]
+    if not names:
+        return
+
+    reach = reach_of(counters)
+    # A link between two followers has health probes and no messages, which is harmless if the codec fits the cluster.
+    nothing_decoded = reach.blind and get_decoder_counts(counters).get("messages") == 0
+    if nothing_decoded or (reach.short and reach.unread > _UNREAD_AT_START):
+        sentence = f"rule {', '.join(names)} did not see all messages: {unread_words(reach)}"
+        advice = "give the rule from the start, or use a rule on packets"
+        yield Shortfall("unread messages", sentence, advice)
+
+
+def get_decoder_counts(counters: Counters) -> Mapping[str, Any]:
+    """Return the counters of the recorder's decoder. Empty if there is none."""
+    sinks = (counters.get("recorder") or {}).get("sinks") or {}
+    return sinks.get("messages") or {}
+
+
+def describe_idle_rules(counters: Counters) -> dict[str, str]:
+    """Return a warning for each of the user's rules that never acted although nothing failed, by the rule's name."""
+    warnings = {}
+    for name, counts in select_user_rules(counters).items():
+        if counts.get("hits") or counts.get("errors") or counts.get("unable"):
+            continue
+
+        matches = counts.get("packets", 0)
+        if not matches:
+            warnings[name] = f"rule {name} matched nothing, so it had no effect"
+        elif counts.get("scripted"):
+            warnings[name] = f"rule {name} was called {counted(matches, 'time')} and never acted"
+        else:
+            warnings[name] = f"rule {name} matched {counted(matches, 'time')} and never acted"
+    return warnings
+
+
+def describe_changed_data(counters: Counters) -> list[str]:
+    """Return a sentence for each rule that changed the content of packets or messages."""
+    sentences = []
+    for name, counts in (counters.get("rules") or {}).items():
+        if counts.get("changed"):
+            noun = "message" if name in counters.get("message_rules", ()) else "packet"
+            sentences.append(f"rule {name} changed the data in {counted(counts['changed'], noun)}")
+    return sentences
+
+
+def list_node_acts(counters: Counters, ended_ns: int | None = None) -> list[dict[str, Any]]:
+    """Return the kills and pauses by rules, as rows like those of faults. ``what`` is ``killed`` or ``paused``.
+
+    Repeated acts of one rule on one node are one row. ``ended_ns`` is when the run restarted or resumed the nodes.
+    """
+    times_ns: defaultdict[tuple[str, str, str], list[int]] = defaultdict(list)
+    for act in counters.get("node_acts") or ():
+        times_ns[act["rule"], act["what"], act["node"]].append(act["done_ns"])
+
+    rows = []
+    for (rule, what, node), acted_ns in times_ns.items():
+        if what not in ("killed", "paused"):
+            continue
+
+        resumed_ns = max(times_ns.get((rule, "resumed", node), [0]))
+        was_resumed = what == "paused" and resumed_ns > acted_ns[-1]
+        rows.append(
+            {
+                "name": f"rule {rule}",
+                "what": what,
+                "did": f"rule {rule} {what} {node}",
+                "start_ns": acted_ns[0],
+                "stop_ns": resumed_ns if was_resumed else ended_ns,
+                "nodes": [node],
+                "links": [],
+            }
+        )
+    return rows
+
+
+def describe_interventions(counters: Counters) -> list[str]:
+    """Return what rules did that no network does: they changed data, or killed or paused a node."""
+    return [*describe_changed_data(counters), *(row["did"] for row in list_node_acts(counters))]

@@ -1,0 +1,173 @@
+"""A run is valid only if its rules acted, its faults had their effect, and its clients wrote something."""
+
+from pathlib import Path
+from typing import Any
+
+import orjson
+import pytest
+from rich.console import Console
+
+from raftmon.driver.analysis.results.results import Results, RunFacts
+from raftmon.driver.analysis.results.summary import box
+from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.checkers.base import Valid
+from raftmon.driver.cli import main
+from raftmon.driver.run.faults.base import Effect, Receipt
+from raftmon.driver.run.faults.schedule import PlannedFault
+from raftmon.driver.run.faults.worker import FaultRecord
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+
+SECOND = 10**9
+HEALTHY = [{"f": "write", "value": 1}, {"f": "read", "value": 1}]
+STALE_READ = [{"f": "write", "value": 1}, {"f": "write", "value": 2}, {"f": "read", "value": 1}]
+EMPTY_READ = {"f": "read", "value": None}
+ACTED = {"packets": 9, "hits": 9, "bytes": 0, "errors": 0}
+RAISED = {**ACTED, "errors": 2, "first_error": "KeyError: 3 (mine.py:4)"}
+
+
+def judge(path: Path, operations=HEALTHY, faults=(), **counters: Any) -> Results:
+    """Write a run with these sequential operations and counters of the monitor, and judge it."""
+    events = []
+    for number, operation in enumerate(operations):
+        common = {"process": number, "key": "x", "node": "n1", "f": operation["f"], "value": operation["value"]}
+        events.append({**common, "type": "invoke", "time": SECOND + 2 * number})
+        events.append({**common, "type": "ok", "time": SECOND + 2 * number + 1, **operation})
+
+    folder = RunFolder(path)
+    folder.history.write_bytes(b"".join(orjson.dumps(event) + b"\n" for event in events))
+    folder.save(CONFIG, {"config": {"workload": "register"}})
+    folder.save("monitor.json", {"finished": True, **counters})
+    results = judge_run(folder, RunFacts(began_ns=SECOND, faults=list(faults)))
+    folder.save(RESULTS, results.to_json())
+    return results
+
+
+def make_fault(name: str, verdict: Any, node: str = "n1", start_s: int = 1, hard: str = "") -> dict[str, Any]:
+    record = FaultRecord(PlannedFault(name, 0, 1), start_ns=start_s * SECOND, stop_ns=(start_s + 2) * SECOND, hard=hard)
+    record.effect = Effect(name, (node,))
+    record.receipt = Receipt(verdict, "the evidence")
+    return record.to_json()
+
+
+def get_causes(results: Results) -> list[str]:
+    assert results.valid is Valid.UNKNOWN
+    return results.checkers["experiment"]["details"]["causes"]
+
+
+def render(results: Results) -> str:
+    console = Console(width=300)
+    with console.capture() as captured:
+        console.print(box(results, "store/run"))
+    return captured.get()
+
+
+def test_a_rule_that_acted_leaves_the_run_valid_and_is_named(tmp_path):
+    results = judge(tmp_path, rules={"mine": ACTED})
+    assert (results.valid, results.warnings, results.interventions) == (Valid.YES, [], [])
+    assert "Consistent and available under rule mine." in results.sentences
+
+
+@pytest.mark.parametrize(
+    ("counts", "cause"),
+    [
+        (RAISED, "rule mine raised in 2 of 9 calls: KeyError: 3 (mine.py:4)"),
+        ({**ACTED, "unable": {"too large": 3}}, "rule mine could not act on 3 of its matches: too large"),
+    ],
+)
+def test_a_rule_that_failed_prevents_valid_and_leaves_invalid(tmp_path, counts, cause):
+    assert get_causes(judge(tmp_path, rules={"mine": counts})) == [cause]
+    assert judge(tmp_path, STALE_READ, rules={"mine": counts}).valid is Valid.NO
+
+
+def test_checking_again_gives_the_recorded_verdict(tmp_path, capsys):
+    saved = judge(tmp_path, rules={"mine": RAISED}).to_json()
+    assert main(["check", str(tmp_path)]) == 2
+    assert "KeyError: 3" in capsys.readouterr().out
+
+    del saved["checkers"]["experiment"]  # as in the runs of earlier releases
+    RunFolder(tmp_path).save(RESULTS, saved)
+    assert main(["check", str(tmp_path)]) == 0
+
+
+def test_only_the_users_idle_rules_get_a_warning(tmp_path):
+    idle = {**ACTED, "packets": 0, "hits": 0}
+    rules = dict.fromkeys(("mine", "first-leader", "loss-1", "dead-n1", "fault-ring-12345678"), idle)
+    results = judge(tmp_path, rules={**rules, "script": {**ACTED, "hits": 0, "scripted": True}})
+
+    assert results.valid is Valid.YES
+    assert results.warnings == [
+        "rule mine matched nothing, so it had no effect",
+        "rule script was called 9 times and never acted",
+    ]
+    assert results.warnings[0] in render(results)
+
+
+@pytest.mark.parametrize(
+    ("reach", "decoded", "missed"),
+    [
+        pytest.param({"read": 50, "unread": 50}, 100, True, id="half unread"),
+        pytest.param({"foreign_bytes": 90_000}, 0, True, id="unknown protocol"),
+        pytest.param({"read": 20, "unread": 3}, 100, False, id="joined in the middle of a message"),
+        pytest.param({"foreign_bytes": 9000}, 100, False, id="only probes between followers"),
+    ],
+)
+def test_message_rules_have_to_see_the_messages(tmp_path, reach, decoded, missed):
+    counters = {
+        "rules": {"mine": ACTED},
+        "messages": {"links": {"n1->n2": reach}},
+        "recorder": {"sinks": {"messages": {"messages": decoded}}},
+    }
+    assert ("experiment" in judge(tmp_path, message_rules=["mine"], **counters).checkers) is missed
+    assert "experiment" not in judge(tmp_path, **counters).checkers
+
+
+def test_only_a_mismatch_among_receipts_prevents_valid(tmp_path):
+    for verdict in ("confirmed", "inconclusive"):
+        assert judge(tmp_path, faults=[make_fault("compact", verdict)]).valid is Valid.YES
+
+    results = judge(tmp_path, faults=[make_fault("compact", "mismatch")])
+    assert get_causes(results) == ["the fault compact did not have its effect: the evidence"]
+
+
+@pytest.mark.parametrize(
+    ("node", "start_s", "verdict"), [("n1", 2, Valid.YES), ("n2", 2, Valid.UNKNOWN), ("n1", 5, Valid.UNKNOWN)]
+)
+def test_a_kill_explains_the_mismatch_of_a_pause_on_the_same_node_and_time(tmp_path, node, start_s, verdict):
+    faults = [make_fault("pause-one", "mismatch"), make_fault("kill-one", "confirmed", node, start_s, hard="crash")]
+    results = judge(tmp_path, faults=faults)
+    assert results.valid is verdict
+    assert bool(results.warnings) is (verdict is Valid.YES)
+
+
+def test_a_run_without_a_successful_write_names_the_commonest_error(tmp_path):
+    writes = [
+        {"f": "write", "value": 7, "type": "fail", "error": "no leader"},
+        {"f": "write", "value": 8, "type": "info", "error": "space exceeded"},
+        {"f": "cas", "value": [None, 9], "type": "fail", "error": "space exceeded"},
+    ]
+    assert get_causes(judge(tmp_path, [*writes, EMPTY_READ])) == [
+        "no write succeeded, and 2 of 3 attempts ended with: space exceeded"
+    ]
+    assert judge(tmp_path, [*writes, *HEALTHY]).valid is Valid.YES
+
+
+def test_reads_alone_and_lost_races_are_not_failed_writes(tmp_path):
+    lost_race = {"f": "cas", "value": [1, 2], "type": "fail", "seen": None}
+    assert judge(tmp_path, [EMPTY_READ]).valid is Valid.YES
+    assert judge(tmp_path, [lost_race, EMPTY_READ]).valid is Valid.YES
+
+
+def test_changed_data_come_first_and_take_the_blame(tmp_path):
+    results = judge(tmp_path, STALE_READ, rules={"mine": {**ACTED, "changed": 4}})
+    assert results.valid is Valid.NO
+    assert "rule mine changed the data in 4 packets" in render(results).splitlines()[1]
+    assert "without faults" not in render(results)
+    assert results.explanations[0]["blame"].startswith("rule mine changed the data")
+
+
+def test_a_kill_by_a_rule_comes_first_and_excuses_no_anomaly(tmp_path):
+    kill = {"rule": "mine", "what": "killed", "node": "n2", "packet_ns": SECOND, "done_ns": SECOND}
+    results = judge(tmp_path, STALE_READ, rules={"mine": ACTED}, node_acts=[kill])
+    assert "rule mine killed n2" in render(results).splitlines()[1]
+    assert "without faults" not in render(results)
+    assert "no bug of the server" not in results.explanations[0]["blame"]
