@@ -21,7 +21,7 @@ import orjson
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.base import Codec, Output
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed, pairs
-from raftmon.monitor.raft.codecs.framings import MsgpackEnd, load, made_message
+from raftmon.monitor.raft.codecs.framings import MsgpackEnd, ResumableUnit, UnitProgress, load, made_message
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import CONDITIONAL, Entry, LoggedOperation
 
@@ -48,7 +48,8 @@ def _is_request(unit: bytes | bytearray) -> bool:
     return unit[0] < 0x80
 
 
-def unit_at(data: bytes | bytearray) -> int | None:
+@ResumableUnit
+def unit_at(data: bytes | bytearray, progress: UnitProgress) -> int | None:
     """See ``Codec.unit``. A unit is a request with its snapshot, or a response."""
     if _is_request(data):
         own = own_byte(data, 0)
@@ -56,7 +57,8 @@ def unit_at(data: bytes | bytearray) -> int | None:
             return None
         if data[own] > PRE_VOTE:
             raise Malformed("no type of a request of hashicorp/raft")
-        end = MsgpackEnd(skip=1 + own).feed(data, 0)
+        progress.resume = progress.resume or MsgpackEnd(skip=1 + own)
+        end: int = progress.resume.feed(data, 0)
         if end < 0 or data[own] != SNAPSHOT:
             return None if end < 0 else end
         content, _ = load(bytes(data[:end]), 1 + own)

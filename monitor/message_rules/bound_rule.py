@@ -24,13 +24,16 @@ from raftmon.monitor.rules.rule import Rule, RuleGate, RuleSet
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 
+HOLDS_TOO_MANY = "it already held as many messages as a rule can hold"
+
 
 @dataclass(slots=True, eq=False)
 class KeptMessage:
     """A message that a rule holds or remembers, with its time (ns), link and header.
 
-    ``item`` is what the stage needs to deliver it, besides the header. It is None if an agent delivers the message, and
-    otherwise (direction of the stream, the message's bytes). ``lost`` means that it will never be delivered.
+    ``item`` is what the stage needs to deliver it, besides the header. If an agent delivers the message, that is a
+    snapshot's database or None. Otherwise it is (direction of the stream, the message's bytes). ``lost`` means that it
+    will never be delivered. ``gate`` is the rule that keeps it.
     """
 
     since_ns: int
@@ -38,6 +41,12 @@ class KeptMessage:
     head: MessageHead
     item: Any = None
     lost: bool = False
+    gate: RuleGate | None = None
+
+    def report_failure(self, reason: str) -> None:
+        """Count that the rule's action on this message failed; see ``RuleGate.could_not_act``."""
+        if self.gate is not None:
+            self.gate.could_not_act(reason)
 
     def to_json(self, rule: str) -> dict[str, object]:
         """Return the message for the control socket."""

@@ -16,6 +16,7 @@ from raftmon.monitor.message_rules.bound_rule import KeptMessage
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.packets.view import Connection
 from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, guess
+from raftmon.monitor.raft.codecs.framings import ResumableUnit, UnitProgress
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
@@ -26,8 +27,8 @@ from raftmon.setup.topology import Link
 if TYPE_CHECKING:
     from raftmon.monitor.message_rules.spliced import SplicedRules
 
-_MAX_UNIT = 4 << 20
-_MAX_UNKNOWN = 256 << 10
+_MAX_UNIT = 64 << 20
+_MAX_SEARCHED_AGAIN = 256 << 10  # for a ``unit`` that searches from the first byte with each segment
 _MAX_LIKE = 64 << 10
 _LEAST_BEGINNING = 8  # bytes that a codec needs for recognition (``Codec.begins``)
 
@@ -69,6 +70,8 @@ class EditedDirection:
         self.forth = not connection.directions  # whether the first end sends it
         self._synchronised = not joined
         self._buffer = bytearray()
+        self._progress = UnitProgress()
+        self._max_searched = _MAX_UNIT if isinstance(owner.unit, ResumableUnit) else _MAX_SEARCHED_AGAIN
         self._withheld = 0  # bytes at the beginning of the buffer that were already removed
         self._blind = 0  # remaining bytes of a message that is too large to buffer
         self.queue: deque[QueuedUnit] = deque()  # units that must not overtake each other
@@ -84,7 +87,7 @@ class EditedDirection:
         return self._synchronised and not self._blind
 
     def feed(self, data: bytes) -> list[Edit]:
-        self.connection.begin_with(data)
+        self.connection.begin_with(data, by_opener=self.forth)
         if not self._synchronised and not self._blind:
             codec = self._owner.codec
             if not (codec.unit_begins(data) if codec.unit_begins is not None else codec.begins(data, False)):
@@ -102,7 +105,7 @@ class EditedDirection:
         while self._buffer:
             size: int | None
             try:
-                size = self._owner.unit(self._buffer)
+                size = self._measure_unit()
             except Exception as error:
                 if not isinstance(error, Malformed):
                     self._owner.failed(error)
@@ -111,7 +114,7 @@ class EditedDirection:
             if size is not None and size > len(self._buffer) and size > _MAX_UNIT:
                 self._blind = size - len(self._buffer)
                 size = len(self._buffer)
-            elif size is None and len(self._buffer) > _MAX_UNKNOWN:  # too large to search for its end repeatedly
+            elif size is None and len(self._buffer) > self._max_searched:
                 self._synchronised, size = False, len(self._buffer)
             elif size is None or size > len(self._buffer):
                 break
@@ -119,6 +122,12 @@ class EditedDirection:
         out.append(Remove(len(self._buffer) - self._withheld))
         self._withheld = len(self._buffer)
         return out
+
+    def _measure_unit(self) -> int | None:
+        unit = self._owner.unit
+        if isinstance(unit, ResumableUnit):
+            return unit.search(self._buffer, self._progress)
+        return unit(self._buffer)
 
     def wait_for_unit(self) -> None:
         """Let everything pass until a segment begins with a unit."""
@@ -133,6 +142,7 @@ class EditedDirection:
         before = min(self._withheld, len(unit))
         self._withheld -= before
         del self._buffer[: len(unit)]
+        self._progress.resume = None
         fate = self._owner.decide(self, unit) if asked else UnitFate()
         self.dropped = fate.lost and not fate.instead
         self.unread += 0 if asked else len(unit)
@@ -161,12 +171,22 @@ class SplicedConnection:
         self._reader, self._codec = owner.reader, owner.codec
         self._begun = joined
 
-    def begin_with(self, data: bytes) -> None:
+    def begin_with(self, data: bytes, *, by_opener: bool) -> None:
         """Check the first bytes of the connection. If the protocol is foreign, pass everything until a unit begins."""
+        if not self._begun and not by_opener and self._has_complete_unit(data):
+            return  # a server may speak first, as over HTTP/2; the opener's bytes identify the protocol
         begins, self._begun = not self._begun and len(data) >= _LEAST_BEGINNING, True
         if begins and guess((self._codec,), data[:MAX_SNIFFED], from_start=True) == "foreign":
             for direction in self.directions:
                 direction.wait_for_unit()
+
+    def _has_complete_unit(self, data: bytes) -> bool:
+        assert self._codec.unit is not None
+        try:
+            size = self._codec.unit(data)
+        except Exception:  # an error in a user's codec is reported when the direction measures its units
+            return False
+        return size is not None and size <= len(data)
 
     def read(self, direction: EditedDirection, unit: bytes) -> list[RaftMessage]:
         self._reader.read.clear()

@@ -192,6 +192,7 @@ class MessageRules:
         self._elections = ForgedElections(self.watch, at_once=forges_at_once)
         self._rules: dict[Link, tuple[BoundRule, ...]] = {}
         self._packet = PacketAtHand(0)
+        self._acting: RuleGate | None = None  # the rule whose action is being carried out
         self._led = NewestLeader()
         self._to_forge: list[tuple[Link, BoundRule]] = []  # until it is possible, and their rules' windows are open
 
@@ -214,7 +215,7 @@ class MessageRules:
         raise NotImplementedError
 
     def _can_deliver(self, head: MessageHead) -> bool:
-        """Whether the message could be delivered later."""
+        """Whether a program that takes the message could deliver it later."""
         raise NotImplementedError
 
     def _when_whole(self, link: Link, head: MessageHead, do: Callable[[KeptMessage], None]) -> None:
@@ -361,9 +362,7 @@ class MessageRules:
                 continue
             if not gate.fires() or (action := self._opinion(link, gate, head)) is None:
                 continue
-            if isinstance(action, Delay | Duplicate | Hold | Replay) and not self._can_deliver(head):
-                self.undeliverable += 1
-                continue
+            self._acting = gate
             gate.acted(0)
             if isinstance(action, Accept):
                 return bound, action
@@ -379,6 +378,7 @@ class MessageRules:
                 self._forge(link, action)  # from a user's function; the next rules decide on the current message
         if not self.table.wants(head) or not self._can_deliver(head):
             return None
+        self._acting = None
         self._when_whole(link, head, self.table.take)
         return None, Drop()
 
@@ -391,6 +391,7 @@ class MessageRules:
                 continue
             self._to_forge.remove((link, bound))
             if there and gate.fires():
+                self._acting = gate
                 self._forge(link, action)
                 self._elections.forged(gate, link, action, now_ns)
 

@@ -34,7 +34,7 @@ from raftmon.monitor.splice.direction import (
     stamp_option,
 )
 
-MAX_OWNED = 8 << 20
+MAX_OWNED = 96 << 20
 """The maximum number of inserted and unacknowledged bytes in one direction."""
 MAX_EDITS = 10_000
 _LAST_RTO_NS = 2_000_000_000
@@ -218,6 +218,9 @@ class Splicer:
             direction.map.keep(1)
         if not self.edited:
             return SplicedPackets(packet)
+        if start < 0 and not direction.confirmed:  # bytes from before the connection was joined were lost
+            earlier = replace(new, flags=new.flags & ~FIN, payload=segment.payload[:-start])
+            return SplicedPackets(build(packet, earlier))
         edge = None if self._ways[not forth].scale is None else direction.right
         packets = self._edited_segment(direction, packet, segment, new, start, end, fin, edge)
         answer = self._own_acknowledgement(forth, emptied=old and not packets)
@@ -283,7 +286,11 @@ class Splicer:
         """Acknowledge removed bytes to the sender, if the receiver has everything before them."""
         direction, other = self._ways[forth], self._ways[not forth]
         through = direction.back(direction.acked)
-        if other.template is None or not direction.confirmed or not (through > direction.sender_acked or emptied):
+        if other.template is None or not direction.confirmed:
+            # The connection was joined, and its receiver has not been heard. It gets nothing to acknowledge while
+            # bytes are withheld, so a keepalive probe requests its position and window (RFC 9293, 3.8.4).
+            return [self._make(forth, -1, b"", ACK)] if not direction.map.edited_next or direction.map.owned else []
+        if not (through > direction.sender_acked or emptied):
             return []
         direction.sender_acked = max(direction.sender_acked, through)
         direction.map.acknowledge(direction.acked)

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from raftmon.adapters.etcd.editing.rules import StreamEditor
+from raftmon.adapters.etcd.editing.stream_editor import StreamEditor
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.tcp_table import read_segment
 from raftmon.monitor.raft.message import MessageHead, RaftMessage

@@ -6,8 +6,10 @@ sends cannot be mistaken for traffic between nodes. It never makes the loop wait
 
 from __future__ import annotations
 
+import contextlib
 import heapq
 import http.client
+import ipaddress
 import select
 import socket
 import threading
@@ -16,10 +18,12 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
+from urllib.parse import urlsplit
 
 import orjson
 
 from raftmon.adapters.etcd.codec.raftpb import encode_message
+from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
 from raftmon.monitor import cpu
 from raftmon.monitor.raft.message import KINDS, RaftMessage
 from raftmon.monitor.rules.actions.kinds import Forge
@@ -29,6 +33,7 @@ ETCD_PEER_PORT = 2380
 _MAX_WAITING = 10_000
 _END_S = 3.0
 _TIMEOUT_S = 2.0
+_SNAPSHOT_TIMEOUT_S = 60.0  # the node responds when the database is on its disk
 _ANSWER_BYTES = 65536
 _TAKEN = b"HTTP/1.1 204"
 _PROPOSAL = bytes([8, KINDS.index("MsgProp")])  # the beginning of a raftpb.Message of this type
@@ -44,6 +49,10 @@ class RefusedError(OSError):
     """The node answered, but did not accept the message."""
 
 
+class UnknownMemberError(OSError):
+    """The id of a message's sender or receiver is unknown."""
+
+
 class EtcdPeers:
     """Posts messages to nodes, by name -> (address, port), on one connection each. It is for a single thread."""
 
@@ -56,23 +65,23 @@ class EtcdPeers:
         self._all_told = False
         self.ids: dict[str, int] = {}
 
-    def post(self, target: str, make: bytes | Make) -> None:
+    def post(self, target: str, make: bytes | Make, database: SnapshotDatabase | None = None) -> None:
         """Send a raftpb.Message, and return when the node has accepted it. Raises OSError.
 
         ``make`` is the message, or a function that gets the nodes' ids. A node without a leader keeps a forwarded
         proposal until there is one, and accepts all other messages in the meantime. So this does not wait for the
-        response to a proposal.
+        response to a proposal. ``database`` follows a MsgSnap.
         """
         known = target in self._known
         self._known.add(target)
         try:
-            self._post(target, make)
+            self._post(target, make, database)
         except (ConnectionError, RefusedError):
             if not known:
                 raise
             # The node was restarted since, perhaps as another member, so learn its ids again.
             self._all_told = False
-            self._post(target, make)
+            self._post(target, make, database)
 
     def learn(self, target: str) -> None:
         """Request the cluster's id, its version and its members' ids, until all are known. Raises OSError."""
@@ -90,13 +99,25 @@ class EtcdPeers:
             raise OSError(f"it does not speak as etcd does: {error!r}") from error
         finally:
             connection.close()
-        ids = {member["name"]: member["id"] for member in members if member.get("name")}
+        ids = {name: member["id"] for member in members if (name := self._find_node(member))}
         self._all_told = len(ids) >= len(self._peers)
         self.ids.update(ids)  # a node that has just started may not have read every name from its log yet
         self._headers = (
             f"X-Etcd-Cluster-ID: {cluster}\r\nX-Server-Version: {version}\r\nX-Min-Cluster-Version: 3.0.0\r\n"
             "Content-Type: application/protobuf\r\n"
         ).encode()
+
+    def _find_node(self, member: Mapping[str, Any]) -> str | None:
+        """Return the node at one of a member's peer URLs, or else the member's name. ``--node`` may give any name."""
+        for url in member.get("peerURLs") or ():
+            with contextlib.suppress(OSError, ValueError):
+                parts = urlsplit(url)
+                resolved = socket.getaddrinfo(parts.hostname, parts.port, type=socket.SOCK_STREAM)
+                addresses = {ipaddress.ip_address(row[4][0]) for row in resolved}
+                for node, (address, port) in self._peers.items():
+                    if port == parts.port and ipaddress.ip_address(address) in addresses:
+                        return node
+        return member.get("name")
 
     def give_up_proposals(self) -> None:
         """Cancel the proposals that still wait for a leader."""
@@ -109,20 +130,32 @@ class EtcdPeers:
         while self._sockets:
             self._sockets.popitem()[1].close()
 
-    def _post(self, target: str, make: bytes | Make) -> None:
+    def _post(self, target: str, make: bytes | Make, database: SnapshotDatabase | None) -> None:
         self.learn(target)
         body = make if isinstance(make, bytes) else make(self.ids)
         if body is None:
-            raise OSError("it is not known which nodes the message is between")
+            raise UnknownMemberError("no member has the name or the address of the message's sender or receiver")
+
+        path = "/raft"
+        blocks: list[bytearray] = []
+        if database is not None:
+            path = "/raft/snapshot"
+            body = len(body).to_bytes(8, "big") + body
+            blocks = database.blocks
+
         address, port = self._peers[target]
-        head = f"POST /raft HTTP/1.1\r\nHost: {address}:{port}\r\nContent-Length: {len(body)}\r\n".encode()
+        size = len(body) + sum(map(len, blocks))
+        head = f"POST {path} HTTP/1.1\r\nHost: {address}:{port}\r\nContent-Length: {size}\r\n".encode()
         request = head + self._headers + b"\r\n" + body
         if body.startswith(_PROPOSAL):
             self._propose(target, request)
             return
         connection = self._connection(target)
         try:
+            connection.settimeout(_TIMEOUT_S if database is None else _SNAPSHOT_TIMEOUT_S)
             connection.sendall(request)
+            for block in blocks:
+                connection.sendall(block)
             answer = connection.recv(_ANSWER_BYTES)
             if not answer:
                 raise ConnectionResetError("it closed the connection")
@@ -199,6 +232,12 @@ class _Job:
     due_ns: int
     number: int
     make: bytes | Make = field(compare=False)
+    database: SnapshotDatabase | None = field(compare=False)
+    on_failure: Callable[[str], None] | None = field(compare=False)
+
+    def report_failure(self, reason: str) -> None:
+        if self.on_failure is not None:
+            self.on_failure(reason)
 
 
 class PostAgent:
@@ -220,12 +259,24 @@ class PostAgent:
         self._senders: dict[str, _Sender] = {}
         self._adding = threading.Lock()
 
-    def post(self, target: str, make: bytes | Make, due_ns: int = 0) -> None:
-        """Deliver a raftpb.Message at ``due_ns``. ``make`` may be a function that gets the nodes' ids."""
+    def post(
+        self,
+        target: str,
+        make: bytes | Make,
+        due_ns: int = 0,
+        *,
+        database: SnapshotDatabase | None = None,
+        on_failure: Callable[[str], None] | None = None,
+    ) -> None:
+        """Deliver a raftpb.Message at ``due_ns``. ``make`` may be a function that gets the nodes' ids.
+
+        ``database`` follows a MsgSnap. ``on_failure(reason)`` is called, on any thread, if the agent cannot deliver a
+        message that a peer could have delivered.
+        """
         with self._adding:
             if target not in self._senders:
                 self._senders[target] = _Sender(target, EtcdPeers(self._peers), self._clock_ns, self._down)
-        self._senders[target].post(make, due_ns)
+        self._senders[target].post(_Job(due_ns, 0, make, database, on_failure))
 
     def stats(self) -> dict[str, object]:
         """Return the counters ``sent``, ``failed`` and ``overrun`` (refused, as too many waited), and recent errors."""
@@ -253,13 +304,15 @@ class _Sender:
         self._thread = threading.Thread(target=self._run, name=f"to {target}", daemon=True)
         self._thread.start()
 
-    def post(self, make: bytes | Make, due_ns: int) -> None:
+    def post(self, job: _Job) -> None:
         with self._wake:
             if len(self._jobs) >= _MAX_WAITING:
                 self.overrun += 1
+                job.report_failure("too many messages were waiting for their delivery")
                 return
             self._number += 1
-            heapq.heappush(self._jobs, _Job(due_ns, self._number, make))
+            job.number = self._number
+            heapq.heappush(self._jobs, job)
             self._wake.notify()
 
     def close(self) -> None:
@@ -278,10 +331,20 @@ class _Sender:
                 if self._closing:
                     return
                 job = heapq.heappop(self._jobs)
-            try:
-                self._peers.post(self._target, job.make)
-                self.sent += 1
-            except OSError as error:
-                if not self._down(self._target):
-                    self.failed += 1
-                    self.errors = [*self.errors[-9:], f"{self._target}: {error.strerror or error}"]
+            self._send(job)
+            del job  # frees a snapshot's database
+
+    def _send(self, job: _Job) -> None:
+        try:
+            self._peers.post(self._target, job.make, job.database)
+        except OSError as error:
+            if self._down(self._target):
+                return
+            description = f"{self._target}: {error.strerror or error}"
+            # A node that starts or is paused, or that has removed the sender, takes no message from its peers either.
+            if not isinstance(error, ConnectionError | TimeoutError | RefusedError):
+                job.report_failure(f"a message could not be delivered to {description}")
+            self.errors = [*self.errors[-9:], description]
+            self.failed += 1
+        else:
+            self.sent += 1

@@ -6,7 +6,8 @@ Sans-I/O. A message is decided at its header, before the rest has arrived. The e
 - a complete message (``message``, ``pipeline``, ``snapshot``, msgapp's frame 02) gets type 1, MsgBeat, which is local;
 - msgapp's AppEntries without entries becomes 17 zero bytes, which are 17 link heartbeats;
 - in AppEntries with entries, header and commit become zeros, and each entry a MsgBeat with the entry's term and index,
-  and the rest of the entry as its context.
+  and the rest of the entry as its context;
+- a snapshot that is delivered later gets an old term instead, so that its receiver reads the database to its end.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from functools import partial
 
 from raftmon.adapters.etcd.codec.raftpb import encode_message, read_entry, read_message
 from raftmon.adapters.etcd.codec.requests import read_entry_data
+from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, read_varint, write_varint
 from raftmon.monitor.raft.message import KINDS, MessageHead
 
@@ -29,7 +31,8 @@ _ENTRY_PEEK = 48
 _LEAST_ENTRY = 4  # a term and an index
 _MAX_KEYS = 64
 _MAX_FRAME = 64 << 20
-_MAX_COLLECTED = 4 << 20
+_MAX_COLLECTED = 2 * _MAX_FRAME
+_OLD_TERM = 1  # members start in this term, so every leader has a later one
 _U64 = struct.Struct(">Q")
 
 Patch = tuple[int, bytes]
@@ -42,6 +45,7 @@ ENTRY_HEAD = re.compile(rb"(?:\x08[\x00-\x7f])?\x10" + VARINT + rb"\x18" + VARIN
 _ENTRY_DATA = re.compile(
     rb"(?:\x08([\x00-\x02]))?(?:\x10" + VARINT + rb")?(?:\x18" + VARINT + rb")?\x22" + VARINT, re.DOTALL
 ).match
+_UP_TO_TERM = re.compile(rb"\x08.\x10" + VARINT + rb"\x18" + VARINT + rb"\x20" + VARINT, re.DOTALL).match
 _SCALARS = {2: "receiver", 3: "sender", 4: "term", 5: "log_term", 6: "index", 8: "commit"}
 
 _MAX_OPERATIONS = 256
@@ -67,6 +71,8 @@ class MessageScanner:
         self.state = state  # for msgapp: (term, index) before the next frame
         self.ends = ends  # (sender, receiver) on this stream, as soon as a message contains them
         self.cutting = False  # whether it is removing entries at the moment; it must not lose its position then
+        self.database: SnapshotDatabase | None = None  # set by ``decide`` if it wants a snapshot
+        self._snapshot: MessageHead | None = None  # once its database has begun
         self._decide, self._size = decide, size
         self._buffer = bytearray()
         self._runs: list[tuple[int, int]] = []  # where the buffer's bytes are in the stream: (offset, size)
@@ -86,6 +92,20 @@ class MessageScanner:
         self._buffer += data
         next(self._steps, None)  # until it needs more bytes
         return self._patches
+
+    def finish(self) -> None:
+        """Note the end of the body, which completes a snapshot."""
+        if self._snapshot is not None:
+            _report_complete(self._snapshot)
+        self.database = None
+
+    def _pass_database(self) -> Iterator[None]:
+        while True:
+            if self.database is not None:
+                self.database.append(self._buffer)
+            self._buffer.clear()
+            self._runs.clear()
+            yield
 
     def _wait(self, size: int) -> Iterator[None]:
         """Wait until the buffer has this number of bytes."""
@@ -133,8 +153,10 @@ class MessageScanner:
         collected, self._collected = self._collected, None
         if collected is not None:
             head.raw = read(bytes(collected))
-            for do in head.wanted:
-                do(head)
+        if self.carrier == "snapshot":
+            self._snapshot = head
+        elif head.wanted:
+            _report_complete(head)
 
     def _scan(self) -> Iterator[None]:
         if not self.carrier:
@@ -154,7 +176,7 @@ class MessageScanner:
             else:
                 raise Malformed(f"msgappv2 has no frame type {kind}")
             if self.carrier == "snapshot":
-                yield from self._pass(1 << 62)  # the database
+                yield from self._pass_database()
         yield from self._full(0)
 
     def _full(self, framing: int) -> Iterator[None]:
@@ -176,7 +198,10 @@ class MessageScanner:
                 self.state = message.term, message.entries[-1].index if message.entries else message.index
         is_raft = head.kind != "MsgHeartbeat" or bool(head.sender)  # else it is a link heartbeat
         if is_raft and self._ask(head):
-            self._patch(framing + 1, b"\x01")
+            if self.database is not None and (term := _UP_TO_TERM(data)):
+                self._patch(framing + term.start(3), write_varint(_OLD_TERM, len(term[3])))
+            else:
+                self._patch(framing + 1, b"\x01")
         yield from self._pass(framing + size)
         self._ended(head, lambda frame: frame[framing:])
 
@@ -243,6 +268,13 @@ class MessageScanner:
             place += 8 + size
         if place + 8 <= len(self._buffer):
             (head.commit,) = _U64.unpack_from(self._buffer, place)
+
+
+def _report_complete(head: MessageHead) -> None:
+    callbacks = head.wanted
+    head.wanted = ()  # they refer to a snapshot's database, which is freed when it has been delivered
+    for callback in callbacks:
+        callback(head)
 
 
 def peek(data: bytes, carrier: str, *, whole: bool) -> MessageHead:
@@ -337,10 +369,8 @@ def value_of(raw: bytes) -> int:
     return read_varint(raw, 0, len(raw))[0]
 
 
-def message_of_entries(head: MessageHead, data: bytes) -> bytes | None:
-    """Return the raftpb.Message that is equivalent to an AppEntries frame. None if sender or receiver are unknown."""
-    if not head.sender or not head.receiver or head.term is None or head.index is None:
-        return None
+def message_of_entries(head: MessageHead, data: bytes) -> bytes:
+    """Return the raftpb.Message that is equivalent to an AppEntries frame. Fields that ``head`` lacks are 0."""
     (count,) = _U64.unpack_from(data, 1)
     place, entries = 9, []
     for _ in range(count):
@@ -350,11 +380,11 @@ def message_of_entries(head: MessageHead, data: bytes) -> bytes | None:
     (commit,) = _U64.unpack_from(data, place)
     return encode_message(
         KINDS.index("MsgApp"),
-        head.sender,
-        head.receiver,
-        term=head.term,
-        log_term=head.term,
-        index=head.index,
+        head.sender or 0,
+        head.receiver or 0,
+        term=head.term or 0,
+        log_term=head.term or 0,
+        index=head.index or 0,
         commit=commit,
         entries=entries,
     )

@@ -10,6 +10,7 @@ import functools
 import re
 import struct
 from collections.abc import Callable
+from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any
 
@@ -347,6 +348,27 @@ class MsgpackStreamTap(CodecTap):
 _BLANKS = b" \n\r\t"
 
 
+@dataclass(slots=True)
+class UnitProgress:
+    """How far the search for the end of a stream's first unit has come. ``resume`` is None before it begins."""
+
+    resume: Any = None
+
+
+@dataclass(frozen=True, slots=True)
+class ResumableUnit:
+    """A ``Codec.unit`` that reads no byte twice if its caller keeps the progress while the unit arrives.
+
+    Without that, the time to find the end of a large message would grow with the square of its size.
+    """
+
+    search: Callable[[bytes | bytearray, UnitProgress], int | None]
+
+    def __call__(self, data: bytes | bytearray) -> int | None:
+        """Return the size of the first unit, or None if more bytes are needed. Raises Malformed."""
+        return self.search(data, UnitProgress())
+
+
 def unit_of(tap: type[FramedTap]) -> Callable[[bytes | bytearray], int | None]:
     """Return the ``unit`` of a codec with this tap, so that rules can act on its messages by splicing (``Codec.unit``).
 
@@ -361,18 +383,19 @@ def unit_of(tap: type[FramedTap]) -> Callable[[bytes | bytearray], int | None]:
     if issubclass(tap, LengthPrefixedTap) and tap.end_of is LengthPrefixedTap.end_of:
         return functools.partial(_length_prefixed, tap)  # the size is known before the complete message has arrived
     if tap.end_of is JsonStreamTap.end_of:
-        return _json_value
+        return ResumableUnit(_json_value)
     one = _blank(tap)
 
-    def unit(data: bytes | bytearray) -> int | None:
-        one.resume = None
+    def unit(data: bytes | bytearray, progress: UnitProgress) -> int | None:
+        one.resume = progress.resume
         try:
             end = one.end_of(data, 0)
         except (KeyError, IndexError, TypeError, ValueError, AttributeError, OverflowError, struct.error) as error:
             raise Malformed(f"no message begins here: {error}") from error
+        progress.resume = one.resume
         return None if end == MORE else end
 
-    return unit
+    return ResumableUnit(unit)
 
 
 def _length_prefixed(tap: type[LengthPrefixedTap], data: bytes | bytearray) -> int | None:
@@ -384,7 +407,7 @@ def _length_prefixed(tap: type[LengthPrefixedTap], data: bytes | bytearray) -> i
     return size
 
 
-def _json_value(data: bytes | bytearray) -> int | None:
+def _json_value(data: bytes | bytearray, progress: UnitProgress) -> int | None:
     """Return the size of a JSON value and the white space after it, or None if the value is incomplete.
 
     White space is removed or moved with its value, so that a line reader gets no empty line. White space at the start
@@ -394,7 +417,8 @@ def _json_value(data: bytes | bytearray) -> int | None:
         return len(data) - len(data.lstrip(_BLANKS))
     if data[:1] not in (b"{", b"["):
         raise Malformed("no JSON object")
-    end = JsonEnd().feed(data, 0)
+    progress.resume = progress.resume or JsonEnd()
+    end: int = progress.resume.feed(data, 0)
     while 0 <= end < len(data) and data[end] in _BLANKS:
         end += 1
     return None if end < 0 else end

@@ -6,7 +6,7 @@ regular expression can therefore read such a message at C speed. Everything else
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 VARINT = rb"([\x80-\xff]{0,9}[\x00-\x7f])"
 
@@ -95,6 +95,23 @@ def fields(data: bytes, place: int = 0, end: int | None = None) -> Iterator[tupl
             place += size
         else:
             raise Malformed(f"field {number} has wire type {wire}")
+
+
+def write_fields(values: Iterable[tuple[int, int | bytes]]) -> bytes:
+    """Encode (number, value) pairs as a message. Integers become varints, so it cannot have fields of a fixed size."""
+    parts: list[bytes] = []
+    for number, value in values:
+        if isinstance(value, int):
+            parts += (write_varint(number << 3), write_varint(value))
+        else:
+            parts += (write_varint(number << 3 | 2), write_varint(len(value)), value)
+    return b"".join(parts)
+
+
+def replace_fields(data: bytes, values: Mapping[int, int | bytes]) -> bytes:
+    """Return a message with these fields set, by number (see ``write_fields``). Raises Malformed."""
+    unchanged = [(number, value) for number, value in fields(data) if number not in values]
+    return write_fields(sorted([*unchanged, *values.items()], key=lambda field: field[0]))
 
 
 def one(value: int | bytes, kind: type[int] | type[bytes]) -> int | bytes:

@@ -243,6 +243,49 @@ class Forge(Action):
     reject: bool = False
 
 
+REWRITTEN_NUMBERS = ("term", "log_term", "index", "commit", "reject_hint")
+REWRITTEN_BYTES = ("context", "key", "value")
+REWRITTEN_FIELDS = (*REWRITTEN_NUMBERS, "reject", *REWRITTEN_BYTES)
+MAX_FIELD_NUMBER = 2**62
+
+
+@dataclass(frozen=True, slots=True)
+class RewriteMessage(Action):
+    """Change fields of a message in its stream, and skip all later rules. Create it with ``of``.
+
+    ``changes`` are (field, new value). ``key`` and ``value`` are those of the writes in the message's entries.
+    """
+
+    stage: ClassVar[Literal["packet", "message"]] = "message"
+    terminal: ClassVar[bool] = True
+    changes: tuple[tuple[str, int | bytes], ...]
+
+    @classmethod
+    def of(cls, **fields: object) -> RewriteMessage:
+        """Return the action that sets these fields. Text becomes UTF-8. Raises InputError for a bad field or value."""
+        if not fields:
+            raise InputError(f"rewrite needs a field to change: {', '.join(REWRITTEN_FIELDS)}")
+        return cls(tuple((name, _check_field(name, value)) for name, value in fields.items()))
+
+
+def _check_field(name: str, value: object) -> int | bytes:
+    if name in REWRITTEN_NUMBERS:
+        if isinstance(value, int) and not isinstance(value, bool) and 0 <= value <= MAX_FIELD_NUMBER:
+            return value
+        raise InputError(f"rewrite: {name} must be an integer from 0 to 2^62, not {value!r}")
+
+    if name in REWRITTEN_BYTES:
+        if isinstance(value, str | bytes):
+            return value.encode() if isinstance(value, str) else value
+        raise InputError(f"rewrite: {name} must be text or bytes, not {value!r}")
+
+    if name != "reject":
+        raise InputError(f"rewrite cannot change {name!r}; the fields are {', '.join(REWRITTEN_FIELDS)}")
+    if not isinstance(value, bool):
+        raise InputError(f"rewrite: reject must be True or False, not {value!r}")
+    return value
+
+
 @dataclass(frozen=True, slots=True)
 class Kill(Action):
     """Send SIGKILL to a node (or ``source`` or ``target`` of the link) immediately. The matched packet passes."""

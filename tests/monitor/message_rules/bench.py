@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 
 from raftmon.adapters.etcd.codec.raftpb import read_message
 from raftmon.adapters.etcd.editing.rules import EditedRules
+from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
 from raftmon.monitor.message_rules.spliced import UNREAD
 from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.raft.codecs.table import codec_of
@@ -28,6 +29,7 @@ class Agent:
 
     def __init__(self) -> None:
         self.posted: list[tuple[str, bytes, int]] = []
+        self.databases: list[bytes] = []
 
     def stats(self) -> dict[str, object]:
         return {}
@@ -35,10 +37,20 @@ class Agent:
     def close(self) -> None:
         pass
 
-    def post(self, target: str, make: bytes | Callable[[Mapping[str, int]], bytes | None], due_ns: int = 0) -> None:
+    def post(
+        self,
+        target: str,
+        make: bytes | Callable[[Mapping[str, int]], bytes | None],
+        due_ns: int = 0,
+        *,
+        database: SnapshotDatabase | None = None,
+        on_failure: Callable[[str], None] | None = None,
+    ) -> None:
         body = make if isinstance(make, bytes) else make({"n1": A, "n2": B})
         assert body is not None
         self.posted.append((target, body, due_ns))
+        if database is not None:
+            self.databases.append(b"".join(database.blocks))
 
 
 class Bench(Playbook):

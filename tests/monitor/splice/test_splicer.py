@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
 from raftmon.monitor.splice.direction import EditMap, Keep, OutgoingSegment, Remove, build, parse
-from raftmon.monitor.splice.splicer import Splicer
+from raftmon.monitor.splice.splicer import MAX_OWNED, Splicer
 from tests.monitor.splice.model import Pass, RandomEdits, run, template
 from tests.tools.fuzz_splice import fuzz
 
@@ -121,7 +121,7 @@ def test_nothing_is_put_in_behind_a_fin_which_comes_after_what_was_put_in():
 
 def test_more_than_the_bound_is_refused_and_counted():
     talk = _Talk()
-    assert talk.splicer.insert(True, bytes((8 << 20) + 1), 0) is None
+    assert talk.splicer.insert(True, bytes(MAX_OWNED + 1), 0) is None
     assert talk.splicer.refused == 1
 
 

@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftmon.adapters.etcd.codec.raftpb import read_message
-from raftmon.adapters.etcd.editing.rules import HOLD_NS, StreamEditor
 from raftmon.adapters.etcd.editing.scanner import disguised_entry
+from raftmon.adapters.etcd.editing.stream_editor import HOLD_NS, StreamEditor
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
 from tests.adapters.etcd.codec.test_conversation import ENTRIES, MSGAPP
 from tests.monitor.raft.wire import (

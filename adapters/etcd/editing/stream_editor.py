@@ -1,0 +1,243 @@
+"""Edits one direction of a connection between etcd members in place.
+
+``StreamEditor`` removes messages from one direction of a TCP connection, without damaging the stream. It takes segments
+and returns edited ones. Edits are stored by stream offset and repeated on retransmissions. A segment that ends inside a
+message header is held until the next segment arrives, or until a retransmission after ``HOLD_NS``, so nothing is held
+forever.
+"""
+
+from __future__ import annotations
+
+import bisect
+import re
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from raftmon.adapters.etcd.codec import looks_like, message_chunks
+from raftmon.adapters.etcd.editing.scanner import ENTRY_HEAD, LONGEST_PATCH, MessageScanner, Patch
+from raftmon.monitor.message_rules.comments import HELD
+from raftmon.monitor.packets.tcp_table import Flow
+from raftmon.monitor.raft.codecs.base import TapCounters
+from raftmon.monitor.raft.codecs.http import IGNORED, Body, HttpTap, Request, Response
+from raftmon.monitor.raft.message import MessageHead
+
+HOLD_NS = 50_000_000
+_RESYNC_NS = 2_000_000_000
+_MOST_HELD = 16
+_MAX_PATCHES = 100_000
+_MASK, _HALF = 0xFFFFFFFF, 0x80000000
+_NOWHERE = Flow("", 0, "", 0, True, True)
+_CHUNK_HEADER = re.compile(rb"(?:^|(?<=\r\n))[0-9a-f]{1,8}\r\n")
+_MESSAGE_START = re.compile(rb"(\x02)?\x00{4}.{4}\x08[\x02-\x17]\x10[\x80-\xff]{0,9}[\x00-\x7f]\x18", re.DOTALL).match
+_APPEND_START = re.compile(rb"\x01\x00{5}.{3}\x00{4}.{4}", re.DOTALL).match
+
+
+@dataclass(slots=True)
+class Edited:
+    """What happens to a segment.
+
+    ``payload`` is its new payload, or None if unchanged. ``keep`` is false if the segment is held or dropped.
+    ``released`` are (token, payload) of earlier held segments that now continue, in order. ``token`` is the argument
+    that ``segment`` got with them.
+    """
+
+    keep: bool = True
+    payload: bytes | None = None
+    released: list[tuple[object, bytes | None]] = field(default_factory=list)
+    comment: str = ""
+
+
+class _Patches:
+    """Edits by stream offset, in order. If there are too many, the oldest are removed."""
+
+    def __init__(self) -> None:
+        self._patches: list[Patch] = []
+
+    def add(self, patches: list[Patch]) -> None:
+        self._patches += patches
+        if len(self._patches) > _MAX_PATCHES:
+            del self._patches[: _MAX_PATCHES // 2]
+
+    def apply(self, place: int, payload: bytes) -> bytes | None:
+        """Return the payload at ``place`` with its edits, or None if it has none."""
+        end = place + len(payload)
+        number = bisect.bisect_left(self._patches, (place - LONGEST_PATCH, b""))
+        out: bytearray | None = None
+        while number < len(self._patches) and self._patches[number][0] < end:
+            start, new = self._patches[number]
+            first, last = max(start, place), min(start + len(new), end)
+            if first < last:
+                out = out or bytearray(payload)
+                out[first - place : last - place] = new[first - start : last - start]
+            number += 1
+        return bytes(out) if out is not None else None
+
+
+def find_frames(data: bytes) -> list[tuple[int, str]]:
+    """Return the chunks in a segment that begin with a frame, in order, as (offset of the chunk's header, carrier)."""
+    carriers = {header: looks_like(data, start, end) for header, start, end in message_chunks(data)}
+
+    # A large frame does not end in this segment, so its first bytes have to identify it.
+    for header in _CHUNK_HEADER.finditer(data):
+        if message := _MESSAGE_START(data, header.end()):
+            carriers[header.start()] = "msgapp" if message[1] else "message"
+        elif (append := _APPEND_START(data, header.end())) and ENTRY_HEAD(data, append.end()):
+            carriers[header.start()] = "msgapp"
+    return sorted((offset, carrier) for offset, carrier in carriers.items() if carrier is not None)
+
+
+class _Editing:
+    """The conversation for editing: bodies that contain messages go through a MessageScanner."""
+
+    def __init__(self, editor: StreamEditor) -> None:
+        self.requests: deque[Request] = deque()
+        self._editor = editor
+
+    def _scanned(self, carrier: str, size: int = 0) -> Body:
+        return _Scanned(self._editor, MessageScanner(carrier, self._editor.decide, size=size, state=(0, 0)))
+
+    def on_request(self, request: Request, flow: Flow, mark: int) -> Body:
+        if request.method == "POST" and request.path == "/raft/snapshot":
+            return self._scanned("snapshot")
+        length = request.headers.get("content-length", "")
+        sized = request.method == "POST" and request.path == "/raft" and length.isdecimal() and int(length) > 1
+        return self._scanned("pipeline", int(length)) if sized else IGNORED
+
+    def on_response(self, response: Response, flow: Flow, mark: int) -> Body:
+        self.requests.clear()
+        chunked = "chunked" in response.headers.get("transfer-encoding", "")
+        streams = response.status == 200 and chunked and "x-etcd-cluster-id" in response.headers
+        return self._scanned("") if streams else IGNORED
+
+    def join(self, data: bytes, body: Body | None, flow: Flow) -> tuple[int, Body] | None:
+        last = body.scanner if isinstance(body, _Scanned) else None
+        for header, kind in find_frames(data):
+            if last is None or last.carrier in ("", kind):
+                ends = (None, None) if last is None else last.ends
+                return header, _Scanned(self._editor, MessageScanner(kind, self._editor.decide, ends=ends))
+        return None
+
+
+class _Scanned:
+    """A body that contains messages."""
+
+    def __init__(self, editor: StreamEditor, scanner: MessageScanner) -> None:
+        self._editor, self.scanner = editor, scanner
+
+    def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
+        """See ``Body.feed``. ``mark`` is the stream offset of the segment's first byte."""
+        self._editor.scanner = self.scanner
+        place = mark - self._editor.tap.held_before + start
+        self._editor.patches.add(self.scanner.feed(data[start:end], place))
+
+    def finish(self) -> None:
+        self._editor.scanner = None
+        self.scanner.finish()
+
+    def abandon(self) -> None:
+        """See ``Body.abandon``. There is nothing to release."""
+
+
+class StreamEditor:
+    """Edits one direction of a connection. ``decide`` is that of MessageScanner. The caller sets ``carries``."""
+
+    def __init__(self, decide: Callable[[MessageHead], bool], *, joined: bool = False) -> None:
+        self.decide = decide
+        self.carries = False
+        self.patches = _Patches()
+        self.scanner: MessageScanner | None = None
+        self._counters = TapCounters()
+        self._let_go = 0
+        self.tap = HttpTap(_Editing(self), self._counters, _NOWHERE, joined=joined)
+        self._next_seq: int | None = None
+        self._next_place = 0
+        self._held: list[tuple[int, bytes, object]] = []
+        self._held_ns = 0
+        self._ahead_ns = 0
+
+    @property
+    def unread(self) -> int:
+        """The number of bytes that passed without being decoded, so that no rule was evaluated for them."""
+        return self._counters.unparsed + self._counters.skipped + self._let_go
+
+    def start(self, seq: int) -> None:
+        """Set the sequence number of the stream's first byte."""
+        self._next_seq = seq & _MASK
+
+    def segment(self, seq: int, payload: bytes, now_ns: int, token: object) -> Edited:
+        """Process one segment with payload. ``token`` identifies its packet if it is held."""
+        if self._next_seq is None:
+            self._next_seq = seq
+        ahead = ((seq - self._next_seq + _HALF) & _MASK) - _HALF
+        if ahead > 0:
+            return self._too_early(seq, payload, now_ns, token)
+        self._ahead_ns = 0
+        place = self._next_place + ahead
+        if ahead + len(payload) <= 0:
+            return self._again(place, payload, now_ns)
+        fresh = payload[-ahead:] if ahead else payload
+        self.tap.data(fresh, self._next_place)
+        if self.tap.lost:
+            self.scanner = None
+        self._next_place += len(fresh)
+        self._next_seq = (self._next_seq + len(fresh)) & _MASK
+        return self._undecided(place, payload, now_ns, token) or self._go_on(place, payload)
+
+    def _undecided(self, place: int, payload: bytes, now_ns: int, token: object) -> Edited | None:
+        """Hold the segment if it, or an earlier held one, ends inside a header."""
+        scanner = self.scanner
+        undecided = scanner.undecided if scanner is not None else None
+        if undecided is None:
+            return None
+
+        # Decided segments continue. Otherwise a long row of small messages would use up the sender's window.
+        edited = Edited(keep=False, comment=HELD)
+        while self._held and self._held[0][0] + len(self._held[0][1]) <= undecided:
+            held_place, held, held_token = self._held.pop(0)
+            edited.released.append((held_token, self.patches.apply(held_place, held)))
+
+        if len(self._held) >= _MOST_HELD:
+            self._give_up()
+            return None
+        if not self._held:
+            self._held_ns = now_ns
+        self._held.append((place, payload, token))
+        return edited
+
+    def _go_on(self, place: int, payload: bytes) -> Edited:
+        edited = Edited(payload=self.patches.apply(place, payload))
+        for held_place, held, token in self._held:
+            edited.released.append((token, self.patches.apply(held_place, held)))
+        self._held.clear()
+        return edited
+
+    def _again(self, place: int, payload: bytes, now_ns: int) -> Edited:
+        """Repeat the edits of a retransmission. For a held segment, it acts as the timeout."""
+        held = any(start < place + len(payload) and place < start + len(data) for start, data, _ in self._held)
+        if held:
+            if now_ns - self._held_ns < HOLD_NS:
+                return Edited(keep=False, comment=HELD)
+            self._give_up()
+            return self._go_on(place, payload)
+        return Edited(payload=self.patches.apply(place, payload))
+
+    def _give_up(self) -> None:
+        """Release the held segments with their incomplete message. The stream is joined again after it."""
+        self._let_go += sum(len(payload) for _, payload, _ in self._held)
+        self.tap.lose()
+        self.scanner = None
+
+    def _too_early(self, seq: int, payload: bytes, now_ns: int, token: object) -> Edited:
+        """Drop a segment after a gap: it comes again. After ``_RESYNC_NS``, join the stream here instead."""
+        if not self._ahead_ns:
+            self._ahead_ns = now_ns
+        cutting = self.scanner is not None and self.scanner.cutting
+        if now_ns - self._ahead_ns < _RESYNC_NS or cutting:
+            return Edited(keep=False, comment="out of order: comes again in order")
+        assert self._next_seq is not None
+        self._next_place += (seq - self._next_seq) & _MASK
+        self._next_seq = seq
+        self._ahead_ns = 0
+        self._give_up()
+        return self.segment(seq, payload, now_ns, token)
