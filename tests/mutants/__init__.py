@@ -1,0 +1,1 @@
+"""Servers with seeded bugs (mutants), and the benchmark that measures which of raftmon's commands catch them."""
