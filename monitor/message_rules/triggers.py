@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftmon.monitor.raft.message import LEADER_KINDS, MessageHead, kinds_named
+from raftmon.monitor.raft.message import LEADER_KINDS, MessageHead
 from raftmon.monitor.raft.tracker import NewestLeader
-from raftmon.monitor.rules.conditions import Match
+from raftmon.monitor.rules.conditions import ROLES, Links, Match, leaves
 from raftmon.monitor.rules.conditions.messages import HeadTest, head_test
 from raftmon.monitor.rules.language import parse_match
 from raftmon.setup.errors import InputError
@@ -21,8 +21,7 @@ _WHEN = re.compile(r"^\s*when\s+")
 _TAIL = re.compile(r"\s+(?:(nth)\s+(\d+)|(within)\s+(\d+(?:\.\d+)?)(ms|s|m)|(repeat))\s*$")
 _BEHIND = re.compile(r"(\S+)\s+is\s+catching\s+up(?:\s+by\s+(\d+))?$")
 _TERM = re.compile(r"term\s*(>=|>|=)\s*(\d+)$")
-_TO = re.compile(r"([A-Z]\w+)\s*->\s*(\S+)$")
-_FROM = re.compile(r"([A-Z]\w+)\s+from\s+(\S+)$")
+_UP_TO_COLON = re.compile(r"""((?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[^:"'])*):(.*)""", re.DOTALL)
 _DEFAULT_BEHIND = 100
 
 
@@ -123,21 +122,16 @@ def message_seen(match: Match) -> Happens:
     return happens
 
 
-def _condition(text: str) -> str:
-    """Return the condition in the rule language for ``MsgSnap -> n3`` or ``MsgSnap from n3``, or the text itself."""
-    if (found := _TO.fullmatch(text)) is not None and kinds_named(found[1]):
-        return f"*->{found[2]} {found[1]}"
-    if (found := _FROM.fullmatch(text)) is not None and kinds_named(found[1]):
-        return f"{found[2]}->* {found[1]}"
-    return text
-
-
 def _message(text: str, names: Sequence[str]) -> tuple[Happens, str]:
     try:
-        match = parse_match(_condition(text), list(names))
+        match = parse_match(text, list(names))
         if match.stage != "message":
             raise InputError("it names no message")
-        head_test(match.specialise(Link("", "")))
+        for leaf in leaves(match):
+            if not isinstance(leaf, Links):
+                head_test(leaf)
+            elif roles := ROLES.intersection([*(leaf.sources or ()), *(leaf.targets or ())]).difference(names):
+                raise InputError(f"a trigger cannot name the {min(roles)}: name the nodes, or leave out the link")
     except InputError as error:
         raise InputError(
             f"the trigger {text!r} cannot be read: write a message such as MsgSnap -> n3, leader changes, term > 5 or "
@@ -195,17 +189,17 @@ def of_groups(text: str, names: Sequence[str], groups: str) -> str:
     rest, tail = _WHEN.sub("", text).strip(), ""
     while (found := _TAIL.search(rest)) is not None:
         rest, tail = rest[: found.start()].strip(), f"{found[0]}{tail}"
-    return f'({_condition(rest)}) and group has "{groups}"{tail}'
+    return f'({rest}) and group has "{groups}"{tail}'
 
 
 def split_waiting(line: str) -> tuple[str, str] | None:
     """Return trigger and rule of a line ``when TRIGGER: RULE``, else None. Raises InputError without a rule."""
     if not line.lstrip().startswith("when "):
         return None
-    trigger, colon, rule = line.partition(":")
-    if not colon or not rule.strip():
+    parts = _UP_TO_COLON.match(line)  # a key in quotes may contain a colon
+    if parts is None or not parts[2].strip():
         raise InputError(f"the line {line!r} lacks its rule: write when TRIGGER: RULE")
-    return trigger.strip(), rule.strip()
+    return parts[1].strip(), parts[2].strip()
 
 
 _MAX_ARMED = 1000

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from raftmon.monitor.packets.view import PacketView
+from raftmon.monitor.raft.filters.parser import ROLES as ROLES
 from raftmon.monitor.rules.actions.kinds import check_number
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
@@ -58,10 +59,6 @@ class Never(Match):
 
 ALWAYS = Always()
 NEVER = Never()
-
-
-ROLES = frozenset({"leader", "follower"})
-"""Names that can replace those of hosts in a rule's text; see ``raftmon.monitor.rules.rule``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,7 +222,7 @@ class Malformed(Match):
     """Packets with invalid headers."""
 
 
-COMPARE: dict[str, Callable[[int, int], bool]] = {
+COMPARE: dict[str, Callable[[float, float], bool]] = {
     "<": operator.lt,
     "<=": operator.le,
     ">": operator.gt,
@@ -237,7 +234,7 @@ COMPARE: dict[str, Callable[[int, int], bool]] = {
 
 @dataclass(frozen=True, slots=True)
 class Size(Match):
-    """Packets whose total length in bytes compares to ``size`` as given (one of < <= > >= = !=)."""
+    """Packets or messages whose total length in bytes compares to ``size`` as given (one of < <= > >= = !=)."""
 
     operator: str
     size: int
@@ -348,7 +345,9 @@ TESTS: dict[type[Match], Callable[[Any, ConnectionTable], Callable[[Any], bool]]
     Address: _address,
     Fragment: lambda _x, _: lambda view: view.is_fragment,
     Malformed: lambda _x, _: lambda view: view.malformed is not None,
-    Size: lambda x, _: lambda view, compare=COMPARE[x.operator], size=x.size: compare(view.size, size),
+    Size: lambda x, _: (
+        lambda view, compare=COMPARE[x.operator], size=x.size: view.size is not None and compare(view.size, size)
+    ),
     PayloadSize: lambda x, _: (
         lambda view, compare=COMPARE[x.operator], size=x.size: compare(view.end - view.payload_offset, size)
     ),

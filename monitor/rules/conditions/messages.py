@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, ClassVar, cast
 
+from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS, Value, expand_values
 from raftmon.monitor.raft.message import MessageHead
-from raftmon.monitor.rules.conditions import COMPARE, TESTS, Always, Match, Never, leaves
+from raftmon.monitor.rules.conditions import COMPARE, TESTS, Always, Match, Never, Size, leaves
 from raftmon.setup.errors import InputError
 
 HeadTest = Callable[[MessageHead], bool]
-NUMBERS = ("term", "log_term", "index", "entries", "commit")
-"""The fields of a message that a ``Number`` can compare."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,72 +31,73 @@ class KindIs(_OfMessages):
 
 @dataclass(frozen=True, slots=True)
 class Number(_OfMessages):
-    """Messages whose ``field`` (one of ``NUMBERS``) compares to ``value`` as given. False if it is unknown."""
+    """Messages whose ``field`` (a number or a flag) compares to ``value`` as given. False if it is unknown."""
 
     field: str
     operator: str
-    value: int
+    value: int | float
 
 
 @dataclass(frozen=True, slots=True)
-class ContextIs(_OfMessages):
-    """Messages whose context is one of ``values``.
+class TextField(_OfMessages):
+    """Messages whose ``field`` equals (``=``) or contains (``~``) any of ``values``, or none of them (``!=``, ``!~``).
 
-    The context counts as empty if the message has none, or if the parsed header does not contain all of it. A number
-    matches its eight bytes in either order: etcd 3.4 to 3.6 write the id of a read big-endian, and the counter of raft
-    3.7 is little-endian.
+    For a field of entries, one such entry suffices.
     """
 
-    values: tuple[bytes, ...]
-    written: str
+    field: str
+    operator: str
+    values: tuple[Value, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class GroupHas(_OfMessages):
-    """Messages of a Raft group whose name contains ``needle``. False in systems with a single group."""
-
-    needle: bytes
-
-
-@dataclass(frozen=True, slots=True)
-class OperationIs(_OfMessages):
-    """Messages with an entry of the operation ``name`` (``put``, …) that begins in the same segment."""
-
-    name: str
+def _compile_number(condition: Number, _connections: object) -> HeadTest:
+    read = MESSAGE_FIELDS[condition.field].read
+    assert read is not None
+    compare = COMPARE[condition.operator]
+    value = condition.value
+    return lambda head: (number := read(head)) is not None and compare(number, value)
 
 
-@dataclass(frozen=True, slots=True)
-class KeyHas(_OfMessages):
-    """Messages with an entry whose key contains ``needle``. Only entries that begin in the same segment are checked."""
+def _compile_text(condition: TextField, _connections: object) -> HeadTest:
+    field = MESSAGE_FIELDS[condition.field]
+    read = field.read
+    assert read is not None
 
-    needle: bytes
-
-
-def _number(condition: Number, _connections: object) -> HeadTest:
-    field, compare, value = condition.field, COMPARE[condition.operator], condition.value
-    return lambda head: (found := getattr(head, field)) is not None and compare(found, value)
+    pattern = re.compile(b"|".join(map(re.escape, expand_values(field, condition.values))))
+    matches = pattern.search if "~" in condition.operator else pattern.fullmatch
+    if condition.operator.startswith("!"):
+        return lambda head: not all(map(matches, read(head)))
+    return lambda head: any(map(matches, read(head)))
 
 
 TESTS.update(
     {
         KindIs: lambda x, _: lambda head: head.kind == x.kind,
-        Number: _number,
-        ContextIs: lambda x, _: lambda head: (head.context or b"") in x.values,
-        GroupHas: lambda x, _: (
-            lambda head: bool(head.group) and x.needle in head.group.encode(errors="surrogateescape")
-        ),
-        OperationIs: lambda x, _: lambda head: x.name in head.operations,
-        KeyHas: lambda x, _: lambda head: any(x.needle in key for key in head.keys),
+        Number: _compile_number,
+        TextField: _compile_text,
     }
 )
+
+
+def fields_read(match: Match) -> frozenset[str]:
+    """Return the names of the fields that a condition compares, besides kind and link."""
+    names = {leaf.field for leaf in leaves(match) if isinstance(leaf, Number | TextField)}
+    if any(isinstance(leaf, Size) for leaf in leaves(match)):
+        names.add("size")
+    return frozenset(names)
+
+
+def reads_entries(match: Match) -> bool:
+    """Whether a condition needs the decoded entries of a message."""
+    return any(MESSAGE_FIELDS[name].of_entries for name in fields_read(match))
 
 
 def head_test(match: Match) -> HeadTest:
     """Return the condition as a function on messages. Raises InputError if a part of it applies only to packets."""
     for leaf in leaves(match):
-        if leaf.stage != "message" and not isinstance(leaf, Always | Never):
+        if leaf.stage != "message" and not isinstance(leaf, Always | Never | Size):
             raise InputError(
                 f"a rule on messages cannot ask for {type(leaf).__name__}, which only packets have: "
-                "name links, kinds, term, index, entries, commit, context, group, key or op"
+                "name links, kinds, or fields such as term, size and key (docs/filters.md)"
             )
     return cast("HeadTest", match.compile(cast("Any", None)))

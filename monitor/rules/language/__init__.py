@@ -1,13 +1,10 @@
 """The one-line rule language: ``slow: n1<->n3 port 2380 delay 50ms ±10ms 20% for 5s``.
 
 ``docs/rules.md`` explains it. To add a keyword, add a row to ``action_words``, ``condition_words`` or
-``message_words``. The parser is of recursive descent:
+``message_words``. The parser extends that of filters (``raftmon.monitor.raft.filters.parser``):
 
 rule      = [name ":"] [condition] action modifier*
-condition = and-part ("or" and-part)*
-and-part  = not-part (["and"] not-part)*
-not-part  = "not" not-part | "(" condition ")" | link | condition-word …
-link      = ends ("->" | "<->") ends | "*"          ends = "*" | name ("," name)*
+condition = a filter, which can also contain the keywords for packets
 modifier  = P% | "probability" P% | "every" N | "count" N | "after" T | "for" T | "@" T ".." [T]
 
 The control socket and config files also accept a rule as a JSON object (``rule_from_item``). A written rule, text or
@@ -20,16 +17,18 @@ import dataclasses
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from raftmon.monitor.raft.expressions import complain
-from raftmon.monitor.raft.message import PAPER_NAMES, kinds_named
+from raftmon.monitor.raft.filters.parser import FieldComparison, Hosts, decode_values
+from raftmon.monitor.raft.filters.tokens import complain
+from raftmon.monitor.raft.message import KINDS, PAPER_NAMES, kinds_like
 from raftmon.monitor.rules import conditions as m
 from raftmon.monitor.rules.actions import kinds
 from raftmon.monitor.rules.actions.kinds import Action
 from raftmon.monitor.rules.conditions import ALWAYS, ROLES, Links, Match, both, either, negate
+from raftmon.monitor.rules.conditions.messages import KindIs, Number, TextField
 from raftmon.monitor.rules.language.action_words import PACKET_ACTIONS
 from raftmon.monitor.rules.language.condition_words import PACKET_CONDITIONS
 from raftmon.monitor.rules.language.cursor import MODIFIERS, Cursor, Word, did_you_mean, duration, host, hosts, share
-from raftmon.monitor.rules.language.message_words import MESSAGE_ACTIONS, MESSAGE_CONDITIONS, of_kind
+from raftmon.monitor.rules.language.message_words import MESSAGE_ACTIONS, MESSAGE_CONDITIONS
 from raftmon.monitor.rules.rule import Rule, RuleSet
 from raftmon.setup.errors import InputError
 
@@ -124,29 +123,27 @@ class Parser(Cursor):
 
     _either, _both, _negate = staticmethod(either), staticmethod(both), staticmethod(negate)
 
-    def _starts_link(self) -> bool:
-        following = self.tokens[min(self.position + 1, len(self.tokens) - 1)]
-        if self.at("*") or self.here.kind == "string":
-            return True
-        return self.here.kind == "name" and following.kind == "sign" and following.text in ("->", "<->", ",")
+    _expects_action = False
+
+    def _starts_action(self) -> bool:
+        """Whether the next token is the action. ``reject`` is the field of messages if another action follows it."""
+        if not self.at("reject"):
+            return self.at(*ACTIONS)
+        rest = self.tokens[self.position + 1 :]
+        return self._expects_action and not any(token.kind == "name" and token.text in ACTIONS for token in rest)
 
     def _starts_match(self) -> bool:
-        return self.at("not", "(", *CONDITIONS) or self._names_kind() or self._starts_link()
-
-    def _names_kind(self) -> bool:
-        """Whether the next token is a message kind, by another name than etcd's."""
-        return self.here.kind == "name" and self.here.text not in RESERVED and bool(kinds_named(self.here.text))
+        if self._starts_action():
+            return self._starts_link()
+        return self.at(*CONDITIONS) or super()._starts_match()
 
     def _single(self) -> Match:
-        if self._starts_link():
-            return self._link()
         token = self.here
-        if self.at(*CONDITIONS):
+        if self.at(*CONDITIONS) and not self._starts_link():
             self.take()
             return self.checked(token, lambda: CONDITIONS[token.text].parse(self, token.text))
-        if self._names_kind() and token.text not in self.names:
-            self.take()
-            return of_kind(token.text)
+        if super()._starts_match():
+            return super()._single()
         if token.kind == "name":
             if token.text in self.names:
                 self.fail(
@@ -158,15 +155,50 @@ class Parser(Cursor):
         message = f"expected a condition such as n1->n2 or port 2380, not {token}{behind}"
         raise complain(self.line, token.column, message, token.width)
 
-    def _link(self) -> Match:
-        sources = self.hosts()
-        if sources is None and not self.at("->", "<->"):
-            return ALWAYS
-        arrow = self.expect_text("->", "<->")
-        targets = self.hosts()
-        if sources is None and targets is None:
-            return ALWAYS
-        return Links(sources, targets, arrow == "<->")
+    def _build_link(self, sources: Hosts, targets: Hosts, *, both_ways: bool = False) -> Match:
+        return ALWAYS if sources is None and targets is None else Links(sources, targets, both_ways)
+
+    def _build_kinds(self, kinds: Sequence[str]) -> Match:
+        return either(*map(KindIs, kinds))
+
+    def _build_comparison(self, comparison: FieldComparison) -> Match:
+        name = comparison.field
+        operator = comparison.operator
+        if name in ("kind", "from", "to"):
+            match = self._find_kinds(comparison) if name == "kind" else self._find_hosts(comparison)
+            return negate(match) if operator.startswith("!") else match
+
+        field = self.fields[name]
+        if field.read is None:
+            advice = "write @8s..13s after the action" if name == "time" else "use it in raftmon messages --where"
+            self.fail(f"only a recorded message has the field {name}: {advice}", comparison.token)
+        if field.type in ("text", "bytes"):
+            return TextField(name, operator, comparison.values)
+
+        numbers = [value for value in comparison.values if not isinstance(value, bytes)]
+        if name != "size":
+            return either(*(Number(name, operator, number) for number in numbers))
+        if not all(isinstance(number, int) for number in numbers):
+            self.fail("expected a whole number of bytes", self.tokens[self.position - 1])
+        return either(*(m.Size(operator, int(number)) for number in numbers))
+
+    def _find_kinds(self, comparison: FieldComparison) -> Match:
+        """Return the condition for the kinds whose names contain the compared text."""
+        (part,) = decode_values(comparison.values)
+        if not kinds_like(part):
+            hint = did_you_mean(part, (*KINDS, *PAPER_NAMES))
+            self.fail(f"there is no message kind {part!r}{hint}", self.tokens[self.position - 1])
+        return self._build_kinds(kinds_like(part))
+
+    def _find_hosts(self, comparison: FieldComparison) -> Match:
+        """Return the condition for the hosts whose names equal or contain the compared text."""
+        names = decode_values(comparison.values)
+        if "~" in comparison.operator:
+            (part,) = names
+            names = [name for name in self.names if part in name]
+            if not names:
+                self.fail(f"no known host has {part!r} in its name: list the hosts, as in n1,n2->*", comparison.token)
+        return self._build_end(comparison.field, frozenset(names))
 
     def action(self) -> Action:
         """Parse an action with its parameters."""
@@ -217,7 +249,8 @@ class Parser(Cursor):
         if self.here.kind in ("name", "string") and self.tokens[self.position + 1].text == ":":
             name = self.take().text
             self.take()
-        match = ALWAYS if self.at(*ACTIONS) else self.condition()
+        self._expects_action = True
+        match = ALWAYS if self._starts_action() else self.condition()
         action = self.action()
         return self.checked(self.tokens[0], lambda: Rule(name, match, action, **self.modifiers()))
 

@@ -44,10 +44,7 @@ def _ends(cursor: Cursor, word: str) -> Match:
         return _ports(cursor, end)
     if cursor.accept("address"):
         return _address(cursor, end)
-    names = cursor.hosts()
-    if names is None:
-        return m.ALWAYS
-    return m.Links(names, None) if end == "source" else m.Links(None, names)
+    return cursor.parse_as_filter(word)
 
 
 def _payload(cursor: Cursor, _word: str) -> Match:
@@ -144,8 +141,8 @@ PACKET_CONDITIONS: tuple[Word[Match], ...] = (
     ),
     Word(
         "size > 1000",
-        "by the size of the IP packet in bytes",
-        lambda cursor, _word: m.Size(cursor.comparison(), cursor.byte_count()),
+        "by the size of the IP packet in bytes; in a rule on messages, of the message",
+        Cursor.parse_as_filter,
         {m.Size: lambda x: f"size {x.operator} {x.size}"},
     ),
     Word(

@@ -1,4 +1,4 @@
-"""The tokens of a line in the rule language, and its parameters: numbers, times, hosts, bytes.
+"""Reads the parameters in a line of the rule language: numbers, times, hosts, bytes.
 
 The keywords (``action_words``, ``condition_words``, ``message_words``) parse and write their parameters with it. What
 is written is read back exactly. Errors point at a column.
@@ -13,12 +13,14 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 from typing import Any, Generic, TypeVar
 
-from raftmon.monitor.raft.expressions import ExpressionReader, Token, complain
+from raftmon.monitor.raft.filters.fields import BYTES, TC_BYTES
+from raftmon.monitor.raft.filters.parser import FilterParser
+from raftmon.monitor.raft.filters.tokens import NAME, Token, complain, unescape
 from raftmon.monitor.rules.conditions import ROLES, Match
 from raftmon.setup.errors import InputError
 
 MAX_LENGTH = 4096
-NAME = r"[A-Za-z_]\w*(?:[-.]\w+)*"
+
 
 _CLOSE = 0.7
 _OTHER_WORDS = {
@@ -30,22 +32,6 @@ _OTHER_WORDS = {
 }  # fmt: skip
 """Words that people and other tools use, and raftmon's keyword for each."""
 
-_OTHER_SIGNS = {"==": "=", "→": "->", "↔": "<->"}
-
-_TOKEN = re.compile(
-    r"""(?P<space>\s+)
-    | (?P<address>(?=[0-9a-fA-F:.]*:[0-9a-fA-F.]*:)[0-9a-fA-F:.]+(?:/\d+)? | \d+\.\d+\.\d+\.\d+(?:/\d+)?)
-    | (?P<number>\d+(?:\.\d+)?)(?P<unit>%|[A-Za-zµ]*)
-    | (?P<name>"""
-    + NAME
-    + r""")
-    | "(?P<string>(?:\\.|[^"\\])*)"
-    | /(?P<regex>(?:\\.|[^/\\])*)/
-    | (?P<sign><->|->|↔|→|<=|>=|!=|==|\.\.|\+-|[<>=~±*(),:@])
-    | (?P<unknown>.)""",
-    re.VERBOSE,
-)
-
 
 def did_you_mean(word: str, known: Iterable[str]) -> str:
     """Return a hint such as ``; did you mean 'delay'?`` with the closest words, or "" if none is similar."""
@@ -56,32 +42,11 @@ def did_you_mean(word: str, known: Iterable[str]) -> str:
     return f"; did you mean {' or '.join(map(repr, close))}?" if close else ""
 
 
-def tokenize(line: str) -> list[Token]:
-    """Return the line's tokens, followed by an ``end`` token. Raises InputError at a character that begins no token."""
-    if len(line) > MAX_LENGTH:
-        raise InputError(f"a rule has at most {MAX_LENGTH} characters, not {len(line)}: put longer ones in a script")
-    tokens: list[Token] = []
-    for found in _TOKEN.finditer(line):
-        kind = "number" if found.lastgroup == "unit" else found.lastgroup or ""
-        text, column = found[kind], found.start()
-        if kind == "unknown" and text in '"/':
-            raise complain(line, column, f"the text that begins with {text} is not closed")
-        if kind == "unknown":
-            raise complain(line, column, f"{text!r} has no meaning in a rule")
-        if kind != "space":
-            text = _OTHER_SIGNS.get(text, text) if kind == "sign" else text
-            tokens.append(Token(kind, text, column, found.end() - column, found["unit"] or ""))
-    tokens.append(Token("end", "", len(line.rstrip()), 1))
-    return tokens
-
-
 T = TypeVar("T")
 _TIME_MS = {"us": Decimal("0.001"), "µs": Decimal("0.001"), "ms": Decimal(1), "s": Decimal(1000), "min": Decimal(60000)}
-_BYTES = {"": 1, "B": 1, "kB": 1000, "MB": 1_000_000, "KiB": 1024, "MiB": 1024 * 1024}
 _KBIT = {"bit": Decimal("0.001"), "kbit": Decimal(1), "Mbit": Decimal(1000), "Gbit": Decimal(1_000_000)}
 # Also accepted, in any case: the units of tc(8). Its kb are 1024 bytes, its bps are bytes per second.
 _TC_TIMES = {"usec": "0.001", "usecs": "0.001", "msec": "1", "msecs": "1", "sec": "1000", "secs": "1000"}
-_TC_BYTES = {"b": 1, "k": 1 << 10, "kb": 1 << 10, "m": 1 << 20, "mb": 1 << 20, "kbit": 1 << 7, "mbit": 1 << 17}
 _TC_RATES = {
     f"{prefix}{unit}": Decimal(factor) * bits / 1000
     for unit, bits in (("bit", 1), ("bps", 8))
@@ -99,12 +64,20 @@ _TC_RATES = {
 }
 
 
-class Cursor(ExpressionReader[Match]):
+class Cursor(FilterParser[Match]):
     """Reads the tokens of one line. ``names`` are the known hosts; if it is empty, names are not checked."""
 
     def __init__(self, line: str, names: Sequence[str] = ()) -> None:
-        super().__init__(line, tokenize(line))
-        self.names = tuple(names)
+        if len(line) > MAX_LENGTH:
+            raise InputError(
+                f"a rule has at most {MAX_LENGTH} characters, not {len(line)}: put longer ones in a script"
+            )
+        super().__init__(line, names)
+
+    def parse_as_filter(self, _word: str) -> Match:
+        """Parse the condition that began with the previous token by the grammar that rules share with ``--where``."""
+        self.position -= 1
+        return super()._single()
 
     def _scaled(
         self, units: Mapping[str, Any], what: str, example: str, of_tc: Mapping[str, Any] | None = None
@@ -124,7 +97,7 @@ class Cursor(ExpressionReader[Match]):
     def byte_count(self) -> int:
         """Parse a number of bytes such as ``64kB``."""
         token = self.here
-        count = self._scaled(_BYTES, "a number of bytes", "1000 or 64kB", _TC_BYTES)
+        count = self._scaled(BYTES, "a number of bytes", "1000 or 64kB", TC_BYTES)
         if count != int(count):
             self.fail("expected a whole number of bytes", token)
         return int(count)
@@ -163,37 +136,12 @@ class Cursor(ExpressionReader[Match]):
     def literal(self) -> bytes:
         r"""Parse a text in double quotes, and return it as UTF-8. The escapes are \n \r \t \0 \" \\ and \xNN."""
         token = self.expect("string", 'bytes in double quotes such as "vote"')
-        out, rest, simple = bytearray(), token.text, {"n": 10, "r": 13, "t": 9, "0": 0, '"': 34, "\\": 92}
-        while rest:
-            if rest[0] != "\\":
-                out += rest[0].encode("utf-8", "surrogatepass")
-                rest = rest[1:]
-            elif rest[1] in simple:
-                out.append(simple[rest[1]])
-                rest = rest[2:]
-            else:
-                try:
-                    out.append(int(rest[2:4], 16) if rest[1] == "x" and rest[2:4].isalnum() and rest[3:4] else 256)
-                except ValueError:
-                    self.fail(rf"\{rest[1]} is no escape; there are \n \r \t \0 \" \\ and \xNN", token)
-                rest = rest[4:]
-        return bytes(out)
+        return self.checked(token, lambda: unescape(token.text, strict=True))
 
-    def hosts(self) -> frozenset[str] | None:
-        """Parse host names separated by commas. Returns None for ``*``. Raises InputError for an unknown host."""
-        if self.accept("*"):
-            return None
-        found = []
-        while True:
-            if self.here.kind not in ("name", "string"):
-                self.fail(f"expected a host's name or *, not {self.here}")
-            token = self.take()
-            if self.names and token.text not in self.names and token.text not in ROLES:
-                hint = did_you_mean(token.text, self.names)
-                self.fail(f"unknown host {token.text!r} (available: {', '.join(self.names)}){hint}", token)
-            found.append(token.text)
-            if not self.accept(","):
-                return frozenset(found)
+    def _check_host(self, token: Token) -> None:
+        if self.names and token.text not in self.names and token.text not in ROLES:
+            hint = did_you_mean(token.text, self.names)
+            self.fail(f"unknown host {token.text!r} (available: {', '.join(self.names)}){hint}", token)
 
     def checked(self, token: Token, make: Callable[[], T]) -> T:
         """Return ``make()``. If it raises InputError without a column, add the column of ``token``."""

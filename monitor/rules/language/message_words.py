@@ -10,68 +10,31 @@ MsgHeartbeatResp context = 7 replay when leader changes
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
-from raftmon.monitor.raft.message import KINDS, PAPER_NAMES, kinds_like, kinds_named
+from raftmon.monitor.raft.message import KINDS, PAPER_NAMES, kinds_named
 from raftmon.monitor.rules.actions.kinds import Action, Forge, Hold, Replay
-from raftmon.monitor.rules.conditions import Match, either, negate
-from raftmon.monitor.rules.conditions.messages import NUMBERS, ContextIs, GroupHas, KeyHas, KindIs, Number, OperationIs
-from raftmon.monitor.rules.language.cursor import MODIFIERS, Cursor, Word, constant, did_you_mean, literal
+from raftmon.monitor.rules.conditions import Match
+from raftmon.monitor.rules.conditions.messages import (
+    KindIs,
+    Number,
+    TextField,
+)
+from raftmon.monitor.rules.language.cursor import MODIFIERS, Cursor, Word, constant, did_you_mean, literal, number
 
 
-def of_kind(name: str) -> Match:
-    """Return a condition for a message kind, named as in etcd or the Raft paper. AppendEntries includes heartbeats."""
-    return either(*map(KindIs, kinds_named(name)))
+def _write_number(condition: Number) -> str:
+    if condition == Number("reject", "=", 1):
+        return "reject = true"
+    return f"{condition.field} {condition.operator} {number(condition.value)}"
 
 
-def _kind(cursor: Cursor, _word: str) -> Match:
-    """Parse ``kind = MsgVote``, ``kind ~ Vote`` or ``kind in (MsgVote, …)``, as in ``raftmon messages --where``."""
-    if cursor.accept("in"):
-        return either(*cursor.listed(lambda: _named(cursor, kinds_named)))
-    sign = cursor.expect_text("=", "!=", "~")
-    found = _named(cursor, kinds_like if sign == "~" else kinds_named)
-    return negate(found) if sign == "!=" else found
-
-
-def _named(cursor: Cursor, known: Callable[[str], tuple[str, ...]]) -> Match:
-    token = cursor.here
-    if token.kind not in ("name", "string"):
-        cursor.fail(f"expected a message kind such as MsgVote, not {token}")
-    cursor.take()
-    kinds = known(token.text)
-    if not kinds:
-        cursor.fail(f"there is no message kind {token.text!r}{did_you_mean(token.text, (*KINDS, *PAPER_NAMES))}", token)
-    return either(*map(KindIs, kinds))
-
-
-def _has(kind: Callable[[bytes], Match]) -> Callable[[Cursor, str], Match]:
-    def parse(cursor: Cursor, _word: str) -> Match:
-        cursor.expect_text("has")
-        return kind(cursor.literal())
-
-    return parse
-
-
-def _context(cursor: Cursor, _word: str) -> Match:
-    cursor.expect_text("=")
-    if cursor.at_number(""):
-        token = cursor.here
-        number = cursor.whole("a number for context", 0, 2**64 - 1)
-        return ContextIs((number.to_bytes(8, "big"), number.to_bytes(8, "little")), token.text)
-    token = cursor.here
-    data = cursor.literal()
-    if data[:2] == b"0x":  # as `raftmon messages` prints bytes that are not text
-        try:
-            data = bytes.fromhex(data[2:].decode())
-        except ValueError:
-            cursor.fail("expected an even number of hexadecimal digits behind 0x", token)
-    return ContextIs((data,), f'"0x{data.hex()}"')
-
-
-def _operation(cursor: Cursor, _word: str) -> Match:
-    cursor.expect_text("=")
-    return OperationIs(cursor.expect("name", "what an entry does, such as put or lease_revoke").text)
+def _write_text(condition: TextField) -> str:
+    values = [literal(value) if isinstance(value, bytes) else str(value) for value in condition.values]
+    if len(values) > 1:
+        return f"{condition.field} in ({', '.join(values)})"
+    operator = "has" if condition.operator == "~" else condition.operator
+    return f"{condition.field} {operator} {values[0]}"
 
 
 def _forge(cursor: Cursor, _word: str) -> Action:
@@ -106,45 +69,62 @@ def _write_replay(replay: Replay) -> str:
     return f"replay {last}when {replay.when}"
 
 
+_NUMBERS = ("term", "log_term", "index", "entries", "commit", "first_index", "last_index", "snapshot")
+
 MESSAGE_CONDITIONS: tuple[Word[Match], ...] = (
     Word(
         "MsgApp, MsgVote, MsgHeartbeat, …",
         "messages of this kind; also AppendEntries, RequestVote, …",
-        lambda _cursor, word: KindIs(word),
+        Cursor.parse_as_filter,
         {KindIs: lambda x: x.kind},
         words=tuple(KINDS),
     ),
-    Word("kind = MsgVote, kind ~ Vote, kind in (…)", "the same, as `raftmon messages --where` has it", _kind, {}),
     Word(
-        "term > 3, index >= 1000",
-        f"messages whose field compares so ({', '.join(NUMBERS)})",
-        lambda cursor, word: Number(word, cursor.comparison(), cursor.whole(f"a number for {word}", 0, 2**62)),
-        {Number: lambda x: f"{x.field} {x.operator} {x.value}"},
-        words=NUMBERS,
+        "kind ~ Vote, from = n1, to in (n2, n3)",
+        "kinds and links as comparisons",
+        Cursor.parse_as_filter,
+        {},
+        words=("kind", "from", "to"),
     ),
     Word(
-        'key has "user/"',
-        "appends with an entry whose key contains this",
-        _has(KeyHas),
-        {KeyHas: lambda x: f"key has {literal(x.needle)}"},
+        "term > 3, index between 10 and 20",
+        f"messages whose field compares so ({', '.join(_NUMBERS)})",
+        Cursor.parse_as_filter,
+        {Number: _write_number},
+        words=_NUMBERS,
+    ),
+    Word(
+        "reject, not reject, hint < 100",
+        "refused or granted votes and appends; the hint of a refused append",
+        Cursor.parse_as_filter,
+        {},
+        words=("hint",),  # reject is also an action, so the parser decides by its position
+    ),
+    Word(
+        'key has "user/", key = k1, value = 23',
+        "messages with such an entry; also request and detail",
+        Cursor.parse_as_filter,
+        {TextField: _write_text},
+        words=("key", "value", "request", "detail"),
     ),
     Word(
         "op = lease_revoke",
         "messages with such an entry (put, txn, lease_grant, conf_change, noop, …)",
-        _operation,
-        {OperationIs: lambda x: f"op = {x.name}"},
+        Cursor.parse_as_filter,
+        {},
     ),
     Word(
-        'group has "S-R3F"',
-        "messages of a Raft group whose name contains this (nats-server has one group per stream)",
-        _has(GroupHas),
-        {GroupHas: lambda x: f"group has {literal(x.needle)}"},
+        'group has "S-R3F", channel = pipeline, system = etcd',
+        "by the Raft group (nats-server has one per stream), the kind of connection, the codec",
+        Cursor.parse_as_filter,
+        {},
+        words=("group", "channel", "system"),
     ),
     Word(
         'context = "0x00a1", context = 7',
         "messages with this context: text, bytes as `raftmon messages` prints them, or an 8-byte number",
-        _context,
-        {ContextIs: lambda x: f"context = {x.written}"},
+        Cursor.parse_as_filter,
+        {},
     ),
 )
 MESSAGE_ACTIONS: tuple[Word[Action], ...] = (

@@ -160,7 +160,7 @@ def test_a_header_that_goes_on_in_the_next_segment_holds_the_first_one_back() ->
         ("nats-server", "MsgVote drop", "not changed in place"),
         (None, "MsgVote drop", "nobody reads what these nodes say"),
         ("etcd", "MsgVote corrupt", "not corrupt"),
-        ("etcd", "MsgVote size > 100 drop", "only packets have"),
+        ("etcd", "MsgVote payload > 100 drop", "only packets have"),
     ],
 )
 def test_what_cannot_be_done_is_said_when_the_rule_is_added(system: str | None, line: str, why: str) -> None:

@@ -115,7 +115,7 @@ def test_what_cannot_be_read_is_refused_with_examples(text: str) -> None:
     ("text", "of_group"),
     [
         ("MsgVote", '(MsgVote) and group has "S-"'),
-        ("when MsgSnap -> n3 nth 2 within 10s", '(*->n3 MsgSnap) and group has "S-" nth 2 within 10s'),
+        ("when MsgSnap -> n3 nth 2 within 10s", '(MsgSnap -> n3) and group has "S-" nth 2 within 10s'),
         ("leader changes", "leader changes"),
     ],
 )

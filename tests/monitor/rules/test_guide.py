@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS
 from raftmon.monitor.rules.actions import kinds
 from raftmon.monitor.rules.language import ACTIONS, CONDITIONS, ruleset_from_items, vocabulary_help
 from raftmon.monitor.rules.language.action_words import PACKET_ACTIONS
@@ -17,7 +18,9 @@ from raftmon.monitor.rules.language.cursor import Word
 from raftmon.monitor.rules.language.message_words import MESSAGE_ACTIONS, MESSAGE_CONDITIONS
 from raftmon.monitor.rules.replay import replay
 
-GUIDE = (Path(__file__).parents[3] / "docs" / "rules.md").read_text()
+DOCS = Path(__file__).parents[3] / "docs"
+GUIDE = (DOCS / "rules.md").read_text()
+FILTERS = (DOCS / "filters.md").read_text()
 NAMES = ("n1", "n2", "n3")
 BIG, SMALL = "n1->n2 tcp 40000->2380 bytes 1400", "n1->n2 tcp 40000->2380 bytes 10"
 
@@ -73,7 +76,7 @@ def test_the_replay_prints_what_the_guide_shows(capsys: pytest.CaptureFixture[st
 
 @pytest.mark.parametrize("word", [*ACTIONS, *CONDITIONS])
 def test_every_word_is_explained(word: str) -> None:
-    assert re.search(rf"`[^`\n]*\b{word}\b[^`\n]*`", GUIDE), word
+    assert re.search(rf"`[^`\n]*\b{word}\b[^`\n]*`", GUIDE + FILTERS), word
 
 
 def shown_words(cells: list[str]) -> set[str]:
@@ -91,9 +94,9 @@ def first_column(heading: str) -> list[str]:
 def test_the_tables_of_conditions_have_every_word_and_no_other() -> None:
     links = {"n1", "and", "or", "not"}
     packets = shown_words(first_column("Which packets")) - links
-    messages = shown_words(first_column("Which messages")) - links - {"source"}
     assert packets == {word for row in PACKET_CONDITIONS for word in row.words}
-    assert messages == {word for row in MESSAGE_CONDITIONS for word in row.words}
+    fields = re.findall(r"^\| ([^|]+) \|", FILTERS.split("## Fields")[1].split("\n## ")[0], re.MULTILINE)
+    assert shown_words(fields) == set(MESSAGE_FIELDS)
 
 
 def test_every_action_has_its_paragraph_and_no_other() -> None:

@@ -25,8 +25,8 @@ def test_it_means_the_same(said, means):
 @pytest.mark.parametrize(
     ("said", "why"),
     [
-        ("kind = MsgVoet drop", "there is no message kind 'MsgVoet'; did you mean 'MsgVote'"),
-        ("kind = 3 drop", "expected a message kind such as MsgVote, not '3'"),
+        ("kind = MsgVoet drop", "there is no such kind of message; did you mean MsgVote"),
+        ("kind = 3 drop", "there is no such kind of message"),
         ("drop n1->n2", "a rule's conditions come before its action: put 'n1' … first"),
         ("@2s..5s drop", "not '@'; how often and how long stands behind the action"),
     ],

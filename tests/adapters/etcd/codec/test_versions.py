@@ -16,7 +16,7 @@ from raftmon.monitor.raft.conformance.checker import ConformanceChecker
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.invariants import InvariantChecker
 from raftmon.monitor.raft.message import RaftMessage
-from raftmon.monitor.rules.conditions.messages import ContextIs
+from raftmon.monitor.rules.conditions.messages import head_test
 from raftmon.monitor.rules.language import parse_match
 from tests.monitor.raft.wire import (
     STREAM_ANSWER,
@@ -113,9 +113,5 @@ def test_a_rule_takes_the_counter_as_a_number_and_as_bytes() -> None:
     head = peek(lean(8, 3, commit=9) + sized(12, (7).to_bytes(8, "little")), "message", whole=True)
     assert head.context == bytes([7, 0, 0, 0, 0, 0, 0, 0])
     for text in ("context = 7", 'context = "0x0700000000000000"'):
-        condition = parse_match(text)
-        assert isinstance(condition, ContextIs)
-        assert head.context in condition.values
-    other = parse_match("context = 8")
-    assert isinstance(other, ContextIs)
-    assert head.context not in other.values
+        assert head_test(parse_match(text))(head)
+    assert not head_test(parse_match("context = 8"))(head)

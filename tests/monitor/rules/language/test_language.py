@@ -89,7 +89,7 @@ def test_and_binds_stronger_than_or_and_not_strongest() -> None:
         ("n1->n2 (port 80 drop", 17, "expected ), not 'drop'"),
         ("n1->n2 port x drop", 13, "expected a port"),
         ("n1->n2 port 9..5 drop", 16, "expected the last port"),
-        ("n1->n2 size 5 drop", 13, "expected < or <="),
+        ("n1->n2 size 5 drop", 13, "expected a comparison of size"),
         ("n1->n2 size > 1.5 drop", 15, "a whole number of bytes"),
         ("n1->n2 payload drop", 16, "expected has"),
         ("payload ~ /a(/ drop", 1, "invalid regular expression"),

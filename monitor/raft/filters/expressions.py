@@ -1,39 +1,18 @@
-"""Reads a line from left to right: its tokens, and conditions that are combined with and, or, not.
-
-The rule language (``raftmon.monitor.rules.language``) and ``--where`` (``database.where``) are subclasses.
-"""
+"""Reads a line from left to right: its tokens, and conditions that are combined with and, or, not."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import ClassVar, Generic, NoReturn, TypeVar
 
-from raftmon.setup.errors import InputError
+from raftmon.monitor.raft.filters.tokens import Token, complain
 
 T = TypeVar("T")
 U = TypeVar("U")
 
 
-@dataclass(frozen=True, slots=True)
-class Token:
-    """A token: name, number, string, regex, address, sign or end. ``text`` has no quotes, slashes or unit."""
-
-    kind: str
-    text: str
-    column: int
-    width: int
-    unit: str = ""
-
-    def __str__(self) -> str:
-        return "the end of the line" if self.kind == "end" else repr(self.text + self.unit)
-
-
-def complain(line: str, column: int, message: str, width: int = 1) -> InputError:
-    """Return an error that shows the line and points at the column, which counts from 0 here and from 1 in its text."""
-    flat = re.sub(r"\s", " ", line)
-    return InputError(f"column {column + 1}: {message}\n    {flat}\n    {' ' * column}{'^' * max(1, width)}")
+_ANY_CASE = frozenset({"and", "or", "not", "in", "between", "true", "false"})
+"""The keywords that can be written in capitals, as in SQL."""
 
 
 class ExpressionReader(Generic[T]):
@@ -68,7 +47,9 @@ class ExpressionReader(Generic[T]):
 
     def at(self, *texts: str) -> bool:
         """Whether the next token is one of these keywords or signs."""
-        return self.here.kind in ("name", "sign") and self.here.text in texts
+        token = self.here
+        lowered = token.text.lower()
+        return token.kind in ("name", "sign") and (lowered if lowered in _ANY_CASE else token.text) in texts
 
     def accept(self, *texts: str) -> bool:
         """Skip the next token if it is one of ``texts``, and return whether it was."""
