@@ -229,7 +229,7 @@ class PutBack:
     ) -> None:
         self._moves = moves
         self._sent: deque[tuple[EditedDirection, bytes, int]] = deque(maxlen=MAX_WAITING)  # until they are received
-        self._homeless: deque[tuple[int, Link, bytes]] = deque(maxlen=MAX_WAITING)
+        self._homeless: deque[tuple[int, EditedDirection, bytes]] = deque(maxlen=MAX_WAITING)
         self._look_ns = 0  # when to check their connections
         self._connections = connections
         self._send = send
@@ -268,7 +268,7 @@ class PutBack:
                 self.drain(direction, now_ns)
             else:
                 ended = direction.connection.splicer.closed  # then the message goes into the link's newest open stream
-                self.put(self.open_stream(direction.link) or direction if ended else direction, item, now_ns)
+                self.put(self._successor(direction) or direction if ended else direction, item, now_ns)
         while self._later and self._later[0][0] <= now_ns:
             _, _, direction, unit = heapq.heappop(self._later)
             if unit:
@@ -289,7 +289,7 @@ class PutBack:
             self.postpone(now_ns + _AGAIN_NS, direction, unit if again is None else again)
             return False
         if splicer.closed and self._moves:
-            self._homeless.append((now_ns + _HOMELESS_NS, direction.link, unit))
+            self._homeless.append((now_ns + _HOMELESS_NS, direction, unit))
             return True
         packets = splicer.insert(direction.forth, unit, now_ns)
         if packets is None:
@@ -308,16 +308,16 @@ class PutBack:
             if splicer.through(direction.forth)[1] >= place:
                 continue
             if splicer.closed:
-                self._homeless.append((now_ns + _HOMELESS_NS, direction.link, unit))
+                self._homeless.append((now_ns + _HOMELESS_NS, direction, unit))
             else:
                 self._sent.append((direction, unit, place))
         for _ in range(len(self._homeless)):
-            until_ns, link, unit = self._homeless.popleft()
-            stream = self.open_stream(link)
+            until_ns, direction, unit = self._homeless.popleft()
+            stream = self._successor(direction)
             if stream is not None and stream.between_messages:
                 self.put(stream, unit, now_ns)
             elif now_ns < until_ns:
-                self._homeless.append((until_ns, link, unit))
+                self._homeless.append((until_ns, direction, unit))
             else:
                 self.undeliverable += 1
         self._look_ns = now_ns + _AGAIN_NS
@@ -344,6 +344,19 @@ class PutBack:
             if not self.put(direction, direction.queue[0].unit, now_ns, again=b""):
                 return
             direction.queue.popleft()
+
+    def _successor(self, ended: EditedDirection) -> EditedDirection | None:
+        """Return the stream for the messages of one that ended: preferably one that the same node dialled.
+
+        Many nodes read requests only from the connections that they accepted, and responses from those they dialled.
+        """
+        alike = [
+            direction
+            for connection in reversed(self._connections.values())
+            for direction in connection.directions
+            if direction.link == ended.link and direction.forth == ended.forth and not connection.splicer.closed
+        ]
+        return alike[0] if len(alike) == 1 else self.open_stream(ended.link)
 
     def open_stream(self, link: Link) -> EditedDirection | None:
         """Return the newest open stream of a link, preferably one on which messages arrived. None if there is none.
