@@ -16,6 +16,7 @@ from raftmon.adapters.clients.line_client import LineClient
 from raftmon.adapters.options import Options
 from raftmon.adapters.outcomes import Row, judge, raise_outcome
 from raftmon.adapters.polling import ask_until
+from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.setup.topology import Host, Topology
 
 __all__ = [
@@ -31,6 +32,7 @@ __all__ = [
     "LineClient",
     "NodeCommand",
     "Options",
+    "RaftTraits",
     "Row",
     "Topology",
     "ask_until",

@@ -17,6 +17,7 @@ from raftmon.adapters.clients.http_client import HttpClient
 from raftmon.adapters.options import Options, configured, program
 from raftmon.adapters.outcomes import Row
 from raftmon.adapters.polling import ask_client, serves
+from raftmon.adapters.raft_traits import RaftTraits, timeouts_from
 from raftmon.setup.topology import Host, Topology
 
 HTTP_PORT = 8500
@@ -151,6 +152,13 @@ class ConsulAdapter:
         self._node_id = given.choice("node_id", "given", "file")
         self._multiplier = given.number("raft_multiplier", 1, least=1, most=10)
         given.done()
+        self.raft_traits = RaftTraits(
+            election_timeout_s=timeouts_from(1000 * (self._multiplier or 1), 3),
+            check_quorum=True,
+            leader_stickiness=True,
+            reads="linearizable" if self._reads == _QUORUM else "local",
+            append_entries=64,
+        )
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. Servers elect a leader when all nodes of the topology have joined."""

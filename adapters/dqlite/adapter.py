@@ -12,6 +12,7 @@ from raftmon.adapters.dqlite import client as dqlite
 from raftmon.adapters.dqlite.client import DqliteClient
 from raftmon.adapters.options import Options, program
 from raftmon.adapters.polling import ask_client, ask_until, await_member, http_date, serves
+from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Host, Topology, node_at
 
@@ -43,6 +44,13 @@ class DqliteAdapter:
         self._server = given.text("server", None)
         self._leader_reads = given.choice("reads", "linearizable", "leader") == "leader"
         given.done()
+        self.raft_traits = RaftTraits(
+            election_timeout_s=(3.0, 6.0),
+            check_quorum=True,
+            leader_stickiness=True,
+            concurrent_writes=False,
+            reads="local" if self._leader_reads else "linearizable",
+        )
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. The first node creates the cluster. Others join it, or any member once it is established."""

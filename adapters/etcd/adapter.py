@@ -22,6 +22,7 @@ from raftmon.adapters.clients.command_line import CommandLine, program_beside
 from raftmon.adapters.etcd.http import EtcdLogin
 from raftmon.adapters.options import Options, program
 from raftmon.adapters.polling import ask_until, http_date, http_json
+from raftmon.adapters.raft_traits import RaftTraits, timeouts_from
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.topology import Host, Topology
 
@@ -75,6 +76,8 @@ PEER_PORT = 2380
 _ASK_AGAIN_S = 0.05
 _ETCDCTL_S = 2.0  # in addition to its own timeout, for its start
 _LOOK_AGAIN_S = 0.01
+# Without the flag, a restarted node skips most of its first election timeout.
+_STEERED = {"election_ms": 500, "heartbeat_ms": 50, "server_flags": ["--initial-election-tick-advance=false"]}
 
 
 class EtcdAdapter:
@@ -110,6 +113,14 @@ class EtcdAdapter:
         self._logins: dict[str, EtcdLogin] = {}
         EtcdLogin("", self._user)  # refuses an invalid user before anything starts
         given.done()
+        self.raft_traits = RaftTraits(
+            election_timeout_s=timeouts_from(self._election_ms),
+            check_quorum=True,
+            leader_stickiness=True,
+            reads="local" if self._serializable else "linearizable",
+            append_bytes=1 << 20,
+            options=_STEERED,
+        )
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. With a log in its data folder, etcd continues from it, and ignores the initial cluster."""

@@ -10,6 +10,7 @@ from raftmon.adapters.base import NodeCommand
 from raftmon.adapters.clients.line_adapter import LineAdapter
 from raftmon.adapters.options import Options, configured, program
 from raftmon.adapters.outcomes import Row
+from raftmon.adapters.raft_traits import RaftTraits, timeouts_from
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host, Topology
 
@@ -54,6 +55,13 @@ class HashicorpRaftAdapter(LineAdapter):
         }
         self._raft["heartbeats_in_loop"] = given.flag("heartbeats_in_loop", False)
         given.done()
+        self.raft_traits = RaftTraits(
+            # A follower looks at its last contact once in one to two timeouts.
+            election_timeout_s=timeouts_from(self._raft["heartbeat_ms"], 3),
+            check_quorum=True,
+            leader_stickiness=True,
+            append_entries=64,
+        )
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. Peers use presented addresses, and each node listens on its real one."""

@@ -20,6 +20,7 @@ from raftmon.adapters.nats.client import STREAM, NatsClient, native
 from raftmon.adapters.nats.request_client import CLIENT_PORT
 from raftmon.adapters.options import Options, configured, program
 from raftmon.adapters.polling import ask_until, http_json
+from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Host, Topology
 from raftmon.setup.util.waiting import attempt, until
@@ -63,6 +64,14 @@ class NatsAdapter:
                 f"the nats option sync_interval is {self._sync_interval!r}: give always, or a time such as 10s"
             )
         given.done()
+        self.raft_traits = RaftTraits(
+            election_timeout_s=(4.0, 9.0),
+            check_quorum=True,
+            reads="local",
+            append_entries=1,
+            # A paused server keeps its routes.
+            options={"ping_interval_s": 120},
+        )
         self.survives = SURVIVES if self._sync_interval == "always" else (CRASH, CRASH_OF_MOST)
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:

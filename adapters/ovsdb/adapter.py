@@ -28,6 +28,7 @@ from raftmon.adapters.clients.tcp import RequestClient
 from raftmon.adapters.options import Options, program
 from raftmon.adapters.outcomes import Row, raise_outcome
 from raftmon.adapters.polling import ask_client, ask_until, await_member, serves
+from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Host, Topology, node_at
 
@@ -246,6 +247,15 @@ class OvsdbAdapter:
         self._election_ms = given.number("election_ms", 1000, least=100, most=600_000)
         self._local_reads = given.choice("reads", "linearizable", "local") == "local"
         given.done()
+        timer_s = (self._election_ms or 0) / 1000
+        self.raft_traits = RaftTraits(
+            election_timeout_s=(timer_s, timer_s + 1.0),
+            check_quorum=True,
+            leader_stickiness=True,
+            refuses_silently=True,
+            concurrent_writes=False,
+            reads="local" if self._local_reads else "linearizable",
+        )
         self._folders: dict[str, Path] = {}
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:

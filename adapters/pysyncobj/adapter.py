@@ -12,6 +12,7 @@ from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST
 from raftmon.adapters.options import Options, configured
 from raftmon.adapters.outcomes import Row
 from raftmon.adapters.polling import ask_until
+from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.python_child import module_command
 from raftmon.setup.topology import Host, Topology, node_at
@@ -55,6 +56,12 @@ class PySyncObjAdapter(LineAdapter):
         fallback = given.number("fallback_ms", 5000, least=1)
         self._library = given.text("server", None)
         given.done()
+        self.raft_traits = RaftTraits(
+            election_timeout_s=((low or 0) / 1e3, max(low or 0, high or 0) / 1e3),
+            check_quorum=True,
+            refuses_silently=True,
+            append_bytes=1 << 16,
+        )
         self._raft = {
             "autoTickPeriod": 0.01,
             "appendEntriesPeriod": (heartbeat or 0) / 1e3,

@@ -37,7 +37,7 @@ from raftmon.setup.process import sandbox, sandbox_init
 from raftmon.setup.process.limits import START_S
 from raftmon.setup.process.python_child import end_with_parent
 
-__all__ = ["clients", "cluster", "history", "monitor"]
+__all__ = ["clients", "cluster", "history", "monitor", "raft"]
 
 _FAILED = pytest.StashKey[bool]()
 _USED = (
@@ -123,6 +123,7 @@ def _options(item: pytest.Item | pytest.Module) -> dict[str, Any]:
     names = ("system", "server", "nodes", "client_hosts", "rules", "seed", "store", "start_timeout")
     options = {name: item.config.getoption(name) for name in names}
     options |= dict(map(system_option, item.config.getoption("system_option")))
+    options["steered"] = "_steering" in getattr(item, "fixturenames", ())
     for mark in reversed(list(item.iter_markers("cluster"))):
         options |= mark.kwargs
     return options | {"system": system_meant(options["system"], options["server"])}
@@ -192,6 +193,22 @@ def history(cluster: Any) -> Any:
     from raftmon.driver.testing.clients_fixture import TestHistory
 
     return TestHistory(cluster)
+
+
+@pytest.fixture
+def raft(_steering: Any) -> Any:
+    """Return the steering of a cluster with equal logs (raftmon.driver.testing.steering.fixture.TestRaft)."""
+    _steering.settle()
+    return _steering
+
+
+@pytest.fixture
+def _steering(cluster: Any, monitor: Any) -> Iterator[Any]:
+    """Marks a test's cluster as steered. The name ``raft`` cannot, because a user's own fixture may have it."""
+    from raftmon.driver.testing.steering.fixture import TestRaft
+
+    with contextlib.closing(TestRaft(cluster, monitor)) as steering:
+        yield steering
 
 
 FIXTURES = frozenset({"cluster", "monitor", "clients", "history"})

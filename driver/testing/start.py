@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.hooks import hooks
+from raftmon.adapters.raft_traits import traits_of, with_defaults
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.analysis.results.results import FinalReads, RunFacts
 from raftmon.driver.checkers.base import Valid
@@ -20,6 +21,7 @@ from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.steering.network import FOLLOW_STREAMS, why_not_steerable
 from raftmon.monitor.control.possible_rules import check_rules
 from raftmon.monitor.rules.scripts import script_code
 from raftmon.setup.disks import disk
@@ -45,6 +47,7 @@ _KNOWN = (
     "codecs",
     "unless",
     "judge",
+    "steered",
 )
 
 
@@ -99,6 +102,12 @@ def start_cluster(options: Mapping[str, Any], test: str) -> Iterator[Cluster]:
     if flags := options.get("server_flags"):
         adapter_options["server_flags"] = list(flags)
     adapter = system(options["system"], adapter_options)
+    if options.get("steered"):
+        if reason := why_not_steerable(spoken_codec(adapter, options.get("codecs", ()))):
+            not_applicable(reason)
+        adapter_options = with_defaults(adapter_options, traits_of(adapter).options)
+        adapter = system(options["system"], adapter_options)
+        options = {**options, "rule": (FOLLOW_STREAMS, *options.get("rule", ()))}
     if (unless := options.get("unless")) and (reason := unless(adapter)):
         not_applicable(reason)
     if options.get("disks") and (reason := disk.why_not()):

@@ -7,7 +7,7 @@ raftmon run --system … --codec … --rule 'MsgVoteResp drop 20%'
 import sys
 from pathlib import Path
 
-from raftmon.systems import Definite, Leadership, LineClient, NodeCommand, Row
+from raftmon.systems import Definite, Leadership, LineClient, NodeCommand, RaftTraits, Row
 
 PORT = 7000
 SERVER = Path(__file__).with_name("toy_raft.py")
@@ -17,6 +17,7 @@ OUTCOMES = (Row("NO_LEADER", "", True, "the node had not passed the request on")
 class ToySystem:
     name = "my-raft"
     client_port = PORT
+    raft_traits = RaftTraits(election_timeout_s=(0.4, 0.8), append_entries=100)  # for `raftmon test raft`
 
     def command(self, node, topology, folder):
         """How to start one node: its peers are known under their presented addresses."""

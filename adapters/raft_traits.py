@@ -1,0 +1,87 @@
+"""The choices that Raft leaves to an implementation, as an adapter declares them for ``raftmon test raft``."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from raftmon.setup.errors import InputError
+
+READS = ("linearizable", "local")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RaftTraits:
+    """The attribute ``raft_traits`` of an adapter. The defaults describe the Raft of the paper's figure 2.
+
+    Pre-vote is no trait, because the messages show it. Sections are those of Ongaro's thesis.
+
+    ``election_timeout_s``
+        the shortest and the longest time without a leader after which a node starts an election
+    ``check_quorum``
+        whether a leader steps down when no majority responds (6.2)
+    ``leader_stickiness``
+        whether a node grants no vote while it hears a leader (4.2.3)
+    ``refuses_silently``
+        whether a node that refuses a vote sends no response
+    ``concurrent_writes``
+        whether a leader appends a write while an earlier one is not committed
+    ``reads``
+        ``linearizable``, or ``local`` if reads may be stale
+    ``append_entries``, ``append_bytes``
+        the most entries, or bytes of entries, in one append; None if there is no such limit
+    ``options``
+        options of the adapter for steered clusters, such as short timeouts; the user's own take precedence
+    """
+
+    election_timeout_s: tuple[float, float] = (0.15, 2.0)
+    check_quorum: bool = False
+    leader_stickiness: bool = False
+    refuses_silently: bool = False
+    concurrent_writes: bool = True
+    reads: str = "linearizable"
+    append_entries: int | None = None
+    append_bytes: int | None = None
+    options: Mapping[str, Any] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        """Raise InputError for a value that no system can have."""
+        match self.election_timeout_s:
+            case (int() | float() as shortest, int() | float() as longest) if 0 < shortest <= longest:
+                pass
+            case other:
+                raise InputError(
+                    f"RaftTraits: election_timeout_s is {other!r}: give the shortest and the longest, as (0.15, 0.3)"
+                )
+
+        if self.reads not in READS:
+            raise InputError(f"RaftTraits: reads is {self.reads!r}: give {' or '.join(READS)}")
+
+        for name in ("append_entries", "append_bytes"):
+            limit = getattr(self, name)
+            if limit is not None and (not isinstance(limit, int) or limit < 1):
+                raise InputError(f"RaftTraits: {name} is {limit!r}: give a positive integer, or None")
+
+
+def traits_of(adapter: object) -> RaftTraits:
+    """Return the traits that an adapter declares, or the defaults. Raises InputError if they are no RaftTraits."""
+    traits = getattr(adapter, "raft_traits", RaftTraits())
+    if not isinstance(traits, RaftTraits):
+        raise InputError(f"the adapter's raft_traits is {traits!r}: give RaftTraits(...), from raftmon.systems")
+    return traits
+
+
+def timeouts_from(shortest_ms: float | None, factor: float = 2.0) -> tuple[float, float]:
+    """Return ``election_timeout_s`` of a system whose longest timeout is ``factor`` times its shortest."""
+    assert shortest_ms is not None
+    return shortest_ms / 1000, factor * shortest_ms / 1000
+
+
+def with_defaults(options: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str, Any]:
+    """Return an adapter's options with ``defaults`` for the missing ones. The ``server_flags`` of both are joined."""
+    merged = {**defaults, **options}
+    if "server_flags" in defaults and "server_flags" in options:
+        flags = options["server_flags"]
+        merged["server_flags"] = [*defaults["server_flags"], *(flags.split(",") if isinstance(flags, str) else flags)]
+    return merged

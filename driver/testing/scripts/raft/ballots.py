@@ -1,0 +1,130 @@
+"""Brings requests for votes to a voter that no outer guard keeps from deciding.
+
+Pre-vote, a known leader and the voter's own candidacy all make a node refuse, which would hide a wrong decision.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from raftmon.driver.testing.steering.conditions import delivered, pre_votes
+from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.messages import Message
+
+_TERMS_AHEAD = 4
+_ATTEMPTS = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Ballot:
+    """A request for a vote that arrived, and the response. That is None if the system refuses silently."""
+
+    request: Message
+    response: Message | None
+
+    @property
+    def granted(self) -> bool:
+        """Whether the voter granted the vote."""
+        return self.response is not None and not self.response.reject
+
+
+def await_response(raft: TestRaft, request: Message, after: Message | int) -> Ballot:
+    """Wait for the voter's response to a request that arrived after ``after``."""
+    responses = f"{request.target}->{request.source} {request.kind}Resp"
+    if raft.traits.refuses_silently:
+        return Ballot(request, raft.sent(responses, after=after, within_s=raft.quiet_s))
+    return Ballot(request, raft.expect(responses, after=after))
+
+
+def ask_free_voter(raft: TestRaft, candidate: str, voter: str, third: str, *, answered: bool = False) -> Ballot:
+    """Let a candidate ask a voter that has not voted in its term. Only if ``answered``, the response arrives.
+
+    No node may hear a leader. The pre-vote is that of ``third``, whose log must not be better than the candidate's.
+    """
+    requests = f"{candidate}->{voter} MsgVote"
+    responses = [f"{voter}->{candidate} MsgVoteResp"] if answered else []
+    for _ in range(_ATTEMPTS):
+        raft.get_ahead(candidate, voter)
+        raft.only(pre_votes(candidate, third), requests, *responses)
+        request = raft.expect(requests, delivered)
+        ballot = await_response(raft, request, request)
+
+        own_candidacy = raft.sent(f"source {voter} MsgVote term = {request.term}", after=0)
+        if ballot.granted or own_candidacy is None:
+            break
+    else:
+        raft.need(False, f"{voter} was a candidate in each term in which {candidate} asked it")
+    return ballot
+
+
+class Rivals:
+    """Candidates of one ``term``, whose requests reach a voter one by one. The voter is in an earlier term.
+
+    The requests are held. If the protocol lets no message arrive late, the candidates themselves are kept back.
+    """
+
+    def __init__(self, raft: TestRaft, voter: str, *candidates: str) -> None:
+        self._raft = raft
+        self._voter = voter
+        self._holds: dict[str, str] = {}
+
+        raft.stand(*raft.nodes)
+        if raft.has_pre_vote:
+            self.term = raft.newest_term() + 1
+            if not raft.codec.in_order:
+                self._hold_requests(candidates)
+            return
+
+        with raft.paused(voter):
+            self.term = raft.newest_term() + _TERMS_AHEAD
+            if raft.codec.in_order:
+                self._pause_before_term(candidates)
+            else:
+                self._hold_requests(candidates)
+
+    def _request(self, candidate: str) -> str:
+        return f"{candidate}->{self._voter} MsgVote term = {self.term}"
+
+    def _hold_requests(self, candidates: tuple[str, ...]) -> None:
+        raft = self._raft
+        self._holds = {candidate: raft.hold(self._request(candidate), 1) for candidate in candidates}
+        raft.only(*(f"{pre_votes(candidate, self._voter)} term <= {self.term}" for candidate in candidates))
+        for hold in self._holds.values():
+            raft.wait_held(hold)
+        raft.only()
+
+    def _pause_before_term(self, candidates: tuple[str, ...]) -> None:
+        raft = self._raft
+        for candidate in candidates:
+            raft.intercept(f"source {candidate} MsgVote term = {self.term - 1}", f"pause {candidate}")
+        for candidate in candidates:
+            raft.expect(f"source {candidate} MsgVote term = {self.term - 1}")
+
+    def ask(self, candidate: str, *also: str) -> Ballot:
+        """Let a candidate's request arrive. Besides it, only what ``also`` allows arrives."""
+        raft = self._raft
+        request = self._request(candidate)
+        if not self._holds:
+            raft.only(request, pre_votes(candidate, self._voter), *also)
+            raft.cluster.resume(candidate)
+            asked = raft.expect(request, delivered)
+            return await_response(raft, asked, asked)
+
+        if also:
+            raft.only(*also)
+        released_ns = raft.now()
+        raft.release(self._holds[candidate])
+        return await_response(raft, raft.expect(request, after=0), released_ns)
+
+    def forget_connections(self, candidate: str) -> None:
+        """Restart a paused candidate, which would otherwise send its only request on a connection that is dead."""
+        raft = self._raft
+        if not self._holds and not raft.has_pre_vote:
+            raft.crash(candidate)
+            raft.wait_started(candidate)
+            raft.cluster.pause(candidate)
+
+    def need_same_term(self, ballot: Ballot) -> None:
+        """Raise NotSetUp if the voter refused because it had gone on to a later term."""
+        moved_on = ballot.response is not None and ballot.response.term > self.term
+        self._raft.need(not moved_on, f"{self._voter} had left term {self.term} when the request arrived")

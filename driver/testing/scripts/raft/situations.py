@@ -1,0 +1,124 @@
+"""States of a cluster that several directed tests need."""
+
+from __future__ import annotations
+
+import itertools
+from dataclasses import dataclass
+
+from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.steering.conditions import ASKS, FOLLOWS, LEADS, accepted, pre_votes, replication
+from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.steering.pending import Proposal
+
+NS_PER_S = 1_000_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class Orphans:
+    """Entries ``first`` to ``last`` of a former leader, which no other node has, and the writes that made them."""
+
+    first: int
+    last: int
+    writes: list[Proposal]
+
+
+def leave_orphans(raft: TestRaft, count: int = 1, value: object = 1) -> Orphans:
+    """Give the leader ``count`` writes that reach no follower, and end its term. All messages stay dropped."""
+    leader = raft.leader
+    raft.only(raft.heartbeats(leader))
+    first = raft.propose(leader, value=value)
+
+    writes = [first]
+    if raft.traits.concurrent_writes:
+        writes += [_append_write(raft, first.index + number, value, wait=count < 10) for number in range(1, count)]
+    # A leader need not send further entries to a follower that lacks the first, so this wait may end without a message.
+    last = first.index + len(writes) - 1
+    raft.sent(f"source {leader} MsgApp", lambda append: append.last_index >= last, within_s=raft.quiet_s)
+
+    request, *_ = raft.stand(*raft.nodes)
+    last_sent = max(append.last_index for append in raft.messages(f"source {leader} MsgApp", after=0))
+    return Orphans(first.index, max(request.index, last_sent), writes)
+
+
+def _append_write(raft: TestRaft, index: int, value: object, *, wait: bool) -> Proposal:
+    """Begin a write. With ``wait``, give it the time to get its own entry: some leaders put several into one."""
+    write = raft.begin_write(raft.leader, value=value)
+    if wait:
+        raft.sent(f"source {raft.leader} MsgApp", lambda append: append.last_index >= index, within_s=0.2)
+    return write
+
+
+def commit_in_new_term(raft: TestRaft, leader: str, *followers: str) -> Message:
+    """Elect a leader that reaches only these followers, and commit a write. Return the leader's last append."""
+    term = raft.elect(leader, *followers, also=[replication(leader, *followers)])
+    raft.write(leader)
+    raft.catch_up()
+    appends = raft.messages(f"source {leader} MsgApp term >= {term}")
+    return max(appends, key=lambda append: (append.term, append.last_index))
+
+
+def outrun_leader(raft: TestRaft, node: str, third: str) -> Message:
+    """Bring a node into a later term, while the leader stays in office with ``third``. Return the node's request."""
+    leader = raft.leader
+    request = f"source {node} MsgVote"
+    if not raft.has_pre_vote:
+        raft.only(replication(leader, third))
+        return raft.expect(request)
+
+    # The third node grants a pre-vote only if it hears no leader. The leader must not notice that.
+    if raft.codec.instead_of is not None:  # dropped requests are refused, which shows the leader that its peer is alive
+        raft.only(pre_votes(node, third), f"{third}->{leader} {FOLLOWS}")
+        asked = raft.expect(request)
+        raft.only(replication(leader, third))
+        return asked
+
+    with raft.paused(leader):
+        raft.only(pre_votes(node, third), replication(leader, third))
+        asked = raft.expect(request)
+        raft.only(replication(leader, third))
+    return asked
+
+
+def heard_leader_until(raft: TestRaft, node: str, moment: Message, seconds: float) -> bool:
+    """Whether a node responded to its leader during ``seconds`` before a message, without a pause near its timeout."""
+    since_ns = moment.time_ns - int(seconds * NS_PER_S)
+    responses = raft.messages(f"{node}->{raft.leader} {FOLLOWS}", accepted, after=since_ns)
+    times = [since_ns, *(response.time_ns for response in responses if response.id < moment.id), moment.time_ns]
+    longest_pause_ns = max(later - earlier for earlier, later in itertools.pairwise(times))
+    return longest_pause_ns < raft.traits.election_timeout_s[0] * NS_PER_S / 2
+
+
+def find_commit(raft: TestRaft, leader: str, write: Proposal) -> str | None:
+    """Watch a leader for a while. Describe how it showed that a write is committed, or return None."""
+    if write.succeeded(raft.quiet_s):
+        return f"{leader} acknowledged the write of entry {write.index}"
+    if raft.sent(f"source {leader} {LEADS} commit >= {write.index}", after=write.append.time_ns - 1):
+        return f"{leader} committed entry {write.index}"
+    return None
+
+
+def need_in_office(raft: TestRaft, leader: str, term: int, moment: Message | int) -> None:
+    """Raise NotSetUp unless the leader of a term still led after a message or a time."""
+    later = raft.expect(f"source {leader} ({LEADS} or {ASKS} or {FOLLOWS})", after=moment)
+    leads = later.kind in ("MsgApp", "MsgHeartbeat") and later.term == term
+    raft.need(leads, f"{leader} lost its leadership too early")
+
+
+def require_late_delivery(raft: TestRaft) -> None:
+    """End the test as not applicable if a message cannot be overtaken by later ones."""
+    if raft.codec.in_order:
+        not_applicable(f"{raft.codec.name} pairs requests and responses in order, so none arrives late")
+
+
+def require_pre_vote(raft: TestRaft) -> None:
+    """End the test as not applicable if the system has no pre-vote."""
+    if not raft.has_pre_vote:
+        not_applicable("the system has no pre-vote")
+
+
+def require_all_vote(raft: TestRaft) -> None:
+    """End the test as not applicable if the system gives fewer nodes a vote than the cluster has."""
+    most = raft.codec.variant.most_voters
+    if most < len(raft.nodes):
+        not_applicable(f"the test needs {len(raft.nodes)} voters, and the system has at most {most}")

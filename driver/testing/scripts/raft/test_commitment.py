@@ -1,0 +1,212 @@
+"""Commitment (3.5, 3.6.2): which acknowledgements count, and what a follower may take for committed."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.scripts.raft.situations import (
+    commit_in_new_term,
+    find_commit,
+    leave_orphans,
+    need_in_office,
+    require_all_vote,
+)
+from raftmon.driver.testing.steering.conditions import (
+    FOLLOWS,
+    LEADS,
+    accepted,
+    delivered,
+    replication,
+)
+from raftmon.driver.testing.steering.fixture import TestRaft
+
+pytestmark = pytest.mark.cluster(nodes=3)
+
+_STALE_ENTRIES = 7  # more than two new leaders append with their first writes
+_LARGEST_VALUE = 200_000
+
+
+def test_leader_alone_commits_nothing(raft: TestRaft) -> None:
+    """An entry is not committed by being sent, nor by responses to heartbeats (3.5)."""
+    leader = raft.leader
+    raft.only(raft.heartbeats(leader))
+    write = raft.propose(leader)
+
+    if commit := find_commit(raft, leader, write):
+        raft.broken(f"{commit}, which no follower has", write.append)
+    raft.kept(f"{leader} did not commit entry {write.index}, which no follower has", write.append)
+
+
+@pytest.mark.cluster(nodes=4)
+def test_commit_needs_majority(raft: TestRaft) -> None:
+    """An entry is committed only when more than half of the nodes have it. Each node counts once (3.5)."""
+    require_all_vote(raft)
+    leader, follower, *_ = raft.nodes
+    acks = f"{follower}->{leader} MsgAppResp"
+    if "duplicate" not in raft.codec.refuses:
+        raft.intercept(f"{acks} index > {raft.index}", "duplicate 2 count 3")
+    raft.only(raft.heartbeats(leader), replication(leader, follower))
+    write = raft.propose(leader)
+    ack = raft.expect(f"{acks} index >= {write.index}", accepted)
+
+    if commit := find_commit(raft, leader, write):
+        raft.broken(f"{commit}, which 2 of 4 nodes have", write.append, ack)
+    need_in_office(raft, leader, write.append.term, ack)
+    raft.kept(f"{leader} did not commit entry {write.index}, which 2 of 4 nodes have", write.append, ack)
+
+
+def test_ack_covers_only_its_entries(raft: TestRaft) -> None:
+    """An acknowledgement counts for the entries of its append, not for those sent since (figure 2, matchIndex)."""
+    if not raft.traits.concurrent_writes:
+        not_applicable("a leader has at most one uncommitted write")
+    leader, follower, third = raft.nodes
+    acks = f"{follower}->{leader} MsgAppResp index > {raft.index}"
+    late = raft.hold(acks, 1)
+    raft.only(raft.heartbeats(leader, third), f"{leader}->{follower} {LEADS}")
+    first = raft.propose(leader)
+    raft.wait_held(late)
+
+    raft.only(raft.heartbeats(leader, third))
+    second = raft.propose(leader)
+    raft.release(late)
+    raft.until(first.succeeded, "the commit of the first write")
+
+    ack = raft.expect(acks, after=0)
+    if commit := find_commit(raft, leader, second):
+        raft.broken(f"{commit}, although {follower} has only entry {first.index}", second.append, ack)
+    raft.kept(f"{leader} committed entry {first.index}, and not {second.index}", second.append, ack)
+
+
+def test_rejection_is_no_ack(raft: TestRaft) -> None:
+    """A leader does not count a follower that refused an append (figure 2, matchIndex)."""
+    leader, follower, _ = raft.nodes
+    orphans = leave_orphans(raft)
+
+    refusals = f"{follower}->{leader} MsgAppResp"
+    term = raft.elect(leader, follower, also=[f"{leader}->{follower} MsgApp index >= {orphans.first}", refusals])
+    refusal = raft.expect(refusals, lambda response: response.reject and response.delivered)
+    need_in_office(raft, leader, term, refusal)
+
+    if commit := find_commit(raft, leader, orphans.writes[0]):
+        raft.broken(f"{commit}, which no follower has", refusal)
+    raft.kept(f"{leader} committed nothing after the refusal of {follower}", refusal)
+
+
+def test_old_entry_not_committed_by_counting(raft: TestRaft) -> None:
+    """A leader commits an entry of an earlier term only together with one of its own term (3.6.2; figure 8)."""
+    leader, follower, _ = raft.nodes
+    first, last, appends = _prepare_old_entries(raft)
+
+    acks = f"{follower}->{leader} MsgAppResp"
+    term = raft.elect(leader, follower, also=[f"{leader}->{follower} MsgApp {appends}", acks])
+    old_acks = f"{acks} index >= {first} index <= {last}"
+    has_limit = raft.traits.append_entries or raft.traits.append_bytes
+    if not has_limit and not raft.sent(old_acks, accepted, within_s=raft.traits.election_timeout_s[1]):
+        not_applicable("a new leader's entry travels with the old ones (declare append_entries if appends are limited)")
+    ack = raft.expect(old_acks, accepted)
+
+    what = f"entry {ack.index} of term {raft.term}, which 2 of 3 nodes have"
+    commit = raft.sent(f"source {leader} {LEADS} commit >= {first}", within_s=raft.quiet_s)
+    raft.need(not raft.sent(f"{acks} index > {last}", accepted), f"an entry of the new term reached {follower}")
+    if commit:
+        raft.broken(f"{leader}, in term {commit.term}, committed {what}", ack, commit)
+    later = raft.expect(f"source {leader} {LEADS} term >= {term}", after=ack)
+    raft.kept(f"{leader}, in term {term}, did not commit {what}", ack, later)
+
+
+def _prepare_old_entries(raft: TestRaft) -> tuple[int, int, str]:
+    """End the leader's term with uncommitted entries. Return the first, the last, and the appends to allow later.
+
+    Those appends let the follower acknowledge an old entry, and none of the next term.
+    """
+    traits = raft.traits
+    if traits.append_entries:
+        orphans = leave_orphans(raft, traits.append_entries + 5)
+    elif traits.append_bytes:
+        size = min(_LARGEST_VALUE, traits.append_bytes // 4 + 1)
+        orphans = leave_orphans(raft, traits.append_bytes // size + 2, "v" * size)
+    else:
+        leader, follower, third = raft.nodes
+        raft.only(raft.heartbeats(leader, third), f"{leader}->{follower} {LEADS}")
+        write = raft.propose(leader)
+        raft.expect(f"{follower}->{leader} MsgAppResp index >= {write.index}", accepted)
+        end, *_ = raft.stand(*raft.nodes)
+        return write.index, end.index, "entries = 0"
+
+    # The follower refuses the append at the end of the log, and then gets one that is full of old entries.
+    return orphans.first, orphans.last, f"(index < {orphans.first} or index >= {orphans.last})"
+
+
+@pytest.mark.cluster(nodes=5)
+def test_old_ack_not_counted(raft: TestRaft) -> None:
+    """A leader counts no acknowledgement of an earlier term, neither a remembered nor a late one (figure 2, 3.3)."""
+    require_all_vote(raft)
+    if not raft.traits.concurrent_writes:
+        not_applicable("a leader has at most one uncommitted write")
+    leader, stale, second, *others = raft.nodes
+    acks = f"{stale}->{leader} MsgAppResp"
+
+    raft.only(raft.heartbeats(leader), replication(leader, stale))
+    remembered = [raft.propose(leader) for _ in range(_STALE_ENTRIES)][-1]
+    old_ack = raft.expect(f"{acks} index >= {remembered.index}", accepted)
+    late = None
+    if not raft.codec.in_order:
+        late = raft.hold(f"{acks} index > {remembered.index}", 1)
+        raft.propose(leader)
+        raft.wait_held(late)
+
+    # Another leader replaces these entries. Then the first one puts a new entry at an index that was acknowledged.
+    raft.stand(leader)
+    append = commit_in_new_term(raft, second, *others, leader)
+    raft.expect(f"{leader}->{second} MsgAppResp index >= {append.last_index}", accepted)
+    term = raft.elect(leader, second, *others, also=[replication(leader, second)])
+    raft.begin_write(leader)
+    ack = raft.expect(f"{second}->{leader} MsgAppResp index > {append.last_index}", accepted)
+    raft.need(ack.index <= remembered.index, "the new entry is behind the acknowledged ones")
+    if late is not None:
+        raft.release(late)
+    need_in_office(raft, leader, term, raft.now())
+
+    inherited = raft.messages(f"source {leader} MsgVote", after=append)[0].index
+    commits = f"source {leader} {LEADS} commit > {inherited}"
+    if commit := raft.sent(commits, after=append, within_s=raft.quiet_s):
+        raft.broken(f"{leader} committed entry {commit.commit}, which 2 of 5 nodes have", old_ack, ack, commit)
+    raft.kept(f"{leader}, in term {term}, did not count what {stale} acknowledged in term {raft.term}", old_ack, ack)
+
+
+def test_follower_commits_only_matching(raft: TestRaft) -> None:
+    """A follower commits only entries that are known to match its leader's (figure 2, AppendEntries 5)."""
+    follower, second, leader = raft.nodes
+    raft.has_applied(follower, raft.new_key())  # ends the test at once if stores cannot be read
+    orphans = leave_orphans(raft, 5)
+    with raft.paused(follower):
+        commit_in_new_term(raft, second, leader)
+
+    # The follower gets all that carries the commit index, except what would repair its log.
+    harmless = f"{leader}->{follower} (MsgHeartbeat or MsgApp (entries = 0 or index >= {orphans.first}))"
+    raft.elect(leader, second, also=[replication(leader, second), harmless, f"{follower}->{leader} {FOLLOWS}"])
+    heard = raft.expect(harmless, delivered)
+    response = raft.expect(f"{follower}->{leader} {FOLLOWS}", after=heard)
+
+    write = orphans.writes[0]
+    if raft.within(lambda: raft.has_applied(follower, write.key), raft.quiet_s):
+        raft.broken(f"{follower} applied its entry {write.index}, but another one was committed", write.append, heard)
+    raft.kept(f"{follower} did not apply its entry {write.index}, at which another one was committed", heard, response)
+
+
+def test_overwritten_write_not_acknowledged(raft: TestRaft) -> None:
+    """A write is acknowledged when its own entry is applied, not another one at its index (figure 2, Leaders)."""
+    old, leader, third = raft.nodes
+    orphans = leave_orphans(raft, 3)
+    commit_in_new_term(raft, leader, third, old)
+    for _ in orphans.writes:
+        raft.write(leader)
+    commit = raft.expect(f"{leader}->{old} {LEADS} commit >= {orphans.last}", delivered)
+    raft.expect(f"{old}->{leader} MsgAppResp index >= {orphans.last}", accepted)
+
+    raft.within(lambda: any(write.succeeded() for write in orphans.writes), raft.quiet_s)
+    for write in orphans.writes:
+        if write.succeeded() and raft.read(leader, write.key) != write.value:
+            raft.broken(f"{old} acknowledged the write of {write.key}, whose entry was replaced", commit)
+    raft.kept(f"{old} acknowledged no write of its replaced entries {orphans.first}..{orphans.last}", commit)

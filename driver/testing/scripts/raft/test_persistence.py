@@ -1,0 +1,188 @@
+"""Persistence (3.8): term, vote and log are on the disk before a node acts on them.
+
+Each test stops a node as its message passes the monitor, and then cuts its power. The node is only killed if the system
+does not promise to survive power cuts, or if the machine has no FUSE.
+"""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+
+from raftmon.adapters.hooks import CRASH, hooks
+from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.scripts.raft.ballots import Rivals
+from raftmon.driver.testing.scripts.raft.situations import (
+    commit_in_new_term,
+    leave_orphans,
+    require_late_delivery,
+    require_pre_vote,
+)
+from raftmon.driver.testing.steering.conditions import (
+    ASKS,
+    LEADS,
+    accepted,
+    delivered,
+    pre_votes,
+    rejected,
+    replication,
+)
+from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.messages import Message
+from raftmon.setup.disks import disk
+
+
+def _why_not_restartable(adapter: object) -> str | None:
+    return None if CRASH in hooks(adapter).survives else "the system does not promise to survive a crash"
+
+
+pytestmark = pytest.mark.cluster(nodes=3, disks=not disk.why_not(), unless=_why_not_restartable)
+
+_SLOW_WRITE_MS = 60
+
+
+def _stop_at(raft: TestRaft, node: str, message: str) -> None:
+    """Stop a node when it sends a message. Its disk is slow, so that it cannot finish a write that it began late."""
+    if raft.cuts_power:
+        raft.cluster.inner.disk(node).behave(disk.Behaviour(write_ms=_SLOW_WRITE_MS))
+    raft.intercept(f"source {node} {message}", f"pause {node}")
+
+
+def _crash(raft: TestRaft, node: str) -> str:
+    """Drop all messages, so that the node learns nothing from the others, and crash it. Return the fault's name."""
+    raft.only()
+    if raft.cuts_power:
+        raft.cluster.inner.disk(node).behave(disk.Behaviour())
+    return raft.crash(node)
+
+
+def _first_request(raft: TestRaft, node: str, fault: str) -> Message:
+    """Return the first request of a restarted node, which shows its term and its last entry."""
+    started_ns = raft.cluster.inner.restarted()[node]
+    request = raft.sent(f"source {node} {ASKS}", after=started_ns, within_s=raft.patience_s)
+    if request is None:
+        # A node that lost its whole log knows no members, and does not stand. It tells a leader what it has.
+        raft.allow_all()
+        refusal = raft.expect(f"source {node} MsgAppResp", rejected)
+        resent = raft.expect(f"target {node} MsgApp index = 0", after=refusal)
+        raft.broken(f"{node} has an empty log after a {fault}", refusal, resent)
+    return request
+
+
+def test_own_term_is_durable(raft: TestRaft) -> None:
+    """A candidate stores its new term before it asks for votes (3.8)."""
+    _, candidate, third = raft.nodes
+    _stop_at(raft, candidate, "MsgVote")
+    raft.only(pre_votes(candidate, third))
+    _check_term(raft, candidate, raft.expect(f"source {candidate} MsgVote"))
+
+
+def test_learned_term_is_durable(raft: TestRaft) -> None:
+    """A node stores a later term before it responds in it, also if it neither votes nor appends (3.8)."""
+    voter, candidate, third = raft.nodes
+    leave_orphans(raft)  # so that the voter refuses
+    raft.get_ahead(candidate, voter, terms=3)
+    raft.only(pre_votes(candidate, third), f"{candidate}->{voter} MsgVote")
+    request = raft.expect(f"{candidate}->{voter} MsgVote", delivered)
+    _check_term(raft, voter, raft.expect(f"source {voter} (MsgVoteResp or MsgVote) term >= {request.term}"))
+
+
+def _check_term(raft: TestRaft, node: str, message: Message) -> None:
+    fault = _crash(raft, node)
+    request = _first_request(raft, node, fault)
+
+    term = raft.term_before(request)
+    if term < message.term:
+        raft.broken(f"{node} was in term {message.term}, and is in term {term} after a {fault}", message, request)
+    raft.kept(f"{node} remembered term {message.term} after a {fault}", message, request)
+
+
+def test_vote_is_durable(raft: TestRaft) -> None:
+    """A node stores its vote before it responds, so that it cannot vote again in that term after a restart (3.8)."""
+    voter, first, second = raft.nodes
+    _check_vote(raft, Rivals(raft, voter, first, second))
+
+
+def test_vote_in_known_term_is_durable(raft: TestRaft) -> None:
+    """A node stores its vote also if it knew the term before, so that the vote is all that changes (3.8)."""
+    require_pre_vote(raft)
+    require_late_delivery(raft)
+    voter, first, second = raft.nodes
+    rivals = Rivals(raft, voter, first, second)
+
+    # The voter learns the term from a candidate that refuses it a pre-vote.
+    raft.only(pre_votes(voter, first))
+    response = raft.expect(f"{first}->{voter} MsgPreVoteResp", delivered)
+    if not response.reject or raft.term_before(raft.stand(voter)[0]) != rivals.term:
+        not_applicable("a node does not learn a term from the refusal of a pre-vote")
+    _check_vote(raft, rivals)
+
+
+def _check_vote(raft: TestRaft, rivals: Rivals) -> None:
+    voter, first, second = raft.nodes
+    _stop_at(raft, voter, f"target {first} MsgVoteResp")
+    vote = rivals.ask(first)
+    raft.need(vote.granted, f"{voter} refused the first candidate")
+
+    rivals.forget_connections(second)
+    fault = _crash(raft, voter)
+    if raft.has_pre_vote:
+        _first_request(raft, voter, fault)
+    else:  # the request must arrive after the voter has its connections, and before its timer starts the next term
+        raft.wait_started(voter)
+        time.sleep(raft.traits.election_timeout_s[0] / 3)
+
+    ballot = rivals.ask(second)
+    what = f"{voter} voted for {first} in term {rivals.term}, and after a {fault}"
+    if ballot.granted:
+        raft.broken(f"{what} for {second}", vote.response, ballot.request, ballot.response)
+    rivals.need_same_term(ballot)
+    raft.kept(f"{what} it refused {second}", vote.response, ballot.request, ballot.response)
+
+
+def test_acknowledged_entry_is_durable(raft: TestRaft) -> None:
+    """A follower stores an entry before it acknowledges it, and keeps it although it is not committed (3.8)."""
+    leader, follower, third = raft.nodes
+    acks = f"MsgAppResp index > {raft.index}"
+    _stop_at(raft, follower, acks)
+    raft.only(raft.heartbeats(leader, third), f"{leader}->{follower} {LEADS}")
+    raft.propose(leader)
+    ack = raft.expect(f"source {follower} {acks}", accepted)
+
+    fault = _crash(raft, follower)
+    end = _first_request(raft, follower, fault)
+    if end.index < ack.index:
+        raft.broken(f"{follower} acknowledged entry {ack.index}, and lacks it after a {fault}", ack, end)
+    raft.kept(f"{follower} has the acknowledged entry {ack.index} after a {fault}", ack, end)
+
+
+def test_leader_counts_only_durable_copy(raft: TestRaft) -> None:
+    """A leader counts its own copy of an entry only when it has stored it (3.8, 10.2.1)."""
+    leader, follower, _ = raft.nodes
+    commits = f"{LEADS} commit > {raft.index}"
+    raft.only(raft.heartbeats(leader), replication(leader, follower))
+    _stop_at(raft, leader, commits)
+    raft.propose(leader)
+    commit = raft.expect(f"source {leader} {commits}")
+
+    fault = _crash(raft, leader)
+    end = _first_request(raft, leader, fault)
+    what = f"{leader} committed entry {commit.commit} with one follower"
+    if end.index < commit.commit:
+        raft.broken(f"{what}, and lacks it after a {fault}", commit, end)
+    raft.kept(f"{what}, and has it after a {fault}", commit, end)
+
+
+def test_truncation_is_durable(raft: TestRaft) -> None:
+    """Entries that a follower replaced do not come back after a restart (3.5, 3.8)."""
+    follower, leader, third = raft.nodes
+    leave_orphans(raft, 5)
+    append = commit_in_new_term(raft, leader, third, follower)
+    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {append.last_index}", accepted)
+
+    fault = _crash(raft, follower)
+    end = _first_request(raft, follower, fault)
+    if end.log_term <= raft.term:
+        raft.broken(f"the log of {follower} ends in term {end.log_term} again after a {fault}", ack, end)
+    raft.kept(f"the log of {follower} ends with the new leader's entries after a {fault}", ack, end)

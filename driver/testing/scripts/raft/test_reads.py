@@ -1,0 +1,165 @@
+"""Reads (6.4): a read returns the last acknowledged write, whatever its node has missed."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.testing.scripts.raft.situations import (
+    need_in_office,
+    require_all_vote,
+    require_late_delivery,
+)
+from raftmon.driver.testing.steering.conditions import (
+    ASKS,
+    FOLLOWS,
+    LEADS,
+    replication,
+)
+from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.steering.pending import Pending
+
+
+def _why_not_linearizable(adapter: object) -> str | None:
+    return "the system does not promise linearizable reads" if traits_of(adapter).reads == "local" else None
+
+
+pytestmark = pytest.mark.cluster(nodes=3, unless=_why_not_linearizable)
+
+_OLD = 1
+_NEW = 2
+
+
+class Reader:
+    """A client that has read the old value through a node, so that a read which fails later is the node's decision."""
+
+    def __init__(self, raft: TestRaft, node: str, key: str) -> None:
+        self._raft = raft
+        self._node = node
+        self._key = key
+        self._client = raft.cluster.recorded(node, 3 * raft.patience_s)
+        raft.until(lambda: self._client.read(key) == _OLD, f"a read through {node}")
+
+    def begin(self) -> Pending:
+        """Begin a read."""
+        return self._raft.begin(lambda: self._client.read(self._key))
+
+    def check(self, read: Pending, situation: str, *evidence: Message | None) -> None:
+        """Check a read that began after the new value was acknowledged."""
+        raft = self._raft
+        if not read.succeeded(raft.quiet_s):
+            outcome = "refused a read" if read.error else "let a read wait"
+            raft.kept(f"{self._node} {outcome} {situation}", *evidence)
+        elif read.result == _NEW:
+            raft.kept(f"{self._node} returned the new value {situation}", *evidence)
+        else:
+            raft.broken(f"{self._node} returned a stale value {situation}", *evidence)
+
+
+def _equalize_logs(raft: TestRaft) -> None:
+    """Wait until all logs are equal, so that any node can be elected."""
+    term = raft.term
+    raft.settle()
+    raft.need(raft.term == term, "another election intervened")
+
+
+def _overwrite(raft: TestRaft, key: str, leader: str, *followers: str) -> Message:
+    """Elect a leader, and write the new value through it. Return its first append."""
+    raft.elect(leader, *followers, also=[replication(leader, *followers)])
+    raft.write(leader, key, _NEW)
+    return raft.expect(f"source {leader} MsgApp")
+
+
+def test_deposed_leader_reads_nothing(raft: TestRaft) -> None:
+    """A leader makes sure that it is still the leader before it answers a read (6.4)."""
+    old, new, third = raft.nodes
+    key = raft.write(old, value=_OLD)
+    reader = Reader(raft, old, key)
+    _equalize_logs(raft)
+
+    with raft.paused(old):
+        append = _overwrite(raft, key, new, third)
+        read = reader.begin()
+    reader.check(read, f"after {new} had replaced it as the leader", append)
+
+
+@pytest.mark.cluster(nodes=5)
+def test_minority_reads_nothing(raft: TestRaft) -> None:
+    """A majority must confirm the leader for a read, also for one through a follower. Each node counts once (6.4)."""
+    require_all_vote(raft)
+    old, follower, new, *others = raft.nodes
+    key = raft.write(old, value=_OLD)
+    readers = [Reader(raft, node, key) for node in (old, follower)]
+    _equalize_logs(raft)
+
+    with raft.paused(old, follower):
+        append = _overwrite(raft, key, new, *others)
+        if "duplicate" not in raft.codec.refuses:
+            raft.intercept(f"{follower}->{old} {FOLLOWS}", "duplicate 2 count 20")
+        raft.only(f"{old}<->{follower}", replication(new, *others))
+        reads = [reader.begin() for reader in readers]
+    readers[0].check(reads[0], "as the leader of 2 of 5 nodes")
+    readers[1].check(reads[1], "as its follower", append)
+
+
+def test_old_heartbeat_confirms_no_read(raft: TestRaft) -> None:
+    """Only responses to heartbeats that were sent after a read arrived confirm that read (6.4)."""
+    _read_with_late_responses(raft, earlier_read_waits=False)
+
+
+def test_read_joins_no_earlier_round(raft: TestRaft) -> None:
+    """A read does not share the confirmation of an earlier read that is already under way (6.4)."""
+    _read_with_late_responses(raft, earlier_read_waits=True)
+
+
+def _read_with_late_responses(raft: TestRaft, *, earlier_read_waits: bool) -> None:
+    """Hold the responses that confirm one read, replace the leader, and deliver them during a second read."""
+    require_late_delivery(raft)
+    old, new, third = raft.nodes
+    key = raft.write(old, value=_OLD)
+    earlier = Reader(raft, old, key)
+    reader = Reader(raft, old, key)
+    _equalize_logs(raft)
+
+    late = raft.hold(f"{new}->{old} {FOLLOWS} term <= {raft.term}")
+    if earlier_read_waits:
+        raft.only(f"source {old} {LEADS}")
+    earlier.begin().succeeded(raft.traits.election_timeout_s[0] / 5)
+    raft.wait_held(late)
+
+    with raft.paused(old):
+        append = _overwrite(raft, key, new, third)
+        read = reader.begin()
+    read.succeeded(raft.traits.election_timeout_s[0] / 5)  # the read must arrive before the responses
+    raft.release(late)
+    reader.check(read, f"when responses arrived that {new} had sent before it became the leader", append)
+
+
+def test_new_leader_reads_after_commit(raft: TestRaft) -> None:
+    """A new leader answers no read until it has committed an entry of its own term (6.4)."""
+    old, new, third = raft.nodes
+    key = raft.write(old, value=_OLD)
+    reader = Reader(raft, new, key)
+    _equalize_logs(raft)
+
+    # The followers get the new value, and do not learn that it is committed.
+    raft.only(f"source {old} {LEADS} commit <= {raft.index}", f"{new}->{old} {FOLLOWS}")
+    raft.write(old, key, _NEW)
+    with raft.paused(old):
+        term = raft.elect(new, third)
+        read = reader.begin()
+        need_in_office(raft, new, term, raft.now())
+        reader.check(read, f"before its first commit in term {term}", raft.sent(f"source {new} {LEADS}"))
+
+
+def test_read_waits_for_apply(raft: TestRaft) -> None:
+    """A node answers a read only when it has applied all that was committed before the read (6.4)."""
+    leader, follower, _ = raft.nodes
+    key = raft.write(leader, value=_OLD)
+    reader = Reader(raft, follower, key)
+
+    raft.only(f"not ({leader}->{follower} MsgApp or {ASKS})")
+    write = raft.propose(leader, key, _NEW)
+    raft.until(write.succeeded, "the commit of a write")
+    reader.check(reader.begin(), f"while it lacked the committed entry {write.index}", write.append)

@@ -1,0 +1,162 @@
+"""Replication (3.5): the consistency check, and how a leader repairs the logs of its followers."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.scripts.raft.situations import (
+    commit_in_new_term,
+    leave_orphans,
+    require_late_delivery,
+)
+from raftmon.driver.testing.steering.conditions import (
+    ASKS,
+    FOLLOWS,
+    LEADS,
+    accepted,
+    delivered,
+    pre_votes,
+    rejected,
+    replication,
+    votes,
+)
+from raftmon.driver.testing.steering.fixture import TestRaft
+
+pytestmark = pytest.mark.cluster(nodes=3)
+
+_ORPHANS = 5  # more than a new leader appends with its first write
+_MANY_RESPONSES = 20
+
+
+def test_gap_refused(raft: TestRaft) -> None:
+    """A follower refuses an append if it lacks the entry before it (figure 2, AppendEntries 2)."""
+    leader, follower, third = raft.nodes
+    orphans = leave_orphans(raft)
+
+    beyond_log = f"{leader}->{follower} {LEADS} index >= {orphans.first}"
+    raft.elect(leader, third, also=[beyond_log, replication(leader, third)])
+    _check_refused(raft, beyond_log, "which it lacks")
+
+
+def test_previous_term_checked(raft: TestRaft) -> None:
+    """A follower refuses an append if its entry before it has another term (figure 2, AppendEntries 2)."""
+    if not raft.traits.concurrent_writes:
+        not_applicable("a leader has at most one uncommitted write")
+    follower, second, leader = raft.nodes
+    orphans = leave_orphans(raft, _ORPHANS)
+
+    # The first append of the third leader follows an entry of the second one.
+    with raft.paused(follower):
+        commit_in_new_term(raft, second, leader)
+    conflicting = f"{leader}->{follower} {LEADS} log_term > {raft.term} index <= {orphans.last}"
+    raft.elect(leader, second, also=[conflicting, replication(leader, second)])
+    _check_refused(raft, conflicting, f"which has term {raft.term} in its log")
+
+
+def _check_refused(raft: TestRaft, appends: str, reason: str) -> None:
+    """Check that the receiver of these appends, which gets no others, acknowledges none."""
+    append = raft.expect(appends, delivered)
+    follower = append.target
+    responses = f"{follower}->{append.source} MsgAppResp"
+    response = raft.expect(responses, after=append)
+
+    what = f"an append after entry {append.index} of term {append.log_term}, {reason}"
+    if ack := raft.sent(f"{responses} index >= {append.index}", accepted, after=append):
+        raft.broken(f"{follower} accepted {what}", append, ack)
+    raft.need(response.term <= append.term, f"{follower} was in a later term")
+    raft.kept(f"{follower} refused {what}", append, response)
+
+
+def test_conflict_truncated(raft: TestRaft) -> None:
+    """A follower deletes a conflicting entry, and all that follow it (figure 2, AppendEntries 3)."""
+    follower, leader, third = raft.nodes
+    orphans = leave_orphans(raft, _ORPHANS)
+    append = commit_in_new_term(raft, leader, third, follower)
+    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {append.last_index}", accepted)
+
+    (end,) = raft.stand(follower)
+    last_sent = max(sent.last_index for sent in raft.messages(f"source {leader} MsgApp term > {raft.term}", after=0))
+    if end.log_term <= raft.term or end.index > last_sent:
+        raft.broken(f"{follower} kept entries of term {raft.term} that conflict with its leader's", append, ack, end)
+    raft.kept(f"{follower} replaced its entries {orphans.first}..{orphans.last}", append, ack, end)
+
+
+def test_late_append_cuts_nothing(raft: TestRaft) -> None:
+    """A follower that gets entries which it has already keeps its log as it is (figure 2, AppendEntries 3 and 4)."""
+    require_late_delivery(raft)
+    if not raft.traits.concurrent_writes:
+        not_applicable("a leader has at most one uncommitted write")
+    leader, follower, _ = raft.nodes
+
+    # The follower must not learn of a commit, because some ignore all appends below their commit index.
+    uncommitted = f"{leader}->{follower} {LEADS} commit <= {raft.index}"
+    late = raft.hold(f"{leader}->{follower} MsgApp entries > 0", 1)
+    raft.only(uncommitted, raft.heartbeats(leader, raft.nodes[2]))
+    first = raft.propose(leader)
+    second = raft.propose(leader)
+    acks = f"{follower}->{leader} MsgAppResp"
+    raft.only(uncommitted, raft.heartbeats(leader, raft.nodes[2]), f"{follower}->{leader} {FOLLOWS}")
+    ack = raft.expect(f"{acks} index >= {second.index}", accepted, after=first.append)
+
+    raft.only()
+    raft.release(late)
+    response = raft.sent(acks, within_s=raft.quiet_s)
+    raft.need(response is None or response.term <= raft.term, f"{follower} had left the term")
+
+    (end,) = raft.stand(follower)
+    last_sent = max(append.last_index for append in raft.messages(f"target {follower} MsgApp", after=0))
+    what = f"a late append of entry {first.index}"
+    if not second.index <= end.index <= last_sent:
+        raft.broken(f"{follower} acknowledged {second.index}, and its log ends at {end.index} after {what}", ack, end)
+    raft.kept(f"{follower} kept entry {second.index} after {what}", ack, response, end)
+
+
+def test_leader_keeps_its_entries(raft: TestRaft) -> None:
+    """A leader never deletes or changes its own entries, and commits those of earlier terms with its own (3.5, 3.6)."""
+    leader, *followers = raft.nodes
+    orphans = leave_orphans(raft)
+    write = orphans.writes[0]
+    append = commit_in_new_term(raft, leader, *followers)
+
+    if changed := raft.sent(f"source {leader} {LEADS} index = {write.index} log_term > {raft.term}"):
+        raft.broken(f"{leader} has another term in its entry {write.index} after its election", write.append, changed)
+    if raft.read(leader, write.key) != write.value:
+        raft.broken(f"{leader} lost its entry {write.index} when it was elected again", write.append, append)
+    raft.kept(f"{leader} committed its entry {write.index} of term {raft.term} in term {append.term}", append)
+
+
+def test_lost_append_is_repeated(raft: TestRaft) -> None:
+    """A leader sends an entry again until every follower has it, also after the commit (3.5)."""
+    leader, follower, third = raft.nodes
+    with raft.paused(follower):
+        raft.only(replication(leader, third))
+        write = raft.propose(leader)
+        raft.until(write.succeeded, "the commit of a write")
+        raft.only(replication(leader, follower, third), pre_votes(leader, third), votes(leader, third))
+    _check_catches_up(raft, leader, follower, write.index)
+
+
+def test_leader_finds_matching_entry(raft: TestRaft) -> None:
+    """After a refusal, a leader goes back in its log until the follower accepts (figure 2, nextIndex)."""
+    follower, second, leader = raft.nodes
+    leave_orphans(raft, 2)
+    with raft.paused(follower):
+        append = commit_in_new_term(raft, second, leader)
+
+    raft.elect(leader, second, also=[replication(leader, second, follower)])
+    _check_catches_up(raft, leader, follower, append.last_index)
+
+
+def _check_catches_up(raft: TestRaft, leader: str, follower: str, index: int) -> None:
+    """Check that a follower that responds to its leader gets an entry, without any further write."""
+    acks = f"{follower}->{leader} MsgAppResp"
+    ack = raft.sent(f"{acks} index >= {index}", accepted, within_s=raft.patience_s)
+    if ack is not None:
+        raft.kept(f"{follower} caught up to entry {index}", raft.sent(acks, rejected), ack)
+        return
+
+    responses = raft.messages(f"{follower}->{leader} {FOLLOWS}", delivered)
+    raft.need(len(responses) >= _MANY_RESPONSES, f"{follower} hardly responded")
+    raft.need(not raft.sent(ASKS, after=responses[len(responses) // 2]), "an election intervened")
+    raft.broken(f"{follower} lacks entry {index} after {len(responses)} responses to {leader}", responses[-1])

@@ -1,0 +1,162 @@
+"""Terms (3.3): a later term wins, and messages of an earlier one have no effect."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.scripts.raft.ballots import ask_free_voter
+from raftmon.driver.testing.scripts.raft.situations import (
+    commit_in_new_term,
+    outrun_leader,
+    require_late_delivery,
+)
+from raftmon.driver.testing.steering.conditions import (
+    ASKS,
+    FOLLOWS,
+    LEADS,
+    accepted,
+    delivered,
+    pre_votes,
+    replication,
+)
+from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.messages import Message
+
+pytestmark = pytest.mark.cluster(nodes=3)
+
+_MANY_MESSAGES = 10
+
+
+def test_leader_steps_down_at_later_term(raft: TestRaft) -> None:
+    """A leader that receives a response of a later term becomes a follower (3.3)."""
+    leader, ahead, third = raft.nodes
+    outrun_leader(raft, ahead, third)
+
+    raft.only(replication(leader, ahead, third))
+    raft.begin_write(leader)  # some leaders read the term only in responses to entries
+    request = raft.expect(f"{leader}->{ahead} {LEADS}", delivered)
+    later_terms = f"{ahead}->{leader} {FOLLOWS} term > {raft.term}"
+    if raft.traits.refuses_silently and not raft.sent(later_terms, within_s=raft.quiet_s):
+        not_applicable("a node does not respond to the leader of an earlier term")
+    response = raft.expect(later_terms, delivered)
+
+    stood = raft.sent(f"source {leader} {ASKS}", after=response, within_s=raft.patience_s)
+    if stood is None:
+        responses = raft.messages(later_terms, delivered)
+        raft.need(len(responses) >= _MANY_MESSAGES, f"{leader} neither leads nor stands")
+        raft.broken(f"{leader} still leads term {raft.term} after {len(responses)} responses of a later one", response)
+    raft.kept(f"{leader} left term {raft.term} at a response of term {response.term}", request, response, stood)
+
+
+def test_leader_follows_later_leader(raft: TestRaft) -> None:
+    """A leader that receives an append of a later term adopts that term, and follows (3.3)."""
+    old, new, third = raft.nodes
+    with raft.paused(old):
+        append = commit_in_new_term(raft, new, third)
+        raft.only(replication(new, old, third))
+    _check_follows(raft, old, new, append.term)
+
+
+def test_candidate_follows_leader(raft: TestRaft) -> None:
+    """A candidate that hears from the leader of its term, or of a later one, becomes a follower (3.4)."""
+    third, candidate, winner = raft.nodes
+    raft.stand(*raft.nodes)
+    raft.only(f"{pre_votes(candidate, third)} term <= {raft.term + 1}")
+    raft.expect(f"source {candidate} MsgVote")
+
+    term = raft.elect(winner, third, also=[replication(winner, candidate, third)])
+    _check_follows(raft, candidate, winner, term)
+
+
+def _check_follows(raft: TestRaft, node: str, leader: str, term: int) -> None:
+    """Check that a node acknowledges a new entry of the leader of a term."""
+    write = raft.propose(leader)
+    acks = f"{node}->{leader} MsgAppResp index >= {write.index}"
+    ack = raft.sent(acks, accepted, within_s=raft.patience_s)
+    if ack is not None:
+        raft.kept(f"{node} followed {leader} in term {write.append.term}", write.append, ack)
+        return
+
+    heard = raft.messages(f"{leader}->{node} {LEADS} term = {term}", delivered)
+    raft.need(len(heard) >= _MANY_MESSAGES and raft.newest_term() == term, f"the term of {leader} ended too early")
+    own = raft.messages(f"{node}->{leader} ({ASKS} or {LEADS})", after=heard[len(heard) // 2])
+    raft.need(len(own) > 1, f"{node} is silent")
+    raft.broken(f"{node} does not follow {leader} after {len(heard)} messages of term {term}", heard[0], own[-1])
+
+
+def test_old_leader_refused(raft: TestRaft) -> None:
+    """A node accepts no append and no heartbeat from the leader of an earlier term (figure 2, AppendEntries 1)."""
+    leader, ahead, third = raft.nodes
+    stood = outrun_leader(raft, ahead, third)
+
+    raft.only(replication(leader, third), f"{leader}->{ahead} {LEADS}")
+    write = raft.propose(leader)
+    append = raft.expect(
+        f"{leader}->{ahead} MsgApp", lambda append: append.delivered and append.last_index >= write.index
+    )
+    raft.need(append.index <= stood.index, "the append does not follow the node's last entry")
+
+    acceptances = f"{ahead}->{leader} (MsgHeartbeatResp or MsgAppResp index >= {write.index})"
+    if ack := raft.sent(acceptances, accepted, after=append, within_s=raft.quiet_s):
+        raft.broken(f"{ahead}, in term {stood.term}, followed the leader of term {raft.term}", stood, append, ack)
+
+    (end,) = raft.stand(ahead)
+    if end.index >= write.index:
+        raft.broken(f"{ahead}, in term {stood.term}, stored an entry from the leader of term {raft.term}", append, end)
+    raft.kept(f"{ahead}, in term {stood.term}, refused entry {write.index} from term {raft.term}", stood, append, end)
+
+
+def test_old_candidate_refused(raft: TestRaft) -> None:
+    """A node grants no vote to a request of an earlier term (figure 2, RequestVote 1)."""
+    require_late_delivery(raft)
+    third, candidate, voter = raft.nodes
+    requests = f"{candidate}->{voter} MsgVote"
+    grants = f"{voter}->{candidate} MsgVoteResp"
+    raft.stand(*raft.nodes)
+    raft.get_ahead(candidate, voter, terms=3)
+
+    # The voter votes for the same candidate in a later term, so that only the term is a reason to refuse.
+    late = raft.hold(requests, 1)
+    raft.only(pre_votes(candidate, third))
+    raft.wait_held(late)
+    old_term = raft.newest_term(candidate)
+    raft.only(pre_votes(candidate, third), f"{requests} term > {old_term}")
+    vote = raft.expect(grants, accepted)
+    raft.only()
+    raft.release(late)
+
+    def find_extra_vote() -> Message | None:
+        granted = raft.messages(grants, accepted, after=vote)
+        asked = raft.messages(f"{requests} term > {old_term}", delivered, after=0)
+        return granted[-1] if len(granted) >= len(asked) else None
+
+    raft.within(find_extra_vote, raft.quiet_s)
+    raft.catch_up()
+    if extra := find_extra_vote():
+        raft.broken(f"{voter}, in term {vote.term}, granted a request of an earlier term", vote, extra)
+    raft.kept(f"{voter}, in term {vote.term}, did not grant a request of an earlier term", vote, raft.sent(grants))
+
+
+def test_old_vote_not_counted(raft: TestRaft) -> None:
+    """A candidate counts only the votes of its current term (3.3, 3.4)."""
+    require_late_delivery(raft)
+    third, candidate, voter = raft.nodes
+    raft.stand(*raft.nodes)
+    late = raft.hold(f"{voter}->{candidate} MsgVoteResp")
+    ballot = ask_free_voter(raft, candidate, voter, third)
+    raft.need(ballot.granted, f"{voter} refused its vote")
+
+    raft.only(pre_votes(candidate, third))
+    raft.catch_up()
+    last_asked = raft.messages(f"{candidate}->{voter} MsgVote", delivered, after=0)[-1]
+    again = raft.expect(f"source {candidate} MsgVote term > {last_asked.term}")
+    raft.release(late)
+
+    if leads := raft.sent(f"source {candidate} {LEADS} term >= {again.term}", within_s=raft.quiet_s):
+        raft.broken(
+            f"{candidate} won term {leads.term} by a vote of term {ballot.request.term}", ballot.response, leads
+        )
+    raft.kept(
+        f"{candidate}, in term {again.term}, ignored a vote of term {ballot.request.term}", ballot.response, again
+    )

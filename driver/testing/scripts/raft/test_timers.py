@@ -1,0 +1,149 @@
+"""Timers (3.4, 4.2.3, 6.2): when nodes start elections, and when they must not."""
+
+from __future__ import annotations
+
+import itertools
+import statistics
+import time
+
+import pytest
+
+from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.scripts.raft.situations import (
+    NS_PER_S,
+    heard_leader_until,
+    outrun_leader,
+    require_pre_vote,
+)
+from raftmon.driver.testing.steering.conditions import (
+    ASKS,
+    FOLLOWS,
+    LEADS,
+    accepted,
+    delivered,
+    pre_votes,
+    replication,
+)
+from raftmon.driver.testing.steering.fixture import TestRaft
+
+pytestmark = pytest.mark.cluster(nodes=3)
+
+_TIMEOUTS_PER_NODE = 5
+_SAME_TIMEOUT = 0.02  # the relative difference up to which two measured timeouts count as equal
+
+
+def test_heartbeats_keep_peace(raft: TestRaft) -> None:
+    """An idle leader sends heartbeats, and a follower that receives them starts no election (3.4)."""
+    shortest_s, longest_s = raft.traits.election_timeout_s
+    leader, *followers = raft.nodes
+    raft.only(replication(leader, *followers))
+
+    watched_s = 3 * longest_s
+    time.sleep(watched_s)
+    raft.catch_up()
+    for request in raft.messages(ASKS):
+        if request.source != leader and heard_leader_until(raft, request.source, request, shortest_s):
+            raft.broken(f"{request.source} started an election while it was responding to {leader}", request)
+
+    raft.need(not raft.messages(ASKS), f"the heartbeats of {leader} were late or missing")
+    heartbeats = raft.messages(f"source {leader} {LEADS}")
+    raft.need(heartbeats, f"{leader} sent no heartbeat")
+    raft.kept(f"no election in {watched_s:.1f} s with {len(heartbeats)} heartbeats", heartbeats[-1])
+
+
+def test_candidate_stands_again(raft: TestRaft) -> None:
+    """A follower without a leader starts an election in a new term, and another one if it has no result (3.4)."""
+    _, candidate, third = raft.nodes
+    raft.only(pre_votes(candidate, third))
+    began_ns = raft.now()
+    first = raft.expect(f"source {candidate} MsgVote")
+    if first.term <= raft.term:
+        raft.broken(f"{candidate} started an election without a new term", first)
+
+    waited_s = max(raft.patience_s, 10 * (first.time_ns - began_ns) / NS_PER_S)
+    second = raft.sent(f"source {candidate} MsgVote term > {first.term}", within_s=waited_s)
+    if second is None:
+        raft.need(not raft.sent(f"source {candidate} MsgPreVote", after=first), f"{candidate} got no second pre-vote")
+        raft.broken(f"{candidate} stayed a candidate of term {first.term} for {waited_s:.0f} s", first)
+    raft.kept(f"{candidate} stood in terms {first.term} and {second.term}", first, second)
+
+
+def test_timeouts_are_random(raft: TestRaft) -> None:
+    """Election timeouts are chosen at random, so that split votes do not repeat (3.4)."""
+    raft.stand(*raft.nodes)
+    raft.until(
+        lambda: all(len(_measure_timeouts(raft, node)) >= _TIMEOUTS_PER_NODE for node in raft.nodes),
+        f"{_TIMEOUTS_PER_NODE} elections of each node",
+    )
+
+    timeouts_s = [timeout_s for node in raft.nodes for timeout_s in _measure_timeouts(raft, node)]
+    median_s = statistics.median(timeouts_s)
+    equal = [timeout_s for timeout_s in timeouts_s if abs(timeout_s - median_s) < _SAME_TIMEOUT * median_s]
+    if len(equal) >= 0.8 * len(timeouts_s):  # a busy machine distorts some measurements
+        raft.broken(f"{len(equal)} of {len(timeouts_s)} election timeouts were {median_s:.2f} s")
+    raft.kept(f"{len(timeouts_s)} election timeouts from {min(timeouts_s):.2f} to {max(timeouts_s):.2f} s")
+
+
+def _measure_timeouts(raft: TestRaft, node: str) -> list[float]:
+    """Return the seconds between the elections of a node. A request that is repeated in its term is no election."""
+    requests = raft.messages(f"{node}->{raft.cluster.others(node)[0]} {ASKS}")
+    elections = itertools.groupby(requests, lambda request: request.term if request.kind == "MsgVote" else request.id)
+    times_ns = [next(election).time_ns for _, election in elections]
+    return [(later - earlier) / NS_PER_S for earlier, later in itertools.pairwise(times_ns)]
+
+
+def test_isolated_leader_steps_down(raft: TestRaft) -> None:
+    """A leader that gets no responses from a majority steps down, so that clients look for another one (6.2)."""
+    if not raft.traits.check_quorum:
+        not_applicable("the adapter does not declare check_quorum")
+    leader = raft.leader
+    raft.only(f"source {leader} {LEADS}")
+
+    stood = raft.sent(f"source {leader} {ASKS}", within_s=raft.patience_s)
+    if stood is None:
+        leads = raft.expect(f"source {leader} {LEADS}", after=raft.now())
+        raft.broken(f"{leader} still leads after {raft.patience_s:g} s without a response", leads)
+    raft.kept(f"{leader} stepped down without responses", stood)
+
+
+def test_leader_is_not_disrupted(raft: TestRaft) -> None:
+    """A node that hears its leader grants no vote, and keeps its term (4.2.3)."""
+    if not raft.traits.leader_stickiness:
+        not_applicable("the adapter does not declare leader_stickiness")
+    leader, candidate, voter = raft.nodes
+    shortest_s = raft.traits.election_timeout_s[0]
+
+    # With pre-vote, only a late request shows what the voter does with a real one.
+    late = None
+    if raft.has_pre_vote and not raft.codec.in_order:
+        late = raft.hold(f"{candidate}->{voter} MsgVote", 1)
+        outrun_leader(raft, candidate, voter)
+    raft.only(replication(leader, voter))
+    heard = raft.expect(f"{voter}->{leader} {FOLLOWS}", accepted)
+    raft.expect(f"{voter}->{leader} {FOLLOWS}", accepted, after=heard.time_ns + int(shortest_s * NS_PER_S))
+
+    raft.only(replication(leader, voter), f"{candidate}->{voter} {ASKS}")
+    if late is not None:
+        raft.release(late)
+    request = raft.expect(f"{candidate}->{voter} {ASKS}", delivered)
+
+    if vote := raft.sent(f"{voter}->{candidate} (MsgVoteResp or MsgPreVoteResp)", accepted, within_s=raft.quiet_s):
+        raft.need(heard_leader_until(raft, voter, vote, shortest_s), f"the heartbeats of {leader} were late")
+        raft.broken(f"{voter} voted for {candidate} while it was responding to {leader}", vote)
+    follows = raft.expect(f"{voter}->{leader} {FOLLOWS} term <= {raft.term}", accepted, after=raft.now())
+    raft.kept(f"{voter} stayed with {leader} when {candidate} asked for its vote", request, follows)
+
+
+def test_pre_vote_keeps_term(raft: TestRaft) -> None:
+    """Asking for a pre-vote and granting one change no term. An election needs a majority of pre-votes (4.2.3, 9.6)."""
+    require_pre_vote(raft)
+    _, candidate, voter = raft.nodes
+    before = raft.stand(candidate, voter)
+    raft.need(raft.newest_term(raft.leader) == raft.term, "another election intervened")
+
+    raft.only(f"{candidate}->{voter} MsgPreVote")
+    grant = raft.expect(f"{voter}->{candidate} MsgPreVoteResp", accepted)
+    for earlier, later in zip(before, raft.stand(candidate, voter), strict=True):
+        if later.kind != "MsgPreVote" or later.term != earlier.term:
+            raft.broken(f"{later.source} raised its term, although no node won a pre-vote", earlier, grant, later)
+    raft.kept(f"{candidate} and {voter} stayed in term {raft.term}", before[0], grant)

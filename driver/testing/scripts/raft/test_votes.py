@@ -1,0 +1,201 @@
+"""Votes (3.4, 3.6.1): one per term, only for a log that is up to date, and a majority makes a leader."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.scripts.raft.ballots import Rivals, ask_free_voter, await_response
+from raftmon.driver.testing.scripts.raft.situations import (
+    leave_orphans,
+    require_all_vote,
+    require_late_delivery,
+    require_pre_vote,
+)
+from raftmon.driver.testing.steering.conditions import (
+    FOLLOWS,
+    LEADS,
+    accepted,
+    delivered,
+    pre_votes,
+)
+from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.messages import Message
+
+pytestmark = pytest.mark.cluster(nodes=3)
+
+_ORPHANS = 5  # more than a new leader appends with its first write
+_REFUSALS = 3
+
+
+def test_one_vote(raft: TestRaft) -> None:
+    """A node votes for at most one candidate in a term (3.4)."""
+    voter, first, second = raft.nodes
+    rivals = Rivals(raft, voter, first, second)
+    vote = rivals.ask(first)
+    raft.need(vote.granted, f"{voter} refused the first candidate")
+
+    ballot = rivals.ask(second)
+    if ballot.granted:
+        raft.broken(f"{voter} voted for {first} and {second} in term {rivals.term}", vote.response, ballot.response)
+    rivals.need_same_term(ballot)
+    raft.kept(f"{voter} voted for {first}, and refused {second}", vote.response, ballot.request, ballot.response)
+
+
+def test_candidate_votes_for_itself(raft: TestRaft) -> None:
+    """A candidate has voted for itself, so it refuses the other candidates of its term (3.4)."""
+    third, voter, rival = raft.nodes
+    rivals = Rivals(raft, voter, rival)
+    raft.only(f"{pre_votes(voter, third)} term <= {rivals.term}")
+    own = raft.expect(f"source {voter} MsgVote term = {rivals.term}")
+
+    ballot = rivals.ask(rival)
+    if ballot.granted:
+        raft.broken(f"{voter}, a candidate of term {rivals.term}, voted for {rival}", own, ballot.response)
+    rivals.need_same_term(ballot)
+    raft.kept(f"{voter}, a candidate of term {rivals.term}, refused {rival}", own, ballot.request, ballot.response)
+
+
+def test_vote_outlasts_leader(raft: TestRaft) -> None:
+    """A node keeps its vote for the whole term, also when it becomes a follower again (figure 2, votedFor)."""
+    require_pre_vote(raft)  # without it, a node that loses its leader leaves the term
+    require_late_delivery(raft)
+    voter, winner, rival = raft.nodes
+    rivals = Rivals(raft, voter, rival)
+    raft.need(raft.elect(winner, voter) == rivals.term, f"{winner} won a later term")
+
+    with raft.paused(winner):
+        raft.stand(voter)
+        raft.only(raft.heartbeats(winner, voter))
+    follows = raft.expect(f"{voter}->{winner} {FOLLOWS}")
+    raft.stand(voter)
+
+    ballot = rivals.ask(rival)
+    if ballot.granted:
+        raft.broken(f"{voter} elected {winner} in term {rivals.term}, then voted for {rival}", follows, ballot.response)
+    rivals.need_same_term(ballot)
+    raft.kept(f"{voter} followed {winner}, and still refused {rival}", follows, ballot.request, ballot.response)
+
+
+def test_no_vote_for_shorter_log(raft: TestRaft) -> None:
+    """A node refuses a candidate whose log ends in the same term as its own, but is shorter (3.6.1)."""
+    voter, candidate, third = raft.nodes
+    orphans = leave_orphans(raft)
+    ballot = ask_free_voter(raft, candidate, voter, third)
+
+    logs = f"{candidate}, whose log lacks its entry {orphans.last}"
+    if ballot.granted:
+        raft.broken(f"{voter} voted for {logs}", orphans.writes[0].append, ballot.request, ballot.response)
+    raft.kept(f"{voter} refused {logs}", ballot.request, ballot.response)
+
+
+def test_no_pre_vote_for_shorter_log(raft: TestRaft) -> None:
+    """A node grants a pre-vote only to a candidate whose log is up to date (4.2.3, 9.6)."""
+    require_pre_vote(raft)
+    voter, candidate, _ = raft.nodes
+    orphans = leave_orphans(raft)
+    raft.only(f"{candidate}->{voter} MsgPreVote")
+    request = raft.expect(f"{candidate}->{voter} MsgPreVote", delivered)
+    ballot = await_response(raft, request, request)
+
+    logs = f"{candidate}, whose log lacks its entry {orphans.last}"
+    if ballot.granted:
+        raft.broken(f"{voter} granted a pre-vote to {logs}", request, ballot.response)
+    raft.kept(f"{voter} refused {logs}", request, ballot.response)
+
+
+def test_no_vote_for_longer_older_log(raft: TestRaft) -> None:
+    """A node refuses a candidate whose log ends in an earlier term than its own, however long it is (3.6.1)."""
+    longer, newer, third = raft.nodes
+    end = _diverge(raft)
+    ballot = ask_free_voter(raft, longer, newer, third)
+
+    logs = f"{longer}, whose longer log ends in term {raft.term}, before its own term {end.log_term}"
+    if ballot.granted:
+        raft.broken(f"{newer} voted for {logs}", end, ballot.request, ballot.response)
+    raft.kept(f"{newer} refused {logs}", ballot.request, ballot.response)
+
+
+def test_vote_for_shorter_newer_log(raft: TestRaft) -> None:
+    """A node that has not voted grants its vote to a log that ends in a later term, however short it is (3.6.1)."""
+    longer, newer, third = raft.nodes
+    end = _diverge(raft)
+
+    logs = f"{newer}, whose shorter log ends in the later term {end.log_term}"
+    for _ in range(_REFUSALS):
+        ballot = ask_free_voter(raft, newer, longer, third)
+        if ballot.granted:
+            raft.kept(f"{longer} voted for {logs}", ballot.request, ballot.response)
+            return
+    raft.broken(f"{longer} refused {logs}, {_REFUSALS} times", ballot.request, ballot.response)
+
+
+def _diverge(raft: TestRaft) -> Message:
+    """Give the first node a longer log, and the second one a later last term. Return the second one's request."""
+    if not raft.traits.concurrent_writes:
+        not_applicable("a leader has at most one uncommitted write")
+    _, newer, third = raft.nodes
+    orphans = leave_orphans(raft, _ORPHANS)
+
+    raft.elect(newer, third)
+    if not raft.sent(f"source {newer} MsgApp entries > 0", within_s=raft.quiet_s / 2):
+        raft.propose(newer)  # this system begins a term without an entry
+    end, _ = raft.stand(newer, third)
+    raft.need(end.log_term > raft.term and end.index < orphans.last, f"{newer} has no shorter log of a later term")
+    return end
+
+
+def test_request_names_last_entry(raft: TestRaft) -> None:
+    """A candidate's request has the index and the term of its last entry, committed or not (figure 2, RequestVote)."""
+    leader, candidate, third = raft.nodes
+    raft.only(raft.heartbeats(leader, third), f"{leader}->{candidate} {LEADS}")
+    write = raft.propose(leader)
+    ack = raft.expect(f"{candidate}->{leader} MsgAppResp index >= {write.index}", accepted)
+
+    # In the second election, the candidate's previous term is no longer that of its last entry.
+    raft.only(pre_votes(candidate, third))
+    request = raft.expect(f"source {candidate} MsgVote term >= {write.append.term + 2}")
+    last_sent = max(append.last_index for append in raft.messages(f"target {candidate} MsgApp", after=0))
+
+    named = f"entry {request.index} of term {request.log_term}"
+    if not write.index <= request.index <= last_sent or request.log_term != write.append.term:
+        raft.broken(f"{candidate} named {named}, but has entry {write.index} of term {write.append.term}", ack, request)
+    raft.kept(f"{candidate} named its uncommitted {named}", ack, request)
+
+
+def test_refusal_is_no_vote(raft: TestRaft) -> None:
+    """A candidate counts only the votes that were granted (3.4)."""
+    if raft.traits.refuses_silently:
+        not_applicable("a node that refuses a vote sends no response")
+    voter, candidate, third = raft.nodes
+    leave_orphans(raft)
+    ballot = ask_free_voter(raft, candidate, voter, third, answered=True)
+
+    leads = raft.sent(f"source {candidate} {LEADS}", within_s=raft.quiet_s)
+    raft.need(not raft.sent(f"target {candidate} MsgVoteResp", accepted), f"{voter} voted for a shorter log")
+    if leads:
+        raft.broken(f"{candidate} won term {leads.term} by a refusal", ballot.response, leads)
+    raft.kept(f"{candidate} did not win by the refusal of {voter}", ballot.request, ballot.response)
+
+
+@pytest.mark.cluster(nodes=4)
+def test_leader_needs_majority(raft: TestRaft) -> None:
+    """A candidate needs the votes of more than half of the nodes, all in one term. Each node counts once (3.4)."""
+    require_all_vote(raft)
+    third, candidate, *voters = raft.nodes
+    raft.stand(*raft.nodes)
+
+    grants = []
+    for voter in voters:  # the second vote is a majority for a candidate that remembers the first
+        raft.get_ahead(candidate, voter)
+        later = f"term > {raft.newest_term(candidate)}"
+        responses = f"{voter}->{candidate} MsgVoteResp"
+        if "duplicate" not in raft.codec.refuses:
+            raft.intercept(responses, "duplicate 2")
+        raft.only(pre_votes(candidate, third, *voters), f"{candidate}->{voter} MsgVote {later}", responses)
+        grants.append(raft.expect(responses, accepted))
+
+        if leads := raft.sent(f"source {candidate} {LEADS}", within_s=raft.quiet_s):
+            raft.broken(f"{candidate} won term {leads.term} with the votes of 2 of 4 nodes", *grants, leads)
+        raft.only()
+    raft.kept(f"{candidate} did not win with the votes of 2 of 4 nodes, in two terms", *grants)

@@ -1,0 +1,1 @@
+"""The fixture ``raft``: steers unmodified servers by deciding which of their messages arrive."""

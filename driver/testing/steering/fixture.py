@@ -1,0 +1,286 @@
+"""The fixture ``raft``: elections, writes and crashes on top of a steered network."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from raftmon.adapters.capabilities import Inspect, Leader
+from raftmon.adapters.hooks import POWER_CUT, hooks
+from raftmon.driver.run.faults.membership import MemberChanges
+from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
+from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
+from raftmon.driver.testing.steering.conditions import ASKS, LEADS, accepted, delivered, exchange, pre_votes, votes
+from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.steering.network import SteeredNetwork
+from raftmon.driver.testing.steering.pending import Pending, Proposal
+from raftmon.setup.disks.pages import CutShare
+from raftmon.setup.errors import RaftmonError
+
+_REQUEST_S = 3.0
+_MOST_KEYS = 10_000
+
+
+class TestRaft(SteeredNetwork):
+    """The fixture ``raft``. A test begins after ``settle``, and a step that fails raises NotSetUp.
+
+    ``nodes`` has the leader first. ``term`` is the leader's term, and ``index`` the last entry of all logs.
+    """
+
+    __test__ = False
+
+    def __init__(self, cluster: TestCluster, monitor: TestMonitor) -> None:
+        super().__init__(cluster, monitor)
+        self.members = MemberChanges(cluster.inner)
+        self.nodes = list(cluster.nodes)
+        self.term = 0
+        self.index = 0
+        self._numbers = itertools.count(1)
+        self._keys_are_decoded = False
+        self._paused: set[str] = set()
+
+    @property
+    def leader(self) -> str:
+        """The leader at the last ``settle``."""
+        return self.nodes[0]
+
+    def settle(self) -> None:
+        """Let all messages arrive until the running nodes have equal logs. Set ``nodes``, ``term`` and ``index``."""
+        self.allow_all()
+        self.until(self._write_to_all, "a write that reaches all nodes")
+        self._unread = self._count_unread()
+        self._step_ns = self.now()
+
+    def _write_to_all(self) -> bool:
+        leader = self.cluster.inner.leader()
+        if leader is None:
+            return False
+
+        began_ns = self.now()
+        key = self.new_key()
+        self.cluster.recorded(leader, _REQUEST_S).write(key, 0)
+        self.catch_up()
+
+        appends = self._log.select(f'source {leader} MsgApp key has "{key}"', began_ns)
+        self._keys_are_decoded = bool(appends)
+        appends = appends or self._log.select(f"source {leader} MsgApp entries > 0", began_ns)
+        if not appends:
+            return False
+
+        followers = [node for node in self.cluster.inner.alive() if node != leader]
+        self.nodes = [leader, *followers]
+        self.group = appends[-1].group
+        self.term = appends[-1].term
+        self.index = self._last_sent(leader, began_ns)
+        acks = [f"{node}->{leader} MsgAppResp index >= {self.index}" for node in followers]
+        return all(self.sent(ack, accepted, after=began_ns, within_s=_REQUEST_S) for ack in acks)
+
+    def _last_sent(self, leader: str, after_ns: int = 0) -> int:
+        """Return the last entry that a node has sent in the latest term in which it led."""
+        appends = self.messages(f"source {leader} {LEADS}", after=after_ns)
+        return max(((append.term, max(append.index, append.last_index)) for append in appends), default=(0, 0))[1]
+
+    # What the messages show about the system.
+
+    @property
+    def has_pre_vote(self) -> bool:
+        """Whether nodes ask for pre-votes. If the cluster has had no election yet, this causes one."""
+        if not self._log.select(ASKS):
+            self.stand(self.nodes[-1])
+            self.settle()
+        return bool(self._log.select("MsgPreVote"))
+
+    def term_before(self, request: Message) -> int:
+        """Return the term in which a node was when it started the election of this request."""
+        if request.kind == "MsgVote":
+            return request.term - 1
+
+        # A pre-vote carries the next term in some systems and the current one in others. An election shows which.
+        for vote in self.messages("MsgVote", after=0):
+            earlier = [
+                asked for asked in self.messages(f"source {vote.source} MsgPreVote", after=0) if asked.id < vote.id
+            ]
+            if earlier:
+                return request.term - 1 if earlier[-1].term == vote.term else request.term
+        raise NotSetUp("no election shows which term a pre-vote carries")
+
+    def newest_term(self, *nodes: str) -> int:
+        """Return the highest term that these nodes (default: all) have been in, as far as their messages show."""
+        self.catch_up()
+        sources = f"source {','.join(nodes)} " if nodes else ""
+        messages = self.messages(f"{sources}not (MsgPreVote or MsgPreVoteResp)", after=0)
+        return max([self.term, *(message.term for message in messages)])
+
+    def heartbeats(self, leader: str, *followers: str) -> str:
+        """Return the condition for a leader's heartbeats to these nodes (default: all), and the responses."""
+        responses = "MsgHeartbeatResp" if self._log.select("MsgHeartbeatResp") else "(MsgHeartbeatResp or MsgAppResp)"
+        peers = followers or tuple(node for node in self.nodes if node != leader)
+        return exchange(leader, peers, "MsgHeartbeat", responses)
+
+    # Elections.
+
+    def stand(self, *nodes: str) -> list[Message]:
+        """Drop all messages until these nodes start elections. Return their requests, which show their last entries."""
+        self.only()
+        if not self.traits.check_quorum:
+            self.catch_up()
+            for node in nodes:
+                self._depose(node)
+
+        closed_ns = self.now()
+        return [self.expect(f"source {node} {ASKS}", after=closed_ns) for node in nodes]
+
+    def _depose(self, node: str) -> None:
+        """End the term of a node if it leads: it gets a request of a later term, and its response is dropped."""
+        started_ns = self.cluster.inner.restarted().get(node, 0)
+        own = self.messages(f"source {node} ({LEADS} or {ASKS} or MsgAppResp)", after=started_ns)
+        if not own or own[-1].kind not in ("MsgApp", "MsgHeartbeat"):
+            return
+
+        if self.traits.leader_stickiness:  # such a leader ignores the request
+            self.crash(node)
+            return
+
+        request = f"target {node} MsgVote term > {own[-1].term}"
+        self.only(request, "MsgPreVote or MsgPreVoteResp")
+        self.expect(request, delivered)
+        self.only()
+
+    def get_ahead(self, node: str, *others: str, terms: int = 2) -> None:
+        """Drop all messages, and pause the other nodes until the term of ``node`` exceeds theirs by ``terms``.
+
+        Without pre-vote, a node that hears no leader votes for itself in one term after the other, so it can vote only
+        for a candidate that is ahead. With pre-vote, terms do not rise, and this does nothing.
+        """
+        if self.has_pre_vote:
+            return
+
+        self.stand(node)
+        with self.paused(*others):
+            self.expect(f"source {node} MsgVote term >= {self.newest_term(*others) + terms}")
+
+    def elect(self, node: str, *voters: str, also: Sequence[str] = ()) -> int:
+        """Make a node the leader by the votes of ``voters`` (default: all), and return its term.
+
+        The node stands by its own timer. Afterwards its heartbeats to the voters arrive, and what ``also`` allows.
+        """
+        others = [other for other in self.cluster.inner.alive() if other != node]
+        voters = voters or tuple(others)
+        if self.has_pre_vote and not self.traits.check_quorum:
+            self.stand(node, *voters)
+        self.get_ahead(node, *others)
+
+        last_led = max(message.term for message in self.messages(LEADS, after=0))
+        former = f"{LEADS} term <= {last_led}"
+        afterwards = [f"({condition}) and not ({former})" for condition in (self.heartbeats(node, *voters), *also)]
+        self.only(pre_votes(node, *voters), votes(node, *voters), *afterwards)
+        return self.expect(f"source {node} {LEADS} term > {last_led}").term
+
+    # Operations of clients. The history records all of them.
+
+    def new_key(self) -> str:
+        """Return a key that was not used, and that is no part of another one."""
+        return f"key{next(self._numbers):05}"
+
+    def begin(self, call: Callable[[], Any]) -> Pending:
+        """Begin a call, such as a client's operation or a change of members, and do not wait for it."""
+        return Pending(call)
+
+    def begin_write(self, node: str, key: str | None = None, value: Any = 1) -> Proposal:
+        """Begin a write through a node, by default of a new key. The result has no ``append`` and no ``index``."""
+        client = self.cluster.recorded(node, self.patience_s)
+        written = key or self.new_key()
+        proposal = Proposal(lambda: client.write(written, value))
+        proposal.key = written
+        proposal.value = value
+        return proposal
+
+    def propose(self, leader: str, key: str | None = None, value: Any = 1) -> Proposal:
+        """Begin a write at a leader, and wait until the leader sends its entry, whether that arrives or not."""
+        if not self._keys_are_decoded:
+            self.catch_up()
+        end = self._last_sent(leader)
+        began_ns = self.now()
+        proposal = self.begin_write(leader, key, value)
+
+        appends = f"source {leader} MsgApp"
+        if self._keys_are_decoded:
+            appends += f' key has "{proposal.key}"'
+        proposal.append = self.expect(appends, lambda append: append.last_index > end, after=began_ns)
+        proposal.index = self._log.entry_index(proposal.append, proposal.key) or proposal.append.last_index
+        return proposal
+
+    def write(self, node: str, key: str | None = None, value: Any = 1) -> str:
+        """Write through a node until an attempt is acknowledged. Return the key, by default a new one."""
+        client = self.cluster.recorded(node, _REQUEST_S)
+        written = key or self.new_key()
+
+        def write_once() -> bool:
+            client.write(written, value)
+            return True
+
+        self.until(write_once, f"a write through {node}")
+        return written
+
+    def read(self, node: str, key: str) -> Any:
+        """Read through a node until an attempt succeeds, and return the value."""
+        client = self.cluster.recorded(node, _REQUEST_S)
+        return self.until(lambda: [client.read(key)], f"a read through {node}")[0]
+
+    def has_applied(self, node: str, key: str) -> bool:
+        """Whether a node's own store has the key. The test is not applicable without the capability Inspect."""
+        inner = self.cluster.inner
+        if inner.capability(Inspect) is None:
+            not_applicable("the adapter cannot read a node's own store (capability Inspect)")
+
+        def read_store() -> list[dict[str, Any]]:
+            with contextlib.suppress(RaftmonError):
+                return [inner.capability(Inspect).contents(inner.topology.host(node), _MOST_KEYS, _REQUEST_S)]
+            return []
+
+        (store,) = self.until(read_store, f"the store of {node}")
+        return any(key in stored for stored in store)
+
+    # Nodes.
+
+    @contextlib.contextmanager
+    def paused(self, *nodes: str) -> Iterator[None]:
+        """Stop nodes (SIGSTOP) for the length of a block. Blocks may be nested."""
+        running = set(nodes) - self._paused
+        self.cluster.pause(*running)
+        self._paused |= running
+        try:
+            yield
+        finally:
+            self._paused -= running
+            self.cluster.resume(*running)
+
+    @property
+    def cuts_power(self) -> bool:
+        """Whether ``crash`` is a power cut: the cluster has ``disks``, and the system promises to survive one."""
+        inner = self.cluster.inner
+        return inner.options.disks and POWER_CUT in hooks(inner.adapter).survives
+
+    def crash(self, node: str) -> str:
+        """Kill a node and start it again, without its unsynced data if ``cuts_power``. Return the name of the fault."""
+        inner = self.cluster.inner
+        inner.kill(node, host=False)  # its peers see their connections close, and dial again at once
+        if self.cuts_power:
+            inner.disk(node).cut(CutShare(0.0, 0.0))
+        inner.start(node)
+        return "power cut" if self.cuts_power else "crash"
+
+    def wait_started(self, node: str) -> None:
+        """Wait until a restarted node reports its role. Without the capability Leader, this does not wait."""
+        inner = self.cluster.inner
+        system = inner.capability(Leader)
+
+        def reports() -> bool:
+            with contextlib.suppress(OSError):
+                return system.leadership(inner.topology.host(node), self.traits.election_timeout_s[0] / 2) is not None
+            return False
+
+        if system is not None:
+            self.within(reports, self.patience_s)

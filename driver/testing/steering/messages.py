@@ -1,0 +1,147 @@
+"""The recorded messages of a running cluster, selected by the conditions of the rule language."""
+
+from __future__ import annotations
+
+import bisect
+import sqlite3
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.message import MessageHead
+from raftmon.monitor.recorder.leader_board import caught_up
+from raftmon.monitor.rules.conditions.messages import HeadTest, head_test
+from raftmon.monitor.rules.language import parse_match
+from raftmon.setup.topology import Link
+
+_CATCH_UP_S = 30.0
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """A message that a node sent, with the fields of ``raftmon messages``.
+
+    ``index`` and ``log_term`` name the entry before those of an append, or the last entry of a candidate.
+    ``last_index`` is the last entry of an append, or 0. ``delivered`` is false if a rule dropped or held the message.
+    """
+
+    id: int
+    time_ns: int
+    kind: str
+    source: str
+    target: str
+    term: int
+    log_term: int
+    index: int
+    commit: int
+    last_index: int
+    snapshot_index: int
+    reject: bool
+    delivered: bool
+    group: str
+    head: MessageHead = field(repr=False, compare=False)
+
+    def __str__(self) -> str:
+        parts = [f"#{self.id} {self.source}->{self.target} {self.kind} term {self.term}"]
+        if self.kind in ("MsgVote", "MsgPreVote"):
+            parts.append(f"last entry {self.index} of term {self.log_term}")
+        if self.last_index:
+            parts.append(f"entries {self.index + 1}..{self.last_index} after one of term {self.log_term}")
+        elif self.kind in ("MsgApp", "MsgAppResp"):
+            parts.append(f"index {self.index}")
+        if self.kind in ("MsgApp", "MsgHeartbeat"):
+            parts.append(f"commit {self.commit}")
+        if self.snapshot_index:
+            parts.append(f"snapshot {self.snapshot_index}")
+        if self.reject:
+            parts.append("rejected")
+        elif self.kind.endswith("VoteResp"):
+            parts.append("granted")
+        return ", ".join(parts)
+
+
+class MessageLog:
+    """Reads ``messages.sqlite`` of a run's folder while it grows. ``hosts`` are the names that conditions may use."""
+
+    def __init__(self, folder: Path, hosts: Sequence[str]) -> None:
+        self._folder = folder
+        self._hosts = hosts
+        self._database = open_store(folder / "messages.sqlite")
+        self._messages: list[Message] = []
+        self._last_id = 0
+        self._tests: dict[str, dict[tuple[str, str], HeadTest]] = {}
+
+    def catch_up(self) -> bool:
+        """Wait until all messages that were sent so far are recorded. Return False if the recorder is too slow."""
+        return caught_up(self._folder, _CATCH_UP_S)
+
+    def select(self, condition: str, after_ns: int = 0) -> list[Message]:
+        """Return the matching messages after a time (CLOCK_MONOTONIC), oldest first. Raises InputError."""
+        tests = self._compile(condition)
+        self._read_new()
+
+        first = bisect.bisect_right(self._messages, after_ns, key=lambda message: message.time_ns)
+        return [message for message in self._messages[first:] if tests[message.source, message.target](message.head)]
+
+    def entry_index(self, append: Message, key: str) -> int | None:
+        """Return the index of the append's entry whose key contains ``key``, or None."""
+        query = "SELECT max(log_index) FROM entries WHERE message = ? AND instr(key, ?)"
+        index: int | None = self._database.execute(query, (append.id, key)).fetchone()[0]
+        return index
+
+    def close(self) -> None:
+        """Close the database."""
+        self._database.close()
+
+    def _compile(self, condition: str) -> dict[tuple[str, str], HeadTest]:
+        if condition not in self._tests:
+            match = parse_match(condition, self._hosts)
+            links = [(source, target) for source in self._hosts for target in self._hosts if source != target]
+            self._tests[condition] = {link: head_test(match.specialise(Link(*link))) for link in links}
+        return self._tests[condition]
+
+    def _read_new(self) -> None:
+        for row in self._database.execute("SELECT * FROM messages WHERE id > ?", (self._last_id,)).fetchall():
+            self._last_id = row["id"]
+            # A codec may not know the ends of a connection's first messages.
+            if row["source"] in self._hosts and row["target"] in self._hosts and row["source"] != row["target"]:
+                bisect.insort(self._messages, self._parse(row), key=lambda message: message.time_ns)
+
+    def _parse(self, row: sqlite3.Row) -> Message:
+        head = MessageHead(
+            kind=row["kind"],
+            carrier="recorded",
+            term=row["term"],
+            log_term=row["log_term"],
+            index=row["log_index"],
+            entries=row["entries"],
+            commit=row["commit_index"],
+            size=row["size"],
+            context=row["context"],
+            group=row["grp"],
+            reject=bool(row["reject"]),
+        )
+        if row["entries"]:
+            entries = self._database.execute("SELECT key, operation FROM entries WHERE message = ?", (row["id"],))
+            for key, operation in entries:
+                head.keys.append((key or "").encode())
+                head.operations.append(operation)
+
+        return Message(
+            id=row["id"],
+            time_ns=row["time_ns"],
+            kind=row["kind"],
+            source=row["source"],
+            target=row["target"],
+            term=row["term"],
+            log_term=row["log_term"],
+            index=row["log_index"],
+            commit=row["commit_index"],
+            last_index=row["last_index"] or 0,
+            snapshot_index=row["snapshot_index"] or 0,
+            reject=bool(row["reject"]),
+            delivered=row["delivered"] != 0,
+            group=row["grp"],
+            head=head,
+        )

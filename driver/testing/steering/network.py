@@ -1,0 +1,204 @@
+"""Decides which messages arrive, and waits for messages. Nothing is forged."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import NoReturn, TypeVar
+
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.run.cluster.options import spoken_codec
+from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
+from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
+from raftmon.driver.testing.steering.messages import Message, MessageLog
+from raftmon.monitor.message_rules.stage import reach_of
+from raftmon.monitor.raft.codecs.base import Codec
+from raftmon.setup.util import waiting
+
+T = TypeVar("T")
+Where = Callable[[Message], object]
+
+ANY = "(term >= 0 or not term >= 0)"
+"""Matches every message, whatever kinds a codec defines. ``all`` would match packets."""
+
+FOLLOW_STREAMS = "steering: term < 0 drop"
+"""A rule that matches nothing. With it, the monitor follows every stream from its first byte."""
+
+_POLL_S = 0.03
+_LEAST_PATIENCE_S = 15.0
+_PATIENCE_TIMEOUTS = 12
+_ALL_HELD = 10_000
+
+
+def why_not_steerable(codec: Codec | None) -> str | None:
+    """Return why the messages of a codec cannot be steered, or None if they can."""
+    if codec is None:
+        return "no codec reads this system's messages (--codec FILE.py)"
+    if not codec.variant.is_raft:
+        return f"{codec.name} is not Raft"
+    if (codec.unit is None and not codec.editable) or "drop" in codec.refuses:
+        return f"single messages of {codec.name} cannot be dropped"
+    return None
+
+
+class SteeredNetwork:
+    """The messages of one Raft group. Conditions are those of rules: ``n1->n2 MsgVote term > 3``.
+
+    A *step* begins with each call of ``only`` or ``release``. Queries see the messages of the current step, whether
+    they arrived or not, unless ``after`` is a message or a time (``now()``, or 0 for all).
+
+    ``patience_s`` limits each wait for something that must happen. ``quiet_s`` is how long a test watches for
+    something that must not. ``may_exit`` has the nodes that may end by themselves, such as removed members.
+    """
+
+    def __init__(self, cluster: TestCluster, monitor: TestMonitor) -> None:
+        inner = cluster.inner
+        codec = spoken_codec(inner.adapter, inner.options.codecs)
+        if reason := why_not_steerable(codec):
+            not_applicable(reason)
+        assert codec is not None
+
+        self.cluster = cluster
+        self.monitor = monitor
+        self.codec = codec
+        self.traits = traits_of(inner.adapter)
+        self.group = ""
+        self.may_exit: set[str] = set()
+        self.quiet_s = max(1.0, self.traits.election_timeout_s[0])
+        self.patience_s = max(_LEAST_PATIENCE_S, _PATIENCE_TIMEOUTS * self.traits.election_timeout_s[1])
+
+        self._log = MessageLog(Path(cluster.folder), [host.name for host in inner.topology.hosts()])
+        self._step_ns = 0
+        self._allowed: tuple[str, ...] = (ANY,)
+        self._gate: str | None = None
+        self._unread = 0
+
+    def close(self) -> None:
+        """Close the record of messages. The rules stay."""
+        self._log.close()
+
+    def now(self) -> int:
+        """Return the current time, for ``after``."""
+        return time.monotonic_ns()
+
+    def only(self, *allowed: str) -> None:
+        """Drop every message that matches none of these conditions, until the next call."""
+        self._step_ns = self.now()
+        self._allowed = allowed
+        self._replace_gate()
+
+    def allow_all(self) -> None:
+        """Let all messages arrive, except those that are held."""
+        self.only(ANY)
+
+    def intercept(self, condition: str, action: str) -> str:
+        """Apply a rule's action to messages, whether ``only`` allows them or not. Return the rule's name."""
+        verb = action.partition(" ")[0]
+        if reason := self.codec.refuses.get(verb):
+            not_applicable(f"{verb} is impossible with {self.codec.name}: {reason}")
+
+        name = self.monitor.add(f"{self._in_group(condition)} {action}")
+        self._replace_gate()  # rules are evaluated in order, so the gate must be the last
+        return name
+
+    def hold(self, condition: str, count: int | None = None) -> str:
+        """Hold the matching messages, or the first ``count`` of them. Return a name for ``release``."""
+        return self.intercept(condition, "hold" if count is None else f"hold count {count}")
+
+    def wait_held(self, name: str) -> None:
+        """Wait until a ``hold`` has a message."""
+        self.until(lambda: any(held["rule"] == name for held in self.monitor.held()), "a message to hold")
+
+    def release(self, name: str) -> None:
+        """Deliver what a ``hold`` has, as soon as it has a message. Later messages are held again."""
+        self.wait_held(name)
+        self._step_ns = self.now()
+        self.monitor.release(name, _ALL_HELD)
+
+    def messages(self, condition: str, where: Where = bool, *, after: Message | int | None = None) -> list[Message]:
+        """Return the recorded messages that match the condition and the function ``where``, oldest first."""
+        if isinstance(after, Message):
+            after = after.time_ns
+        matching = self._log.select(condition, self._step_ns if after is None else after)
+        return [message for message in matching if message.group == self.group and where(message)]
+
+    def sent(
+        self, condition: str, where: Where = bool, *, after: Message | int | None = None, within_s: float = 0.0
+    ) -> Message | None:
+        """Return the first such message, or None if none was sent by ``within_s`` from now."""
+        matching = self.within(lambda: self.messages(condition, where, after=after), within_s)
+        if not matching:
+            self.catch_up()
+            matching = self.messages(condition, where, after=after)
+        return matching[0] if matching else None
+
+    def expect(self, condition: str, where: Where = bool, *, after: Message | int | None = None) -> Message:
+        """Wait for the first such message, and return it. Raises NotSetUp if none is sent."""
+        message = self.sent(condition, where, after=after, within_s=self.patience_s)
+        if message is None:
+            self._give_up(f"a message {condition}")
+        return message
+
+    def catch_up(self) -> None:
+        """Wait until ``messages`` sees all that was sent so far."""
+        self.need(self._log.catch_up(), "the recorder is too far behind")
+
+    def within(self, ask: Callable[[], T | None], timeout_s: float) -> T | None:
+        """Return the first true result of ``ask`` within a time, or None. A client's error counts as *not yet*."""
+        result = waiting.until(lambda: waiting.attempt(ask, (), (Definite, Indefinite))[0], timeout_s, _POLL_S)
+        return result or None
+
+    def until(self, ask: Callable[[], T | None], what: str) -> T:
+        """Return the first true result of ``ask``. Raises NotSetUp, which names ``what``, if there is none in time."""
+        result = self.within(ask, self.patience_s)
+        if result is None:
+            self._give_up(what)
+        return result
+
+    def need(self, condition: object, otherwise: str) -> None:
+        """Raise NotSetUp with the text ``otherwise`` unless the condition is true."""
+        if not condition:
+            raise NotSetUp(otherwise)
+
+    def kept(self, text: str, *evidence: Message | None) -> None:
+        """Report that the rule was kept, with the messages that show that the node faced the decision."""
+        self._check_steering()
+        undeliverable = self.monitor.stats()["messages"]["undeliverable"]
+        self.need(not undeliverable, f"{undeliverable} held or copied messages could not be delivered")
+        note(_with_evidence(text, evidence))
+
+    def broken(self, text: str, *evidence: Message | None) -> NoReturn:
+        """End the test because the rule was broken. Raises NotSetUp instead if messages escaped the steering."""
+        self._check_steering()
+        raise RuleBroken(_with_evidence(text, evidence))
+
+    def _check_steering(self) -> None:
+        escaped = self._count_unread() - self._unread
+        self.need(not escaped, f"{escaped} packets passed the monitor unread")
+
+    def _count_unread(self) -> int:
+        return reach_of(self.monitor.stats()).unread
+
+    def _give_up(self, what: str) -> NoReturn:
+        for death in self.cluster.inner.deaths():
+            if death.partition(" ")[0] not in self.may_exit:
+                raise RuleBroken(death)
+        raise NotSetUp(f"waited {self.patience_s:g} s in vain for {what}")
+
+    def _in_group(self, condition: str) -> str:
+        group = f' and group has "{self.group}"' if self.group else ""
+        return f"{ANY} and ({condition}){group}"
+
+    def _replace_gate(self) -> None:
+        # While both gates exist, only what both allow passes.
+        previous = self._gate
+        forbidden = " and ".join(f"not ({condition})" for condition in self._allowed)
+        self._gate = self.monitor.add(f"{self._in_group(forbidden or ANY)} drop")
+        if previous is not None:
+            self.monitor.remove(previous)
+
+
+def _with_evidence(text: str, evidence: tuple[Message | None, ...]) -> str:
+    return "\n".join([text, *(str(message) for message in evidence if message is not None)])

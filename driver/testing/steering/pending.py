@@ -1,0 +1,43 @@
+"""Operations that a test begins without waiting for their results."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from typing import Any
+
+from raftmon.driver.testing.steering.messages import Message
+from raftmon.setup.util.waiting import MISTAKES
+
+
+class Pending:
+    """A call on its own thread. Once it has ended, ``result`` is what it returned, or ``error`` what it raised."""
+
+    def __init__(self, call: Callable[[], Any]) -> None:
+        self.result: Any = None
+        self.error: Exception | None = None
+        self._ended = threading.Event()
+        threading.Thread(target=self._run, args=(call,), daemon=True).start()
+
+    def succeeded(self, within_s: float = 0.0) -> bool:
+        """Whether the call has returned, or returns within the time. A mistake such as a NameError is raised."""
+        ended = self._ended.wait(within_s)
+        if isinstance(self.error, MISTAKES):
+            raise self.error
+        return ended and self.error is None
+
+    def _run(self, call: Callable[[], Any]) -> None:
+        try:
+            self.result = call()
+        except Exception as error:
+            self.error = error
+        self._ended.set()
+
+
+class Proposal(Pending):
+    """A write of ``value`` to ``key``. ``append`` is the first message with its entry, which is at ``index``."""
+
+    key: str
+    value: Any
+    append: Message
+    index: int
