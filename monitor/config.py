@@ -50,6 +50,7 @@ class MonitorConfig:
     """The configuration of the monitor process. ``control`` is the path of its control socket.
 
     - ``rules``: the initial rules, as lines or JSON objects. ``scripts``: the paths of rules files
+    - ``rule_options``: the options of the rules files, each as ``NAME=VALUE``
     - ``strict``: end the run at the first exception in user code
     - ``malformed``: ``accept`` or ``drop`` malformed packets
     - ``copy_range``: the maximum number of bytes of a packet that the kernel copies to the monitor
@@ -85,6 +86,7 @@ class MonitorConfig:
         default_factory=lambda: min(max(_LEAST_BACKLOG, (free_memory() or 0) // 8), _MOST_BACKLOG)
     )
     task_limit_s: float = 10.0
+    rule_options: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         names = [host.name for host in self.hosts]
@@ -142,7 +144,7 @@ class MonitorConfig:
             if unknown := sorted(set(found) - known):
                 raise TypeError(f"it has unknown fields: {', '.join(unknown)}")
             found["hosts"] = tuple(MonitoredHost(**host) for host in found["hosts"])
-            for name in ("rules", "scripts", "codecs"):
+            for name in ("rules", "scripts", "rule_options", "codecs"):
                 found[name] = tuple(found.get(name, ()))
             return cls(**found)
         except (orjson.JSONDecodeError, TypeError, KeyError) as error:

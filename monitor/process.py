@@ -34,6 +34,7 @@ from raftmon.monitor.recorder.process import RecorderProcess
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.rules.rule import RuleSet, named_roles
+from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.monitor.rules.scripts import Scripts, Watchdog
 from raftmon.monitor.rules.verdict import Task
 from raftmon.setup.errors import RaftmonError
@@ -101,9 +102,7 @@ class Monitor:
         self.messages.failed = self.engine.unread
         if config.mode == "attach":  # no workload will begin here
             self.engine.clock.zero_ns = started_ns
-        self._scripts = Scripts(
-            config.scripts, names=names, links=self._book.links, seed=config.seed, note=self._note, strict=config.strict
-        )
+        self._scripts = self._load_scripts()
         rules = ruleset_from_items(list(config.rules), names)  # type: ignore[arg-type]
         self._of_roles = tuple(rule for rule in rules if named_roles(rule, names))  # inactive until there is a leader
         there = RuleSet(tuple(rule for rule in rules if rule not in self._of_roles), rules.names, rules.numbered)
@@ -143,6 +142,18 @@ class Monitor:
         self.find = self._find if config.record and config.decode is not None else None
         self._server = ControlServer(
             Path(config.control), lambda: Control(self, self._scripts, self._log, self._of_roles)
+        )
+
+    def _load_scripts(self) -> Scripts:
+        config = self._config
+        return Scripts(
+            config.scripts,
+            names=self.names,
+            links=self.links,
+            seed=config.seed,
+            options=parse_rule_options(config.rule_options, config.scripts),
+            note=self._note,
+            strict=config.strict,
         )
 
     def _kernel_path(self) -> KernelPath | None:

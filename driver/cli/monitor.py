@@ -60,6 +60,7 @@ def parser(made: CommandParser) -> None:
     made.add("--codec CODEC", "a codec by name, or your own FILE.py", many=True)
     made.add("--rules FILE.py", "rules in Python", many=True)
     made.add("--rule RULE", "a one-line rule in force from the start", many=True)
+    made.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
     made.add("--strict", "end at the first exception in a rule's Python code")
     made.add("--malformed", "what to do with malformed packets", choices=("accept", "drop"), default="accept")
     made.add("--seed N", "random seed of the rules", default="0")
@@ -113,6 +114,7 @@ def _serve(arguments: argparse.Namespace, hosts: tuple[MonitoredHost, ...], fold
         seed=arguments.seed,
         rules=tuple(arguments.rule),
         scripts=tuple(str(Path(script).absolute()) for script in arguments.rules),
+        rule_options=tuple(arguments.rule_option),
         strict=arguments.strict,
         record=arguments.record is not None,
         malformed=arguments.malformed,

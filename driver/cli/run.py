@@ -103,6 +103,7 @@ def add_run_options(made: CommandParser) -> None:
     made.add("--mtbf T", "with --fault random: mean time between faults", default="5")
     made.add("--rule RULE", "a rule from the start: 'n1->n2 drop 10%%'; repeatable", many=True)
     made.add("--rules FILE.py", "your own rules in Python; repeatable", many=True)
+    made.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
     made.add("--strict", "an exception in your rules ends the run")
     made.add(
         "--allow-crash",
@@ -157,6 +158,7 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
         pin=arguments.pin,
         rules=tuple(arguments.rule),
         scripts=tuple(os.path.abspath(path) for path in arguments.rules),
+        rule_options=tuple(arguments.rule_option),
         strict=arguments.strict,
         codecs=tuple(map(whole_path, arguments.codec)),
         monitored=not arguments.no_monitor,

@@ -9,6 +9,7 @@ from typing import Any
 
 from raftmon.driver.run.clients.plan import ARRIVALS, ClientPlan, connect_timeout_s
 from raftmon.driver.storage.run_folder import check_name
+from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import START_S, check_start_timeout
 
@@ -59,6 +60,7 @@ class RunConfig:
     start_timeout_s: float = START_S
     leader: str | None = None
     allow_crash: bool = False
+    rule_options: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         for option, count, most in (
@@ -81,6 +83,7 @@ class RunConfig:
                 f"--client-hosts is {self.client_hosts} but --clients only {self.clients}: "
                 "every client host needs at least one client"
             )
+        parse_rule_options(self.rule_options, self.scripts)
         check_start_timeout(self.start_timeout_s)
         if self.rate is not None and not 0 < self.rate <= MOST_RATE:
             raise InputError(f"--rate is {self.rate:g} a second: give more than 0 and at most {MOST_RATE:,}")

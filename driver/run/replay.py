@@ -116,6 +116,7 @@ _OPTIONS = {
     "monitored": "no-monitor",
     "record": "no-record",
     "rules": "rule",
+    "rule_options": "rule-option",
     "scripts": "rules",
     "server_flags": "server-flag",
     "workload_options": "workload-option",

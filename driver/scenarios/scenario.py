@@ -129,6 +129,7 @@ class Scenario:
     documented: bool = False
     found_with_raftmon: bool = False
     newest_tried: str = ""
+    rule_options: tuple[str, ...] = ()  # NAME=VALUE, for the files in ``rules``
 
     @property
     def beyond_tcp(self) -> bool:

@@ -66,6 +66,7 @@ def attempt(order: Mapping[str, Any]) -> dict[str, Any]:
         system_options=adapter_options,
         servers=servers,
         scripts=scenario.rules,
+        rule_options=scenario.rule_options,
         codecs=scenario.codecs,
         start_timeout_s=order["start_s"],
         leader=scenario.leader,

@@ -14,7 +14,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from raftmon.monitor.message_rules.bound_rule import (
     BoundRule,
@@ -27,26 +27,26 @@ from raftmon.monitor.message_rules.bound_rule import (
 )
 from raftmon.monitor.message_rules.comments import describe
 from raftmon.monitor.message_rules.triggers import Armed, Trigger, TriggerWatch
+from raftmon.monitor.message_rules.user_actions import FATES, SIDE_EFFECTS, collect_actions
 from raftmon.monitor.raft.message import LEADER_KINDS, MessageHead, RaftMessage
 from raftmon.monitor.raft.tracker import NewestLeader
 from raftmon.monitor.rules.actions.decision import ActionEffect, node_of
 from raftmon.monitor.rules.actions.kinds import (
     Accept,
     Action,
-    Delay,
     Drop,
-    Duplicate,
     Forge,
-    Hold,
     Kill,
     MessageCall,
     Pause,
+    Release,
     Replay,
+    RewriteMessage,
 )
 from raftmon.monitor.rules.conditions import Links, leaves
 from raftmon.monitor.rules.conditions.messages import KindIs, head_test
+from raftmon.monitor.rules.message_view import MessageView, call_with_view
 from raftmon.monitor.rules.rule import RuleGate, RuleSet
-from raftmon.monitor.rules.scripts import MessageView
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 
@@ -142,10 +142,6 @@ def _size(count: int) -> str:
     return f"{count} B"
 
 
-_ANSWERS = Accept | Drop | Delay | Duplicate | Hold | Forge | Replay | Kill | Pause
-"""The possible decisions about a message."""
-
-
 @dataclass(slots=True)
 class PacketAtHand:
     """The decisions about one packet. ``acted`` are the names of the rules, and ``comments`` describe what each did."""
@@ -193,6 +189,7 @@ class MessageRules:
         self._rules: dict[Link, tuple[BoundRule, ...]] = {}
         self._packet = PacketAtHand(0)
         self._acting: RuleGate | None = None  # the rule whose action is being carried out
+        self._hosts: tuple[str, ...] = ()
         self._led = NewestLeader()
         self._to_forge: list[tuple[Link, BoundRule]] = []  # until it is possible, and their rules' windows are open
 
@@ -256,7 +253,7 @@ class MessageRules:
             asked = list(leaves(rule.match))
             snapshot = any(isinstance(leaf, KindIs) and leaf.kind == "MsgSnap" for leaf in asked)
             self.refuse(rule.action, f"the rule {rule.name!r}", snapshot=snapshot)
-            if not isinstance(rule.action, _ANSWERS | MessageCall):
+            if not isinstance(rule.action, FATES | SIDE_EFFECTS | MessageCall):
                 raise InputError(
                     f"the rule {rule.name!r}: a message can be accepted, dropped, delayed, duplicated, held, replayed "
                     f"or forged, not {type(rule.action).__name__.lower()}"
@@ -275,6 +272,7 @@ class MessageRules:
 
     def load(self, rules: RuleSet, now_ns: int) -> None:
         """Prepare the state that is kept per rule, because these rules take effect. ``bind`` follows for each link."""
+        self._hosts = rules.names
         self._replays.load(rules, now_ns)
         self._elections.load(rules, now_ns)
 
@@ -360,22 +358,19 @@ class MessageRules:
             gate = bound.gate
             if isinstance(gate.rule.action, Forge) or not gate.in_window(packet.now_ns) or not bound.test(head):
                 continue
-            if not gate.fires() or (action := self._opinion(link, gate, head)) is None:
+            if not gate.fires() or not (actions := self._choose_actions(link, gate, head)):
                 continue
+
             self._acting = gate
-            gate.acted(0)
-            if isinstance(action, Accept):
-                return bound, action
-            packet.acted.append(gate.name)
-            if isinstance(action, Replay):  # the message passes, and the next rules are evaluated
-                self._when_whole(link, head, partial(self._replays.keep, gate.rule, action))
-            elif isinstance(action, Kill | Pause):
-                packet.comments.append(self._signal(link, gate.name, action))
-            else:
-                packet.comments.append(describe(type(action).__name__.lower(), head, ordinal))
-                if not isinstance(action, Forge):
-                    return bound, action
-                self._forge(link, action)  # from a user's function; the next rules decide on the current message
+            last = actions[-1]
+            if not isinstance(last, RewriteMessage):  # a rewrite counts when it is known to change something
+                gate.acted(0)
+            if not isinstance(actions[0], Accept):
+                packet.acted.append(gate.name)
+            for action in actions:
+                self._begin_action(link, gate, head, action, ordinal)
+            if isinstance(last, FATES):
+                return bound, last
         if not self.table.wants(head) or not self._can_deliver(head):
             return None
         self._acting = None
@@ -395,33 +390,47 @@ class MessageRules:
                 self._forge(link, action)
                 self._elections.forged(gate, link, action, now_ns)
 
-    def _opinion(self, link: Link, gate: RuleGate, head: MessageHead) -> Action | None:
-        """Return a rule's action for a message. For a user's function, this is its result.
+    def _choose_actions(self, link: Link, gate: RuleGate, head: MessageHead) -> Sequence[Action]:
+        """Return a rule's actions for a message. Only the last one can decide the message's fate.
 
-        If the function raises an exception, or returns an impossible action, the gate counts and reports it, and the
-        result is None.
+        If a user's function raises an exception, or returns an impossible action, the gate counts and reports it, and
+        the result is empty.
         """
         action = gate.rule.action
         if not isinstance(action, MessageCall):
-            return action
+            return (action,)
+
+        view = MessageView.of(head, link, self._packet.now_ns, self._led.node)
         try:
-            answer = action.function(MessageView.of(head, link, self._packet.now_ns, self._led.node))
-            if answer is not None:
-                self._check_answer(answer, head)
+            result, assigned = call_with_view(action.function, view)
+            if result is None and not assigned:
+                return ()
+            actions = collect_actions(None if result is view else result, assigned, self._hosts)
+            for chosen in actions:
+                self.refuse(chosen, "message(view)", snapshot=head.carrier == "snapshot")
         except (Exception, SystemExit) as error:  # an error in a user's code must never stop traffic
             gate.failed(error)
-            return None
-        return cast("Action | None", answer)
+            return ()
+        return [chosen for chosen in actions if not isinstance(chosen, Release) or self._count_held(gate.name)]
 
-    def _check_answer(self, answer: object, head: MessageHead) -> None:
-        if not isinstance(answer, _ANSWERS):
-            raise InputError(
-                f"message(view) returned {answer!r}; return accept(), drop(), delay(ms), duplicate(), hold(), "
-                "replay(when), kill(node), pause(node), forge(kind) or None"
-            )
-        self.refuse(answer, "message(view)", snapshot=head.carrier == "snapshot")
-        if isinstance(answer, Replay):
-            trigger_of(answer, ())
+    def _count_held(self, rule: str) -> int:
+        return sum(len(bound.held) for bound in self._bounds() if bound.gate.name == rule)
+
+    def _begin_action(self, link: Link, gate: RuleGate, head: MessageHead, action: Action, ordinal: int) -> None:
+        """Carry out a side effect, or describe a fate, which the caller of ``_ask`` carries out."""
+        comments = self._packet.comments
+        if isinstance(action, Replay):
+            self._when_whole(link, head, partial(self._replays.keep, gate.rule, action))
+        elif isinstance(action, Kill | Pause):
+            comments.append(self._signal(link, gate.name, action))
+        elif isinstance(action, Release):
+            if held := self._count_held(gate.name):
+                released = self.release(gate.name, action.count or held)
+                comments.append(f"release {len(released)}")
+        elif not isinstance(action, Accept | RewriteMessage):
+            comments.append(describe(type(action).__name__.lower(), head, ordinal))
+            if isinstance(action, Forge):
+                self._forge(link, action)
 
     def _signal(self, link: Link, rule: str, action: Kill | Pause) -> str:
         node = node_of(action, link)

@@ -1,6 +1,6 @@
 """The names that rules files import: ``from raftmon.monitor.rules.api import delay, drop``.
 
-A rule's ``packet(view)`` returns one of these actions, a list of them, a ``Verdict``, or None to do nothing::
+A rule's ``packet(view)`` returns one of these actions, a scapy packet, a list of them, a ``Verdict``, or None::
 
     from raftmon.monitor.rules.api import drop
 
@@ -8,7 +8,8 @@ A rule's ``packet(view)`` returns one of these actions, a list of them, a ``Verd
         if view.source == "n1" and view.payload_size > 300:
             return drop()
 
-``message(view)`` returns accept, drop, delay, duplicate, hold, replay, forge, kill or pause, or None.
+``message(view)`` returns accept, drop, delay, duplicate, hold, rewrite, release, replay, forge, kill or pause, a list
+of them, or None. docs/custom-rules.md is the guide.
 """
 
 from __future__ import annotations
@@ -48,6 +49,7 @@ __all__ = [
     "pause",
     "rate",
     "reject",
+    "release",
     "reorder",
     "replay",
     "rewrite",
@@ -71,14 +73,22 @@ freeze = kinds.Freeze
 mirror = kinds.Mirror
 unrecorded = kinds.Unrecorded
 hold = kinds.Hold
+release = kinds.Release
 replay = kinds.Replay
 
 
-def rewrite(payload: bytes | Callable[[bytes], bytes | None]) -> Action:
-    """Replace the payload with bytes, or with the result of a function. Lengths and checksums are updated.
+def rewrite(payload: bytes | Callable[[bytes], bytes | None] | None = None, **fields: int | str | bytes) -> Action:
+    """Change the payload of a packet, or the fields of a message. Raises InputError for an unknown field.
 
-    On TCP, keep the length unless you want to break the stream: sequence numbers are not changed.
+    In ``packet(view)``, give the new bytes or a function of the old ones. Lengths and checksums are updated. On TCP,
+    keep the length unless you want to break the stream: sequence numbers are not changed.
+
+    In ``message(view)``, give fields: ``rewrite(commit=0)``, ``rewrite(value="other")``. Their length may change.
     """
+    if payload is None:
+        return kinds.RewriteMessage.of(**fields)
+    if fields:
+        raise InputError("rewrite takes a payload in packet(view), or fields in message(view), but not both")
     return kinds.Rewrite(payload) if callable(payload) else kinds.Payload(bytes(payload))
 
 

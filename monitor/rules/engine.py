@@ -142,6 +142,12 @@ class PacketRule(RuleGate):
 _SYN_RST = SYN | RST
 _MOST_LETTERS = 300
 
+RESIZED_ADVICE = (
+    "changed the length of TCP segments, which damages their stream: keep the length, or return rewrite(key=...) or "
+    "rewrite(value=...) from message(view)"
+)
+"""Follows the name of a rule that has the counter ``resized``."""
+
 
 class Engine:
     """Evaluates the rules of all links. A link's id is its index in ``links``.
@@ -326,6 +332,8 @@ class Engine:
             replaced = decision.data is not data_before or decision.verdict is not None
             if damaged or (replaced and _changes_payload(decision)):
                 rule.changed_data()
+            if replaced and view.protocol == TCP and len(decision.payload()) != view.payload_size:
+                rule.counters.resized += 1
         return decision if decision.rules else None
 
     def _ask(self, stage: ActionEffect, view: PacketView, decision: Decision | None) -> Decision | None:

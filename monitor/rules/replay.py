@@ -1,163 +1,75 @@
-"""Try rules on packets without a network: ``replay(rules, packets)``, for tests of your own rules.
+"""Try rules without a network: ``replay(rules, packets)``, for tests of your own rules.
 
-A packet is a line of text, or a ``Sample`` with your own bytes::
+A packet or a message is a line of text. A packet can also be a ``Sample`` with your own bytes::
 
     5ms n1->n2 tcp 40000->2380 psh ack "hello"        at 5 ms, from n1 to n2, with that payload
     n2->n1 udp 5000->6000 bytes 100                   at the same time as the line before, 100 bytes of payload
+    n1->n2 MsgApp term 2 index 7 put "k1" "23"        a Raft message with one entry
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from raftmon.monitor.packets.view import ACK, ICMP, PSH, TCP, UDP, ip_packet
-from raftmon.monitor.rules.engine import Engine
-from raftmon.monitor.rules.language import ruleset_from_items
-from raftmon.monitor.rules.language.condition_words import FLAGS
-from raftmon.monitor.rules.language.cursor import Cursor
+from raftmon.monitor.dry_run.evaluator import DryRun, MessageResult, ReplayResult
+from raftmon.monitor.dry_run.recording import open_recording
+from raftmon.monitor.dry_run.samples import MessageSample, Sample, craft, parse_packet, parse_samples
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.monitor.rules.scripts import Scripts
-from raftmon.monitor.rules.verdict import ACCEPT, Verdict
-from raftmon.setup.topology import Link
+from raftmon.setup.errors import InputError
 
+__all__ = ["MessageResult", "MessageSample", "ReplayResult", "Sample", "craft", "parse_packet", "replay"]
 
-@dataclass(frozen=True, slots=True)
-class Sample:
-    """A packet to evaluate: its link, its time in ns from the start, and its bytes from the IP header on."""
-
-    link: Link
-    time_ns: int
-    data: bytes
-
-
-@dataclass(frozen=True, slots=True)
-class ReplayResult:
-    """What the rules did to one packet. ``delays_ms`` has one entry per copy that leaves; it is empty if dropped."""
-
-    sample: Sample
-    verdict: Verdict
-
-    @property
-    def dropped(self) -> bool:
-        """Whether no copy of the packet leaves."""
-        return not self.verdict.copies
-
-    @property
-    def delays_ms(self) -> tuple[float, ...]:
-        """How long each copy is held, in ms."""
-        return tuple((copy.due_ns - self.sample.time_ns) / 1e6 if copy.due_ns else 0.0 for copy in self.verdict.copies)
-
-    @property
-    def data(self) -> tuple[bytes, ...]:
-        """The bytes of each copy."""
-        return tuple(self.sample.data if copy.data is None else copy.data for copy in self.verdict.copies)
-
-    def __str__(self) -> str:
-        """Return one line: ``5.000ms n1->n2 90 B: drop (r1)``."""
-        what = self.verdict.comment or ("drop" if self.dropped else "accept")
-        rule = f" ({self.verdict.rule})" if self.verdict.rule else ""
-        return f"{self.sample.time_ns / 1e6:.3f}ms {self.sample.link} {len(self.sample.data)} B: {what}{rule}"
-
-
-def craft(
-    link: Link,
-    protocol: int = TCP,
-    ports: tuple[int, int] = (40000, 2380),
-    flags: int = PSH | ACK,
-    payload: bytes = b"",
-    *,
-    seq: int = 1000,
-    ack: int = 2000,
-    version: int = 4,
-) -> bytes:
-    """Return a packet with correct lengths and checksums. A host's address comes from the digits in its name."""
-    ends = b"".join(port.to_bytes(2, "big") for port in ports)
-    if protocol == TCP:
-        head = ends + seq.to_bytes(4, "big") + ack.to_bytes(4, "big") + bytes((0x50, flags)) + b"\xff\xff\0\0\0\0"
-    elif protocol == UDP:
-        head = ends + (8 + len(payload)).to_bytes(2, "big") + b"\0\1"
-    elif protocol == ICMP:
-        head = b"\x08\0\0\0\0\0\0\0"
-    else:
-        head = b""
-    body = head + payload
-    source, target = (
-        int("".join(filter(str.isdigit, name)) or "0") % 250 or 250 for name in (link.source, link.target)
-    )
-    if version == 6:
-        return ip_packet(
-            b"\xfd" + bytes(14) + bytes((source,)) + b"\xfd" + bytes(14) + bytes((target,)), protocol, body
-        )
-    return ip_packet(bytes((10, 77, source, 2, 10, 78, target, 2)), protocol, body)
-
-
-def parse_packet(line: str, time_ns: int = 0) -> Sample:
-    """Parse a packet. ``time_ns`` is its time if the line gives none. Raises InputError with the column."""
-    cursor = Cursor(line)
-    if cursor.here.kind == "number":
-        time_ns = round(cursor.time_ms() * 1e6)
-    source = cursor.hosts()
-    cursor.expect_text("->")
-    target = cursor.hosts()
-    if source is None or target is None or len(source) != 1 or len(target) != 1:
-        cursor.fail("expected one host -> one host, such as n1->n2", cursor.tokens[0])
-    link = Link(*source, *target)
-    options: dict[str, Any] = {}
-    if cursor.at("tcp", "udp", "icmp"):
-        options["protocol"] = {"tcp": TCP, "udp": UDP, "icmp": ICMP}[cursor.take().text]
-    if cursor.at_number(""):
-        first = cursor.whole("a port", 0, 65535)
-        cursor.expect_text("->")
-        options["ports"] = (first, cursor.whole("a port", 0, 65535))
-    while cursor.at(*FLAGS):
-        options["flags"] = options.get("flags", 0) | FLAGS[cursor.take().text]
-    if cursor.here.kind == "string":
-        options["payload"] = cursor.literal()
-    elif cursor.accept("bytes"):
-        options["payload"] = b"x" * cursor.whole("a number of bytes", 0, 65000)
-    if cursor.here.kind != "end":
-        cursor.fail(f'expected ports, TCP flags, "payload" or bytes N, not {cursor.here}')
-    return Sample(link, time_ns, craft(link, **options))
+Rules = RuleSet | Scripts | str | Path | Sequence[dict[str, Any] | str]
 
 
 def replay(
-    rules: RuleSet | Scripts | str | Path | Sequence[dict[str, Any] | str],
-    packets: Iterable[str | Sample],
+    rules: Rules,
+    packets: Iterable[str | Sample | MessageSample] | Path,
     *,
     seed: str = "replay",
     strict: bool = True,
-) -> list[ReplayResult]:
-    """Evaluate ``packets`` in their order, and return a result for each.
+    options: Mapping[str, str] | None = None,
+) -> list[ReplayResult | MessageResult]:
+    """Evaluate packets and messages in their order, and return a result for each.
 
-    ``rules`` are lines or objects, a rules file (a Path or Scripts), or a RuleSet. Exceptions in user code are raised
-    as UserCodeError unless ``strict`` is false. Raises InputError for invalid rules.
+    ``rules`` are lines or objects, a rules file (a Path or Scripts), or a RuleSet. ``options`` become
+    ``context.options`` of the file. ``packets`` can be the Path of a run, a messages.sqlite or a capture. Its packets
+    are evaluated only if a rule acts on packets, and its times count from its start.
+
+    Exceptions in user code are raised as UserCodeError unless ``strict`` is false. Raises InputError for invalid rules,
+    and if all rules act on messages and only packets are given, or the reverse.
     """
-    samples: list[Sample] = []
-    for packet in packets:
-        samples.append(
-            packet if isinstance(packet, Sample) else parse_packet(packet, samples[-1].time_ns if samples else 0)
-        )
-    links = list(dict.fromkeys(sample.link for sample in samples))
-    names = list(dict.fromkeys(name for link in links for name in (link.source, link.target)))
-    engine = Engine(links, seed, 0, strict=strict)
-    scripts = None
-    if isinstance(rules, RuleSet):
-        ruleset = rules
-    elif isinstance(rules, Scripts | Path):
-        scripts = rules if isinstance(rules, Scripts) else Scripts([rules], names=names, links=links, seed=seed)
-        ruleset = scripts.apply(RuleSet((), tuple(names)))
+    if options and not isinstance(rules, Path):
+        raise InputError("options have no effect without a rules file: give the rules as the Path of one")
+
+    if isinstance(packets, Path):
+        with open_recording(packets) as recording:
+            dry_run = DryRun(recording.links, seed, strict=strict, codec=recording.codec)
+            _load(dry_run, rules, recording.names, options)
+            return list(dry_run.evaluate(recording.read_samples(with_packets="packet" in dry_run.stages)))
+
+    samples = parse_samples(packets)
+    dry_run = DryRun(list(dict.fromkeys(sample.link for sample in samples)), seed, strict=strict)
+    _load(dry_run, rules, (), options)
+
+    given = {"packet" if isinstance(sample, Sample) else "message" for sample in samples}
+    if given == {"packet"} and dry_run.stages == {"message"}:
+        raise InputError("these rules act on messages, and only packets are given: add a line such as n1->n2 MsgApp")
+    if given == {"message"} and dry_run.stages == {"packet"}:
+        raise InputError("these rules act on packets, and only messages are given: add a line such as n1->n2 bytes 9")
+    return list(dry_run.evaluate(samples))
+
+
+def _load(dry_run: DryRun, rules: Rules, names: Sequence[str], options: Mapping[str, str] | None) -> None:
+    if isinstance(rules, Path):
+        rules = Scripts([rules], names=dry_run.names, links=dry_run.links, seed=dry_run.seed, options=options)
+
+    if isinstance(rules, Scripts):
+        dry_run.load([], names, rules)
+    elif isinstance(rules, str):
+        dry_run.load([rules], names)
     else:
-        ruleset = ruleset_from_items([rules] if isinstance(rules, str) else rules, ())
-    engine.load(ruleset, 0)
-    if scripts is not None:
-        scripts.started()
-    results = []
-    for sample in samples:
-        chain = engine.chain(links.index(sample.link))
-        results.append(ReplayResult(sample, ACCEPT if chain is None else chain(sample.data, sample.time_ns)))
-    if scripts is not None:
-        scripts.done()
-    return results
+        dry_run.load(rules, names)

@@ -252,15 +252,21 @@ class RuleCounters:
         self.errors = 0  # exceptions of user code
         self._earlier = dict.fromkeys(_COUNTED, 0) if before is None else before.sums()
 
-        # These three continue those of the former rule. ``unable`` is shared with it, because a message that the former
+        # These continue those of the former rule. ``unable`` is shared with it, because a message that the former
         # rule delayed may still fail to arrive.
         self.unable: dict[str, int] = {} if before is None else before.unable
         self.changed: int = 0 if before is None else before.changed
+        self.resized: int = 0 if before is None else before.resized  # TCP segments with another length
         self.first_error: str = "" if before is None else before.first_error
 
     def remarks(self) -> dict[str, Any]:
-        """Return those of ``unable``, ``changed`` and ``first_error`` that are not empty; see ``Tallies.stats``."""
-        remarks = {"unable": dict(self.unable), "changed": self.changed, "first_error": self.first_error}
+        """Return those of ``unable``, ``changed``, ``resized`` and ``first_error`` that are not empty."""
+        remarks = {
+            "unable": dict(self.unable),
+            "changed": self.changed,
+            "resized": self.resized,
+            "first_error": self.first_error,
+        }
         return {name: value for name, value in remarks.items() if value}
 
     def sums(self) -> dict[str, int]:

@@ -11,12 +11,14 @@ An exception is shown with a short traceback. A ``Watchdog`` interrupts calls th
 
 from __future__ import annotations
 
+import ast
 import contextlib
 import ctypes
 import inspect
 import os
 import random
 import shlex
+import sys
 import threading
 import time
 import traceback
@@ -27,11 +29,14 @@ from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any
 
-from raftmon.monitor.raft.message import MessageHead
-from raftmon.monitor.rules.actions.kinds import Call, MessageCall
+from raftmon.monitor.packets.view import PacketView
+from raftmon.monitor.rules.actions.kinds import Accept, Call, MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.language import parse_match, parse_rule
-from raftmon.monitor.rules.rule import Rule, RuleSet
+from raftmon.monitor.rules.message_view import MessageView as MessageView
+from raftmon.monitor.rules.rule import Rule, RuleSet, named_roles
+from raftmon.monitor.rules.script_mistakes import find_mistakes
+from raftmon.monitor.rules.script_options import ScriptOptions
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.old_names import import_advice
 from raftmon.setup.plugins.loader import known_module
@@ -68,6 +73,7 @@ class Watchdog:
         self.limit_s = limit_s
         self._clock_ns = clock_ns
         self._inside: tuple[str, int] | None = None
+        self._importing_ns = 0  # when the thread was last seen importing scapy, which does not count
         self._ident = 0
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._look, name="rule-watchdog", daemon=True)
@@ -92,7 +98,7 @@ class Watchdog:
     def overdue(self) -> str | None:
         """Return the name of the rule whose call exceeds the limit, or None."""
         inside = self._inside
-        if inside is None or self._clock_ns() - inside[1] < self.limit_s * 1e9:
+        if inside is None or self._clock_ns() - max(inside[1], self._importing_ns) < self.limit_s * 1e9:
             return None
         return inside[0]
 
@@ -100,6 +106,8 @@ class Watchdog:
         interrupted: tuple[str, int] | None = None
         while not self._ended.wait(_LOOKS_S):
             inside = self._inside
+            if inside is not None and _is_importing_scapy(self._ident):
+                self._importing_ns = self._clock_ns()
             if self.overdue() is None or inside is None or inside is not self._inside:
                 interrupted = None
                 continue
@@ -111,63 +119,20 @@ class Watchdog:
             ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._ident), ctypes.py_object(UserCodeHung))
 
 
-@dataclass(frozen=True, slots=True)
-class MessageView:
-    """What the first bytes of a message contain, before the rest has arrived. Fields that they lack are None.
-
-    ``kind`` is raftpb's name, such as ``MsgApp``. ``entries`` is the number of entries. ``keys`` are the keys that the
-    entries write, and ``operations`` are what they do (``put``, ``lease_revoke``, …), for the entries that begin in the
-    same TCP segment. ``size`` is in bytes, with the framing of the stream and without a snapshot's database; None for
-    an append of several entries. ``context`` is None if the message has none. ``now_ns`` is CLOCK_MONOTONIC. ``leader``
-    is the last leader that was seen on links with rules on messages; None before the first.
-    """
-
-    link: Link
-    kind: str
-    term: int | None
-    index: int | None
-    log_term: int | None
-    commit: int | None
-    entries: int | None
-    keys: tuple[bytes, ...]
-    size: int | None
-    now_ns: int
-    context: bytes | None = None
-    operations: tuple[str, ...] = ()
-    leader: str | None = None
-
-    @classmethod
-    def of(cls, head: MessageHead, link: Link, now_ns: int, leader: str | None = None) -> MessageView:
-        """Return the view of a message that passes on ``link``."""
-        return cls(
-            link,
-            head.kind,
-            head.term,
-            head.index,
-            head.log_term,
-            head.commit,
-            head.entries,
-            tuple(head.keys),
-            head.size,
-            now_ns,
-            head.context,
-            tuple(head.operations),
-            leader,
-        )
-
-    @property
-    def source(self) -> str:
-        """The name of the host that sent the message."""
-        return self.link.source
-
-    @property
-    def target(self) -> str:
-        """The name of the host that the message is addressed to."""
-        return self.link.target
+def _is_importing_scapy(thread_id: int) -> bool:
+    """Whether the thread executes the top level of a module of scapy."""
+    innermost = sys._current_frames().get(thread_id)
+    return innermost is not None and any(
+        frame.f_code.co_name == "<module>" and frame.f_globals.get("__name__", "").partition(".")[0] == "scapy"
+        for frame, _line in traceback.walk_stack(innermost)
+    )
 
 
 def script_code(path: str | os.PathLike[str]) -> CodeType:
-    """Read and compile the file, without running it. Raises InputError if it cannot be read or is not Python."""
+    """Read and compile the file, without running it.
+
+    Raises InputError if it cannot be read, is not Python, or has code that cannot have the intended effect.
+    """
     path = Path(path)
     try:
         source = path.read_bytes()
@@ -177,7 +142,8 @@ def script_code(path: str | os.PathLike[str]) -> CodeType:
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
-            return compile(source, str(path), "exec")
+            tree = ast.parse(source, str(path))
+            code = compile(tree, str(path), "exec")
     except (SyntaxError, ValueError) as error:
         if (rule := _first_rule(lines)) is not None:
             raise InputError(
@@ -188,6 +154,25 @@ def script_code(path: str | os.PathLike[str]) -> CodeType:
         reason = f"SyntaxError: {getattr(error, 'msg', error)}"
         shown = lines[number - 1].strip()[:200] if number <= len(lines) else ""
         raise InputError(f"the rules file {path} is no Python; line {number}: {shown}\n{reason}") from error
+
+    if mistakes := find_mistakes(tree):
+        listed = "".join(f"\n    line {line}: {advice}" for line, advice in mistakes)
+        raise InputError(
+            f"the rules file {path} would not work. A rule returns actions, which it imports from raftmon.rules "
+            f"(docs/custom-rules.md):{listed}"
+        )
+    return code
+
+
+def _find_words(code: CodeType) -> set[str]:
+    """Return the names and the string constants in compiled code, including its functions and classes."""
+    words = set(code.co_names)
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            words |= _find_words(constant)
+        elif isinstance(constant, str):
+            words.add(constant)
+    return words
 
 
 def _first_rule(lines: Iterable[str]) -> str | None:
@@ -207,7 +192,7 @@ _JUDGING = ("packet", "message")
 class Context:
     """The argument of ``configure(context)``.
 
-    ``names`` are the hosts and ``links`` the links of the run. ``options`` are those that the user set. ``note(text)``
+    ``names`` are the hosts and ``links`` the links of the run. ``options`` are set by ``--rule-option``. ``note(text)``
     writes a line into the run's event log. ``random`` is seeded with the run's seed and the script's name.
     """
 
@@ -227,6 +212,7 @@ class _Script:
     module: ModuleType | None = None
     parts: dict[str, Any] = field(default_factory=dict)
     rules: tuple[Rule, ...] = ()
+    words: set[str] = field(default_factory=set)  # see _find_words
 
 
 class Scripts:
@@ -250,7 +236,7 @@ class Scripts:
         self._names = tuple(names)
         self._links = tuple(links)
         self._seed = seed
-        self._options = dict(options or {})
+        self._options = ScriptOptions(options or {})
         self._note = note
         self._strict = strict
         self._polled_ns: int | None = None
@@ -262,6 +248,19 @@ class Scripts:
                 raise InputError(f"two rules files are called {stem}: their rules need different names; rename one")
         for script in self._scripts:
             self._load(script)
+        self._check_options()
+
+    def _check_options(self) -> None:
+        """Raise InputError for an option that no ``configure`` has read, and that no file could read later."""
+        requested = self._options.requested
+        mentioned = {word for script in self._scripts if "options" in script.words for word in script.words}
+        for name in self._options:
+            if name not in requested and name not in mentioned:
+                known = f"use one of {', '.join(sorted(requested))}, or " if requested else ""
+                raise InputError(
+                    f"--rule-option {name}: no rules file reads this option; {known}read context.options[{name!r}] "
+                    "in configure(context)"
+                )
 
     def rules(self) -> tuple[Rule, ...]:
         """Return one rule for each ``packet`` and ``message`` in the files' order, named after its file (and class).
@@ -324,6 +323,9 @@ class Scripts:
         path = script.path
         script.stamp = _stamp(path)
         code = script_code(path)
+        words = _find_words(code)
+        if "scapy" in words:
+            PacketView(b"").scapy()  # imports scapy here, because no packet moves during a rule's call
         module = ModuleType(f"raftmon_rules_{path.stem}")
         module.__file__ = str(path)
         try:
@@ -342,11 +344,19 @@ class Scripts:
             because = f": {advice}" if advice else ""
             raise InputError(f"the rules file {path} cannot be used{because}\n{trimmed_traceback(error)}") from error
         script.module, script.parts, script.rules = module, parts, rules
+        script.words = words
 
     def _rules(self, name: str, part: Any) -> Iterator[Rule]:
         condition = getattr(part, "match", None)
+        if isinstance(condition, list | tuple | set | bytes):
+            raise InputError(f"match = {condition!r} is not a string: write one, and join alternatives with or")
         match = parse_match(condition, self._names) if isinstance(condition, str) else ALWAYS
         packet, message = (callable(getattr(part, judging, None)) for judging in _JUDGING)
+        if named_roles(Rule(name, match, Accept()), self._names):
+            raise InputError(
+                f"match = {condition!r} names a role, which only a rule in a line can (--rule): name the nodes, or "
+                "leave out the link and write if view.source == view.leader: in message(view)"
+            )
         if packet:
             if match.stage == "message":
                 raise InputError(

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS
 from raftmon.driver.quantities import counted
 from raftmon.monitor.message_rules.stage import reach_of, unread_words
+from raftmon.monitor.rules.engine import RESIZED_ADVICE
 
 Counters = Mapping[str, Any]
 
@@ -108,6 +109,8 @@ def describe_changed_data(counters: Counters) -> list[str]:
         if counts.get("changed"):
             noun = "message" if name in counters.get("message_rules", ()) else "packet"
             sentences.append(f"rule {name} changed the data in {counted(counts['changed'], noun)}")
+        if counts.get("resized"):
+            sentences.append(f"rule {name} {RESIZED_ADVICE}")
     return sentences
 
 

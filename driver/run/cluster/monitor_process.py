@@ -114,6 +114,7 @@ class MonitorProcess:
             seed=options.seed,
             rules=tuple(line for line in options.rules if split_waiting(line) is None),
             scripts=options.scripts,
+            rule_options=options.rule_options,
             codecs=options.codecs,
             strict=options.strict,
             record=options.record,

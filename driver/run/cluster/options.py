@@ -40,6 +40,7 @@ class ClusterOptions:
     leader: str | None = None
     system: str = ""
     system_options: Mapping[str, Any] = field(default_factory=dict)
+    rule_options: tuple[str, ...] = ()
 
 
 RULES = ("first-leader", "first-leader-refused")

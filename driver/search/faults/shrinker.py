@@ -90,6 +90,8 @@ def _fields(
         yield "codecs", tuple(map(way, config.codecs))
     if config.scripts:
         yield "rules", tuple(map(way, config.scripts))
+    if config.rule_options:
+        yield "rule_options", config.rule_options
     for name in ("client_hosts", "start_timeout_s", "nodes"):
         if (value := getattr(config, name)) != getattr(RunConfig(), name):
             yield name, value
@@ -220,7 +222,7 @@ REDUCTIONS: tuple[tuple[str, Change], ...] = (
     ("one client host", _change(client_hosts=1)),
     ("without link latency, jitter and loss", _change(link_latency_ms=0.0, link_jitter_ms=0.0, link_loss_percent=0.0)),
     ("all hosts on one switch", _change(topology="simple")),
-    ("without rules files", _change(scripts=())),
+    ("without rules files", _change(scripts=(), rule_options=())),
     ("clients spread over all nodes", _change(pin=None)),
     ("as fast as answers come", _change(rate=None, arrival="uniform")),
     ("with the workload's own options", _change(workload_options=())),

@@ -27,6 +27,7 @@ from raftmon.monitor.packets.view import (
 from raftmon.monitor.rules.actions import kinds
 from raftmon.monitor.rules.actions.decision import ActionEffect, Decision, Scene, node_of
 from raftmon.monitor.rules.actions.kinds import MAX_MS, Rate
+from raftmon.monitor.rules.actions.scapy_packets import is_scapy_packet, replace_packet
 from raftmon.monitor.rules.verdict import Verdict
 
 _ECHO = {ICMP: 8, ICMPV6: 128}
@@ -283,7 +284,9 @@ def _record(action: kinds.Mirror | kinds.Unrecorded, _scene: Scene, decision: De
 def _call(action: kinds.Call, scene: Scene) -> ActionEffect:
     states: dict[kinds.Action, ActionEffect] = {}  # a rate or burst that is returned again keeps its state
 
-    def effect_of(wanted: kinds.Action) -> ActionEffect:
+    def effect_of(wanted: Any) -> ActionEffect:
+        if not isinstance(wanted, kinds.Action):
+            return partial(replace_packet, wanted)
         if not isinstance(wanted, _STATEFUL):
             return bind(wanted, scene)
         if wanted not in states:
@@ -310,11 +313,16 @@ def _call(action: kinds.Call, scene: Scene) -> ActionEffect:
     return apply
 
 
-def _actions(result: Any) -> Sequence[kinds.Action]:
+def _actions(result: Any) -> Sequence[Any]:
+    """Return the actions and scapy packets in a rule's result. Raises TypeError if it has anything else."""
     wanted = result if isinstance(result, list | tuple) else [result]
     for one in wanted:
+        if is_scapy_packet(one):
+            continue
         if not isinstance(one, kinds.Action) or isinstance(one, kinds.Call):
-            raise TypeError(f"the rule returned {result!r}; return an action, a list of them, a Verdict or None")
+            raise TypeError(
+                f"the rule returned {result!r}; return an action, a scapy packet, a list of them, a Verdict or None"
+            )
         if one.stage == "message":
             raise TypeError(
                 f"packet(view) returned {one!r}, which is for single messages: return it from message(view)"

@@ -228,6 +228,19 @@ class Hold(Action):
 
 
 @dataclass(frozen=True, slots=True)
+class Release(Action):
+    """Deliver the oldest ``count`` messages that the same rule holds on any link (None: all). For use from Python."""
+
+    stage: ClassVar[Literal["packet", "message"]] = "message"
+    parsable: ClassVar[bool] = False
+    count: int | None = None
+
+    def __post_init__(self) -> None:
+        if self.count is not None:
+            check_number("the number of messages to release", self.count, 1, 1 << 31, whole=True)
+
+
+@dataclass(frozen=True, slots=True)
 class Forge(Action):
     """Send one message of this kind on each link of the rule, once, when the rule takes effect.
 
@@ -333,6 +346,6 @@ class Replay(Action):
 
 @dataclass(frozen=True, slots=True)
 class MessageCall(Call):
-    """Call ``function(view)`` for each message, a ``MessageView``. It returns an action, or None to do nothing."""
+    """Call ``function(view)`` for each message, a ``MessageView``. It returns an action, several, or None."""
 
     stage: ClassVar[Literal["packet", "message"]] = "message"

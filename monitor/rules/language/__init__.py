@@ -89,6 +89,8 @@ def write_action(action: kinds.Action) -> str:
     if isinstance(action, kinds.Call | kinds.Rewrite):
         word = "call" if isinstance(action, kinds.Call) else "rewrite"
         return f"{word} {getattr(action.function, '__qualname__', action.function)}"
+    if isinstance(action, kinds.Release):
+        return f"release {action.count or 'all'}"
     return WRITE_ACTION[type(action)](action)
 
 

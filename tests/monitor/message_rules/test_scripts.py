@@ -135,7 +135,7 @@ def test_a_condition_restricts_it(tmp_path: Path) -> None:
     ("answer", "words"),
     [
         ("corrupt()", "message\\(view\\) returned Corrupt"),
-        ("[drop()]", "return accept\\(\\), drop\\(\\)"),
+        ("[drop(), 5]", "return accept\\(\\), drop\\(\\)"),
         ("5", "returned 5"),
         ("1 // 0", "Traceback \\(your code only\\)(.|\n)*mine.py(.|\n)*ZeroDivisionError"),
     ],

@@ -1,0 +1,132 @@
+"""The dry run of ``raftmon messages --rule`` and ``--rules``: what rules would do to a recording."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from bisect import bisect_left, bisect_right
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from contextlib import redirect_stdout
+from operator import itemgetter
+from typing import Any
+
+from raftmon.driver.cli.message_source import MessageSource, codecs_of_run
+from raftmon.driver.quantities import counted
+from raftmon.monitor.dry_run.evaluator import DryRun, MessageResult, ReplayResult
+from raftmon.monitor.dry_run.recording import RecordedTraffic
+from raftmon.monitor.packets.view import PacketView
+from raftmon.monitor.raft.codecs.table import all_codecs
+from raftmon.monitor.rules.engine import RESIZED_ADVICE
+from raftmon.monitor.rules.script_options import parse_rule_options
+from raftmon.monitor.rules.scripts import Scripts, UserCodeError
+from raftmon.setup.errors import InputError
+
+_SEED = "dry run"
+
+
+def _note(text: str) -> None:
+    print(f"raftmon messages: {text}", file=sys.stderr)
+
+
+class RulePreview:
+    """Evaluates the rules of the command line on a whole recording. Raises InputError if one is invalid, or raises."""
+
+    def __init__(self, arguments: argparse.Namespace, source: MessageSource) -> None:
+        self._message_actions: defaultdict[int | None, list[str]] = defaultdict(list)  # by id
+        self._packet_actions: defaultdict[tuple[str, str], list[tuple[int, str]]] = defaultdict(list)  # by both ends
+        self._hits: defaultdict[str, Counter[str]] = defaultdict(Counter)  # by rule, then "packet" or "message"
+
+        codecs = codecs_of_run(source.folder, arguments.codec) if source.folder else all_codecs(arguments.codec)
+        self._traffic = RecordedTraffic(source.connection, source.capture, codecs)
+        zero_ns = source.zero_ns - self._traffic.start_ns
+        self._dry_run = DryRun(self._traffic.links, _SEED, codec=self._traffic.codec, zero_ns=zero_ns)
+
+        try:
+            with redirect_stdout(sys.stderr):  # a print() in a rule must not end up inside JSON or CSV
+                self._evaluate(arguments)
+        except UserCodeError as error:
+            raise InputError(str(error)) from error
+        self._assign_packet_actions(source)
+
+    def _evaluate(self, arguments: argparse.Namespace) -> None:
+        traffic = self._traffic
+        scripts = Scripts(
+            arguments.rules,
+            names=traffic.names,
+            links=traffic.links,
+            seed=_SEED,
+            options=parse_rule_options(arguments.rule_option, arguments.rules),
+            note=_note,
+            strict=True,
+        )
+        self._dry_run.load(arguments.rule, traffic.names, scripts)
+
+        for result in self._dry_run.evaluate(traffic.read_samples(with_packets="packet" in self._dry_run.stages)):
+            if isinstance(result, MessageResult):
+                self._add_message(result)
+            else:
+                self._add_packet(result)
+
+    def _add_message(self, result: MessageResult) -> None:
+        if actions := result.describe_actions():
+            self._message_actions[result.sample.id] = actions
+        for rule in set(result.rules):
+            self._hits[rule]["message"] += 1
+
+    def _add_packet(self, result: ReplayResult) -> None:
+        rules = result.verdict.rule
+        if not rules:
+            return
+        for rule in rules.split("+"):
+            self._hits[rule]["packet"] += 1
+
+        view = PacketView(result.sample.data)
+        number = result.sample.number or 0
+        if view.payload_size:
+            ends = (f"{view.source_address}:{view.source_port}", f"{view.target_address}:{view.target_port}")
+            self._packet_actions[ends].append(
+                (number, f"packet {number}: {result.verdict.comment or 'accept'} ({rules})")
+            )
+
+    def _assign_packet_actions(self, source: MessageSource) -> None:
+        """Add the actions on packets to the messages that these packets carry."""
+        if not self._packet_actions:
+            return
+        rows = source.connection.execute(
+            "SELECT m.id, first_packet, last_packet, source_address, target_address "
+            "FROM messages m JOIN channels c ON c.id = m.channel"
+        )
+        for row in rows:
+            actions = self._packet_actions[row["source_address"], row["target_address"]]
+            start = bisect_left(actions, row["first_packet"], key=itemgetter(0))
+            stop = bisect_right(actions, row["last_packet"], key=itemgetter(0))
+            if start < stop:
+                self._message_actions[row["id"]] += [text for _, text in actions[start:stop]]
+
+    def select(self, messages: Iterable[dict[str, Any]]) -> Iterator[dict[str, Any]]:
+        """Yield the messages on which a rule would act, with the list of actions as ``would``."""
+        for message in messages:
+            if actions := self._message_actions.get(message["id"]):
+                yield message | {"would": actions}
+
+    def print_summary(self) -> None:
+        """Print to stderr how often each rule would act, and what the rules could not see."""
+        sys.stdout.flush()
+        stats = self._dry_run.get_stats()
+        for name in self._dry_run.rule_names:
+            counts = stats.get(name)
+            if hits := self._hits.get(name):
+                ((unit, count),) = hits.items()
+                matched = f" of {counts['packets']:,} that matched" if counts else ""
+                _note(f"rule {name} would act on {counted(count, unit)}{matched}")
+            elif counts is None:
+                _note(f"rule {name} would never come into force: its trigger does not fire, or there is no leader")
+            else:
+                _note(f"rule {name} would never act; it matched {counted(counts['packets'], 'time')}")
+
+            if counts and counts.get("resized"):
+                _note(f"rule {name} {RESIZED_ADVICE}")
+
+        for description, count in self._traffic.gaps.items():
+            _note(f"{description}: {count:,}")

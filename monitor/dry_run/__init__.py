@@ -1,0 +1,1 @@
+"""Evaluates rules without a network, on written or recorded packets and messages."""

@@ -1,0 +1,266 @@
+"""Evaluates rules with the monitor's own engine, and reports their actions instead of carrying them out.
+
+No node reacts to an action, so the traffic after it is that of the input.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any
+
+from raftmon.monitor.control.node_signals import NodeSignals
+from raftmon.monitor.dry_run.samples import MessageSample, Sample
+from raftmon.monitor.message_rules.bound_rule import KeptMessage
+from raftmon.monitor.message_rules.spliced import message_rules
+from raftmon.monitor.message_rules.stage import MessageRules, PacketAtHand
+from raftmon.monitor.message_rules.triggers import Armed, parse_trigger, split_waiting
+from raftmon.monitor.raft.codecs.base import Codec
+from raftmon.monitor.raft.message import MessageHead
+from raftmon.monitor.rules.actions.kinds import Action, Drop, Forge, Hold, Kill, Pause, RewriteMessage
+from raftmon.monitor.rules.conditions import ALWAYS
+from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.language import parse_rule, with_items, write_action
+from raftmon.monitor.rules.rule import Rule, RuleGate, RuleSet, named_roles, with_roles
+from raftmon.monitor.rules.scripts import Scripts, UserCodeError
+from raftmon.monitor.rules.verdict import ACCEPT, Verdict
+from raftmon.setup.topology import Link
+
+
+@dataclass(frozen=True, slots=True)
+class ReplayResult:
+    """What the rules did to one packet. ``delays_ms`` has one entry per copy that leaves; it is empty if dropped."""
+
+    sample: Sample
+    verdict: Verdict
+
+    @property
+    def dropped(self) -> bool:
+        """Whether no copy of the packet leaves."""
+        return not self.verdict.copies
+
+    @property
+    def delays_ms(self) -> tuple[float, ...]:
+        """How long each copy is held, in ms."""
+        return tuple((copy.due_ns - self.sample.time_ns) / 1e6 if copy.due_ns else 0.0 for copy in self.verdict.copies)
+
+    @property
+    def data(self) -> tuple[bytes, ...]:
+        """The bytes of each copy."""
+        return tuple(self.sample.data if copy.data is None else copy.data for copy in self.verdict.copies)
+
+    def __str__(self) -> str:
+        """Return one line: ``5.000ms n1->n2 90 B: drop (r1)``."""
+        what = self.verdict.comment or ("drop" if self.dropped else "accept")
+        rule = f" ({self.verdict.rule})" if self.verdict.rule else ""
+        return f"{self.sample.time_ns / 1e6:.3f}ms {self.sample.link} {len(self.sample.data)} B: {what}{rule}"
+
+
+@dataclass(frozen=True, slots=True)
+class MessageResult:
+    """What the rules did at one message.
+
+    ``actions`` equal those of ``raftmon.rules``, and ``rules`` has the rule of each. ``released`` are the earlier
+    messages that were released or replayed at this one.
+    """
+
+    sample: MessageSample
+    actions: tuple[Action, ...]
+    rules: tuple[str, ...]
+    released: tuple[MessageHead, ...]
+
+    @property
+    def dropped(self) -> bool:
+        """Whether the message is dropped."""
+        return Drop() in self.actions
+
+    def describe_actions(self) -> list[str]:
+        """Return a text such as ``drop (r1)`` for each action."""
+        texts = [f"{write_action(action)} ({rule})" for action, rule in zip(self.actions, self.rules, strict=True)]
+        if self.released:
+            texts.append(f"deliver {len(self.released)} kept")
+        return texts
+
+    def __str__(self) -> str:
+        """Return one line: ``5.000ms n1->n2 MsgApp: drop (r1)``."""
+        actions = ", ".join(self.describe_actions()) or "accept"
+        return f"{self.sample.time_ns / 1e6:.3f}ms {self.sample.link} {self.sample.head.kind}: {actions}"
+
+
+class _AbsentNodes(NodeSignals):
+    """Reports every kill and pause as done."""
+
+    def __init__(self) -> None:
+        super().__init__(possible=True, on_act=lambda _act: None)
+
+    def act(self, action: Kill | Pause, node: str, rule: str, packet_ns: int) -> bool:
+        return True
+
+
+class _DryStage(MessageRules):
+    """Collects the actions on each message. It refuses what the live stage of ``codec`` refuses."""
+
+    def __init__(self, codec: Codec | None) -> None:
+        super().__init__(nodes=_AbsentNodes())
+        self._live = None if codec is None else message_rules(codec, present=bytes, send=lambda _packet: None)
+        self._actions: list[tuple[str, Action]] = []
+        self._released: list[MessageHead] = []
+
+    @property
+    def leader(self) -> str | None:
+        """The newest leader, None before the first."""
+        return self._led.node
+
+    def evaluate(self, sample: MessageSample) -> MessageResult:
+        """Return what the rules do at a message."""
+        self._packet = PacketAtHand(sample.time_ns)
+        self._actions = []
+        self._released = []
+
+        bound, action = self._ask(sample.link, sample.head) or (None, None)
+        if bound is not None and isinstance(action, Hold):
+            bound.held.append(KeptMessage(sample.time_ns, sample.link, sample.head))
+        if bound is not None and isinstance(action, RewriteMessage):
+            bound.gate.acted(0)
+        self._forge_what_waits(sample.time_ns, lambda link, _action: link == sample.link)
+
+        actions = tuple(action for _, action in self._actions)
+        return MessageResult(sample, actions, tuple(rule for rule, _ in self._actions), tuple(self._released))
+
+    def note_action(self, rule: str, action: Action) -> None:
+        """Add an action to the result of the current message."""
+        self._actions.append((rule, action))
+
+    def refuse(self, action: Action, whose: str, *, snapshot: bool) -> None:
+        if self._live is not None:
+            self._live.refuse(action, whose, snapshot=snapshot)
+
+    def deliver_kept(self, message: KeptMessage) -> None:
+        self._released.append(message.head)
+
+    def _choose_actions(self, link: Link, gate: RuleGate, head: MessageHead) -> Sequence[Action]:
+        actions = super()._choose_actions(link, gate, head)
+        for action in actions:
+            self.note_action(gate.name, action)
+        return actions
+
+    def _when_whole(self, link: Link, head: MessageHead, do: Callable[[KeptMessage], None]) -> None:
+        do(KeptMessage(self._packet.now_ns, link, head))
+
+    def _forge(self, link: Link, action: Forge) -> None:
+        # What a function returns is noted in _choose_actions.
+        if self._acting is not None and isinstance(self._acting.rule.action, Forge):
+            self.note_action(self._acting.name, action)
+
+
+class DryRun:
+    """One evaluation: call ``load``, then ``evaluate``.
+
+    Rules come into force at time 0, and windows such as ``@8s..13s`` count from ``zero_ns``.
+    ``rule_names`` has all loaded rules, also those that wait.
+    ``stages`` says whether they need a ``packet``, a ``message``, or both.
+    """
+
+    def __init__(
+        self, links: Sequence[Link], seed: str, *, strict: bool = True, codec: Codec | None = None, zero_ns: int = 0
+    ) -> None:
+        self.links = links
+        self.seed = seed
+        self.names = list(dict.fromkeys(name for link in links for name in (link.source, link.target)))
+        self.rule_names: list[str] = []
+        self.stages: set[str] = set()
+        self._zero_ns = zero_ns
+        self._stage = _DryStage(codec)
+        self._engine = Engine(links, seed, 0, strict=strict, message_stage=self._stage, nodes=self._stage.nodes)
+        self._engine.clock.zero_ns = zero_ns
+        self._scripts: Scripts | None = None
+        self._waiting: dict[str, Rule] = {}  # rules of fired triggers, and rules that need a leader
+
+    def load(
+        self, items: Iterable[dict[str, Any] | str | Rule], names: Sequence[str], scripts: Scripts | None = None
+    ) -> None:
+        """Load the rules. They may name only the hosts ``names``, unless that is empty. Raises InputError."""
+        plain_items = []
+        triggered = []
+        for item in items:
+            if isinstance(item, str) and (parts := split_waiting(item)):
+                triggered.append(self._arm(*parts, names))
+            else:
+                plain_items.append(item)
+
+        ruleset = with_items(RuleSet((), tuple(names)), plain_items)
+        if scripts is not None:
+            ruleset = scripts.apply(ruleset)
+        self._scripts = scripts
+        self._waiting = {rule.name: rule for rule in ruleset if named_roles(rule, self.names)}
+
+        all_rules = (*ruleset, *triggered)
+        self._stage.check(RuleSet(all_rules, tuple(names)))
+        self.rule_names = [rule.name for rule in all_rules]
+        self.stages = {rule.stage for rule in all_rules if not (rule in triggered and self._acts_at_once(rule))}
+        if triggered:
+            self.stages.add("message")
+
+        for name in self._waiting:
+            ruleset = ruleset.without(name)
+        self._engine.load(ruleset, 0)
+
+    def _arm(self, trigger: str, line: str, names: Sequence[str]) -> Rule:
+        """Arm a trigger, and return its rule."""
+        armed = self._stage.arm(parse_trigger(trigger, names), 0)
+        rule = parse_rule(line, names)
+        rule = replace(rule, name=rule.name or armed.name)
+        armed.on_fire = partial(self._fire, rule)
+        return rule
+
+    def _acts_at_once(self, rule: Rule) -> bool:
+        """Whether a trigger's rule only kills or pauses a named node, for which the monitor waits for no packet."""
+        signals = isinstance(rule.action, Kill | Pause) and rule.action.node not in ("source", "target")
+        return signals and rule == Rule(rule.name, ALWAYS, rule.action) and not named_roles(rule, self.names)
+
+    def _fire(self, rule: Rule, _armed: Armed) -> None:
+        if self._acts_at_once(rule):
+            self._stage.note_action(rule.name, rule.action)
+        else:
+            self._waiting[rule.name] = rule
+
+    def _activate_waiting_rules(self, now_ns: int) -> None:
+        leader = self._stage.leader
+        for name, rule in list(self._waiting.items()):
+            if named_roles(rule, self.names):
+                if leader is None:
+                    continue
+                rule = with_roles(rule, leader, [node for node in self.names if node != leader])
+
+            del self._waiting[name]
+            if any(active.name == name for active in self._engine.ruleset):  # a repeated trigger restarts its rule
+                self._engine.load(self._engine.ruleset.without(name), now_ns)
+            self._engine.load(self._engine.ruleset.with_rule(rule), now_ns)
+
+    def evaluate(self, samples: Iterable[Sample | MessageSample]) -> Iterator[ReplayResult | MessageResult]:
+        """Yield a result for each sample. If the run is strict, raises UserCodeError for an exception in a rule."""
+        if self._scripts is not None:
+            self._scripts.started()
+
+        for sample in samples:
+            try:
+                yield self._evaluate_sample(sample)
+            except UserCodeError as error:
+                what = "a packet" if isinstance(sample, Sample) else f"a {sample.head.kind}"
+                at_s = (sample.time_ns - self._zero_ns) / 1e9
+                raise UserCodeError(f"{error}\nfor {what} {sample.link} at {at_s:.6f} s") from error
+            self._activate_waiting_rules(sample.time_ns)
+
+        if self._scripts is not None:
+            self._scripts.done()
+
+    def _evaluate_sample(self, sample: Sample | MessageSample) -> ReplayResult | MessageResult:
+        if isinstance(sample, MessageSample):
+            return self._stage.evaluate(sample)
+        chain = self._engine.chain(self.links.index(sample.link))
+        return ReplayResult(sample, ACCEPT if chain is None else chain(sample.data, sample.time_ns))
+
+    def get_stats(self) -> dict[str, dict[str, Any]]:
+        """Return the counters of each rule that came into force; see ``Tallies.stats``."""
+        return self._engine.stats()

@@ -1,0 +1,129 @@
+"""The argument of a user's ``message(view)``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, fields
+from operator import attrgetter
+from typing import Any
+
+from raftmon.monitor.raft.message import LoggedOperation, MessageHead, kinds_named
+from raftmon.setup.topology import Link
+
+
+class _KindName(str):
+    """etcd's name of a kind. It also equals the Raft paper's name, as in a filter."""
+
+    __slots__ = ()
+    __hash__ = str.__hash__
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, str):
+            return NotImplemented
+        return str.__eq__(self, other) or str(self) in kinds_named(str(other))
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+
+class _ByteStrings(tuple[bytes, ...]):
+    """Keys or values. ``"k1" in view.keys`` would silently be false for a plain tuple of bytes."""
+
+    __slots__ = ()
+
+    def __contains__(self, item: object) -> bool:
+        return super().__contains__(item.encode() if isinstance(item, str) else item)
+
+
+@dataclass(slots=True, unsafe_hash=True)
+class MessageView:
+    """A Raft message as it passes. docs/custom-rules.md explains each field.
+
+    A number is None if it is in a part of the message that has not arrived. An assignment such as ``view.commit = 0``
+    rewrites the message.
+
+    - ``kind``: raftpb's name, such as ``MsgApp``
+    - ``entries``: the number of entries. ``logged`` has their operations, and ``operations`` the names of these
+    - ``keys``, ``values``: those of the operations that have a key, in the same order
+    - ``size``: in bytes, with the framing of the stream and without a snapshot's database
+    - ``now_ns``: CLOCK_MONOTONIC
+    - ``leader``: the last leader that was seen on links with rules on messages; None before the first
+    """
+
+    link: Link
+    kind: str
+    term: int | None
+    index: int | None
+    log_term: int | None
+    commit: int | None
+    entries: int | None
+    keys: tuple[bytes, ...]
+    size: int | None
+    now_ns: int
+    context: bytes | None = None
+    operations: tuple[str, ...] = ()
+    leader: str | None = None
+    reject: bool = False
+    reject_hint: int = 0
+    snapshot_index: int = 0
+    first_index: int | None = None
+    last_index: int | None = None
+    values: tuple[bytes, ...] = ()
+    logged: tuple[LoggedOperation, ...] = ()
+    group: str = ""
+    channel: str = ""
+    system: str = ""
+
+    @classmethod
+    def of(cls, head: MessageHead, link: Link, now_ns: int, leader: str | None = None) -> MessageView:
+        """Return the view of a message that passes on ``link``."""
+        return cls(
+            link=link,
+            kind=_KindName(head.kind),
+            term=head.term,
+            index=head.index,
+            log_term=head.log_term,
+            commit=head.commit,
+            entries=head.entries,
+            keys=_ByteStrings(head.keys),
+            size=head.size,
+            now_ns=now_ns,
+            context=head.context,
+            operations=tuple(head.operations),
+            leader=leader,
+            reject=bool(head.reject),
+            reject_hint=head.reject_hint or 0,
+            snapshot_index=head.snapshot_index or 0,
+            first_index=head.first_index,
+            last_index=head.last_index,
+            values=_ByteStrings([operation.value for operation in head.logged if operation.key]),
+            logged=tuple(head.logged),
+            group=head.group,
+            channel=head.channel or head.carrier,
+            system=head.system,
+        )
+
+    @property
+    def source(self) -> str:
+        """The name of the host that sent the message."""
+        return self.link.source
+
+    @property
+    def target(self) -> str:
+        """The name of the host that the message is addressed to."""
+        return self.link.target
+
+
+_FIELD_NAMES = tuple(field.name for field in fields(MessageView))
+_read_fields = attrgetter(*_FIELD_NAMES)
+
+
+def call_with_view(function: Callable[[MessageView], object], view: MessageView) -> tuple[object, dict[str, Any]]:
+    """Call a user's function. Return its result, and the new values of the fields that it changed in the view."""
+    before = _read_fields(view)
+    result = function(view)
+    after = _read_fields(view)
+
+    if after == before:
+        return result, {}
+    return result, {name: new for name, old, new in zip(_FIELD_NAMES, before, after, strict=True) if new != old}
