@@ -1,8 +1,10 @@
-"""The folder of shared material beside the checkout: recordings and other people's histories, never committed."""
+"""Locates input files: this project's cases, and other people's histories, which lie next to the checkout."""
 
 from __future__ import annotations
 
 from pathlib import Path
+
+import pytest
 
 _ROOT = Path(__file__).resolve().parents[1]
 
@@ -15,4 +17,6 @@ def _find() -> Path:
     return _ROOT.parent / "shared"
 
 
+CASES = _ROOT / "tests" / "data" / "cases"
 SHARED = _find()
+needs_shared = pytest.mark.skipif(not (SHARED / "histories").is_dir(), reason="needs the public histories in ../shared")

@@ -241,11 +241,11 @@ class EtcdClientConversation(TappedConversation):
         self._taps = tuple(
             Http2Tap(
                 _Half(self, asks=asks),
-                capture,
+                capture,  # type: ignore[arg-type]
                 client=asks,
                 joined=joined,
                 names_lost=True,
-                only=_NEEDED,  # type: ignore[arg-type]
+                only=_NEEDED,
             )
             for asks in (True, False)
         )

@@ -12,10 +12,7 @@ from pathlib import Path
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.recorder.message_sink import decode_capture
-from tests.shared import SHARED
-
-_GOLDEN = SHARED / "captures" / "etcd-3.4.23.pcap.gz"
-_SMALL = Path(__file__).parents[1] / "monitor" / "raft" / "data" / "etcd-3.4.23-head.pcap.gz"
+from tests.monitor.raft.wire import GOLDEN
 
 
 def decode(path: Path, *, operations: bool) -> tuple[int, int]:
@@ -45,7 +42,7 @@ def best(path: Path, *, operations: bool, rounds: int = 5) -> float:
 def main() -> None:
     """Measure and print; with ``--profile`` where the time goes."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("capture", nargs="?", type=Path, default=_GOLDEN if _GOLDEN.exists() else _SMALL)
+    parser.add_argument("capture", nargs="?", type=Path, default=GOLDEN)
     parser.add_argument("--profile", action="store_true")
     arguments = parser.parse_args()
     gc.disable()  # as raftmon decode does: nothing here makes cycles

@@ -5,10 +5,10 @@ import signal
 
 import pytest
 
-from raftmon.setup.network.nftables import kernel_can
+from tests.machine import skip_without_kernel_path
 from tests.monitor.live import Live, echo, exchange, retransmitted, until
 
-pytestmark = [pytest.mark.net, pytest.mark.skipif(not kernel_can(), reason="this Linux lets no links pass by itself")]
+pytestmark = pytest.mark.net
 
 BURST = 200_000  # packets, more than the log's socket holds
 
@@ -16,11 +16,15 @@ BURST = 200_000  # packets, more than the log's socket holds
 both_ways = pytest.mark.parametrize("live", [False, True], ids=["presented", "transparent"], indirect=True)
 
 
+@pytest.fixture(autouse=True)
+def _kernel_path():
+    skip_without_kernel_path()
+
+
 @pytest.fixture
 def live(tmp_path, request):
     with Live(tmp_path, nodes=3, transparent=getattr(request, "param", False), leave_to_kernel=True) as one:
-        if "every packet is queued" in (tmp_path / "events.jsonl").read_text():
-            pytest.skip("this kernel refuses it, as raftmon said in events.jsonl")
+        assert "every packet is queued" not in (tmp_path / "events.jsonl").read_text()
         yield one
 
 

@@ -13,6 +13,7 @@ import pytest
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.network.namespaces import in_namespace
+from tests.machine import has_ipv6
 from tests.monitor.live import PORT, Live, echo, exchange, retransmitted, tshark, until
 
 pytestmark = pytest.mark.net
@@ -118,7 +119,7 @@ def test_duplicates_really_arrive(live):
 
 
 def test_ipv6_between_nodes_is_presented_and_recorded(live):
-    if not live.network.has_ipv6:
+    if not has_ipv6():
         pytest.skip("this kernel has no IPv6")
     node = live.topology.host("n2")
     with in_namespace("n2"):

@@ -38,7 +38,7 @@ def folder():
 
 @pytest.mark.skipif(sandbox.inside(), reason="makes a sandbox of its own")
 def test_without_privilege_lost_packets_are_counted_by_the_socket_they_found_no_room_in(folder):
-    if as_nobody(sys.executable, "-c", "import monitor").returncode:
+    if as_nobody(sys.executable, "-S", "-c", f"open({__file__!r})").returncode:
         pytest.skip("another user may not read this checkout")
     command = sandbox.sandboxed([sys.executable, "-m", "tests.monitor.rootless_queue", str(folder)])
     done = as_nobody(*command)

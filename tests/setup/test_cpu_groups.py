@@ -10,6 +10,7 @@ import pytest
 
 from raftmon.driver.run.faults import nodes
 from raftmon.driver.run.faults.nodes import CpuGroup, CpuParent, cpu_parent
+from tests.machine import can_set_cpu_quota
 
 V1 = ("5:memory:/a\n1:cpu,cpuacct:/b/c\n0::/\n", "cgroup /sys/fs/cgroup/cpu cgroup rw,cpuacct,cpu 0 0\n")
 
@@ -34,10 +35,9 @@ def test_the_nearest_ancestor_that_hands_out_cpu_is_found_in_version_2(tmp_path)
     assert cpu_parent("0::/user.slice/user-1.slice/run.scope\n", mounts, writable=True) is None
 
 
+@pytest.mark.skipif(not can_set_cpu_quota(), reason="needs the right to set a CPU quota")
 def test_a_process_is_held_back_and_the_group_leaves_nothing(monkeypatch):
     parent = cpu_parent()
-    if parent is None:
-        pytest.skip("no control group with a processor quota can be made here")
     stale = parent.folder / "raftmon-999999999-old"
     stale.mkdir()
     other = CpuGroup(parent, "test")  # another run's of the same name, in a sandbox with the same pids

@@ -1,4 +1,4 @@
-"""Public inputs that went wrong once, each with its right answer (shared/cases/expected.json)."""
+"""Public inputs that went wrong once, each with its right answer (tests/data/cases/formats)."""
 
 import json
 
@@ -7,14 +7,15 @@ import pytest
 from raftmon.driver.checkers.base import combine
 from raftmon.driver.checkers.selection import checkers_for, chosen_checkers
 from raftmon.driver.histories.readers.formats import read_history
-from tests.shared import SHARED
+from tests import shared
 
-CASES = SHARED / "cases"
-pytestmark = pytest.mark.skipif(not CASES.is_dir(), reason="the shared cases are not on this machine")
+CASES = shared.CASES / "formats"
 
-VERDICTS = {
+SHARED_VERDICTS = {
     "json-array/bank-negative.json": "invalid",
     "json-array/bank.json": "valid",
+}
+VERDICTS = {
     "elle-without-f/no-f.edn": "invalid",
     "edn/broken-over-lines.edn": "valid",
     "independent/set-good.edn": "valid",
@@ -43,12 +44,21 @@ def _judged(history, level=None):
 
 def test_every_case_of_a_history_is_tried_here():
     names = {name for name in json.loads((CASES / "expected.json").read_text()) if not name.startswith("captures/")}
-    assert names == VERDICTS.keys()
+    assert names == VERDICTS.keys() | SHARED_VERDICTS.keys()
 
 
-@pytest.mark.parametrize(("name", "verdict"), VERDICTS.items())
-def test_the_verdict_is_right(name, verdict):
-    history = read_history(CASES / name)
+@pytest.mark.parametrize(
+    ("path", "verdict"),
+    [
+        *(pytest.param(CASES / name, verdict, id=name) for name, verdict in VERDICTS.items()),
+        *(
+            pytest.param(shared.SHARED / "cases" / name, verdict, id=name, marks=shared.needs_shared)
+            for name, verdict in SHARED_VERDICTS.items()
+        ),
+    ],
+)
+def test_the_verdict_is_right(path, verdict):
+    history = read_history(path)
     assert history.problems == []
     assert combine(_judged(history)).value == verdict
 

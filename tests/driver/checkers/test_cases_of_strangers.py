@@ -1,13 +1,12 @@
-"""Files as strangers have them, each with its right answer (shared/cases-3 and cases-4, expected.json)."""
+"""Files as strangers have them, each with its right answer (tests/data/cases)."""
 
 import json
 
 import pytest
 
 from raftmon.driver.cli import main
-from tests.shared import SHARED
+from tests.shared import CASES
 
-pytestmark = pytest.mark.skipif(not (SHARED / "cases-4").is_dir(), reason="the shared cases are not on this machine")
 STATUS = {"valid": {0}, "invalid": {1}, "unknown": {2}, "not": {0, 2}, "exit": {64}}
 """Exit statuses by the first word of an expectation."""
 OPTIONS = {
@@ -24,17 +23,17 @@ WORDS = {
 
 
 def cases():
-    for folder in ("cases-3", "cases-4"):
-        path = SHARED / folder / "expected.json"
-        for name, (expected, _) in json.loads(path.read_text()).items() if path.exists() else ():
-            if not name.startswith(("captures/", "rules/")):
-                yield pytest.param(SHARED / folder / name, name, expected, id=f"{folder}/{name}")
+    for folder in ("conventions", "fields"):
+        path = CASES / folder / "expected.json"
+        for name, expected in json.loads(path.read_text()).items():
+            if not name.startswith("captures/"):
+                yield pytest.param(CASES / folder / name, name, expected, id=f"{folder}/{name}")
 
 
 @pytest.mark.parametrize("name", ["libraft.pcap", "modified.pcap"])
 def test_a_capture_of_a_stranger_has_its_messages(name, tmp_path, capsys):
-    path = SHARED / "cases-4" / "captures" / name
-    expected, _ = json.loads((SHARED / "cases-4" / "expected.json").read_text())[f"captures/{name}"]
+    path = CASES / "fields" / "captures" / name
+    expected = json.loads((CASES / "fields" / "expected.json").read_text())[f"captures/{name}"]
     assert main(["decode", str(path), "-o", str(tmp_path / "messages.sqlite")]) == 0
     assert f"{expected} messages" in capsys.readouterr().out
 

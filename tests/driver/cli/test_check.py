@@ -64,14 +64,14 @@ def test_a_folder_without_histories_is_bad_input(tmp_path, capsys):
     assert "there is no history in" in capsys.readouterr().err
 
 
-@pytest.mark.skipif(not SHARED.is_dir(), reason="the shared histories are not on this machine")
+@shared.needs_shared
 def test_all_shared_jepsen_histories_are_judged_rightly(capsys):
     folder = SHARED / "jepsen-etcd"
     assert main(["check", "--format", "jepsen-log", str(folder), "--json"]) == 1
     assert json.loads(capsys.readouterr().out) == json.loads((folder / "verdicts.json").read_text())
 
 
-@pytest.mark.skipif(not SHARED.is_dir(), reason="the shared histories are not on this machine")
+@shared.needs_shared
 @pytest.mark.parametrize(("name", "status"), [("c01-bad", 1), ("c01-ok", 0), ("c10-bad", 1), ("c10-ok", 0)])
 def test_all_shared_append_histories_are_judged_rightly(name, status, capsys):
     assert main(["check", str(SHARED / "append-kv" / f"{name}.txt")]) == status

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli import main
-from tests.shared import SHARED
+from tests import shared
 
 HEAD = Path(__file__).parents[2] / "monitor" / "raft" / "data" / "etcd-3.4.23-head.pcap.gz"
-CASES = SHARED / "cases" / "captures"
+CASES = shared.CASES / "formats" / "captures"
 
 
 @pytest.fixture
@@ -59,16 +59,14 @@ PUBLIC = [
     ("vxlan.pcap", "1,373 messages", "out of a tunnel"),
     ("snaplen-96.pcap", "0 messages", "the capture is cut"),
 ]
-"""(capture, what the first line begins with, words of a note), for each capture of shared/cases/expected.json."""
+"""(capture, what the first line begins with, words of a note), for each capture of the cases' expected.json."""
 
 
-@pytest.mark.skipif(not CASES.is_dir(), reason="the shared cases are not on this machine")
 def test_every_public_capture_is_tried_here():
     expected = json.loads((CASES.parent / "expected.json").read_text())
     assert {name for name in expected if name.startswith("captures/")} == {f"captures/{name}" for name, _, _ in PUBLIC}
 
 
-@pytest.mark.skipif(not CASES.is_dir(), reason="the shared cases are not on this machine")
 @pytest.mark.parametrize(("name", "messages", "note"), PUBLIC)
 def test_public_captures_give_their_messages(name, messages, note, tmp_path, capsys):
     assert main(["decode", str(CASES / name), "-o", str(tmp_path / "m.sqlite")]) == 0

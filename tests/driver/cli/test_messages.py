@@ -18,9 +18,8 @@ from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.cli import main
 from raftmon.driver.cli import messages as message_lines
 from raftmon.driver.storage.run_folder import RunFolder
-from tests.shared import SHARED
+from tests.monitor.raft.wire import GOLDEN
 
-GOLDEN = SHARED / "captures" / "etcd-3.4.23.pcap.gz"
 TRUTH = GOLDEN.with_name("etcd-3.4.23.truth.json")
 HEAD = Path(__file__).parents[2] / "monitor" / "raft" / "data" / "etcd-3.4.23-head.pcap.gz"
 
@@ -251,7 +250,6 @@ def _kinds(source: Path, *words: str) -> dict[str, int]:
     return found
 
 
-@pytest.mark.skipif(not GOLDEN.exists(), reason=f"{GOLDEN} is not here")
 def test_only_connections_to_the_given_ports_are_decoded(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     truth = json.loads(TRUTH.read_bytes())["messages"]
     target = tmp_path / "m.sqlite"

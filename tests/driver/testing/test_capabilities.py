@@ -1,6 +1,6 @@
 """Tests of a system's capabilities besides read, write and cas.
 
-If the system lacks a capability, its test is skipped.
+etcd must have them all. With ``--system``, the test of a capability that the system lacks is skipped.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ pytestmark = pytest.mark.cluster(shared=True)  # each test has its own keys
 def client_with(cluster, kind, node=0):
     client = cluster.client(cluster.nodes[node])
     if not isinstance(client, kind):
+        assert cluster.inner.adapter.name != "etcd", f"etcd has lost {kind.__name__}"
         pytest.skip(f"clients of {cluster.inner.adapter.name} have no {kind.__name__.lower()}")
     return client
 
@@ -38,6 +39,7 @@ def client_with(cluster, kind, node=0):
 def adapter_with(cluster, kind):
     found = cluster.inner.capability(kind)
     if found is None:
+        assert cluster.inner.adapter.name != "etcd", f"etcd has lost {kind.__name__}"
         pytest.skip(f"{cluster.inner.adapter.name} has no {kind.__name__.lower()}")
     return found
 

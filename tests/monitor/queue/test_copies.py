@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from raftmon.monitor.packets.view import completed, internet_checksum, repaired, transport_sum_is_valid
 from raftmon.monitor.queue.kernel_path import Copies, CopiesInPython, in_order, in_order_in_python
 from raftmon.monitor.recorder.pipe import FrameDecoder, PipeFrame, encode
-from raftmon.setup.speedups.loader import is_built
+from tests.machine import needs_compiler
 
 KINDS = sorted({CopiesInPython, Copies}, key=repr)
 ORDERS = sorted({in_order_in_python, in_order}, key=repr)
@@ -77,7 +77,7 @@ messages = st.builds(
 pieces = st.lists(messages | st.binary(max_size=30), max_size=6).map(b"".join)
 
 
-@pytest.mark.skipif(not is_built("raftmon.monitor.recorder._frames"), reason="nothing was compiled here")
+@needs_compiler
 @given(st.lists(st.tuples(pieces, st.integers(0, 2**60), st.integers(0, 2**60)), max_size=4))
 def test_both_read_the_same(story):
     assert read(CopiesInPython, story) == read(Copies, story)
@@ -131,7 +131,7 @@ def test_copies_and_judged_packets_come_in_the_order_of_their_times(order, copie
     assert order(encode(copies), encode(judged)) == encode(together)
 
 
-@pytest.mark.skipif(not is_built("raftmon.monitor.recorder._frames"), reason="nothing was compiled here")
+@needs_compiler
 @given(frames, frames)
 def test_frames_that_are_not_in_order_come_as_both_orders_have_them(copies, judged):
     assert in_order(encode(copies), encode(judged)) == in_order_in_python(encode(copies), encode(judged))

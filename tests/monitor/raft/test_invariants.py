@@ -253,7 +253,6 @@ def test_silence_over_recorded_clusters(name: str) -> None:
     assert checker.checked["log_matching"] > 50
 
 
-@pytest.mark.skipif(not GOLDEN.exists(), reason=f"{GOLDEN} is not here")
 def test_silence_over_the_golden_capture() -> None:
     decoder, messages = decode(GOLDEN)
     checker = InvariantChecker(decoder.directory.renamed)

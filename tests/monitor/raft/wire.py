@@ -9,11 +9,10 @@ from pathlib import Path
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, Entry, RaftMessage
-from tests.shared import SHARED
 
 DATA = Path(__file__).parent / "data"
-GOLDEN = SHARED / "captures" / "etcd-3.4.23.pcap.gz"
-TRUTH = SHARED / "captures" / "etcd-3.4.23.truth.json"
+GOLDEN = DATA / "reference" / "etcd-3.4.23.pcap.gz"
+TRUTH = DATA / "reference" / "etcd-3.4.23.truth.json"
 A, B = 0xA1B2C3D4E5F60718, 0x1122334455667788
 
 

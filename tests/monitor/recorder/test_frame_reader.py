@@ -16,6 +16,7 @@ from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.recorder.pipe import NO_LINK, NOBODY, PipeFrame, RecordPath, RecordPathInPython, encode
 from raftmon.setup.speedups.loader import is_built
 from raftmon.setup.topology import Topology
+from tests.machine import needs_compiler
 
 PATHS = sorted({RecordPathInPython, RecordPath}, key=repr)
 TOPOLOGIES = [Topology.star(2), Topology.star(2, transparent=True)]
@@ -68,7 +69,7 @@ def fed(kind, book, pieces, with_writer, with_packets):
     return told, blocks, got
 
 
-@pytest.mark.skipif(not is_built("raftmon.monitor.recorder._frames"), reason="nothing was compiled here")
+@needs_compiler
 @settings(max_examples=300)
 @given(st.sampled_from(BOOKS), st.lists(frames, max_size=12), st.integers(1, 200), st.booleans(), st.booleans())
 def test_both_ways_into_the_record_do_the_same(book, story, piece, with_writer, with_packets):

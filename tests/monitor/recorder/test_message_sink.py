@@ -18,7 +18,7 @@ from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.recorder.message_sink import MessageRecord, MessageSink, decode_capture
 from raftmon.setup.errors import InputError
-from raftmon.setup.speedups.loader import is_built
+from tests.machine import needs_compiler
 from tests.monitor.raft.wire import (
     DATA,
     GOLDEN,
@@ -60,10 +60,7 @@ def test_nodes_have_their_names_from_the_first_message_on(connection: sqlite3.Co
     assert names == {"n0", "n1", "n2"}
 
 
-@pytest.mark.skipif(
-    not is_built("raftmon.monitor.raft.database._store"),
-    reason="nothing was compiled here (RAFTMON_INTERPRETED, or no compiler)",
-)
+@needs_compiler
 @pytest.mark.parametrize("name", ["etcd-3.5.30", "ovsdb-3.5.0", "nats-2.10.27"])
 def test_compiled_and_interpreted_write_the_same_record(name: str, tmp_path: Path) -> None:
     capture, mine, theirs = DATA / f"{name}.pcap.gz", tmp_path / "mine", tmp_path / "theirs"
@@ -299,7 +296,6 @@ def test_the_cluster_now_is_what_the_wire_showed_last(connection: sqlite3.Connec
     assert found["nodes"]["n1"]["match"] == match > 300
 
 
-@pytest.mark.skipif(not GOLDEN.exists(), reason=f"{GOLDEN} is not here")
 def test_statistics_of_the_golden_capture(tmp_path: Path) -> None:
     decode_capture(GOLDEN, tmp_path / "m.sqlite")
     found = statistics(open_store(tmp_path / "m.sqlite"))

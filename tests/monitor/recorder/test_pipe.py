@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from raftmon.monitor.recorder.pipe import LATE_NS, NO_LINK, Backlog, Batch, FrameDecoder, PipeFrame, encode, open_pipe
 from raftmon.setup.speedups.loader import is_built
+from tests.machine import needs_compiler
 
 frames = st.builds(
     PipeFrame,
@@ -129,10 +130,10 @@ def test_a_reader_that_takes_what_comes_is_never_late():
 
 
 @pytest.mark.parametrize("layout", [">QHHHHB", "<QHHHHH"])
+@needs_compiler
 def test_a_compiled_module_with_another_layout_of_frames_is_not_used(layout):
     module = "raftmon.monitor.recorder._frames"
-    if not is_built(module):
-        pytest.skip("nothing was compiled here (RAFTMON_INTERPRETED, or no compiler)")
+    assert is_built(module)
     script = f"""
 import struct
 made = struct.Struct

@@ -12,6 +12,7 @@ from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.network.namespaces import Network, in_namespace
 from raftmon.setup.process import sandbox
 from raftmon.setup.topology import MTU, Topology
+from tests.machine import has_ipv6
 
 TOPOLOGY = Topology.star(3, client_hosts=1)
 ROUTER = None
@@ -40,7 +41,7 @@ def test_every_host_and_the_driver_reach_a_node_by_its_real_address(source, seen
 @pytest.mark.net
 def test_hosts_reach_each_other_under_ipv6_where_the_kernel_has_it():
     with Network(TOPOLOGY) as network:
-        if not network.has_ipv6:
+        if not has_ipv6():
             pytest.skip("this kernel has no IPv6")
         assert connect("n1", "n2", TOPOLOGY.host("n2").address6) == TOPOLOGY.host("n1").address6
 

@@ -12,10 +12,11 @@ from pathlib import Path
 import pytest
 
 from raftmon.setup.process import clocks as module
-from raftmon.setup.process.clocks import ClockError, ShiftedClocks, why_not_clocks
+from raftmon.setup.process.clocks import ClockError, ShiftedClocks
 from raftmon.setup.process.node import stands_still
+from tests.machine import needs_clocks
 
-pytestmark = pytest.mark.skipif(why_not_clocks() is not None, reason=str(why_not_clocks()))
+pytestmark = needs_clocks
 
 HOUR_NS = 3600 * 10**9
 ASKED = """

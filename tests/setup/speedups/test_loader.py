@@ -9,6 +9,7 @@ import pytest
 
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.speedups import compiler, loader
+from tests.machine import needs_compiler
 
 NAME = "raftmon.monitor.packets._small"
 
@@ -121,3 +122,10 @@ def test_only_one_process_waits_for_the_end_of_a_command(small, monkeypatch):
     assert len(began) == 2
     began[1].wait()
     os.close(reader)
+
+
+@needs_compiler
+@pytest.mark.parametrize("name", loader.TWINS)
+def test_each_module_is_compiled_and_loads(name):
+    """Otherwise the tests that compare both versions would compare Python with itself."""
+    assert loader.twin(name) is not None, "run python -m raftmon.setup.speedups.compiler"

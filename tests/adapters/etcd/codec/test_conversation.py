@@ -35,7 +35,6 @@ from tests.monitor.raft.wire import (
 )
 
 HEAD = DATA / "etcd-3.4.23-head.pcap.gz"
-needs_golden = pytest.mark.skipif(not GOLDEN.exists(), reason=f"{GOLDEN} is not here")
 
 
 def _same(message: RaftMessage) -> tuple[object, ...]:
@@ -52,7 +51,6 @@ def _same(message: RaftMessage) -> tuple[object, ...]:
     )
 
 
-@needs_golden
 def test_the_golden_capture_gives_its_truth_and_the_one_server_the_truth_left_out() -> None:
     truth = orjson.loads(TRUTH.read_bytes())
     decoder, messages = decode(GOLDEN)
@@ -106,7 +104,6 @@ def test_a_capture_that_begins_anywhere_shows_no_message_that_was_not_sent() -> 
     _check_suffix(HEAD, list(range(1, 1990, every)))
 
 
-@needs_golden
 def test_the_golden_capture_cut_anywhere_shows_no_message_that_was_not_sent() -> None:
     _check_suffix(GOLDEN, list(range(501, 32000, 4500)))
 

@@ -10,13 +10,10 @@ from hypothesis import strategies as st
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.codecs.protobuf import write_varint
 from raftmon.monitor.raft.decoder import Decoder
-from raftmon.setup.speedups.loader import is_built
+from tests.machine import needs_compiler
 from tests.monitor.raft.wire import DATA
 
-pytestmark = pytest.mark.skipif(
-    not is_built("raftmon.adapters.etcd.codec._packets"),
-    reason="nothing was compiled here (RAFTMON_INTERPRETED, or no compiler)",
-)
+pytestmark = needs_compiler
 
 Packet = tuple[int, int, bytes]
 CAPTURES = ("etcd-3.4.23-head", "etcd-3.5.30", "etcd-3.6.17", "etcd-3.7.4", "nats-2.10.27", "ovsdb-3.5.0")

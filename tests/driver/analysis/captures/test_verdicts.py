@@ -14,9 +14,8 @@ from raftmon.driver.checkers.runner import check_safely
 from raftmon.monitor.packets.capture_reader import read_capture
 from tests.command_line import raftmon
 from tests.driver.analysis.captures.made_captures import DAMAGES, Packet, Talk, damaged, write_capture
-from tests.shared import SHARED
 
-CAPTURES = SHARED / "clients-on-the-wire" / "captures"
+CAPTURES = Path(__file__).with_name("data")
 OK = b"+OK\r\n"
 
 
@@ -171,7 +170,6 @@ SEEN = {
 }
 
 
-@pytest.mark.skipif(not CAPTURES.is_dir(), reason="shared captures are missing")
 @pytest.mark.parametrize("name", SEEN)
 def test_stock_servers(name):
     verdict, sentence, history = checked(CAPTURES / name)
@@ -180,7 +178,6 @@ def test_stock_servers(name):
     assert said in sentence
 
 
-@pytest.mark.skipif(not CAPTURES.is_dir(), reason="shared captures are missing")
 @pytest.mark.parametrize("name", ["etcd-serializable.pcap.zst", "zookeeper-cut.pcap.zst"])
 def test_late_reads_are_wrong_if_strictly_checked(name):
     assert checked(CAPTURES / name, strict=True)[0] == "invalid"
@@ -191,7 +188,6 @@ def _packets(name: str) -> list[Packet]:
     return [(packet.time_ns, packet.data) for packet in read_capture(CAPTURES / name) if packet.data[:1] == b"\x45"]
 
 
-@pytest.mark.skipif(not CAPTURES.is_dir(), reason="shared captures are missing")
 @pytest.mark.parametrize("damage", DAMAGES)
 @pytest.mark.parametrize("name", ["etcd-clean.pcap.zst", "redis-mixed.pcap.zst", "zookeeper-cut.pcap.zst"])
 def test_a_damaged_copy_is_not_invalid(tmp_path, name, damage):

@@ -13,10 +13,13 @@ from raftmon.driver.histories.synthetic import Deed, simulate
 from raftmon.setup.speedups.loader import twin
 from tests.driver.checkers.linearizability.test_search import CASES, spoil
 from tests.driver.checkers.making import op
+from tests.machine import needs_compiler
 
-if (module := twin("raftmon.driver.checkers.linearizability._walk")) is None:
-    pytest.skip("the walk was not compiled here (RAFTMON_INTERPRETED, or no compiler)", allow_module_level=True)
-compiled = module.walk
+pytestmark = needs_compiler
+
+
+def compiled(*arguments, **options):
+    return twin("raftmon.driver.checkers.linearizability._walk").walk(*arguments, **options)
 
 
 @pytest.mark.parametrize("name", CASES)

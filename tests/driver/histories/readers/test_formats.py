@@ -151,9 +151,12 @@ def test_every_format_reads_an_empty_file(name, tmp_path):
 SHARED = shared.SHARED / "histories"
 
 
-@pytest.mark.skipif(not SHARED.is_dir(), reason="the shared histories are not on this machine")
-@pytest.mark.parametrize("path", sorted(SHARED.glob("*/*.[lt][ox]*")), ids=lambda path: path.name)
-def test_shared_histories_have_nothing_wrong_with_them(path):
-    history = read_history(path)
-    assert history.problems == []
-    assert len(history) > 10
+@shared.needs_shared
+@pytest.mark.parametrize(("pattern", "count"), [("jepsen-etcd/*.log", 52), ("append-kv/*.txt", 4)])
+def test_shared_histories_have_nothing_wrong_with_them(pattern, count):
+    paths = sorted(SHARED.glob(pattern))
+    assert len(paths) >= count
+    for path in paths:
+        history = read_history(path)
+        assert history.problems == [], path
+        assert len(history) > 10, path

@@ -11,9 +11,10 @@ from raftmon.driver.histories.readers import jepsen, jsonl, scanning
 from raftmon.driver.histories.readers.events import Events
 from raftmon.driver.histories.readers.jsonl import read_jsonl
 from raftmon.driver.histories.readers.scanning import EDN, JSON, Scanner, ScannerInPython
+from tests.machine import needs_compiler
 from tests.tools.fuzz_histories import hostile_text
 
-pytestmark = pytest.mark.skipif(Scanner is ScannerInPython, reason="the scanner was not compiled")
+pytestmark = needs_compiler
 
 
 def rows(events):

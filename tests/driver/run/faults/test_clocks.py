@@ -12,12 +12,11 @@ import pytest
 from raftmon.driver.run.faults.base import receipt_of
 from raftmon.driver.run.faults.registry import make_fault
 from raftmon.setup.errors import InputError
-from raftmon.setup.process.clocks import why_not_clocks
 from raftmon.setup.topology import Host
 from tests.driver.run.faults.fake_target import FakeTarget
+from tests.machine import needs_clocks
 
 NODES = ("n1", "n2", "n3")
-needs_clocks = pytest.mark.skipif(why_not_clocks() is not None, reason=str(why_not_clocks()))
 
 
 def made(name: str, **options: str) -> Any:

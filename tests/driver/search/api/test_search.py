@@ -90,7 +90,7 @@ def test_a_program_from_before_a_cause_was_known_is_not_confirmed_for_it(tmp_pat
     def confirm(self: Confirmer, number: int, *_: object) -> Confirmation:
         confirmed.append(number)
         if len(confirmed) == 1:
-            until(lambda: len(players.programs) >= 4, 2)
+            assert until(lambda: len(players.programs) >= 4, 30)
             self.aside += [cause_of(api, program_of({"steps": [{"request": "delete"}]}), FindingKind.LOST)]
         return Confirmation.REPORTED
 
@@ -112,7 +112,7 @@ def test_a_wrong_response_hides_no_other_finding_but_an_end_does(tmp_path, monke
         return Confirmation.REPORTED
 
     def play(*_: object) -> PlayedProgram:
-        until(lambda: not (searcher._waiting or searcher._busy), 10, 0.001)
+        assert until(lambda: not (searcher._waiting or searcher._busy), 10, 0.001)
         return PlayedProgram(list(wrong))
 
     monkeypatch.setattr(Confirmer, "confirm", confirm)
@@ -129,10 +129,10 @@ def test_with_two_clusters_a_finding_that_does_not_show_again_lets_the_next_one_
     class OneByChance(LossyPlayers):
         def play(self, program, patience_s=None, keep=None):
             if keep is None:
-                until(lambda: repeats_before or (len(repeats) < 2 and searcher._waiting), 10, 0.001)
+                assert until(lambda: repeats_before or (len(repeats) < 2 and searcher._waiting), 10, 0.001)
                 repeats.append(program)
             elif keep.name == "program-1":
-                until(lambda: searcher._busy, 10, 0.001)
+                assert until(lambda: searcher._busy, 10, 0.001)
                 return PlayedProgram([Wrong(FindingKind.DIFFER, "the next one", 0)])
             elif keep.name == "program-2":
                 return PlayedProgram([Wrong(FindingKind.LOST, "by chance", 0)])
@@ -178,11 +178,11 @@ def test_a_finding_that_shows_without_an_earlier_cause_is_confirmed(tmp_path: Pa
         def play(self, program, patience_s=None, keep=None):
             self.programs.append(program)
             if len(self.programs) > 4:  # the search must not end before the cause is known
-                until(lambda: confirmed, 10)
+                assert until(lambda: confirmed, 10)
             return PlayedProgram(wrong=[Wrong(FindingKind.RESPONSE, "get a returned 1", 0)])
 
     def confirm(self: Confirmer, _number: int, program: Program, *_: object) -> Confirmation:
-        until(lambda: len(players.programs) >= 4, 2)
+        assert until(lambda: len(players.programs) >= 4, 30)
         self.aside[:] = [cause]
         confirmed.append(program)
         return Confirmation.REPORTED

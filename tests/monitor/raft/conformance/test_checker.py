@@ -226,7 +226,6 @@ def test_silence_over_recorded_clusters(name: str) -> None:
     }
 
 
-@pytest.mark.skipif(not GOLDEN.exists(), reason=f"{GOLDEN} is not here")
 def test_silence_over_the_golden_capture() -> None:
     assert judged(GOLDEN).checked["ack_true"] > 5000
 

@@ -20,13 +20,11 @@ from raftmon.monitor.raft.database.reading import TABLES
 from raftmon.monitor.raft.database.store import INSERT_MESSAGE, Connection, MessageStore, PlainConnection, message_row
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, Entry, RaftMessage
-from raftmon.setup.speedups.loader import fastest, is_built
+from raftmon.setup.speedups.loader import fastest
+from tests.machine import needs_compiler
 from tests.monitor.raft.wire import DATA
 
-pytestmark = pytest.mark.skipif(
-    not is_built("raftmon.monitor.raft.database._connection"),
-    reason="nothing was compiled here (RAFTMON_INTERPRETED, or no compiler)",
-)
+pytestmark = needs_compiler
 Compiled = fastest(MessageStore)
 
 

@@ -13,15 +13,15 @@ from pathlib import Path
 import pytest
 
 from raftmon.setup.binaries.unpack import Suite, debian
-from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.process.clocks import why_not_clocks
+from raftmon.setup.errors import InputError
 from raftmon.setup.process.freezer import freezer as deadlines
 from raftmon.setup.process.freezer.freezer import Freezer
 from raftmon.setup.process.node import stands_still
 from raftmon.setup.util.cache import cache_home
 from raftmon.setup.util.waiting import eventually
+from tests.machine import needs_clocks
 
-pytestmark = pytest.mark.skipif(why_not_clocks() is not None, reason=str(why_not_clocks()))
+pytestmark = needs_clocks
 
 WAIT_S, PAUSE_S = 0.05, 0.3
 WAITS = {
@@ -76,12 +76,11 @@ def on_debian_13() -> tuple[str, ...]:
     folder = cache_home() / "tests" / "libc6-trixie"
     libraries = folder / "usr/lib/x86_64-linux-gnu"
     if not libraries.exists():
+        if shutil.which("apt-get") is None:
+            pytest.skip("needs apt, to fetch the C library of Debian 13")
         folder.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=folder.parent) as fetched:
-            try:
-                debian(Path(fetched), "libc6", suite=Suite("trixie", cache_home() / "apt"))
-            except RaftmonError as error:
-                pytest.skip(str(error))
+            debian(Path(fetched), "libc6", suite=Suite("trixie", cache_home() / "apt"))
             shutil.copytree(fetched, folder, symlinks=True)
     theirs = ":".join(map(str, (libraries, "/lib/x86_64-linux-gnu", "/usr/lib/x86_64-linux-gnu")))
     python = str(Path(sys.executable).resolve())

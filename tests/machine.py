@@ -1,0 +1,64 @@
+"""Probes of the machine, on which tests base their skips.
+
+This module imports nothing of raftmon. A skip that asked the product would hide the product's own failure.
+"""
+
+import os
+import platform
+import re
+import shutil
+import socket
+import struct
+import sysconfig
+from pathlib import Path
+
+import pytest
+
+_NETLINK_NETFILTER = 12
+_NFT_GET_GENERATION = 10 << 8 | 16  # NFNL_SUBSYS_NFTABLES, NFT_MSG_GETGEN
+_NLM_F_REQUEST = 1
+_NLMSG_ERROR = 2
+
+
+def has_ipv6():
+    return Path("/proc/net/if_inet6").exists()
+
+
+def has_nftables():
+    """Whether the kernel responds to a request of nftables. The caller needs CAP_NET_ADMIN, as in a sandbox."""
+    request = struct.Struct("=IHHII4x")
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as kernel:
+        kernel.send(request.pack(request.size, _NFT_GET_GENERATION, _NLM_F_REQUEST, 1, 0))
+        _, response_type = struct.unpack_from("=IH", kernel.recv(4096))
+    return response_type != _NLMSG_ERROR
+
+
+def skip_without_kernel_path():
+    """Skip a test in a sandbox if this Linux cannot forward and log links without the queue."""
+    version = tuple(map(int, re.findall(r"\d+", platform.release())[:2]))
+    if version < (5, 18) or not has_nftables():
+        pytest.skip("needs Linux 5.18 with nftables")
+
+
+def can_set_cpu_quota():
+    """Whether this user may create a control group with a CPU quota at the usual mount points."""
+    top = Path("/sys/fs/cgroup")
+    if (top / "cpu" / "cpu.cfs_quota_us").exists():  # version 1
+        return os.access(top / "cpu", os.W_OK)
+    controllers = top / "cgroup.subtree_control"
+    return controllers.exists() and "cpu" in controllers.read_text().split() and os.access(top, os.W_OK)
+
+
+def _can_compile():
+    has_headers = Path(sysconfig.get_path("include"), "Python.h").exists()
+    return has_headers and any(map(shutil.which, ("cc", "gcc")))
+
+
+needs_compiler = pytest.mark.skipif(
+    not _can_compile() or os.environ.get("RAFTMON_INTERPRETED", "") not in ("", "0"),
+    reason="needs a C compiler and Python's headers, and no RAFTMON_INTERPRETED",
+)
+needs_clocks = pytest.mark.skipif(
+    platform.machine() != "x86_64" or "[vdso]" not in Path("/proc/self/maps").read_text(),
+    reason="needs x86-64 with a vDSO",
+)
