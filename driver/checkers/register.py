@@ -248,6 +248,7 @@ class RegistersAlone(AroundSearch):
     """
 
     def check(self, history: History) -> Result:
+        """Return the violation of a single register if there is one, else the result of the search."""
         if isinstance(history.meta.initial, dict):  # each register has its own initial value
             return self.search.check(history)
         limit_s = min(_ALONE_S, (self.search.timeout_s or 4 * _ALONE_S) / 4)

@@ -1,5 +1,5 @@
 """``raftmon bisect``, ``upgrade-check``, ``change-check`` and ``atlas``: what releases and commits do.
 
-``answers`` plays scenarios on releases until ``chances`` finds one change. ``tables`` has the atlas's cells, and sorts
-releases. ``atlas_page`` draws the tables.
+``bisect`` runs scenarios on releases until ``bayesian_search`` finds one change. ``tables`` has the atlas's cells,
+and sorts releases. ``atlas_page`` draws the tables.
 """

@@ -1,4 +1,5 @@
-"""``raftmon search``: tries orders of messages, client operations, elections and duplicates on real servers.
+"""``raftmon search``: looks for bugs in real servers (docs/search.md).
 
-raftmon holds every message between the nodes. A schedule decides which one is delivered next (docs/search.md).
+``api`` draws programs over a server's API, ``messages`` the order of delivery, and ``faults`` schedules of faults.
+``debugger`` lets a user choose each step.
 """

@@ -189,6 +189,7 @@ class SplicedConnection:
         return size is not None and size <= len(data)
 
     def read(self, direction: EditedDirection, unit: bytes) -> list[RaftMessage]:
+        """Decode one unit of a direction, and return its messages."""
         self._reader.read.clear()
         self._taps[not direction.forth].data(unit, 0)
         return list(self._reader.read)

@@ -1,1 +1,1 @@
-"""Exports a run to other formats: tables (``rows``), traces and spans (``traces``), or one zip file (``packed``)."""
+"""Exports a run to other formats: ``tables``, traces and spans (``traces``), or one zip file (``archive``)."""

@@ -274,6 +274,7 @@ class PlannedCluster:
     codec: Codec | None
 
     def capability(self, kind: type) -> Any:
+        """Return the adapter's capability of this kind, or None."""
         return capability(self.adapter, kind)
 
     @property

@@ -43,6 +43,7 @@ class LiveConnection(sqlite3.Connection):
     _asked_s = 0.0
 
     def execute(self, sql: str, parameters: Any = (), /) -> sqlite3.Cursor:
+        """Run a query, and ask the recorder to store the messages that it still holds."""
         if self.folder is not None and (now_s := time.monotonic()) - self._asked_s > _AGAIN_S:
             self._asked_s = now_s
             want(self.folder)

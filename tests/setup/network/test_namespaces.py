@@ -40,7 +40,7 @@ def test_every_host_and_the_driver_reach_a_node_by_its_real_address(source, seen
 
 @pytest.mark.net
 def test_hosts_reach_each_other_under_ipv6_where_the_kernel_has_it():
-    with Network(TOPOLOGY) as network:
+    with Network(TOPOLOGY):
         if not has_ipv6():
             pytest.skip("this kernel has no IPv6")
         assert connect("n1", "n2", TOPOLOGY.host("n2").address6) == TOPOLOGY.host("n1").address6
