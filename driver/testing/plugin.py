@@ -59,6 +59,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption("--nodes", type=int, default=3, metavar="N", help="nodes of a cluster (default: 3)")
     group.addoption("--client-hosts", type=int, default=1, metavar="N", help="client hosts (default: 1)")
     group.addoption("--rules", action="append", default=[], metavar="FILE.py", help="your own rules, in every cluster")
+    group.addoption(
+        "--rule-option", action="append", default=[], metavar="K=V", help="sets context.options[K] in your rules files"
+    )
     group.addoption("--seed", default="0", metavar="N", help="all chance comes from it (default: 0)")
     group.addoption(
         "--start-timeout",
@@ -120,7 +123,7 @@ def _options(item: pytest.Item | pytest.Module) -> dict[str, Any]:
     from raftmon.adapters.options import system_option
     from raftmon.adapters.registry import system_meant
 
-    names = ("system", "server", "nodes", "client_hosts", "rules", "seed", "store", "start_timeout")
+    names = ("system", "server", "nodes", "client_hosts", "rules", "rule_option", "seed", "store", "start_timeout")
     options = {name: item.config.getoption(name) for name in names}
     options |= dict(map(system_option, item.config.getoption("system_option")))
     options["steered"] = "_steering" in getattr(item, "fixturenames", ())

@@ -23,6 +23,7 @@ from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.steering.network import FOLLOW_STREAMS, why_not_steerable
 from raftmon.monitor.control.possible_rules import check_rules
+from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.monitor.rules.scripts import script_code
 from raftmon.setup.disks import disk
 from raftmon.setup.errors import InputError, RaftmonError
@@ -35,6 +36,7 @@ _KNOWN = (
     "nodes",
     "client_hosts",
     "rules",
+    "rule_option",
     "seed",
     "store",
     "start_timeout",
@@ -116,6 +118,8 @@ def start_cluster(options: Mapping[str, Any], test: str) -> Iterator[Cluster]:
     scripts = tuple(os.path.abspath(path) for path in options["rules"])
     for script in scripts:
         script_code(script)
+    rule_options = tuple(options.get("rule_option", ()))
+    parse_rule_options(rule_options, scripts)
     transparent = bool(options.get("transparent", False)) or hooks(adapter).transparent
     topology = Topology.star(options["nodes"], options["client_hosts"], transparent=transparent)
     topology = topology.with_spares(options.get("spares", 0))
@@ -131,6 +135,7 @@ def start_cluster(options: Mapping[str, Any], test: str) -> Iterator[Cluster]:
         seed=str(options["seed"]),
         rules=rules,
         scripts=scripts,
+        rule_options=rule_options,
         codecs=codecs,
         disks=bool(options.get("disks")),
         system=options["system"],
