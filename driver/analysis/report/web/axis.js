@@ -19,10 +19,29 @@ const Axis = {
     return Axis.clamp({ from: fixed - (x / width) * span, span }, limits);
   },
 
+  /** The view zoomed so that the time `focus` stays in its place; around the middle if that is null or not in view. */
+  zoomAt(view, limits, focus, factor) {
+    const share = focus === null ? -1 : Axis.x(view, 1, focus);
+    return Axis.zoom(view, limits, 1, share >= 0 && share <= 1 ? share : 0.5, factor);
+  },
+
+  /** A view of the time `seconds` and of the `count` messages from then on. `messages` are sorted by their time `t`. */
+  readable(messages, seconds, count) {
+    const first = Axis.lowerBound(messages, (m) => m.t, seconds);
+    const last = messages.slice(first, first + count).pop();
+    return Axis.around(seconds, last ? last.t : seconds + 0.1);
+  },
+
+  /** A view of the times from `start` to `stop`, with room for the label of a message at `stop`. */
+  around(start, stop) {
+    const length = Math.max(stop - start, 1e-4);
+    return { from: start - length * 0.03, span: length * 1.12 };
+  },
+
   /** The view moved so that nothing outside of the limits shows. */
   clamp(view, limits) {
     const span = Math.min(view.span, limits.span);
-    const from = Math.min(Math.max(view.from, limits.from), limits.from + limits.span - span);
+    const from = Math.min(Math.max(view.from, limits.from), limits.from + (limits.span - span));
     return { from, span };
   },
 

@@ -27,8 +27,8 @@ function spaceDiagram(page) {
     pen.beginPath();
     pen.rect(0, 0, width, height);
     pen.clip();
-    page.bands(pen, width, height - 18);
-    page.ticks(pen, width, height);
+    page.bands(pen, width, height - 18, page.view());
+    page.ticks(pen, width, height, page.view());
     pen.strokeStyle = ink.ink;
     for (const node of nodes) {
       pen.beginPath();
@@ -39,7 +39,7 @@ function spaceDiagram(page) {
     const from = Axis.lowerBound(page.filtered(), (m) => m.t, page.view().from - page.view().span * 0.03);
     const to = Axis.lowerBound(page.filtered(), (m) => m.t, page.view().from + page.view().span);
     const step = Math.max(1, Math.ceil((to - from) / 3000));
-    const write = to - from < 25 ? Axis.writer(pen) : null;
+    const write = to - from < 60 ? Axis.writer(pen) : null;
     let drawn = 0;
     for (let n = from; n < to; n++) {
       const m = page.filtered()[n];
@@ -94,7 +94,9 @@ function spaceDiagram(page) {
     }
     pen.lineWidth = 1;
     pen.globalAlpha = 1;
-    if (write && (bright || !page.lit().size)) write(`${m.kind} ${m.term}`, (x + toX) / 2 + 3, (y + toY) / 2);
+    if (!write || (page.lit().size && !bright)) return;
+    // The label takes the first of three lines that is free.
+    [4, -9, 17].some((offset) => write(`${m.kind} ${m.term}`, (x + toX) / 2 + 3, (y + toY) / 2 + offset));
   }
 
   function messageAt(x, y, width) {

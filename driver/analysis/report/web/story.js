@@ -10,6 +10,7 @@ function raftmonShow(story) {
   listening = new AbortController();
   const on = (target, name, act, options) => target.addEventListener(name, act, { ...options, signal: listening.signal });
   const LEFT = 118;
+  const READABLE_MESSAGES = 14;
   const OUTCOMES = ["ok", "fail", "unknown", "anomaly"];
   const element = (id) => document.getElementById(id);
   const rowsCanvas = element("rows");
@@ -42,25 +43,77 @@ function raftmonShow(story) {
   const limits = { from: first - 0.02, span: Math.max(story.end - first, 0.1) * 1.02 + 0.04 };
   // A growing page keeps what is looked at; one that shows the whole run goes on doing so.
   let view = kept && !kept.whole ? { ...kept.view } : { ...limits };
+  // The diagram has its own view, inside that of the overview: the messages of a whole run are a solid block.
+  let detail = { ...view };
+  let detailWasMoved = Boolean(kept?.detail);
+  let focus = kept?.focus ?? null; // the time of the selected event, which zooming keeps in view
   let chosen = null; // a message
   let operation = null; // an operation row
   let lit = new Set();
 
+  // ------------------------------------------------------------------ views
+  const viewOf = (canvas) => (canvas === spaceCanvas ? detail : view);
+
+  /** Set the view of one picture, and move the other just enough that the diagram stays inside the overview. */
+  function setView(canvas, wanted) {
+    detailWasMoved = true;
+    if (canvas === spaceCanvas) {
+      detail = Axis.clamp(wanted, limits);
+      const span = Math.max(view.span, detail.span);
+      view = { from: Math.min(detail.from, Math.max(view.from, detail.from + detail.span - span)), span };
+    } else {
+      view = Axis.clamp(wanted, limits);
+      detail = Axis.clamp(detail, view);
+    }
+    draw();
+  }
+
+  const zoomBy = (canvas, factor) => setView(canvas, Axis.zoomAt(viewOf(canvas), limits, focus, factor));
+
+  function panBy(canvas, share) {
+    const { from, span } = viewOf(canvas);
+    setView(canvas, { from: from + share * span, span });
+  }
+
+  function showMessagesAt(time) {
+    focus = time;
+    setView(spaceCanvas, Axis.readable(filtered, time, READABLE_MESSAGES));
+  }
+
+  /** The time at which the diagram opens: an anomaly, an election, a message that a rule acted on, or a write. */
+  function findOpeningTime() {
+    const duringWorkload = filtered.filter((m) => m.t >= 0);
+    const elections = (story.elections || []).filter((election) => election.start >= 0);
+    return operations.find((o) => OUTCOMES[o[2]] === "anomaly")?.[0] ??
+      (elections.find((election) => election.winner) ?? elections[0])?.start ??
+      duringWorkload.find((m) => m.how !== "passed")?.t ??
+      duringWorkload.find((m) => m.kind === "MsgApp" && m.entries)?.t ??
+      filtered[0]?.t ?? 0;
+  }
+
+  /** Choose the diagram's view. A growing page follows the newest messages until the reader moves it. */
+  function openDiagram() {
+    const newest = filtered.slice(-READABLE_MESSAGES)[0];
+    const time = kept && newest ? newest.t : findOpeningTime();
+    detail = Axis.clamp(kept?.detail ?? Axis.readable(filtered, time, READABLE_MESSAGES), view);
+    if (!kept) focus = time;
+  }
+
   // ------------------------------------------------------------------ rows
   const seconds = (t) => `${t.toFixed(4)} s`;
 
-  function bands(pen, width, height) {
+  function bands(pen, width, height, shown) {
     for (const fault of story.faults || []) {
-      const x = Axis.x(view, width, fault.start);
-      const to = Axis.x(view, width, fault.stop ?? story.end);
+      const x = Axis.x(shown, width, fault.start);
+      const to = Axis.x(shown, width, fault.stop ?? story.end);
       pen.fillStyle = ink.band;
       pen.fillRect(x, 0, Math.max(to - x, 2), height);
     }
     pen.strokeStyle = ink.unsure;
     pen.globalAlpha = 0.35;
     for (const outage of story.outages || []) { // hatched: nobody was served
-      const x = Math.max(Axis.x(view, width, outage.start), -1);
-      const to = Math.min(Axis.x(view, width, outage.stop), width + 1);
+      const x = Math.max(Axis.x(shown, width, outage.start), -1);
+      const to = Math.min(Axis.x(shown, width, outage.stop), width + 1);
       if (to < x) continue;
       pen.save();
       pen.beginPath();
@@ -100,10 +153,10 @@ function raftmonShow(story) {
     return [pen, width - LEFT];
   }
 
-  function ticks(pen, width, height) {
-    const { times, decimals } = Axis.ticks(view, Math.max(3, Math.floor(width / 110)));
+  function ticks(pen, width, height, shown) {
+    const { times, decimals } = Axis.ticks(shown, Math.max(3, Math.floor(width / 110)));
     for (const time of times) {
-      const x = Axis.x(view, width, time);
+      const x = Axis.x(shown, width, time);
       pen.strokeStyle = ink.line;
       pen.beginPath();
       pen.moveTo(x, 0);
@@ -114,6 +167,13 @@ function raftmonShow(story) {
     }
   }
 
+  function markDetail(pen, width, height) {
+    pen.fillStyle = ink.blue;
+    pen.globalAlpha = 0.2;
+    pen.fillRect(Axis.x(view, width, detail.from), 0, Math.max((detail.span / view.span) * width, 4), height);
+    pen.globalAlpha = 1;
+  }
+
   function drawRows() {
     const height = rows.reduce((sum, one) => sum + one.height + 6, 20);
     const [pen, width] = pens(rowsCanvas, height);
@@ -122,8 +182,9 @@ function raftmonShow(story) {
     pen.beginPath();
     pen.rect(0, 0, width, height);
     pen.clip();
-    bands(pen, width, height - 18);
-    ticks(pen, width, height);
+    bands(pen, width, height - 18, view);
+    ticks(pen, width, height, view);
+    if (messages.length && detail.span < view.span) markDetail(pen, width, height - 18);
     let top = 0;
     for (const one of rows) {
       one.top = top;
@@ -164,7 +225,7 @@ function raftmonShow(story) {
   };
   let filtered = messages;
   const diagram = spaceDiagram({
-    story, ink, nodes, operations, view: () => view, filtered: () => filtered, lit: () => lit, chosen: () => chosen,
+    story, ink, nodes, operations, view: () => detail, filtered: () => filtered, lit: () => lit, chosen: () => chosen,
     operation: () => operation, pens: (height) => pens(spaceCanvas, height), bands, ticks, LEFT,
   });
   const messageAt = diagram.messageAt;
@@ -206,6 +267,9 @@ function raftmonShow(story) {
 
   function chooseMessage(m) {
     chosen = m;
+    focus = m.t;
+    detailWasMoved = true;
+    if (m.t < detail.from || m.t > detail.from + detail.span) showMessagesAt(m.t);
     operation = null;
     lit = new Set([m.id]);
     details(`message ${m.id}: ${m.kind} ${m.source} → ${m.target}`, [
@@ -224,6 +288,9 @@ function raftmonShow(story) {
     chosen = null;
     lit = o[9] ? messagesOf(messages, o[9], o[0]) : new Set();
     const carried = messages.filter((m) => lit.has(m.id));
+    focus = o[0];
+    if (carried.length) setView(spaceCanvas, Axis.around(Math.min(o[0], carried[0].t), carried.at(-1).t));
+    else showMessagesAt(o[0]);
     details(`operation: ${operationText(o).split("\n")[0]}`, [
       ["called", seconds(o[0])], ["latency", o[1] === null ? "never answered" : `${o[1]} ms`], ["process", o[3]],
       ["node", story.operations.texts[o[4]]], ["error", o[8]], ["log index", o[9]],
@@ -264,19 +331,18 @@ function raftmonShow(story) {
       event.preventDefault();
       const x = event.clientX - canvas.getBoundingClientRect().left - LEFT;
       if (event.shiftKey || Math.abs(event.deltaX) > Math.abs(event.deltaY))
-        view = Axis.clamp({ ...view, from: view.from + ((event.deltaX || event.deltaY) / width()) * view.span }, limits);
-      else view = Axis.zoom(view, limits, width(), x, Math.exp(event.deltaY * 0.002));
-      draw();
+        panBy(canvas, (event.deltaX || event.deltaY) / width());
+      else setView(canvas, Axis.zoom(viewOf(canvas), limits, width(), x, Math.exp(event.deltaY * 0.002)));
     }, { passive: false });
     on(canvas, "pointerdown", (event) => {
-      drag = { x: event.clientX, from: view.from, moved: false };
+      drag = { x: event.clientX, from: viewOf(canvas).from, moved: false };
       canvas.setPointerCapture(event.pointerId);
     });
     on(canvas, "pointermove", (event) => {
       if (!drag) return hover(canvas, event);
       if (Math.abs(event.clientX - drag.x) > 3) drag.moved = true;
-      view = Axis.clamp({ ...view, from: drag.from - ((event.clientX - drag.x) / width()) * view.span }, limits);
-      draw();
+      const { span } = viewOf(canvas);
+      setView(canvas, { from: drag.from - ((event.clientX - drag.x) / width()) * span, span });
     });
     on(canvas, "pointerup", (event) => {
       const still = drag && !drag.moved;
@@ -289,22 +355,27 @@ function raftmonShow(story) {
         if (m) chooseMessage(m);
       } else {
         const one = rowAt(y);
-        if (one?.click) one.click(Axis.seconds(view, width(), x), y - one.top, width());
+        const time = Axis.seconds(view, width(), x);
+        const before = operation;
+        if (one?.click) one.click(time, y - one.top, width());
+        if (operation === before && x > 0) { // the click chose no other operation; the overview stays as it is
+          focus = time;
+          setView(spaceCanvas, Axis.clamp(Axis.readable(filtered, time, READABLE_MESSAGES), view));
+        }
       }
     });
     on(canvas, "pointerleave", () => { tip.hidden = true; });
     on(canvas, "dblclick", (event) => {
-      view = Axis.zoom(view, limits, width(), event.clientX - canvas.getBoundingClientRect().left - LEFT, 0.3);
-      draw();
+      setView(canvas, Axis.zoom(viewOf(canvas), limits, width(), event.clientX - canvas.getBoundingClientRect().left - LEFT, 0.3));
     });
     on(canvas, "keydown", (event) => {
       const moves = { ArrowLeft: -0.15, ArrowRight: 0.15 };
       const zooms = { "+": 0.6, "=": 0.6, "-": 1.6 };
-      if (event.key in moves) view = Axis.clamp({ ...view, from: view.from + moves[event.key] * view.span }, limits);
-      else if (event.key in zooms) view = Axis.zoom(view, limits, width(), width() / 2, zooms[event.key]);
-      else if (event.key === "0") view = { ...limits };
+      if (event.key in moves) panBy(canvas, moves[event.key]);
+      else if (event.key in zooms) zoomBy(canvas, zooms[event.key]);
+      else if (event.key === "0") setView(canvas, limits);
       else if (event.key === "n" || event.key === "p") (canvas === rowsCanvas ? nextOperation : next)(event.key === "n" ? 1 : -1);
-      else if (event.key === "Escape") { lit = new Set(); chosen = operation = null; }
+      else if (event.key === "Escape") { lit = new Set(); chosen = operation = focus = null; }
       else return;
       event.preventDefault();
       draw();
@@ -312,10 +383,9 @@ function raftmonShow(story) {
   }
 
   function next(step) {
-    const now = chosen ? filtered.indexOf(chosen) + step : Axis.lowerBound(filtered, (m) => m.t, view.from);
+    const now = chosen ? filtered.indexOf(chosen) + step : Axis.lowerBound(filtered, (m) => m.t, detail.from);
     const m = filtered[Math.min(Math.max(now, 0), filtered.length - 1)];
     if (!m) return;
-    if (m.t < view.from || m.t > view.from + view.span) view = Axis.clamp({ ...view, from: m.t - view.span / 2 }, limits);
     chooseMessage(m);
   }
 
@@ -323,7 +393,6 @@ function raftmonShow(story) {
     const now = operation ? operations.indexOf(operation) + step : Axis.lowerBound(operations, (o) => o[0], view.from);
     const o = operations[Math.min(Math.max(now, 0), operations.length - 1)];
     if (!o) return;
-    if (o[0] < view.from || o[0] > view.from + view.span) view = Axis.clamp({ ...view, from: o[0] - view.span / 2 }, limits);
     chooseOperation(o);
   }
 
@@ -337,35 +406,55 @@ function raftmonShow(story) {
   options(element("kind"), kinds);
   options(element("link"), [...new Set(messages.map((m) => `${m.source}->${m.target}`))].sort());
   for (const id of ["kind", "link", "term"])
-    on(element(id), "input", () => { filtered = messages.filter(shows); draw(); });
-  on(element("whole"), "click", () => { view = { ...limits }; draw(); });
-  const zoomBy = (factor) => { view = Axis.zoom(view, limits, 1000, 500, factor); draw(); };
-  on(element("closer"), "click", () => zoomBy(0.5));
-  on(element("wider"), "click", () => zoomBy(2));
-  const moments = element("moment");
+    on(element(id), "input", () => {
+      filtered = messages.filter(shows);
+      const nearest = filtered[Axis.lowerBound(filtered, (m) => m.t, detail.from)] ?? filtered.at(-1);
+      if (nearest && (nearest.t < detail.from || nearest.t > detail.from + detail.span)) showMessagesAt(nearest.t);
+      draw();
+    });
+  on(element("whole"), "click", () => setView(rowsCanvas, limits));
+  on(element("closer"), "click", () => zoomBy(rowsCanvas, 0.5));
+  on(element("wider"), "click", () => zoomBy(rowsCanvas, 2));
+  on(element("space-closer"), "click", () => zoomBy(spaceCanvas, 0.5));
+  on(element("space-wider"), "click", () => zoomBy(spaceCanvas, 2));
+  // These two skip the silence between bursts of messages.
+  on(element("space-earlier"), "click", () => {
+    const end = Axis.lowerBound(filtered, (m) => m.t, detail.from);
+    if (end) showMessagesAt(filtered[Math.max(end - READABLE_MESSAGES, 0)].t);
+  });
+  on(element("space-later"), "click", () => {
+    const following = filtered[Axis.lowerBound(filtered, (m) => m.t, detail.from + detail.span)];
+    if (following) showMessagesAt(following.t);
+  });
   const stops = [
     ...(story.faults || []).flatMap((f) => [[`${f.name} begins`, f.start], ...(f.stop === null ? [] : [[`${f.name} heals`, f.stop]])]),
     ...(story.elections || []).map((e) => [`${e.candidate} asks for votes, term ${e.term}`, e.start]),
     ...operations.filter((o) => o[2] === 3).map((o) => ["anomaly", o[0]]),
   ].sort((a, b) => a[1] - b[1]).slice(0, 300);
-  while (moments.options.length > 1) moments.remove(1);
-  for (const [n, [name, time]] of stops.entries()) moments.add(new Option(`${time.toFixed(3)} s ${name}`, n));
-  on(moments, "change", () => {
-    const stop = stops[Number(moments.value)];
-    if (stop) { view = Axis.clamp({ from: stop[1] - 0.02, span: 0.1 }, limits); draw(); }
-  });
+  for (const moments of [element("moment"), element("space-moment")]) {
+    while (moments.options.length > 1) moments.remove(1);
+    for (const [n, [name, time]] of stops.entries()) moments.add(new Option(`${time.toFixed(3)} s ${name}`, n));
+    on(moments, "change", () => {
+      if (!moments.value) return;
+      const time = stops[Number(moments.value)][1];
+      if (moments.id === "moment") setView(rowsCanvas, { from: time - 0.02, span: 0.1 });
+      showMessagesAt(time);
+    });
+  }
   on(window, "resize", draw);
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => { readColours(); draw(); });
   on(window, "beforeprint", () => { view = { ...limits }; drawRows(); drawSpace(); });
   window.raftmonStory = { // for tests and measurements
     draw: () => { drawRows(); drawSpace(); },
-    view: (given) => { if (given) view = Axis.clamp(given, limits); return { ...view }; },
+    view: (given) => { if (given) view = detail = Axis.clamp(given, limits); return { ...view }; },
+    detail: () => ({ ...detail }),
     chooseMessage: (n) => chooseMessage(filtered[n]), chooseOperation: (n) => chooseOperation(operations[n]),
     counts: () => ({ operations: operations.length, messages: messages.length, nodes, lit: lit.size }),
     operations, messages, limits, chosen: () => chosen,
-    kept: () => ({ view, whole: view.span >= limits.span * 0.999, chosen: chosen?.id }),
+    kept: () => ({ view, whole: view.span >= limits.span * 0.999, chosen: chosen?.id, focus, detail: detailWasMoved ? detail : null }),
   };
   filtered = messages.filter(shows);
+  openDiagram();
   const again = kept && messages.find((m) => m.id === kept.chosen);
   if (again) { chosen = again; lit = new Set([again.id]); }
   draw();
