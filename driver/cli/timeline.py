@@ -1,6 +1,6 @@
-"""Print every election, new leader, fault and client outage, one per line. Lines marked wire come from decoded
-messages, status from what nodes reported. Seconds count from the clients' first operation; in a capture, from its
-first message.
+"""Print every election, new leader, change of members, snapshot, fault and client outage, one per line. Lines marked
+wire come from decoded messages, status from what nodes reported. Seconds count from the clients' first operation; in a
+capture, from its first message.
 
 raftmon timeline
 raftmon timeline -v capture.pcap.gz
@@ -11,12 +11,14 @@ from __future__ import annotations
 import argparse
 import re
 import sys
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 import numpy as np
 import orjson
 
+from raftmon.driver.analysis.messages.milestones import find_milestones
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import OUTAGE_MS, client_outages
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
@@ -30,6 +32,7 @@ from raftmon.monitor.raft.tracker import PRE_CANDIDATE, SUPERSEDED
 from raftmon.setup.errors import InputError
 
 _Line = tuple[int, str, str]
+_LINES_PER_TOPIC = 20
 _IS_DETAIL = re.compile(r"^wire: \S+ is (in term|the leader|a follower|a candidate)|^status: .* reports ")
 """What other lines say too: a new leader, an election."""
 
@@ -43,7 +46,9 @@ def parser(made: CommandParser) -> None:
         float,
         default=OUTAGE_MS,
     )
-    made.add("-v --verbose", "also print each node's change of term and role, and each status")
+    made.add(
+        "-v --verbose", "also print each node's change of term and role, each status, and all leases and snapshots"
+    )
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -52,7 +57,7 @@ def main(arguments: argparse.Namespace) -> int:
         offset_ns, began_ns = source.run_offset_ns, source.began_ns
         events = [] if source.folder is None else list(timed_lines(source.folder / "events.jsonl"))
         ends = [(one["time_ns"] + offset_ns, one.get("node")) for one in events if one.get("event") in NODE_ENDS]
-        lines = list(_wire(source, ends))
+        lines = [*_wire(source, ends), *_list_milestones(source, verbose=arguments.verbose)]
         if source.folder is not None:
             folder = RunFolder(source.folder)
             shown, counters = list(_events(events)), folder.read("monitor.json")
@@ -126,6 +131,17 @@ def _wire(source: MessageSource, ends: Sequence[tuple[int, Any]]) -> Iterator[_L
         yield row["start_ns"], "wire", f"election of term {row['term']}: {stands}, votes of {votes}; {result}{group}"
     for row in connection.execute("SELECT * FROM violations ORDER BY id"):
         yield row["time_ns"], "BROKEN", f"{row['invariant']}: {row['sentence']}"
+
+
+def _list_milestones(source: MessageSource, *, verbose: bool) -> Iterator[_Line]:
+    """Yield the milestones. Unless ``verbose``, a frequent topic is cut short, so that it does not bury elections."""
+    counts: Counter[str] = Counter()
+    for milestone in find_milestones(source.connection):
+        counts[milestone.topic] += 1
+        if verbose or counts[milestone.topic] <= _LINES_PER_TOPIC:
+            yield milestone.time_ns, "wire", milestone.text
+        elif counts[milestone.topic] == _LINES_PER_TOPIC + 1:
+            yield milestone.time_ns, "wire", f"further lines about {milestone.topic} are left out; -v prints all"
 
 
 def _events(events: Iterable[dict[str, Any]]) -> Iterator[_Line]:

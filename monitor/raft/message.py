@@ -41,6 +41,10 @@ KINDS: tuple[str, ...] = (
 LEADER_KINDS = frozenset({"MsgApp", "MsgHeartbeat", "MsgSnap", "MsgTimeoutNow"})
 """The kinds that only the leader of a term sends."""
 
+SNAPSHOT_SENT = "snapshot sent"
+SNAPSHOT_INCOMPLETE = "snapshot incomplete"
+"""The kinds of events that end the transfer of a snapshot. Their text is the size that was seen: ``20480 bytes``."""
+
 
 @dataclass(frozen=True, slots=True)
 class LoggedOperation:
@@ -58,6 +62,15 @@ class LoggedOperation:
     request_id: int = 0
     detail: str = ""
     effect: str = ""
+
+
+def text_of(raw: bytes) -> str:
+    """Return a key as text: printable UTF-8 unchanged, anything else as ``0x`` and hexadecimal digits."""
+    try:
+        text = raw.decode()
+    except UnicodeDecodeError:
+        return "0x" + raw.hex()
+    return text if text.isprintable() else "0x" + raw.hex()
 
 
 def _unread(_kind: int, data: bytes) -> tuple[LoggedOperation, ...]:

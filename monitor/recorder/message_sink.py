@@ -169,6 +169,7 @@ class MessageRecord:
                 if old not in self._renamed:
                     self.checks.tracker.rename(old, new)
             self._renamed = dict(renamed)
+            self.store.set_meta({"names": self._renamed})
         if decoder.channels:
             self._channels.update((channel.stream, channel) for channel in decoder.channels)
             self.store.add_channels(decoder.channels)

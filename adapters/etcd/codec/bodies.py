@@ -15,7 +15,15 @@ from raftmon.adapters.etcd.codec.requests import conf_change_member, may_publish
 from raftmon.monitor.raft.codecs.base import Output
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.directory import Directory
-from raftmon.monitor.raft.message import KINDS, Channel, Entry, LoggedOperation, RaftMessage
+from raftmon.monitor.raft.message import (
+    KINDS,
+    SNAPSHOT_INCOMPLETE,
+    SNAPSHOT_SENT,
+    Channel,
+    Entry,
+    LoggedOperation,
+    RaftMessage,
+)
 
 MAX_FRAME = 64 << 20
 _U64 = struct.Struct(">Q").unpack_from
@@ -285,18 +293,40 @@ class PipelineBody(Frames):
 class SnapshotBody(MessageStream):
     """The body of ``POST /raft/snapshot``: ``u64 length, raftpb.Message``, then the database up to the end."""
 
-    __slots__ = ("_done",)
+    __slots__ = ("_database_bytes", "_done", "_last_mark", "_reported")
 
     def __init__(self, out: Output, channel: Channel) -> None:
         super().__init__(out, channel)
         self._done = False
+        self._reported = False
+        self._database_bytes = 0
+        self._last_mark = 0
 
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
-        """See ``Body.feed``. The database is not stored."""
-        if not self._done:
+        """See ``Body.feed``. The database is counted, not stored."""
+        self._last_mark = mark
+        if self._done:
+            self._database_bytes += end - start
+        else:
             super().feed(data, start, end, mark)
 
     def frame(self, data: bytes, start: int, end: int, first: int, mark: int) -> int:
         stop = super().frame(data, start, end, first, mark)
-        self._done = stop <= end
-        return end if self._done else stop
+        if stop > end:
+            return stop
+        self._done = True
+        self._database_bytes = end - stop
+        return end
+
+    def finish(self) -> None:
+        super().finish()
+        self._report_end(SNAPSHOT_SENT)
+
+    def abandon(self) -> None:
+        super().abandon()
+        self._report_end(SNAPSHOT_INCOMPLETE)
+
+    def _report_end(self, kind: str) -> None:
+        if self._done and not self._reported:
+            self._reported = True
+            self.out.event(kind, self.channel, f"{self._database_bytes} bytes", self._last_mark)

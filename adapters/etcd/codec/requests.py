@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints, fields
-from raftmon.monitor.raft.message import LoggedOperation
+from raftmon.monitor.raft.message import LoggedOperation, text_of
 
 _NAMES = {
     3: "range", 4: "put", 5: "delete_range", 6: "txn", 7: "compaction", 8: "lease_grant", 9: "lease_revoke",
@@ -21,6 +21,22 @@ _NAMES = {
 }  # fmt: skip
 _V2_METHODS = {b"PUT", b"POST", b"DELETE", b"QGET", b"SYNC"}
 _CONF_CHANGES = {0: "add_node", 1: "remove_node", 2: "update_node", 3: "add_learner"}
+# Compare of rpc.proto. Its targets have the names that ``etcdctl txn`` uses, each with the field of its operand.
+_COMPARE_RESULT = 1
+_COMPARE_TARGET = 2
+_COMPARE_KEY = 3
+_COMPARE_RANGE_END = 64
+_COMPARE_SIGNS: dict[int | bytes, str] = {0: "=", 1: ">", 2: "<", 3: "!="}
+_COMPARE_TARGETS: dict[int | bytes, tuple[str, int]] = {
+    0: ("version", 4),
+    1: ("create", 5),
+    2: ("mod", 6),
+    3: ("value", 7),
+    4: ("lease", 8),
+}
+_SHOWN_COMPARISONS = 16
+_SHOWN_KEY_BYTES = 256
+_SHOWN_VALUE_BYTES = 64
 _SIZE = rb"([\x80-\xff]{0,3}[\x00-\x7f])"
 # Fast path for the most common entry: a put without a lease, followed by etcd's request header.
 _PUT = re.compile(rb"(?:\x08" + VARINT + rb")?\x22" + _SIZE + rb"\x0a" + _SIZE, re.DOTALL).match
@@ -104,7 +120,7 @@ def _operation(name: str, body: bytes, request_id: int, depth: int = 0) -> Itera
             name, raw(1), raw(2), request_id, f"lease {lease:x}" if isinstance(lease, int) and lease else ""
         )
     elif name in ("range", "delete_range"):
-        yield LoggedOperation(name, raw(1), b"", request_id, f"to {raw(2)!r}" if raw(2) else "")
+        yield LoggedOperation(name, raw(1), b"", request_id, _describe_range_end(raw(2)))
     elif name == "txn":
         if depth > 8:
             raise Malformed("transactions nest deeper than 8")
@@ -125,11 +141,11 @@ def _hex(value: int | bytes) -> str:
 
 def _transaction(body: bytes, request_id: int, depth: int) -> Iterator[LoggedOperation]:
     """Yield the txn itself, then the operations of both branches: the log does not show which one was executed."""
-    compares = 0
+    comparisons: list[bytes] = []
     inner: list[LoggedOperation] = []
     for number, part in fields(body):
-        if number == 1:
-            compares += 1
+        if number == 1 and isinstance(part, bytes):
+            comparisons.append(part)
         elif number in (2, 3) and isinstance(part, bytes):
             branch = "then" if number == 2 else "else"
             for kind, nested in fields(part):
@@ -137,14 +153,60 @@ def _transaction(body: bytes, request_id: int, depth: int) -> Iterator[LoggedOpe
                 if name is None or not isinstance(nested, bytes):
                     raise Malformed(f"a transaction has no operation {kind}")
                 prefix = "" if name == "txn" else "txn_"
-                inner += (
-                    LoggedOperation(prefix + one.name, one.key, one.value, request_id, branch)
-                    for one in _operation(name, nested, request_id, depth + 1)
-                )
+                for operation in _operation(name, nested, request_id, depth + 1):
+                    detail = f"{branch}, {operation.detail}" if operation.detail else branch
+                    inner.append(
+                        LoggedOperation(prefix + operation.name, operation.key, operation.value, request_id, detail)
+                    )
         else:
             raise Malformed(f"a transaction has no field {number}")
-    yield LoggedOperation("txn", b"", b"", request_id, f"{compares} compares, {len(inner)} operations")
+    yield LoggedOperation("txn", b"", b"", request_id, _describe_condition(comparisons))
     yield from inner
+
+
+def _describe_condition(comparisons: list[bytes]) -> str:
+    """Return the condition of a transaction, such as ``if mod(k1) = 7 and value(k2) != a``."""
+    if not comparisons:
+        return "without a condition"
+
+    texts = [_describe_comparison(comparison) for comparison in comparisons[:_SHOWN_COMPARISONS]]
+    if len(comparisons) > len(texts):
+        texts.append(f"{len(comparisons) - len(texts)} more")
+    return "if " + " and ".join(texts)
+
+
+def _describe_comparison(comparison: bytes) -> str:
+    try:
+        message = dict(fields(comparison))
+        sign = _COMPARE_SIGNS[message.get(_COMPARE_RESULT, 0)]
+        target, operand_field = _COMPARE_TARGETS[message.get(_COMPARE_TARGET, 0)]
+    except (Malformed, KeyError):
+        return "(unknown comparison)"  # the transaction's operations are still worth decoding
+
+    keys = _format_field(message.get(_COMPARE_KEY, b""), _SHOWN_KEY_BYTES)
+    if range_end := message.get(_COMPARE_RANGE_END):
+        keys += f" {_describe_range_end(range_end)}"
+
+    operand = message.get(operand_field, b"" if target == "value" else 0)
+    operand_text = _hex(operand) if target == "lease" else _format_field(operand, _SHOWN_VALUE_BYTES)
+    return f"{target}({keys}) {sign} {operand_text}"
+
+
+def _describe_range_end(range_end: int | bytes) -> str:
+    if not range_end:
+        return ""
+    if range_end == b"\0":
+        return "to the last key"
+    return f"to {_format_field(range_end, _SHOWN_KEY_BYTES)}"
+
+
+def _format_field(value: int | bytes, limit: int) -> str:
+    """Return a field of type int64 as a number, and one of type bytes as the text of its first ``limit`` bytes."""
+    if isinstance(value, int):
+        return str(value - (1 << 64) if value >> 63 else value)
+    if len(value) > limit:
+        return text_of(value[:limit]) + "…"
+    return text_of(value) or '""'
 
 
 def _conf_change(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:

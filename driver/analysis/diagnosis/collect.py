@@ -43,7 +43,8 @@ _ROWS = f"""
         WHERE m.grp = ?1 AND e.log_index > 0 AND m.time_ns >= ?2 AND {_OF_KEY}
         GROUP BY e.log_index, e.term ORDER BY e.log_index LIMIT ?5
     )
-    SELECT e.message, e.position, e.part, e.log_index, e.term, m.source, m.time_ns, m.first_packet, e.key, e.value
+    SELECT e.message, e.position, e.part, e.log_index, e.term, m.source, m.time_ns, m.first_packet, e.key, e.value,
+        e.operation
     FROM sent JOIN entries e ON e.message = sent.message AND e.log_index = sent.log_index AND e.term = sent.term
         JOIN messages m ON m.id = e.message
     WHERE {_OF_KEY} ORDER BY e.log_index, e.term, e.position, e.part
@@ -68,7 +69,7 @@ def collect(
     appends = (
         "SELECT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0 GROUP BY grp ORDER BY count(*) DESC LIMIT 8"
     )
-    groups = [] if wire is None else [_Group(wire, str(name)) for (name,) in wire.execute(appends)]
+    groups = [] if wire is None else [RecordedGroup(wire, str(name)) for (name,) in wire.execute(appends)]
     # of several groups, the one whose log has the most of these writes, or else the one with the most appends
     seen = [[group.witnessed(one) for one in named[:MOST_OPERATIONS]] for group in groups]
     most = max(
@@ -105,7 +106,7 @@ def collect(
 
 
 def _ignored(
-    group: _Group, key: object, of_key: Sequence[Operation], named: Sequence[Operation]
+    group: RecordedGroup, key: object, of_key: Sequence[Operation], named: Sequence[Operation]
 ) -> IgnoredCondition | None:
     """Return the first compare-and-set whose condition did not hold, from the named operations or those among them."""
     if not named or not any(one.f == "cas" and one.ok for one in of_key):
@@ -123,7 +124,7 @@ def _bytes(row: sqlite3.Row) -> bytes:
     return row["value"] if isinstance(row["value"], bytes) else str(row["value"] or "").encode()
 
 
-class _Group(NamedTuple):
+class RecordedGroup(NamedTuple):
     """The recorded messages of one Raft group. In its queries, ``?1`` is the group."""
 
     wire: sqlite3.Connection
@@ -308,7 +309,7 @@ def _pickled(blob: bytes, key: object, value: object) -> bool:
     return key in atoms[:-1] and atoms[-1] == value
 
 
-def _restarts(events: Iterable[Mapping[str, Any]], group: _Group | None) -> Iterator[NodeRestart]:
+def _restarts(events: Iterable[Mapping[str, Any]], group: RecordedGroup | None) -> Iterator[NodeRestart]:
     """Yield the restarts of nodes, with their logs and terms before and after, as far as messages show them."""
     down: dict[str, int] = {}
     lost: dict[str, str] = {}

@@ -23,7 +23,7 @@ from raftmon.monitor.raft.database.reading import (
     TABLES,
     open_store,
 )
-from raftmon.monitor.raft.message import noted
+from raftmon.monitor.raft.message import noted, text_of
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.speedups.loader import twin
 
@@ -43,15 +43,6 @@ MOST_TIMES = 16  # the same entry is written; a leader may send the same thousan
 MAX_SENT = 40_000
 INSERT_MESSAGE = f"INSERT INTO messages VALUES ({','.join('?' * 24)})"
 INSERT_ENTRY = f"INSERT INTO entries VALUES ({','.join('?' * 11)})"
-
-
-def text_of(raw: bytes) -> str:
-    """Return a key as text: printable UTF-8 unchanged, anything else as ``0x`` and hexadecimal digits."""
-    try:
-        text = raw.decode()
-    except UnicodeDecodeError:
-        return "0x" + raw.hex()
-    return text if text.isprintable() else "0x" + raw.hex()
 
 
 def _fitting(item: Any) -> Any:

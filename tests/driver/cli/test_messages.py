@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.driver.analysis.messages.formatting import format_context
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.cli import main
-from raftmon.driver.cli import messages as message_lines
 from raftmon.driver.storage.run_folder import RunFolder
 from tests.monitor.raft.wire import GOLDEN
 
@@ -344,7 +344,7 @@ def test_where_nothing_fits_that_is_said(run: Path, capsys: pytest.CaptureFixtur
     ],
 )
 def test_a_context_is_shown_as_text_as_a_counter_or_as_bytes_that_a_rule_takes(context: bytes, shown: str) -> None:
-    assert message_lines._readable(context.hex()) == shown
+    assert format_context(context.hex()) == shown
 
 
 def test_a_leader_that_was_killed_did_not_step_down(

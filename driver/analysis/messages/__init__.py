@@ -1,0 +1,1 @@
+"""Answers questions about recorded Raft messages, for ``raftmon messages`` and ``raftmon timeline``."""

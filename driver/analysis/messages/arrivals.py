@@ -1,0 +1,145 @@
+"""Decides whether a dropped message was lost, or arrived later by a retransmission.
+
+The evidence is the receiver's TCP acknowledgement in the run's capture, not the monitor's verdict.
+"""
+
+from __future__ import annotations
+
+import re
+import sqlite3
+from collections import defaultdict, deque
+from collections.abc import Container, Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+from functools import cached_property
+from pathlib import Path
+from typing import NamedTuple
+
+from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.packets.link_layer import CapturedPacket
+from raftmon.monitor.packets.view import PacketView
+from raftmon.monitor.raft.codecs.table import BUILT_IN
+from raftmon.monitor.raft.database.query import read_meta
+
+_SEQUENCE_SPACE = 1 << 32
+_REMOVED_BY_RULE = re.compile(r"\b(drop|delay|hold) Msg")
+_Endpoint = tuple[str | None, int | None]
+
+
+class Fate(StrEnum):
+    """What became of a message that did not pass at once."""
+
+    LOST = "lost"
+    LATE = "late"
+    UNKNOWN = "unknown"
+
+
+class Arrival(NamedTuple):
+    """The fate of a message. If it is LATE, ``late_ns`` is the time until its receiver acknowledged it."""
+
+    fate: Fate
+    late_ns: int = 0
+
+
+@dataclass(slots=True)
+class _Gap:
+    """The bytes of a dropped segment, up to the sequence number ``end``."""
+
+    end: int
+    acknowledged_ns: int | None = None
+
+
+class Arrivals:
+    """Looks up the fate of a run's messages. The capture is read once, when the first answer needs it."""
+
+    def __init__(self, connection: sqlite3.Connection, capture: Path | None) -> None:
+        self._connection = connection
+        self._capture = capture
+
+    def find(self, message: sqlite3.Row) -> Arrival | None:
+        """Return the fate of a row of ``messages``, or None if nothing is known to have stopped the message."""
+        if message["delivered"] is None:
+            return None
+
+        if removal := _REMOVED_BY_RULE.search(message["verdict"] or ""):
+            # The monitor delivers delayed and held messages itself, outside of the recorded stream.
+            return Arrival(Fate.LOST if removal[1] == "drop" else Fate.UNKNOWN)
+
+        packet = message["last_packet"]
+        if self._first_dropped is not None and packet >= self._first_dropped and packet in self._by_packet:
+            return self._by_packet[packet]
+        return None if message["delivered"] else Arrival(Fate.UNKNOWN)
+
+    @cached_property
+    def _dropped(self) -> frozenset[int]:
+        """The numbers of the dropped packets that completed a message, on connections that were not spliced."""
+        rows = self._connection.execute(
+            "SELECT m.last_packet, m.verdict, m.delivered, m.channel, c.system FROM messages m "
+            "JOIN channels c ON c.id = m.channel WHERE m.delivered = 0 OR m.verdict LIKE '% Msg%'"
+        ).fetchall()
+
+        # Splicing shifts sequence numbers, so the receiver's acknowledgements do not fit the sender's segments.
+        edited_in_place = {codec.name for codec in BUILT_IN if codec.editable}
+        edited = [row for row in rows if " Msg" in (row["verdict"] or "")]
+        spliced = {row["channel"] for row in edited if row["system"] not in edited_in_place}
+        return frozenset(
+            row["last_packet"]
+            for row in rows
+            if row["delivered"] == 0
+            and row["channel"] not in spliced
+            and not _REMOVED_BY_RULE.search(row["verdict"] or "")
+        )
+
+    @cached_property
+    def _first_dropped(self) -> int | None:
+        return min(self._dropped, default=None)
+
+    @cached_property
+    def _by_packet(self) -> dict[int, Arrival]:
+        if self._capture is None:
+            return {}
+
+        last_packet = None
+        if read_meta(self._connection).get("finished"):
+            last_packet = self._connection.execute("SELECT MAX(last_packet) FROM messages").fetchone()[0]
+        return follow_dropped(read_capture(self._capture), self._dropped, last_packet)
+
+
+def follow_dropped(
+    packets: Iterable[CapturedPacket], dropped: Container[int], last_packet: int | None
+) -> dict[int, Arrival]:
+    """Return the fate of the ``dropped`` packets' bytes by packet number, and of those that had to wait behind them.
+
+    Bytes count as lost only if the packets reach the number ``last_packet``. It is None if the run has not finished.
+    """
+    open_gaps: dict[tuple[_Endpoint, _Endpoint], deque[_Gap]] = defaultdict(deque)
+    waiting: list[tuple[int, int, _Gap]] = []
+    is_complete = False
+
+    for packet in packets:
+        is_complete = last_packet is not None and packet.number >= last_packet
+        view = PacketView(packet.data)
+        if view.seq is None or view.ack is None or view.rst:
+            continue
+
+        sender = (view.source_address, view.source_port)
+        receiver = (view.target_address, view.target_port)
+        sent = open_gaps[sender, receiver]
+        received = open_gaps[receiver, sender]
+        if view.syn and not view.is_ack:  # a new connection uses the same ports
+            sent.clear()
+            received.clear()
+
+        while view.is_ack and received and (view.ack - received[0].end) % _SEQUENCE_SPACE < _SEQUENCE_SPACE // 2:
+            received.popleft().acknowledged_ns = packet.time_ns
+
+        if packet.number in dropped:
+            sent.append(_Gap(view.seq + view.payload_size))
+        if sent and view.payload_size:
+            waiting.append((packet.number, packet.time_ns, sent[-1]))
+
+    unacknowledged = Arrival(Fate.LOST if is_complete else Fate.UNKNOWN)
+    return {
+        number: unacknowledged if gap.acknowledged_ns is None else Arrival(Fate.LATE, gap.acknowledged_ns - sent_ns)
+        for number, sent_ns, gap in waiting
+    }

@@ -1,0 +1,92 @@
+"""Describes the content of a message in one line. Messages are the objects of ``MessageReader``."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+from raftmon.driver.analysis.messages.arrivals import Fate
+from raftmon.driver.analysis.messages.snapshots import format_snapshot
+
+_SHOWN_OPERATIONS = 3
+_SHOWN_VALUE = 32
+_BRANCHES = re.compile(r"(?:(?:then|else)(?:, |$))+")
+
+
+def shorten(text: str, limit: int) -> str:
+    """Return the first ``limit`` characters of the text, with an ellipsis if there are more."""
+    return text if len(text) <= limit else text[:limit] + "…"
+
+
+def format_operation(operation: dict[str, Any]) -> str:
+    """Return an operation of an entry as text, such as ``then txn_put k1 = 5 (lease 7b)``."""
+    detail = operation["detail"] or ""
+    if operation["op"] == "conf_change":
+        return f"conf_change {detail} {operation['member'] or ''}".strip()
+
+    words = []
+    if branches := _BRANCHES.match(detail):
+        words += branches[0].replace(",", "").split()
+        detail = detail[branches.end() :]
+
+    words.append(operation["op"])
+    if operation["key"]:
+        words.append(operation["key"])
+    if operation["value"]:
+        words.append(f"= {shorten(operation['value'], _SHOWN_VALUE)}")
+    if detail:
+        words.append(f"({detail})" if operation["key"] else detail)
+    return " ".join(words)
+
+
+def format_operations(operations: Sequence[dict[str, Any]], *, complete: bool) -> str:
+    """Return the operations as text: all of them if ``complete``, else the first ones and the number of the others."""
+    shown = operations if complete else operations[:_SHOWN_OPERATIONS]
+    texts = [format_operation(operation) for operation in shown]
+    if len(operations) > len(shown):
+        texts.append(f"{len(operations) - len(shown)} more")
+    return "; ".join(texts)
+
+
+def format_context(context: str) -> str:
+    """A message's context, given in hex: text where it is that (``CampaignTransfer``), a counter of raft 3.7 (8 bytes,
+    little-endian, of which the upper are 0) as a number, else its bytes as rules take them.
+    """
+    data = bytes.fromhex(context)
+    text = data.decode("ascii", "replace")
+    if text.isprintable() and text.isascii():
+        return text
+    if len(data) == 8 and data[5:] == bytes(3):
+        return str(int.from_bytes(data, "little"))
+    return f"0x{context[:32]}"
+
+
+def format_detail(message: dict[str, Any], *, complete: bool = False) -> str:
+    """Return what the columns of a listing do not show. If ``complete``, no operation is left out."""
+    parts = []
+    if "step" in message:
+        parts.append(message["step"])
+    elif message["operations"]:
+        parts.append(format_operations(message["operations"], complete=complete))
+
+    if message["kind"] in ("MsgVote", "MsgPreVote"):
+        parts.append(f"last log term {message['log_term']}")
+    elif message["kind"] in ("MsgVoteResp", "MsgPreVoteResp"):
+        parts.append("refused" if message["reject"] else "granted")
+    elif message["reject"]:
+        parts.append(f"rejected, hint {message['reject_hint']}")
+    if message["snapshot_index"]:
+        parts.append(format_snapshot(message["snapshot_index"], message["snapshot"]))
+    if message["context"]:
+        parts.append("context " + format_context(message["context"]))
+    if message["group"]:
+        parts.append(message["group"])
+    if message["verdict"]:
+        parts.append(f"[{message['verdict']}]")
+
+    if message["arrival"] == Fate.LOST:
+        parts.append("lost")
+    elif message["arrival"] == Fate.LATE:
+        parts.append(f"arrived {message['late_ms']:,.0f} ms later")
+    return ", ".join(parts)

@@ -1,0 +1,93 @@
+"""Finds the rare entries and messages of a recording: changes of members, snapshots, compactions, ends of leases."""
+
+from __future__ import annotations
+
+import re
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_snapshot
+from raftmon.monitor.raft.database.query import read_meta
+
+_LEASE = re.compile(r"\blease ([0-9a-f]+)$")
+_SHOWN_KEYS = 3
+_MEMBER_CHANGES = {
+    "add_node": "make {} a voter",
+    "add_learner": "add {} as a learner",
+    "remove_node": "remove {}",
+    "update_node": "update the address of {}",
+}
+
+
+class Milestone(NamedTuple):
+    """An event for the timeline. ``topic`` is ``members``, ``snapshots``, ``compactions`` or ``leases``."""
+
+    time_ns: int
+    topic: str
+    text: str
+
+
+def select_new_entries(connection: sqlite3.Connection, operation: str) -> list[sqlite3.Row]:
+    """Return the entries with this operation, each with the first append that carried it.
+
+    Entries that were committed before that append are left out. They are history that a new member catches up on.
+    """
+    query = """
+        SELECT MIN(m.id), m.time_ns, m.source, m.grp, m.last_packet, m.commit_index, e.log_index, e.key, e.detail
+        FROM entries e JOIN messages m ON m.id = e.message
+        WHERE e.operation = ? AND m.kind = 'MsgApp' GROUP BY m.grp, e.log_index, e.term, e.part ORDER BY 1
+    """
+    return [row for row in connection.execute(query, (operation,)) if row["commit_index"] < row["log_index"]]
+
+
+def find_milestones(connection: sqlite3.Connection) -> Iterator[Milestone]:
+    """Yield the milestones of a recording, ordered by topic."""
+    names = read_meta(connection).get("names", {})
+    for entry in select_new_entries(connection, "conf_change"):
+        change = _MEMBER_CHANGES.get(entry["detail"], "change the members")
+        yield _describe_entry(entry, "members", change.format(names.get(entry["key"], entry["key"])))
+
+    for message in connection.execute("SELECT * FROM messages WHERE kind = 'MsgSnap' AND snapshot_index ORDER BY id"):
+        snapshot = format_snapshot(message["snapshot_index"], measure_snapshot(connection, message))
+        yield _make_milestone(message, "snapshots", f"{message['source']} sends {message['target']} {snapshot}")
+
+    for entry in select_new_entries(connection, "compaction"):
+        yield _describe_entry(entry, "compactions", f"compact up to {entry['detail']}")
+
+    yield from _find_ended_leases(connection)
+
+
+def _find_ended_leases(connection: sqlite3.Connection) -> Iterator[Milestone]:
+    revocations = select_new_entries(connection, "lease_revoke")
+    if not revocations:
+        return
+
+    time_to_live: dict[str, str] = {}
+    keys: dict[str, set[str]] = defaultdict(set)
+    query = "SELECT DISTINCT operation, key, detail FROM entries WHERE log_index > 0 AND detail LIKE '%lease %'"
+    for operation, key, detail in connection.execute(query):
+        lease = _LEASE.search(detail)
+        if lease and operation == "lease_grant":
+            time_to_live[lease[0]] = detail.partition(",")[0]
+        elif lease and key:
+            keys[lease[0]].add(key)
+
+    for entry in revocations:
+        parts = [f"revoke {entry['detail']}"]
+        if entry["detail"] in time_to_live:
+            parts.append(time_to_live[entry["detail"]])
+        if attached := sorted(keys[entry["detail"]]):
+            more = f" and {len(attached) - _SHOWN_KEYS:,} more" if len(attached) > _SHOWN_KEYS else ""
+            parts.append(f"used for {', '.join(attached[:_SHOWN_KEYS])}{more}")
+        yield _describe_entry(entry, "leases", ", ".join(parts))
+
+
+def _describe_entry(entry: sqlite3.Row, topic: str, content: str) -> Milestone:
+    return _make_milestone(entry, topic, f"{entry['source']} appends entry {entry['log_index']}: {content}")
+
+
+def _make_milestone(row: sqlite3.Row, topic: str, text: str) -> Milestone:
+    group = f" ({row['grp']})" if row["grp"] else ""
+    return Milestone(row["time_ns"], topic, f"{text}{group}  [packet {row['last_packet']}]")

@@ -1,0 +1,87 @@
+"""Finds the log entries of a write that a user names by key and value, by index, or as an operation of the history."""
+
+from __future__ import annotations
+
+import sqlite3
+from typing import NamedTuple
+
+from raftmon.driver.analysis.diagnosis.collect import RecordedGroup
+from raftmon.driver.histories.operation import Operation
+from raftmon.monitor.raft.database.store import KEPT_VALUE, text_of
+
+_READS = ("range", "txn_range", "read", "get")
+
+
+class LoggedWrite(NamedTuple):
+    """An entry, and the ``position`` that it has in the first ``message`` that carried it.
+
+    ``index`` is 0 if the write was proposed to a leader and never replicated.
+    """
+
+    message: int
+    position: int
+    time_ns: int
+    group: str
+    index: int
+    term: int
+
+
+def find_by_index(connection: sqlite3.Connection, index: int) -> list[LoggedWrite]:
+    """Return the entries with this index, of all terms and groups, in the order in which they were sent."""
+    query = """
+        SELECT MIN(m.id), e.position, m.time_ns, m.grp, e.log_index, e.term
+        FROM entries e JOIN messages m ON m.id = e.message
+        WHERE e.log_index = ? AND m.kind = 'MsgApp' GROUP BY m.grp, e.term ORDER BY 1
+    """
+    return [LoggedWrite(*row) for row in connection.execute(query, (index,))]
+
+
+def find_by_key(connection: sqlite3.Connection, key: str, value: str | None) -> list[LoggedWrite]:
+    """Return the entries that change ``key``, to ``value`` unless that is None, the oldest first."""
+    writes = {
+        LoggedWrite(row["message"], row["position"], row["time_ns"], group.name, row["log_index"], row["term"])
+        for group in _list_groups(connection)
+        for row in group.of_key(key)
+        if row["operation"] not in _READS and _has_value(row, value)
+    }
+    return sorted(writes)
+
+
+def find_by_operation(connection: sqlite3.Connection, operation: Operation) -> list[LoggedWrite]:
+    """Return the entries with the value that an operation wrote. Its times are on the recording's clock."""
+    return sorted(
+        write
+        for group in _list_groups(connection)
+        for entry in group.witnessed(operation).entries
+        for write in find_by_index(connection, entry.index)
+        if (write.group, write.term) == (group.name, entry.term)
+    )
+
+
+def find_proposals(connection: sqlite3.Connection, key: str, value: str | None) -> list[LoggedWrite]:
+    """Return the proposals to change ``key`` that followers forwarded to a leader, and that no append carries."""
+    query = """
+        SELECT m.id, e.position, m.time_ns, m.grp, e.operation, e.value
+        FROM entries e JOIN messages m ON m.id = e.message
+        WHERE e.key = ?1 AND m.kind = 'MsgProp' AND e.request_id IS NOT NULL AND e.request_id NOT IN (
+            SELECT request_id FROM entries WHERE key = ?1 AND log_index > 0 AND request_id IS NOT NULL
+        ) ORDER BY m.id
+    """
+    return [
+        LoggedWrite(row["id"], row["position"], row["time_ns"], row["grp"], index=0, term=0)
+        for row in connection.execute(query, (key,))
+        if row["operation"] not in _READS and _has_value(row, value)
+    ]
+
+
+def _list_groups(connection: sqlite3.Connection) -> list[RecordedGroup]:
+    rows = connection.execute("SELECT DISTINCT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0")
+    return [RecordedGroup(connection, name) for (name,) in rows]
+
+
+def _has_value(row: sqlite3.Row, value: str | None) -> bool:
+    """Whether an entry has the value: as it is listed, or as a string of JSON. None matches any value."""
+    if value is None:
+        return True
+    stored = row["value"] or b""
+    return value == text_of(stored) or value.encode(errors="replace")[:KEPT_VALUE] in (stored, stored.strip(b'"'))

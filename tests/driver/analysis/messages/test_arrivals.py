@@ -1,0 +1,86 @@
+"""A dropped message is late if its receiver acknowledged its bytes, and otherwise lost."""
+
+from __future__ import annotations
+
+import json
+import struct
+import subprocess
+
+import pytest
+
+from raftmon.driver.analysis.messages.arrivals import Arrival, Fate, follow_dropped
+from raftmon.driver.cli import main
+from raftmon.monitor.packets.link_layer import CapturedPacket
+from raftmon.monitor.packets.view import ACK, RST, SYN, ip_packet
+from tests.command_line import command_line
+
+TCP = 6
+HEADER_WORDS = 5
+FIRST_BYTE = (1 << 32) - 5  # the sequence numbers wrap around within the first segment
+
+
+def segment(source: int, target: int, *, seq: int = 0, ack: int = 0, size: int = 0, flags: int = ACK) -> bytes:
+    header = struct.pack(">HHIIBB6x", source, target, seq, ack, HEADER_WORDS << 4, flags)
+    return ip_packet(bytes([10, 0, 0, source, 10, 0, 0, target]), TCP, header + bytes(size))
+
+
+def follow(*responses: bytes, last_packet: int | None = 2) -> dict[int, Arrival]:
+    """Return the fates of a dropped segment and of the next one, which passed."""
+    segments = [segment(1, 2, seq=FIRST_BYTE, size=10), segment(1, 2, seq=5, size=10), *responses]
+    packets = [CapturedPacket(number, number * 100, data) for number, data in enumerate(segments, start=1)]
+    return follow_dropped(packets, {1}, last_packet)
+
+
+def test_an_acknowledgement_delivers_the_dropped_segment_and_the_one_behind_it():
+    fates = follow(segment(2, 1, ack=FIRST_BYTE), segment(2, 1, ack=15), segment(1, 2, seq=15, size=10))
+    assert fates == {1: Arrival(Fate.LATE, 300), 2: Arrival(Fate.LATE, 200)}
+
+
+@pytest.mark.parametrize(
+    "responses",
+    [
+        pytest.param([segment(2, 1, ack=4)], id="a part"),
+        pytest.param([segment(3, 1, ack=15)], id="another connection"),
+        pytest.param([segment(2, 1, ack=15, flags=RST | ACK)], id="a reset"),
+        pytest.param([segment(1, 2, flags=SYN), segment(2, 1, ack=15)], id="the same ports again"),
+    ],
+)
+def test_other_acknowledgements_deliver_nothing(responses):
+    assert follow(*responses) == {1: Arrival(Fate.LOST), 2: Arrival(Fate.LOST)}
+
+
+@pytest.mark.parametrize("last_packet", [None, 9])
+def test_incomplete_packets_prove_no_loss(last_packet):
+    assert follow(last_packet=last_packet)[1] == Arrival(Fate.UNKNOWN)
+
+
+SCENARIO = """
+from raftmon.scenario import Scenario
+
+SCENARIO = Scenario(system="etcd", affected=("etcd@3.5.30",), leader="n1", options={"election_ms": 4000})
+DROPPED = "SELECT id FROM messages WHERE target = ? AND delivered = 0"
+
+
+def play(stage):
+    for node in ("n2", "n3"):
+        with stage.monitor.rule(f"n1->{node} drop"):
+            stage.write("n1", node, 1)
+            stage.until(lambda: stage.ask_wire(DROPPED, node), "a dropped message")
+            if node == "n3":
+                stage.cluster.kill(node)
+        stage.read("n2", node)
+    return "done"
+"""
+
+
+@pytest.mark.servers
+def test_a_cut_loses_messages_only_to_the_node_that_died_before_the_heal(tmp_path, capsys):
+    (tmp_path / "cuts.py").write_text(SCENARIO)
+    subprocess.run(command_line("reproduce", tmp_path / "cuts.py", "--repeat", 1, "--store", tmp_path), check=True)
+    command = ["messages", "--store", str(tmp_path), "--format", "json", "--from", "n1"]
+
+    assert main([*command, "--lost"]) == 0
+    assert {message["to"] for message in json.loads(capsys.readouterr().out)} == {"n3"}
+
+    assert main([*command, "--to", "n2", "--where", "delivered = 0"]) == 0
+    assert {message["arrival"] for message in json.loads(capsys.readouterr().out)} == {"late"}

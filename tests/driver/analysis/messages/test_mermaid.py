@@ -1,0 +1,34 @@
+"""Sequence diagrams of ``raftmon messages --format mermaid``."""
+
+from raftmon.adapters.etcd.codec.requests import read_entry_data
+from raftmon.driver.cli import main
+from tests.driver.analysis.messages.recordings import announce, record
+from tests.monitor.raft.wire import message, put
+
+
+def test_names_and_keys_cannot_become_syntax_and_a_lost_message_has_a_cross(tmp_path, capsys):
+    proposal = message("MsgProp", "end", "a:1", 0, entries=[(0, 0, put(b"k;#", b"<b>"))])
+    proposal.entries[0].reader = read_entry_data
+    record(tmp_path, proposal, announce("a:1", "end", 2, 7), dropped=(2,))
+
+    assert main(["messages", str(tmp_path), "--format", "mermaid"]) == 0
+    assert capsys.readouterr().out.splitlines() == [
+        "sequenceDiagram",
+        "    participant p1 as a#58;1",
+        "    participant p2 as end",
+        "    p2->>p1: 0.0000 s MsgProp, put k#59;#35; = #60;b#62;",
+        "    p1-xp2: 0.0010 s MsgHeartbeat, term 2, commit 7, [drop MsgHeartbeat term 2 index 0], lost",
+    ]
+
+
+def test_a_long_diagram_is_cut_with_a_note_unless_a_limit_is_given(tmp_path, capsys):
+    record(tmp_path, *(announce("n1", "n2", 2, 7) for _ in range(210)))
+    command = ["messages", str(tmp_path), "--format", "mermaid"]
+
+    assert main(command) == 0
+    printed = capsys.readouterr()
+    assert printed.out.count("->>") == 200
+    assert "the diagram ends after 200 messages" in printed.err
+
+    assert main([*command, "--limit", "205"]) == 0
+    assert capsys.readouterr().out.count("->>") == 205
