@@ -291,6 +291,8 @@ CODEC = Codec(
     variant=Variant(
         heartbeats_commit=True,
         most_voters=3,
+        asks_voters=True,
+        acks_indexed=True,
         change_types=frozenset({3}),
         not_asked="acknowledgements carry the end of the follower's log: rules about them are not asked",
     ),

@@ -312,5 +312,11 @@ CODEC = Codec(
         "votes are refused while a leader is known, unless leadership is transferred",
         "no pre-vote before 1.7",
     ),
-    variant=Variant(acks_match=True, heartbeats_commit=True, change_types=frozenset({2, 3, 5})),
+    variant=Variant(
+        acks_match=True,
+        heartbeats_commit=True,
+        change_types=frozenset({2, 3, 5}),
+        asks_voters=True,
+        stores_before=("MsgVote", "MsgPreVote", "MsgApp"),
+    ),
 )

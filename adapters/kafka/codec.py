@@ -46,6 +46,7 @@ from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
 from raftmon.monitor.raft.codecs.framing import Malformed, pairs
 from raftmon.monitor.raft.codecs.framings import LengthPrefixedTap, unit_of
 from raftmon.monitor.raft.conformance.rules import Variant
+from raftmon.monitor.raft.directory import same_host
 from raftmon.monitor.raft.message import Entry, LoggedOperation
 
 _COMPRESSED, _CONTROL = 7, 32
@@ -260,7 +261,9 @@ class KafkaTap(LengthPrefixedTap):
         if number_of_node < 0:
             return  # a consumer's
         self.speaks(f"{self.flow.source}:{self.flow.target_port}")  # who dials listens on the same port
-        if self.channel.source is not None:
+        # Without names, a node has one address as a broker and another as a controller. It keeps the first.
+        known_as = self._metadata.nodes.get(number_of_node)
+        if self.channel.source is not None and not same_host(known_as, self.channel.source):
             self._metadata.nodes[number_of_node] = self.channel.source
         for group, part in parts.items():
             self._asks(api, group, part, raw, first, mark)

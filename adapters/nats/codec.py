@@ -397,6 +397,7 @@ CODEC = Codec(
     ),
     variant=Variant(
         heartbeats_commit=True,
+        acks_indexed=True,
         sends_connected=("route",),
         change_types=frozenset({3, 4}),
         not_asked="answers may carry an older term, catch-up repeats old appends: rules about them are not asked",

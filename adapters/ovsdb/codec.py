@@ -308,5 +308,5 @@ CODEC = Codec(
     forge=forge,
     forges=frozenset((*FORGED, "MsgVoteResp")),
     deviations=("no pre-vote before Open vSwitch 3.2",),
-    variant=Variant(acks_match=True, heartbeats_commit=True, change_types=frozenset({1})),
+    variant=Variant(acks_match=True, heartbeats_commit=True, change_types=frozenset({1}), asks_voters=True),
 )

@@ -228,6 +228,7 @@ CODEC = Codec(
     forges=frozenset(_FORGED),
     variant=Variant(
         heartbeats_commit=True,
+        acks_indexed=True,
         sends_connected=("peer",),
         change_types=frozenset({2}),
         not_asked="answers to appends carry no term: rules about acknowledgements are not asked",

@@ -15,6 +15,7 @@ from raftmon.driver.cli.console import print_json
 from raftmon.driver.cli.message_source import add_capture_options, codecs_of_run, names_of_run
 from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress, spooled_input
 from raftmon.monitor.packets.link_layer import CaptureNotes
+from raftmon.monitor.raft.checks import describe_coverage
 from raftmon.monitor.recorder.message_sink import decode_capture
 from raftmon.setup.errors import InputError
 
@@ -62,6 +63,8 @@ def main(arguments: argparse.Namespace) -> int:
         for title, rules in (("invariants", result["invariants"]), ("rules on single nodes", conformance["rules"])):
             broken = [f"{name} broken {found['broken']} times" for name, found in rules.items() if found["broken"]]
             print(f"{title}: {', '.join(broken) or 'none broken'}")
+        for clause in describe_coverage(result):
+            print(clause)
         if conformance["not_asked"]:
             print(f"note: {conformance['not_asked']['why']}: {', '.join(conformance['not_asked']['rules'])} not asked")
         for note in result["notes"]:

@@ -9,7 +9,7 @@ Messages: {"type": "hello", "address": "10.0.0.1:7000"} once a connection, then 
 
 import json
 
-from raftmon.codecs import Codec, Entry, LengthPrefixedTap, LoggedOperation, Malformed, taps_of, unit_of
+from raftmon.codecs import Codec, Entry, LengthPrefixedTap, LoggedOperation, Malformed, Variant, taps_of, unit_of
 
 EFFECTS = {"write": "write", "cas": "conditional", "read": "none", "noop": "none"}
 
@@ -74,4 +74,13 @@ CODEC = Codec(
     why_not="its messages are cut out of their streams, not changed in place",
     unit=unit_of(MyTap),  # rules act on its messages
     ordered=frozenset({"peer"}),
+    # What this Raft guarantees. Each field lets raftmon check more rules: help(Variant).
+    variant=Variant(
+        acks_match=True,
+        heartbeats_commit=True,
+        asks_voters=True,
+        founding_term=0,
+        sends_connected=("peer",),
+        stores_before=("MsgVote", "MsgApp"),
+    ),
 )

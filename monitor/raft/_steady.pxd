@@ -3,6 +3,7 @@
 cimport cython
 from libc.stdint cimport int64_t
 
+from raftmon.monitor.raft.conformance.voters cimport Candidacy, Voters
 from raftmon.monitor.raft.group cimport AnsweredAppend, Group, Known
 from raftmon.monitor.raft.message cimport Channel, Entry, RaftMessage
 from raftmon.monitor.raft.tracker cimport GroupState, NewestLeader, NodeState
@@ -17,6 +18,8 @@ cdef class Steady:
     cdef GroupState _state
     cdef NodeState _node, _follower
     cdef Group _group
+    cdef Voters _voters
+    cdef int64_t _majorities, _heartbeats
 
     @cython.locals(message=RaftMessage, accepted=bint)
     cpdef bint feed(self, message, comment, delivered) except -1
@@ -25,8 +28,12 @@ cdef class Steady:
     @cython.locals(message=RaftMessage, channel=Channel, group=Group, shown=tuple, known=tuple)
     cdef bint _knows_term(self) except -1
     cdef _in_term(self)
-    @cython.locals(newest=NewestLeader, follower=NodeState, leader=tuple, known=Known)
+    @cython.locals(newest=NewestLeader, follower=NodeState, leader=tuple)
     cdef bint _is_from_leader(self) except -1
+    @cython.locals(candidacy=Candidacy)
+    cdef bint _is_counted(self) except -1
+    @cython.locals(message=RaftMessage, group=Group, acks=dict, copies=int64_t)
+    cdef bint _has_majority(self) except -1
     @cython.locals(message=RaftMessage, node=NodeState, follower=NodeState)
     cdef _led(self)
     @cython.locals(message=RaftMessage, group=Group)

@@ -26,6 +26,26 @@ def said_of_rules_not_asked(found: Mapping[str, Any], first_ns: int) -> str:
     return f"{len(found['rules'])} of {len(RULES)} rules on single nodes were {until}: {found['why']}"
 
 
+def list_never_at_stake(summary: Mapping[str, Any]) -> list[str]:
+    """Return the invariants and rules that apply to the recorded system, and that no node had an occasion to break.
+
+    ``summary`` is that of ``MessageChecks``, or a recording's metadata. Empty if the recording has no such counts.
+    """
+    conformance = summary.get("conformance") or {}
+    rows = {**(summary.get("invariants") or {}), **conformance.get("rules", {})}
+    not_asked = (conformance.get("not_asked") or {}).get("rules", ())
+    return [name for name, row in rows.items() if row.get("at_stake") == 0 and name not in not_asked]
+
+
+def describe_coverage(summary: Mapping[str, Any]) -> list[str]:
+    """Return clauses about the rules of which a recording proves nothing. See ``list_never_at_stake``."""
+    excused = (summary.get("conformance") or {}).get("excused", {})
+    clauses = [f"{rule} was not judged after {reason}" for rule, reason in excused.items()]
+    if never_at_stake := list_never_at_stake(summary):
+        clauses.append(f"never at stake: {', '.join(never_at_stake)}")
+    return clauses
+
+
 class MessageChecks:
     """Checks messages in their recorded order. Pass each to ``steady``, and to ``feed`` if that returns False.
 
@@ -59,7 +79,10 @@ class MessageChecks:
         return changes, self.conformance.feed(message, comment)
 
     def summary(self) -> dict[str, Any]:
-        """Return for each invariant and rule how often it was checked and violated, and what it cannot detect."""
+        """Return for each invariant and rule how often it was checked and violated, and what it cannot detect.
+
+        ``at_stake`` counts the occasions to violate it. It is None if the rule does not apply to the system.
+        """
         self._settle()
         checker = self.conformance
         since_ns, why = checker.missing or (0, "")
@@ -70,6 +93,9 @@ class MessageChecks:
             {name: {"checked": checker.checked[name], "broken": broken[name], "not_visible": of[name]} for name in of}
             for of in (LIMITS, UNSEEN)
         )
+        at_stake = checker.stakes.totals(checker.checked, broken)
+        for name, row in (*invariants.items(), *rules.items()):
+            row["at_stake"] = at_stake.get(name)
         return {
             "violations": len(checker.violations),
             "entries_forgotten": checker.forgotten,
@@ -78,6 +104,7 @@ class MessageChecks:
                 "complete": checker.complete,
                 "not_asked": None if checker.complete else not_asked,
                 "deviations": checker.deviations,
+                "excused": checker.tampering.excused,
                 "rules": rules,
             },
         }

@@ -17,6 +17,12 @@ from raftmon.monitor.raft.message import Channel, Entry
 _MAX_NAMES, _MAX_TIMES = 4096, 1000
 
 
+def same_host(first: str | None, second: str | None) -> bool:
+    """Whether two nodes are known only as ``IP:port``, with the same IP address."""
+    host = (first or "").rpartition(":")[0]
+    return bool(host) and host == (second or "").rpartition(":")[0]
+
+
 class Incarnations:
     """Knows when a node's name began to refer to another node, or to a node with other data. ``told`` returns such
     times from outside the recording, as name -> ns. It is called before a violation is reported. ``replaced`` has the

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
+from raftmon.monitor.raft.conformance.voters import Voters
 from raftmon.monitor.raft.message import LEADER_KINDS, Entry, RaftMessage
 from raftmon.monitor.raft.violations import Fact
 
@@ -29,7 +31,7 @@ class AnsweredAppend:
 
 @dataclass(slots=True)
 class Known:
-    """An entry that is certainly in a node's log: it was acknowledged, and no later leader has sent the node any."""
+    """An entry that a node has shown to be in its log. Only a leader of a term after ``term`` may replace it."""
 
     term: int
     index: int
@@ -47,26 +49,25 @@ class Group:
     __slots__ = (
         "acks",
         "answered",
-        "asked",
         "asked_ahead",
         "by_leader",
-        "changed",
-        "changes",
         "commit",
         "committed",
         "committed_to",
+        "conflicts",
+        "dropped_acks",
         "entries",
         "followed",
-        "fresh",
         "heartbeat_answers",
         "heartbeats",
         "known",
         "leaders",
         "leading",
-        "most_voters",
+        "log_ends",
         "nodes",
         "number",
         "older_up_to",
+        "overwritten",
         "pre_asked",
         "pre_voted",
         "reached",
@@ -74,9 +75,11 @@ class Group:
         "seen",
         "seen_as",
         "sent",
+        "streams",
         "term",
         "terms",
         "told_to_stand",
+        "voters",
         "votes",
     )
 
@@ -94,12 +97,11 @@ class Group:
         self.seen: tuple[Entry, ...] = ()
         self.seen_as: tuple[int, ...] = ()
 
-        self.most_voters = _MAX_NODES
+        self.voters = Voters()
         self.nodes: set[str] = set()
         self.term = 0  # the highest term of any node
         self.terms: dict[str, tuple[int, Fact]] = {}
         self.leading: dict[str, int] = {}  # the term in which a node was last seen as the leader
-        self.asked: dict[tuple[int, str], tuple[tuple[int, int], Fact]] = {}
         self.pre_asked: dict[str, set[int]] = {}
         self.pre_voted: dict[str, set[int]] = {}
         self.asked_ahead = 0
@@ -108,27 +110,46 @@ class Group:
         self.sent: dict[tuple[int, str, str], int] = {}
         self.answered: dict[tuple[int, str, str], AnsweredAppend] = {}
         self.acks: dict[int, dict[str, int]] = {}  # leader's term -> follower -> highest index that it may know of
-        self.known: dict[str, Known] = {}
-        self.fresh: dict[int, Fact] = {}  # index -> the append by which its own leader first sent it, uncommitted
+        self.dropped_acks: dict[int, dict[str, int]] = {}  # the same of acknowledgements that rules dropped
+        self.known: dict[str, Known] = {}  # the last entry that each node acknowledged
+        self.log_ends: dict[str, Known] = {}  # the last entry in each node's request for a vote or a pre-vote
+        self.overwritten: dict[str, int] = {}  # the newest term whose leader may have changed a node's log
+        self.conflicts: dict[str, tuple[RaftMessage, Known]] = {}  # the append that a node must refuse, and why
+        self.streams: dict[tuple[str, str, str], int] = {}  # (source, target, channel's name) -> the newest stream
         self.commit = 0
-        self.changed = False  # by entries that do not contain the new members
-        self.changes: dict[int, tuple[int, Fact]] = {}
-        self.reads: dict[bytes, tuple[int, Fact]] = {}
+        self.reads: dict[bytes, tuple[int, Fact, int]] = {}  # context -> message's number, request, commit by then
         # (leader, term, context) -> its first heartbeat. raft 3.7 restarts contexts at 1 for each leadership.
         self.heartbeats: dict[tuple[str, int, bytes], int] = {}
         # leader -> node -> the newest heartbeat that it has acknowledged
         self.heartbeat_answers: dict[str, dict[str, int]] = {}
         self.number = 0
 
-    def meet(self, *names: str, most_voters: int) -> None:
-        """Add nodes to the group, of which so many vote. Above 4,096 nodes, new ones are ignored."""
-        self.most_voters = most_voters
+    def meet(self, source: str, target: str) -> None:
+        """Add the two ends of a message to the group. Above 4,096 nodes, new ones are ignored."""
         if len(self.nodes) < _MAX_NODES:
-            self.nodes.update(names)
+            self.nodes.update((source, target))
+            self.voters.add_link(source, target)
 
-    def quorum_of_others(self) -> int:
-        """Return how many of the observed nodes make a quorum together with the leader."""
-        return 1 if self.changes or self.changed else min(len(self.nodes), self.most_voters) // 2
+    def rename(self, name_of: Callable[[str], str]) -> None:
+        """Replace the ids of nodes by their names in all tables, so that no node counts twice."""
+        self.voters.rename(name_of)
+        self.nodes = set(map(name_of, self.nodes))
+        self.told_to_stand = set(map(name_of, self.told_to_stand))
+
+        counters = (*self.acks.values(), *self.dropped_acks.values(), *self.heartbeat_answers.values())
+        for highest in (self.reached, self.leading, self.overwritten, self.sent, *counters):
+            _rename_keys(highest, name_of, max)
+        for collections in (self.pre_asked, self.pre_voted, self.heartbeat_answers):
+            _rename_keys(collections, name_of, lambda by_id, by_name: by_id | by_name)
+
+        evidence = (self.votes, self.terms, self.answered, self.known, self.log_ends, self.conflicts)
+        for table in (*evidence, self.heartbeats, self.streams, *self.followed.values()):
+            _rename_keys(table, name_of, lambda _by_id, by_name: by_name)
+
+    def leader_of(self, term: int) -> str | None:
+        """Return the leader of a term, or None if its election was not recorded."""
+        candidacy = self.voters.elected.get(term)
+        return None if candidacy is None else candidacy.node
 
     def outlived(self, message: RaftMessage, source: str) -> bool:
         """Whether the sender of a leader's message may have followed a newer leader before: it then proves nothing."""
@@ -140,14 +161,6 @@ class Group:
         found = self.by_leader.get(leader_term, {}).get(index)
         return 0 if found is None else found[0]
 
-    def may_be_committed(self, index: int, before_term: int) -> bool:
-        """Whether a leader of an earlier term may have known that a quorum had everything up to ``index``."""
-        need = self.quorum_of_others()
-        return any(
-            term < before_term and sum(acked >= index for acked in of.values()) >= need
-            for term, of in self.acks.items()
-        )
-
     def learn(
         self, variant: Variant, message: RaftMessage, source: str, target: str, fact: Fact, *, lost: bool, own: bool
     ) -> None:
@@ -155,22 +168,23 @@ class Group:
         self.number += 1
         kind, term = message.kind, message.term
         if kind in LEADER_KINDS and term:
-            self._from_leader(variant, message, source, target, fact)
+            self._from_leader(variant, message, source, target)
         elif kind == "MsgAppResp":
             self._answer(variant, message, source, target, fact, lost)
         elif kind == "MsgVote":
-            place = (message.log_term, message.index)
-            known = self.asked.get((term, source))
-            if known is None or known[0] < place:
-                self.asked[term, source] = (place, fact)
+            self.voters.add_request(message, source, target, fact)
+            self._add_log_end(message, source, fact, term - 1)
+        elif kind == "MsgVoteResp":
+            self.voters.add_response(variant, message, source, target)
         elif kind == "MsgPreVote":
+            self._add_log_end(message, source, fact, message.log_term)  # it still accepts its leader's appends
             self.pre_asked.setdefault(source, set()).add(term)
             self.asked_ahead = max(self.asked_ahead, term)
         elif kind == "MsgPreVoteResp" and not message.reject:
             self.pre_voted.setdefault(target, set()).add(term)
         elif kind == "MsgReadIndex" and variant.reads_asked:
             context = message.entries[0].data if message.entries else message.context
-            self.reads.setdefault(context, (self.number, fact))
+            self.reads.setdefault(context, (self.number, fact, self.commit))
         elif kind == "MsgHeartbeatResp" and message.context and not lost:
             number = self.heartbeats.get((target, term, message.context))
             if number is not None:
@@ -184,15 +198,16 @@ class Group:
         if self.number % 1024 == 0:
             self.forget()
 
-    def _from_leader(self, variant: Variant, message: RaftMessage, source: str, target: str, fact: Fact) -> None:
+    def _add_log_end(self, message: RaftMessage, source: str, fact: Fact, term: int) -> None:
+        if message.index and message.log_term and message.channel.answers_bear_own_term:
+            self.log_ends[source] = Known(term, message.index, message.log_term, fact)
+
+    def _from_leader(self, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
         kind, term = message.kind, message.term
         self.leading[source] = max(term, self.leading.get(source, 0))
         if kind == "MsgTimeoutNow":
             self.told_to_stand.add(target)
             return
-        known = self.known.get(target)
-        if known is not None and known.term < term:
-            del self.known[target]
         if kind == "MsgHeartbeat" and message.context:
             self.heartbeats.setdefault((source, term, message.context), self.number)
         entries = message.entries
@@ -200,19 +215,14 @@ class Group:
         if entries:
             up_to = max(up_to, entries[-1].index)
         key = (term, source, target)
+        if key not in self.sent and self.voters.changes:
+            last_sent = max(self.sent.get((term, source, node), 0) for node in self.nodes)
+            self.voters.add_follower(term, target, max(last_sent, up_to, message.commit))
         self.sent[key] = max(up_to, self.sent.get(key, 0))
         if kind == "MsgSnap" or self.outlived(message, source):
             return
         older = [message.index] if 0 < message.log_term < term else []
-        for entry in entries:
-            if entry.term < term:
-                older.append(entry.index)
-            elif entry.term == term:
-                if entry.index > message.commit:
-                    self.fresh.setdefault(entry.index, fact)
-                if variant.changes_typed and entry.type:
-                    self.changes[term] = (entry.index, fact)
-                self.changed = self.changed or (entry.type in variant.change_types and entry.index > 1)
+        older += [entry.index for entry in entries if entry.term < term]
         if older:
             self.older_up_to[term] = max(*older, self.older_up_to.get(term, 0))
         if kind == "MsgApp" or variant.heartbeats_commit:
@@ -223,11 +233,11 @@ class Group:
             return
         bears = message.channel.answers_bear_own_term and message.term > 0
         term = message.term if bears else self.leading.get(target, 0)
-        if not lost:
-            acks = self.acks.setdefault(term, {})
-            acks[source] = max(message.index, acks.get(source, 0))
+        acks = (self.dropped_acks if lost else self.acks).setdefault(term, {})
+        acks[source] = max(message.index, acks.get(source, 0))
         if not bears or not variant.acks_match:
             return
+        self.overwritten[source] = max(term, self.overwritten.get(source, 0))
         key = (term, target, source)
         known = self.answered.get(key)
         if known is None or message.index > known.index:
@@ -244,10 +254,9 @@ class Group:
             self.leaders,
             self.votes,
             self.committed_to,
-            self.asked,
             self.sent,
             self.answered,
-            self.fresh,
+            self.streams,
             self.reads,
             self.heartbeats,
         )
@@ -258,6 +267,21 @@ class Group:
         for terms in (*self.pre_asked.values(), *self.pre_voted.values()):
             if len(terms) > 1000:
                 terms.difference_update(sorted(terms)[:500])
-        for rows in (self.followed, self.acks, self.changes, self.older_up_to):
+        for rows in (self.followed, self.acks, self.dropped_acks, self.older_up_to):
             for old in sorted(rows)[:-64]:
                 del rows[old]
+        self.voters.forget()
+
+
+def _rename_keys(table: dict[Any, Any], name_of: Callable[[str], str], merge: Callable[[Any, Any], Any]) -> None:
+    """Rename the nodes in a table's keys. ``merge`` combines the values of a node's id and of its name."""
+    for key in list(table):
+        new_key: object
+        if isinstance(key, str):
+            new_key = name_of(key)
+        else:
+            new_key = tuple(name_of(part) if isinstance(part, str) else part for part in key)
+
+        if new_key != key:
+            value = table.pop(key)
+            table[new_key] = merge(value, table[new_key]) if new_key in table else value

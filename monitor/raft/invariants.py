@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NamedTuple
 
-from raftmon.monitor.raft.directory import Incarnations
+from raftmon.monitor.raft.directory import Incarnations, same_host
 from raftmon.monitor.raft.group import Group
 from raftmon.monitor.raft.message import LEADER_KINDS, RaftMessage
 from raftmon.monitor.raft.violations import (
@@ -159,12 +159,14 @@ class InvariantChecker:
         self._entries = 0  # of all groups
         self._in_sync = InSync(self.checked)
         self._undecided: dict[tuple[str, str], Callable[[], None]] = {}
-        self._named = 0  # the size of ``renamed`` when they were last tried
+        self._named = len(self._renamed)  # how many names the tables reflect
 
     def feed(self, message: RaftMessage, comment: str | None = None) -> list[Violation]:
         """Process one message. ``comment`` describes what a rule did to it (``drop MsgAppResp …``, ``forge …``)."""
         before = len(self.violations)
-        if self._undecided and self._named != len(self._renamed):
+        if self._named != len(self._renamed):
+            for known_group in self._groups.values():
+                known_group.rename(self._name)
             undecided, self._undecided, self._named = self._undecided, {}, len(self._renamed)
             for decide in undecided.values():
                 decide()
@@ -208,8 +210,12 @@ class InvariantChecker:
         """Report that a message contradicts earlier ones. ``key`` identifies the contradiction within the group."""
         self._add(rule, message.group, key, sentence, *earlier, witness_of(message))
 
+    def _is_new(self, rule: str, group: str, key: tuple[object, ...]) -> bool:
+        """Whether a violation was not reported yet, and there is room for it."""
+        return (rule, group, *key) not in self._seen and len(self.violations) < _MAX_VIOLATIONS
+
     def _add(self, rule: str, group: str, key: tuple[object, ...], sentence: str, *witnesses: Witness) -> None:
-        if (rule, group, *key) not in self._seen and len(self.violations) < _MAX_VIOLATIONS:
+        if self._is_new(rule, group, key):
             self._seen.add((rule, group, *key))
             self.violations.append(Violation(rule, sentence, witnesses, group))
 
@@ -290,7 +296,7 @@ class InvariantChecker:
         if not message.channel.answers_bear_own_term and not (message.extra or {}).get("vote_term"):
             return
         self.checked["one_vote"] += 1
-        key = (message.term, fact[4] or "")
+        key = (message.term, self._name(message.source))
         known = group.votes.setdefault(key, fact)
         if not self._same(known[5], message.target):
             if not self._incarnations.same(self._name(message.source), known[7], fact[7]):
@@ -345,7 +351,7 @@ class InvariantChecker:
         if named is None:
             return
         self.checked["named_leader"] += 1
-        if not self._same(named[0], leader):
+        if not self._same(named[0], leader) and not same_host(named[0], leader):
             sentence = f"{leader} leads {group} in term {term}, for which the metadata name {named[0]}"
             self._add(
                 "named_leader", group, (term, named[0], leader), sentence, fact_witness(named[1]), fact_witness(fact)

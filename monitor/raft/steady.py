@@ -11,10 +11,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from raftmon.monitor.raft.conformance.checker import GENERIC
+from raftmon.monitor.raft.conformance.majorities import may_be_replicated
 from raftmon.monitor.raft.invariants import MAX_INDEXES
 
 if TYPE_CHECKING:  # the compiled version has C types of these names
     from raftmon.monitor.raft.conformance.checker import ConformanceChecker
+    from raftmon.monitor.raft.conformance.voters import Voters
     from raftmon.monitor.raft.group import Group
     from raftmon.monitor.raft.message import Entry, RaftMessage
     from raftmon.monitor.raft.tracker import GroupState, NodeState, Tracker
@@ -34,6 +36,7 @@ class Steady:
     _node: NodeState
     _follower: NodeState | None
     _group: Group
+    _voters: Voters
     _sender: str
     _receiver: str
     _stream: tuple[int, str]
@@ -47,6 +50,8 @@ class Steady:
         self._delivered = self._later = False
         self._in_terms = self._remembered = self._leads = self._appends = self._entries = self._committed = 0
         self._answers = self._true_answers = 0
+        self._majorities = 0
+        self._heartbeats = 0
 
     def settle(self) -> None:
         """Add the counts since the last call to those of the checkers."""
@@ -61,9 +66,13 @@ class Steady:
         seen["term_remembered"] += self._remembered
         seen["one_role"] += self._leads
         seen["ack_true"] += self._true_answers
+        seen["commit_majority"] += self._majorities
+        seen["commit_matched"] += self._heartbeats
         seen["old_term"] += self._true_answers
         self._in_terms = self._remembered = self._leads = self._appends = self._entries = self._committed = 0
         self._answers = self._true_answers = 0
+        self._majorities = 0
+        self._heartbeats = 0
 
     def feed(self, message: RaftMessage, comment: str | None, delivered: bool | None) -> bool:
         """Process a message of steady traffic. Returns False, with nothing changed, for any other."""
@@ -105,7 +114,8 @@ class Steady:
             return False
         self._state, self._group, self._node = state, group, node
         self._sender, self._receiver = self._renamed.get(source, source), self._renamed.get(target, target)
-        if self._sender not in group.nodes or self._receiver not in group.nodes:
+        self._voters = group.voters
+        if self._receiver not in self._voters.receivers.get(self._sender, ()):
             return False
         return (group.number + 1) % _FORGETS_EVERY != 0  # the group's tables are searched then
 
@@ -130,7 +140,7 @@ class Steady:
             term,
             channel.opened_ns,
         )
-        return (known is None or known[0] <= term) and len(self._terms) < _MOST_STREAMS
+        return known is not None and known[0] <= term and len(self._terms) < _MOST_STREAMS
 
     def _in_term(self) -> None:
         """Apply what every message in a known term changes."""
@@ -142,12 +152,31 @@ class Steady:
         """Whether the sender is the leader of the newest term everywhere, and the receiver is not a leader."""
         source, term, newest = self._message.source, self._message.term, self._state.newest
         self._follower = follower = self._state.nodes.get(self._message.target or "")
-        leader, known = self._group.leaders.get(term), self._group.known.get(self._receiver)
+        leader = self._group.leaders.get(term)
         if newest.node != source or newest.term != term or self._node.role != "leader":
             return False
         if leader is None or leader[4] != source or self._group.leading.get(self._sender) != term:
             return False
-        return (follower is None or follower.role != "leader") and (known is None or known.term >= term)
+        return follower is None or follower.role != "leader"
+
+    def _is_counted(self) -> bool:
+        """Whether the rules that count acknowledgements apply to the sender, which is a leader."""
+        candidacy = self._voters.elected.get(self._message.term)
+        return candidacy is not None and candidacy.node == self._sender and self._checker.complete
+
+    def _has_majority(self) -> bool:
+        """Whether a majority may have the entry at the message's commit index."""
+        message = self._message
+        group = self._group
+        if self._voters.changes:
+            return may_be_replicated(group, self._variant, message.term, message.commit)
+
+        copies = 1
+        acks = group.acks.get(message.term, {})
+        for node, index in acks.items():
+            if index >= message.commit and node != self._sender:
+                copies += 1
+        return 2 * copies > len(group.nodes)
 
     def _led(self) -> None:
         """Apply what every message of a known leader changes."""
@@ -168,10 +197,14 @@ class Steady:
             return False
         if commit and commit > group.committed_to.get(term, 0):
             return False  # the first message that commits an entry
-        if self._variant.heartbeats_commit and commit > group.commit:
+        if commit > group.commit:
             return False
         if (term, self._sender, self._receiver) not in group.sent:
             return False
+        if self._variant.heartbeats_match and self._is_counted():
+            if commit > group.acks.get(term, {}).get(self._receiver, 0):
+                return False
+            self._heartbeats += 1
         if message.context:
             group.heartbeats.setdefault((self._sender, term, message.context), group.number + 1)
         self._led()
@@ -195,6 +228,10 @@ class Steady:
         digests = self._digests(entries, leader_log)
         if digests is None:
             return False
+        if commit > group.commit and (self._variant.acks_match or self._variant.acks_indexed) and self._is_counted():
+            if not self._has_majority():
+                return False
+            self._majorities += len(self._voters.receivers[self._sender]) > 1
         group.seen, group.seen_as = entries, (term, term, index, len(group.committed))
         held = (term, fact)
         leader_log.setdefault(index, held)
@@ -204,8 +241,6 @@ class Steady:
                 group.entries[index, term] = (digest, term, fact)
                 self._checker._entries += 1
             leader_log.setdefault(index, held)
-            if index > commit:
-                group.fresh.setdefault(index, fact)
         if commit > done:
             for place in range(done + 1, commit + 1):
                 if place in leader_log:
@@ -233,6 +268,8 @@ class Steady:
             return False
         if followed is not None and self._sender in followed:
             return False
+        if self._variant.acks_match and group.overwritten.get(self._receiver, 0) < term:
+            return False  # the receiver may have to refuse it
         if (term, self._sender, self._receiver) not in group.sent or not self._fits(leader_log, index):
             return False  # the first append of a leader to a node shows how far that node is
         if commit > done:
@@ -283,6 +320,8 @@ class Steady:
         if not index or leader is None or leader[4] != message.target:
             return False
         if acks is None or followed is None or self._sender not in followed:
+            return False
+        if index <= group.older_up_to.get(term, 0) or group.reached.get(self._sender, 0) > term:
             return False
         if self._variant.acks_match:
             key = (term, self._receiver, self._sender)

@@ -25,6 +25,7 @@ from raftmon.monitor.raft.checks import MessageChecks
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN, variants_of
 from raftmon.monitor.raft.conformance.rules import SENT_ALL
+from raftmon.monitor.raft.conformance.tampering import Intervention
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.database.unsent import continuous, unsent
 from raftmon.monitor.raft.decoder import Decoder
@@ -32,7 +33,7 @@ from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import uncollected
 from raftmon.setup.speedups.loader import fastest
-from raftmon.setup.util.eventlog import OTHER_DATA
+from raftmon.setup.util.eventlog import OTHER_DATA, UNRECORDED
 
 if TYPE_CHECKING:
     from raftmon.monitor.recorder.pipe import RecordedPacket
@@ -63,25 +64,44 @@ def other_data(events: Path, offset_ns: int = 0) -> dict[str, list[int]]:
 
     ``offset_ns`` is added to the log's times.
     """
-    found: dict[str, list[int]] = {}
+    times: dict[str, list[int]] = {}
+    for time_ns, node in _read_events(events, OTHER_DATA, "node"):
+        times.setdefault(node, []).append(time_ns + offset_ns)
+    return times
+
+
+def read_interventions(events: Path, offset_ns: int = 0) -> list[Intervention]:
+    """Return from a run's event log when the monitor forged messages or delivered them again. See ``other_data``."""
+    rows = _read_events(events, UNRECORDED, "how", "kind")
+    return [Intervention(time_ns + offset_ns, how, kind) for time_ns, how, kind in rows]
+
+
+def _read_events(events: Path, name: str, *fields: str) -> list[tuple[Any, ...]]:
+    """Return the time and the ``fields``, as text, of each event with this name. Empty if there is no log."""
+    rows = []
     with contextlib.suppress(OSError):
         for line in events.read_bytes().splitlines():
-            if OTHER_DATA.encode() in line:
-                with contextlib.suppress(orjson.JSONDecodeError, KeyError, TypeError):  # it is being written
+            if name.encode() in line:
+                with contextlib.suppress(ValueError, KeyError, TypeError):  # it is being written
                     event = orjson.loads(line)
-                    if event["event"] == OTHER_DATA:
-                        found.setdefault(str(event["node"]), []).append(event["time_ns"] + offset_ns)
-    return found
+                    if event["event"] == name:
+                        rows.append((int(event["time_ns"]), *(str(event[field]) for field in fields)))
+    return rows
+
+
+def _read_wall_offset_ns(capture: Path) -> int | None:
+    """Return what turns the times in the event log next to a capture into UTC. None if no run recorded the capture."""
+    try:
+        config = orjson.loads(capture.with_name("config.json").read_bytes())
+        return int(config["wall_ns"]) - int(config["monotonic_ns"])
+    except (OSError, ValueError, KeyError, TypeError):
+        return None
 
 
 def notes_beside(capture: Path) -> dict[str, list[int]]:
     """Return the notes of the run that recorded this capture, in UTC like its packets. Empty for other captures."""
-    try:
-        config = orjson.loads(capture.with_name("config.json").read_bytes())
-        offset_ns = int(config["wall_ns"]) - int(config["monotonic_ns"])
-    except (OSError, ValueError, KeyError, TypeError):
-        return {}
-    return other_data(capture.with_name("events.jsonl"), offset_ns)
+    offset_ns = _read_wall_offset_ns(capture)
+    return {} if offset_ns is None else other_data(capture.with_name("events.jsonl"), offset_ns)
 
 
 _FLUSH_AT = 2000
@@ -105,17 +125,19 @@ class MessageRecord:
         ports: Collection[int] | None = None,
         codecs: Sequence[Codec] = BUILT_IN,
         other_data: Callable[[], Mapping[str, Sequence[int]]] | None = None,
+        interventions: Callable[[], Sequence[Intervention]] = list,
         **meta: Any,
     ) -> None:
         """``names`` maps IP addresses to node names. If ``live``, the file can be read at any time. ``ports`` are the
         servers' ports to decode (None: all). ``codecs`` are the protocols. ``other_data`` returns when nodes started
-        with other data.
+        with other data, and ``interventions`` when they got messages that are not recorded.
         """
         self.decoder = Decoder(names, ports=ports, codecs=codecs, forgiving=True)
         self.checks = MessageChecks(
             self.decoder.directory.renamed, self.decoder.directory.incarnations, variants_of(codecs)
         )
         self.decoder.directory.incarnations.told = other_data or dict
+        self.checks.conformance.tampering.logged = interventions
         self.store = fastest(MessageStore)(path, meta, live=live)
         self._edits = EditLog()
         self._decode, self._add, self._steady = self.decoder.packet, self.store.add, self.checks.steady  # a name less
@@ -129,6 +151,7 @@ class MessageRecord:
         """Add a packet, and return the number of messages that it completes."""
         messages = self._decode(number, time_ns, data)
         if comment:
+            self.checks.conformance.tampering.add_comment(comment, time_ns)
             comment = self._edits.note(number, comment)
             if comment == HELD:
                 delivered = True  # the packet is sent with the next segment
@@ -222,6 +245,8 @@ class MessageRecord:
             return
         self.store.settle()
         found, conformance.checked[SENT_ALL] = unsent(self.store.path, directory.renamed, directory.incarnations)
+        if found and conformance.tampering.excuses(SENT_ALL, self.decoder.now_ns):
+            return
         conformance.violations += found
         for violation in found:
             self.store.add_violation(violation)
@@ -257,6 +282,7 @@ class MessageSink:
             live=True,
             codecs=codecs,
             other_data=functools.partial(other_data, path.with_name("events.jsonl")),
+            interventions=functools.partial(read_interventions, path.with_name("events.jsonl")),
             clock="monotonic",
             wall_offset_ns=wall_offset_ns,
         )
@@ -319,6 +345,7 @@ def decode_capture(
         ports=ports,
         codecs=codecs,
         other_data=functools.partial(notes_beside, path),
+        interventions=lambda: read_interventions(path.with_name("events.jsonl"), _read_wall_offset_ns(path) or 0),
         clock="utc",
         wall_offset_ns=0,
         capture=str(path),

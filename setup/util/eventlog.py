@@ -20,6 +20,9 @@ from raftmon.setup.errors import NO_ROOM
 OTHER_DATA = "node begins on other data"
 """The event before a node starts with other data than it synced, so that it may break its promises. Field: ``node``."""
 
+UNRECORDED = "node gets an unrecorded message"
+"""The event before the monitor forges a kind of message or delivers one again. Fields: ``how``, ``kind``."""
+
 EventLog = Any  # a structlog bound logger: .info(event, **fields), .warning(...), .error(...)
 
 

@@ -251,5 +251,9 @@ CODEC = Codec(
         changes_typed=True,
         reads_asked=True,
         sends_connected=("message", "msgapp"),
+        asks_voters=True,
+        founding_term=1,
+        stores_before=("MsgVote", "MsgPreVote"),
+        heartbeats_match=True,
     ),
 )

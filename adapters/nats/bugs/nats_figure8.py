@@ -27,7 +27,7 @@ ACKNOWLEDGED = """SELECT id FROM messages WHERE grp = ?1 AND kind = 'MsgAppResp'
 
 
 def play(stage: Stage) -> str | None:
-    """An entry stays on the leader; it is deposed and leads again; its followers get that entry and no newer one."""
+    """An entry stays on the leader; it is deposed and leads again; one follower gets that entry and no newer one."""
     for number in range(5):
         stage.write(stage.nodes[0], "x", number)
     group = stream_group(stage)
@@ -43,8 +43,9 @@ def play(stage: Stage) -> str | None:
     silent = stage.monitor.add(f"{leader}->* MsgHeartbeat {this} drop")
     stage.until(lambda: led_term(stage, group, leader) > term, f"{leader} elected again", 40.0)
     before = int(stage.ask_wire("SELECT max(id) FROM messages"))
+    stage.monitor.add(f"{leader}->{other} MsgApp {this} drop")  # an entry that every server has may be committed
     stage.monitor.remove(silent)
-    stage.monitor.remove(lost)  # its followers now catch up with the old entry, and get no further
+    stage.monitor.remove(lost)  # one follower now catches up with the old entry, and gets no further
     found = stage.until_wire(lambda: stage.violation("commit_own_term"), 8.0)
     writer.join()
     if found is None and stage.ask_wire(ACKNOWLEDGED, group, leader, last, before) is None:

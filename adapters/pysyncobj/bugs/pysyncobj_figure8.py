@@ -49,7 +49,8 @@ def play(stage: Stage) -> str | None:
     again = "SELECT max(term) FROM messages WHERE kind IN ('MsgApp', 'MsgHeartbeat') AND term > ?1"
     stage.until(lambda: stage.ask_wire(again, term + 9), f"{leader} elected again", 20.0)
     before = int(stage.ask_wire("SELECT max(id) FROM messages"))
-    stage.monitor.remove(lost)  # the two entries now reach its followers, in the new term
+    stage.monitor.add(f"{leader}->{other} MsgApp drop")  # an entry that every server has may be committed
+    stage.monitor.remove(lost)  # the two entries now reach one follower, in the new term
     found = stage.until_wire(lambda: stage.violation("commit_own_term"), 6.0)
     for writer in writers:
         writer.join()

@@ -11,12 +11,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from types import MappingProxyType
 
+from raftmon.monitor.raft.conformance import majorities, node_logs
 from raftmon.monitor.raft.conformance.rules import RULES, Variant
+from raftmon.monitor.raft.conformance.stakes import Stakes
+from raftmon.monitor.raft.conformance.tampering import Tampering
+from raftmon.monitor.raft.conformance.voters import ADD_LEARNER
 from raftmon.monitor.raft.directory import Incarnations
-from raftmon.monitor.raft.group import Group
+from raftmon.monitor.raft.group import Group, Known
 from raftmon.monitor.raft.invariants import InvariantChecker
 from raftmon.monitor.raft.message import LEADER_KINDS, RaftMessage
-from raftmon.monitor.raft.violations import Fact, Violation, fact_witness, sent_together
+from raftmon.monitor.raft.violations import Fact, Violation, Witness, fact_witness, sent_together, witness_of
 
 _TERMLESS = frozenset({"MsgPreVote", "MsgProp", "MsgReadIndex", "MsgReadIndexResp"})
 _QUEUED_NS = 200_000_000  # how long a message may have been queued before its connection was opened
@@ -53,6 +57,8 @@ class ConformanceChecker(InvariantChecker):
         self.complete = True
         self.missing: tuple[int, str] | None = None
         self.deviations: dict[str, str] = {}
+        self.stakes = Stakes()
+        self.tampering = Tampering()
 
     def misses(self, why: str, time_ns: int) -> None:
         """Record that messages are missing in the recording from ``time_ns`` on. ``why`` is a clause."""
@@ -65,37 +71,80 @@ class ConformanceChecker(InvariantChecker):
             self.misses("", message.time_ns)  # its sender or receiver is not known yet
         return super().feed(message, comment)
 
+    def _add(self, rule: str, group: str, key: tuple[object, ...], sentence: str, *witnesses: Witness) -> None:
+        time_ns = max(witness.time_ns for witness in witnesses)
+        if self._is_new(rule, group, key) and not self.tampering.excuses(rule, time_ns):
+            super()._add(rule, group, key, sentence, *witnesses)
+
     def _check(self, group: Group, message: RaftMessage, fact: Fact, comment: str | None) -> None:
         system, source, target = message.channel.system, self._name(message.source), self._name(message.target)
         variant = self.variants.get(system, GENERIC)
+        self.stakes.add_system(variant, message.channel)
         if variant.not_asked:
             self.deviations.setdefault(system, variant.not_asked)
         if not target or not variant.is_raft or (message.extra and message.extra.get("stored")):
             super()._check(group, message, fact, comment)  # a stored append is an earlier message of another node
             return
-        if source not in group.nodes or target not in group.nodes:
-            group.meet(source, target, most_voters=variant.most_voters)
+
+        group.meet(source, target)
         own = own_term(message)
+        lost = comment is not None and "drop Msg" in comment
+        if message.kind in LEADER_KINDS and message.term:
+            self._track_members(group, variant, message, source, fact)
+            self._track_conflict(group, variant, message, target, lost=lost)
+
+        self.stakes.count(group, variant, message, source, target)
         if (comment is None or "forge" not in comment) and not group.outlived(message, source):
             if own:
                 self._term(group, variant, message, source)
             self._judge(group, variant, message, source, target)
         super()._check(group, message, fact, comment)
-        lost = comment is not None and "drop Msg" in comment
         group.learn(variant, message, source, target, fact, lost=lost, own=own)
+
+    def _track_members(self, group: Group, variant: Variant, message: RaftMessage, source: str, fact: Fact) -> None:
+        """Record a new leader and its changes of members, which may apply to the commit index in the same message."""
+        if message.term not in group.leaders:
+            group.voters.add_leader(variant, message.term, source, group.nodes)
+        if message.kind != "MsgApp":
+            return
+
+        leader = group.voters.elected.get(message.term)
+        if leader is not None and leader.first_commit is None:
+            leader.first_commit = message.commit
+        for entry in message.entries:
+            if entry.type and (variant.changes_typed or entry.type in variant.change_types):
+                group.voters.add_change(variant, entry, fact, self._name)
+
+    def _track_conflict(self, group: Group, variant: Variant, message: RaftMessage, target: str, *, lost: bool) -> None:
+        """Record whether the receiver of a leader's message must refuse it, or may change its log."""
+        if not variant.acks_match or lost or group.overwritten.get(target, 0) >= message.term:
+            return
+        if message.kind == "MsgTimeoutNow" or (message.kind == "MsgHeartbeat" and not message.index):
+            return
+
+        conflict = None if message.kind == "MsgSnap" else node_logs.conflicting_entry(group, variant, target, message)
+        if conflict is None:
+            group.overwritten[target] = message.term
+            group.conflicts.pop(target, None)
+        else:
+            group.conflicts[target] = (message, conflict)
 
     def _judge(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
         kind, term = message.kind, message.term
         if kind in LEADER_KINDS and term:
             self._leader(group, variant, message, source, target)
         elif kind == "MsgAppResp" and term and message.channel.answers_bear_own_term:
+            self._check_previous_entry(group, message, source)
             self._answer(group, variant, message, source, target)
         elif kind == "MsgVoteResp" and not message.reject and term:
-            self._grant(group, message, source, target)
-        elif kind == "MsgVote":
-            self._candidate(group, variant, message, source)
+            self._grant(group, variant, message, source, target)
+        elif kind in ("MsgVote", "MsgPreVote"):
+            self._check_log_kept(group, variant, message, source)
+            self._check_not_learner(group, message, source)
+            if kind == "MsgVote":
+                self._candidate(group, variant, message, source)
         elif kind == "MsgReadIndexResp" and variant.reads_asked:
-            self._read(group, message, source)
+            self._read(group, variant, message, source)
 
     def _same_node(self, node: str, known: Fact, message: RaftMessage) -> bool:
         """Whether the node in ``known`` is the same as the sender of ``message``, and not a new one with its name."""
@@ -115,39 +164,105 @@ class ConformanceChecker(InvariantChecker):
             if self.complete and (term, source, target) not in group.sent:
                 sentence = f"{source} told {target} to stand, and never spoke to it as the leader of term {term}"
                 self._report("transfer", message, (source, term), sentence)
-        by_quorum = not (variant.in_sync and message.group)
-        if by_quorum and (kind == "MsgApp" or (kind == "MsgHeartbeat" and variant.heartbeats_commit)):
-            self._committed(group, message, source)
+        if self.complete and group.leader_of(term) == source:
+            if term not in group.leaders:
+                self._check_election(group, variant, message, source)
+            if kind in ("MsgApp", "MsgHeartbeat") and message.commit > group.commit:
+                self._check_commit(group, variant, message, source)
+            if kind == "MsgHeartbeat" and variant.heartbeats_match:
+                self._check_heartbeat(group, message, source, target)
         if kind == "MsgSnap" and message.snapshot_index:
-            self._snapshot(group, message, source)
+            self._snapshot(group, variant, message, source)
         if kind == "MsgApp" and message.entries:
             self._began(group, variant, message, source)
 
-    def _committed(self, group: Group, message: RaftMessage, source: str) -> None:
-        commit, term = message.commit, message.term
-        if commit <= group.commit:
-            return
-        held = group.held(term, commit)
-        if held == term or (not held and commit > group.older_up_to.get(term, 0)):
-            return
-        first = group.fresh.get(commit)
-        if first is None or first[6] >= term:
-            return
-        self.checked["commit_own_term"] += 1
-        if not group.may_be_committed(commit, term):
-            sentence = (
-                f"{source}, leader of term {term}, committed entry {commit} of term {held or first[6]}, "
-                "which no leader of an earlier term had on a quorum"
-            )
-            sent = fact_witness(first, f", first sends entry {commit}")
-            self._report("commit_own_term", message, (term, commit), sentence, sent)
+    def _check_election(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+        term = message.term
+        self.checked["leader_majority"] += group.voters.can_count(term)
+        if not majorities.may_be_elected(group, variant, term):
+            candidacy = group.voters.elected[term]
+            support = majorities.describe_support(group, term, candidacy.granted, None)
+            sentence = f"{source} leads term {term} without a majority: it has the votes of {support}"
+            self._report("leader_majority", message, (term,), sentence, fact_witness(candidacy.request))
 
-    def _snapshot(self, group: Group, message: RaftMessage, source: str) -> None:
+    def _check_commit(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+        """Check a commit index that no leader has announced before."""
+        term = message.term
+        commit = message.commit
+        if not group.voters.can_count(term) or (variant.in_sync and message.group):
+            return
+
+        entry_term = group.held(term, commit) or _term_in(message, commit)
+        if not entry_term and (variant.acks_match or commit <= group.older_up_to.get(term, 0)):
+            entry_term = group.voters.entry_term(term, commit)
+
+        if 0 < entry_term < term:
+            self._check_older_commit(group, variant, message, source, entry_term)
+        elif entry_term == term and (variant.acks_match or variant.acks_indexed):
+            self.checked["commit_majority"] += 1
+            if not majorities.may_be_replicated(group, variant, term, commit):
+                copies = majorities.acknowledgers(group, term, commit, with_dropped=True)
+                sentence = (
+                    f"{source}, leader of term {term}, committed entry {commit} without a majority: it was stored by "
+                    f"{majorities.describe_support(group, term, copies, commit)}"
+                )
+                self._report("commit_majority", message, (term,), sentence, *_first_append(group, term, commit))
+
+    def _check_older_commit(
+        self, group: Group, variant: Variant, message: RaftMessage, source: str, entry_term: int
+    ) -> None:
+        term = message.term
+        commit = message.commit
+        leader = group.voters.elected[term]
+        if leader.last_term not in group.leaders:
+            return  # a leader that was not recorded may have committed it
+
+        self.checked["commit_own_term"] += 1
+        if majorities.may_be_committed(group, variant, commit, entry_term, term - 1):
+            return
+        if majorities.may_be_committed(group, variant, max(commit, leader.last_index) + 1, term, term):
+            return  # it committed an entry of its own term, and tells this follower less
+        if majorities.acknowledgers(group, term, commit, with_dropped=True) >= group.nodes - {source}:
+            return  # an entry that every server has is safe (Ongaro and Ousterhout 2014, section 5.4.2)
+
+        sentence = (
+            f"{source}, leader of term {term}, committed entry {commit} of term {entry_term}, "
+            "which no leader of an earlier term had on a quorum"
+        )
+        witnesses = _first_append(group, entry_term, commit) or _first_append(group, term, commit)
+        self._report("commit_own_term", message, (term, commit), sentence, *witnesses)
+
+    def _check_heartbeat(self, group: Group, message: RaftMessage, source: str, target: str) -> None:
+        term = message.term
+        commit = message.commit
+        self.checked["commit_matched"] += 1
+        if not commit or not group.voters.is_recorded(target, source):
+            return
+
+        if target not in majorities.acknowledgers(group, term, commit, with_dropped=True):
+            sentence = (
+                f"{source}, leader of term {term}, told {target} by a heartbeat to commit entry {commit}, "
+                f"which {target} had not acknowledged"
+            )
+            self._report("commit_matched", message, (term, target), sentence)
+
+    def _snapshot(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
         self.checked["snapshot"] += 1
         index = message.snapshot_index
-        if self.complete and index > group.commit and not group.may_be_committed(index, message.term + 1):
+        entry_term = message.snapshot_term or group.held(message.term, index)
+        committed = group.committed.get(index)
+        if not self.complete:
+            return
+
+        if index > group.commit and not majorities.may_be_committed(group, variant, index, entry_term, message.term):
             sentence = f"{source} sent a snapshot up to {index}, and no more than {group.commit} was committed"
             self._report("snapshot", message, (source, index), sentence)
+        elif variant.acks_match and committed is not None and message.snapshot_term not in (0, committed[0]):
+            sentence = (
+                f"{source} sent a snapshot up to entry {index} of term {message.snapshot_term}, "
+                f"and the committed entry is of term {committed[0]}"
+            )
+            self._report("snapshot", message, (source, index), sentence, fact_witness(committed[2]))
 
     def _began(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
         term, previous = message.term, message.log_term
@@ -157,18 +272,36 @@ class ConformanceChecker(InvariantChecker):
                 if entry.data:
                     sentence = f"{source} began term {term} with entry {entry.index}, which is not empty"
                     self._report("first_entry", message, (source, term), sentence)
+            if entry.term == term and 0 < previous < term and variant.acks_match:
+                self._check_log_continued(group, message, source, entry.index)
             if variant.changes_typed and entry.type and entry.term == term and term > 1:
-                self._change(group, message, source, entry.index)
+                self._change(group, variant, message, source, entry.index)
             previous = entry.term
 
-    def _change(self, group: Group, message: RaftMessage, source: str, index: int) -> None:
+    def _check_log_continued(self, group: Group, message: RaftMessage, source: str, first_index: int) -> None:
+        """Check that a leader's first entry follows the log with which it was elected."""
+        leader = group.voters.candidacies.get((message.term, source))
+        if leader is not None and first_index <= leader.last_index:
+            sentence = (
+                f"{source} was elected in term {message.term} with a log up to entry {leader.last_index}, "
+                f"and put its first entry at {first_index}"
+            )
+            self._report("leader_append_only", message, (message.term,), sentence, fact_witness(leader.request))
+
+    def _change(self, group: Group, variant: Variant, message: RaftMessage, source: str, index: int) -> None:
         self.checked["membership"] += 1
-        known = group.changes.get(message.term)
-        if known is None or index <= known[0]:
+        term = message.term
+        if not self.complete:
             return
-        if self.complete and known[0] > group.commit and not group.may_be_committed(known[0], message.term + 1):
-            sentence = f"{source} began a change of membership at {index} before that at {known[0]} was committed"
-            self._report("membership", message, (message.term, index), sentence, fact_witness(known[1]))
+
+        for earlier in group.voters.changes.values():
+            if not group.commit < earlier.index < index or group.voters.entry_term(term, earlier.index) != earlier.term:
+                continue
+            if not majorities.may_be_committed(group, variant, earlier.index, earlier.term, term):
+                sentence = (
+                    f"{source} began a change of membership at {index} before that at {earlier.index} was committed"
+                )
+                self._report("membership", message, (term, index), sentence, fact_witness(earlier.fact))
 
     # The messages of all nodes.
 
@@ -197,7 +330,8 @@ class ConformanceChecker(InvariantChecker):
         """Report ``sentence`` if the node got no pre-vote for the message's term, and was not told to start."""
         self.checked["pre_vote"] += 1
         term = message.term
-        if self.complete and term not in group.pre_voted.get(source, ()) and source not in group.told_to_stand:
+        is_recorded = self.complete and group.voters.sees_links_of(source)
+        if is_recorded and term not in group.pre_voted.get(source, ()) and source not in group.told_to_stand:
             self._report("pre_vote", message, (source, term), sentence)
 
     def _answer(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
@@ -229,51 +363,150 @@ class ConformanceChecker(InvariantChecker):
             )
             self._report("ack_true", message, (source, term, target), sentence)
 
-    def _grant(self, group: Group, message: RaftMessage, source: str, target: str) -> None:
+    def _check_previous_entry(self, group: Group, message: RaftMessage, source: str) -> None:
+        """Check the response of a follower that had to refuse every append which its leader has sent it."""
+        if source not in group.conflicts or not self.complete:
+            return
+        append, known = group.conflicts[source]
+        if append.term != message.term or known.term < group.overwritten.get(source, 0):
+            return
+        if not group.voters.sees_links_of(source) or not self._same_node(source, known.fact, message):
+            return
+
+        self.checked["previous_entry"] += 1
+        if not message.reject and message.index >= append.index:
+            sentence = (
+                f"{source} accepted an append after entry {append.index} of term {append.log_term}, "
+                f"which is not in its log: it {node_logs.describe_entry(known)}"
+            )
+            witnesses = _entry_witness(known), witness_of(append)
+            self._report("previous_entry", message, (source, message.term), sentence, *witnesses)
+
+    def _grant(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
         if not message.channel.answers_bear_own_term and not (message.extra or {}).get("vote_term"):
             return
         term = message.term
         key = (source, term, target)
-        own = group.asked.get((term, source))
+        own = group.voters.candidacies.get((term, source))
         self.checked["vote_own"] += 1
-        if own is not None and source != target and self._same_node(source, own[1], message):
+        if own is not None and source != target and self._same_node(source, own.request, message):
             sentence = f"{source} stood in term {term}, and voted in that term for {target}"
-            self._report("vote_own", message, key, sentence, fact_witness(own[1]))
-        asked = group.asked.get((term, target))
+            self._report("vote_own", message, key, sentence, fact_witness(own.request))
+        asked = group.voters.candidacies.get((term, target))
         self.checked["vote_asked"] += 1
         if asked is None:
             if self.complete:
                 sentence = f"{source} voted in term {term} for {target}, which had not asked for votes in that term"
                 self._report("vote_asked", message, key, sentence)
             return
+
+        entries = node_logs.kept_entries(group, variant, source, message)
+        kept = [known for known in entries if self._same_node(source, known.fact, message)]
+        self.checked["vote_log"] += bool(kept)
+        for known in kept:
+            if (asked.last_term, asked.last_index) < (known.entry_term, known.index):
+                sentence = (
+                    f"{source} voted in term {term} for {target}, whose log ends with entry {asked.last_index} of term "
+                    f"{asked.last_term}, and {node_logs.describe_entry(known)}"
+                )
+                self._report("vote_log", message, key, sentence, _entry_witness(known), fact_witness(asked.request))
+
+    def _check_log_kept(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+        """Compare the end of the log in a request for a vote or a pre-vote with what its sender has acknowledged."""
         known = group.known.get(source)
-        if known is None or known.term >= term:
+        if known is None or not self.complete or not group.reached.get(source, 0) <= known.term < message.term:
             return
-        if not self._same_node(source, known.fact, message):
-            del group.known[source]
-            return
-        self.checked["vote_log"] += 1
-        if asked[0] < (known.entry_term, known.index):
+
+        if message.kind == "MsgPreVote":
+            # A pre-vote raises no term, so only its connection can show that it is newer than the acknowledgement.
+            channel = message.channel
+            answered = group.answered.get((known.term, self._name(known.fact[5]), source))
+            is_same_stream = answered is not None and answered.fact == known.fact and answered.stream == channel.stream
+            if channel.name not in variant.sends_connected or not (is_same_stream or channel.opened_ns > known.fact[0]):
+                return
+
+        self.checked["log_kept"] += 1
+        is_shorter = (message.log_term, message.index) < (known.entry_term, known.index)
+        if is_shorter and group.voters.sees_links_of(source) and self._same_node(source, known.fact, message):
             sentence = (
-                f"{source} voted in term {term} for {target}, whose log ends with entry {asked[0][1]} of term "
-                f"{asked[0][0]}, and had acknowledged entry {known.index} of term {known.entry_term}"
+                f"{source} {node_logs.describe_entry(known)}, and later its log ends with entry {message.index} "
+                f"of term {message.log_term}"
             )
-            acknowledged = fact_witness(known.fact, f", index {known.index}")
-            self._report("vote_log", message, key, sentence, acknowledged, fact_witness(asked[1]))
+            self._report("log_kept", message, (source, known.term, known.index), sentence, _entry_witness(known))
+
+    def _check_not_learner(self, group: Group, message: RaftMessage, source: str) -> None:
+        changes = group.voters.changes_of(source)
+        if not self.complete or not changes or changes[-1].action != ADD_LEARNER:
+            return
+
+        # Any entry since then that is not in the recording may have promoted it.
+        added = changes[-1]
+        indexes = range(added.index, message.index + 1)
+        if (
+            message.log_term != added.term
+            or not indexes
+            or not all((at, added.term) in group.entries for at in indexes)
+        ):
+            return
+        if any(not change.action for change in group.voters.changes.values()):
+            return
+
+        self.checked["learner_passive"] += 1
+        sentence = f"{source} asks for votes in term {message.term}, and entry {added.index} made it a learner"
+        self._report("learner_passive", message, (source, added.index), sentence, fact_witness(added.fact))
 
     def _candidate(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+        vote = group.votes.get((message.term, source)) if variant.acks_match else None
+        if vote is not None and not self._same(vote[5], source) and self._same_node(source, vote, message):
+            sentence = f"{source} voted in term {message.term} for {vote[5]}, and stood in that term"
+            self._report("vote_own", message, (source, message.term, self._name(vote[5])), sentence, fact_witness(vote))
         if variant.pre_vote and not message.context and message.term in group.pre_asked.get(source, ()):
             sentence = f"{source} stands in term {message.term}, for which it asked for pre-votes and got none"
             self._pre_vote(group, message, source, sentence)
 
-    def _read(self, group: Group, message: RaftMessage, source: str) -> None:
+    def _read(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
         context = message.entries[0].data if message.entries else message.context  # etcd sends it in the first entry
         asked = group.reads.get(context)
         if asked is None or not self.complete:
             return
-        self.checked["read_index"] += 1
+        self.checked["read_index"] += group.voters.can_count(message.term)
         fresh = {node for node, number in group.heartbeat_answers.get(source, {}).items() if number > asked[0]}
-        if len(fresh) < group.quorum_of_others():
+        if not majorities.may_be_majority(group, variant, message.term, fresh, 0):
             who = ", ".join(sorted(fresh)) or "nobody"
             sentence = f"{source} answered a read, and of the heartbeats sent after it {who} had acknowledged any"
             self._report("read_index", message, (source, context), sentence, fact_witness(asked[1]))
+
+        self._check_read_current(group, message, source, request=asked[1], commit=asked[2])
+
+    def _check_read_current(
+        self, group: Group, message: RaftMessage, source: str, *, request: Fact, commit: int
+    ) -> None:
+        """Check the index of a read. ``commit`` is the highest commit index that was announced before its request."""
+        self.checked["read_current"] += 1
+        leader = group.voters.elected.get(message.term)
+        if message.index < commit:
+            reason = f"although entry {commit} was committed before the request"
+        elif leader is not None and message.index <= leader.last_index:
+            reason = "before it had committed an entry of its term"
+        else:
+            return
+
+        sentence = f"{source}, leader of term {message.term}, answered a read with index {message.index} {reason}"
+        self._report("read_current", message, (message.term,), sentence, fact_witness(request))
+
+
+def _term_in(append: RaftMessage, index: int) -> int:
+    """Return the term of the entry at ``index`` if the append has it or follows it, otherwise 0."""
+    if append.index == index:
+        return append.log_term
+    return next((entry.term for entry in append.entries if entry.index == index), 0)
+
+
+def _entry_witness(known: Known) -> Witness:
+    return fact_witness(known.fact, f", index {known.index}")
+
+
+def _first_append(group: Group, term: int, index: int) -> list[Witness]:
+    """Return the message by which the leader of a term first sent an entry. Empty if there is none."""
+    entry = group.by_leader.get(term, {}).get(index)
+    return [] if entry is None else [fact_witness(entry[1], f", first sends entry {index}")]

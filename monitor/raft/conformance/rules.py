@@ -11,6 +11,12 @@ RULES: dict[str, str] = {
     "vote_asked": "a vote is granted only to a candidate that asked for it in that term (3.4)",
     "vote_own": "a candidate votes for nobody else in its term (3.4)",
     "vote_log": "a vote is granted only to a candidate whose log is at least as good (3.6.1)",
+    "leader_majority": "a candidate becomes the leader only with the votes of a majority of the voters (3.4)",
+    "commit_majority": "a leader commits an entry only when a majority of the voters has it (3.5, 4.2.1)",
+    "commit_matched": "a follower is told to commit only entries that are known to match the leader's (3.5)",
+    "previous_entry": "a follower accepts an append only if it has the entry before it, with the same term (3.5)",
+    "log_kept": "a node keeps the entries that it acknowledged, also over a restart (3.5, 3.8)",
+    "learner_passive": "a learner starts no election (4.2.1)",
     "term_remembered": "a node's term never goes back, over a restart neither (3.8)",
     "old_term": "who said that it is in a later term accepts no append and grants no vote of an earlier one (3.3)",
     "commit_own_term": "a leader commits by counting only entries of its own term (3.6.2)",
@@ -23,6 +29,7 @@ RULES: dict[str, str] = {
     "snapshot": "a snapshot covers only what may be committed (5.1)",
     "membership": "one change of membership at a time (4.1)",
     "read_index": "a read is answered only after a quorum acknowledged a heartbeat newer than it (6.4)",
+    "read_current": "a read waits for all that was committed before it, and for an entry of the leader's term (6.4)",
     SENT_ALL: "a follower is sent each committed entry, or a snapshot that covers it (3.5)",
 }
 """Each rule, with its section."""
@@ -30,10 +37,16 @@ RULES: dict[str, str] = {
 UNSEEN: dict[str, str] = {
     "vote_asked": "votes whose request may have been sent before the record began",
     "vote_own": "candidates whose requests were not sent",
-    "vote_log": "entries that the voter did not acknowledge, and those that a later leader may have replaced",
+    "vote_log": "entries that no message of the voter showed, and those that a later leader may have replaced",
+    "leader_majority": "elections whose requests are not in the record; voters that were not asked",
+    "commit_majority": "terms whose election is not in the record; a commit that no message announces",
+    "commit_matched": "systems whose heartbeats carry the leader's full commit index",
+    "previous_entry": "followers whose conflicting entry no message showed",
+    "log_kept": "nodes that ask for no vote before a later leader reaches them",
+    "learner_passive": "learners that were added before the record began",
     "term_remembered": "connections that were open before the restart; systems that queue messages until they connect",
     "old_term": "answers on another connection than the later term; systems whose answers carry no term of their own",
-    "commit_own_term": "entries whose first append is not in the record",
+    "commit_own_term": "entries of a term whose election is not in the record",
     "ack_true": "systems whose answers carry the end of the log or no term",
     "ack_kept": "systems whose answers do not name the append that they reject",
     "one_role": "followers that acknowledged nothing",
@@ -43,11 +56,29 @@ UNSEEN: dict[str, str] = {
     "snapshot": "acknowledgements before the record began",
     "membership": "changes of a cluster's first configuration",
     "read_index": "reads at the leader itself: they are not sent",
+    "read_current": "reads at the leader itself; whether a node waits until it has applied the index",
     "sent_all": "entries from before the record began, and the last ones; asked when the record is complete",
 }
 """What each rule cannot detect."""
 
-WHOLE_RECORD = ("vote_asked", "ack_true", "transfer", "pre_vote", "snapshot", "membership", "read_index", "sent_all")
+WHOLE_RECORD = (
+    "vote_asked",
+    "ack_true",
+    "transfer",
+    "pre_vote",
+    "snapshot",
+    "membership",
+    "read_index",
+    "sent_all",
+    "leader_majority",
+    "commit_majority",
+    "commit_own_term",
+    "commit_matched",
+    "previous_entry",
+    "log_kept",
+    "learner_passive",
+    "read_current",
+)
 """Rules about messages that were *not* sent. They are checked only while the recording is complete."""
 
 
@@ -65,11 +96,19 @@ class Variant:
     - ``most_voters``: the maximum number of nodes that vote, however large the cluster is.
     - ``sends_connected``: channels whose messages are created while they are connected, and not queued before.
     - ``change_types``: types of entries that change the membership, if ``changes_typed`` is False. After such a change,
-      the number of voters is unknown.
+      the number of voters is unknown until the next election.
     - ``is_raft``: False for another protocol, for which no rule is checked.
     - ``not_asked``: a sentence about rules that are not checked because of the protocol's design. It is reported once
       per recording, and is not a violation.
     - ``in_sync``: named groups commit what all in-sync nodes have, including entries of earlier terms.
+    - ``asks_voters``: a candidate asks only voters, and the voters change only by entries that ``changes_typed`` or
+      ``change_types`` identify. If False, a leader and any one other node pass as a majority.
+    - ``acks_indexed``: a leader counts a copy only after a MsgAppResp with at least its index. ``acks_match`` implies
+      this.
+    - ``founding_term``: the term of the last entry in the logs of a new cluster (0 if they are empty), provided that
+      all its first members vote.
+    - ``stores_before``: those of MsgVote, MsgPreVote and MsgApp that a node sends only when its log is on disk.
+    - ``heartbeats_match``: a heartbeat's commit index is at most what its receiver has acknowledged.
     """
 
     acks_match: bool = False
@@ -85,3 +124,8 @@ class Variant:
     in_sync: bool = False
     is_raft: bool = True
     not_asked: str = ""
+    asks_voters: bool = False
+    acks_indexed: bool = False
+    founding_term: int | None = None
+    stores_before: tuple[str, ...] = ()
+    heartbeats_match: bool = False

@@ -7,30 +7,26 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.codecs.table import variants_of
 from raftmon.monitor.raft.conformance.checker import ConformanceChecker
 from raftmon.monitor.raft.conformance.rules import RULES, UNSEEN, WHOLE_RECORD, Variant
 from raftmon.monitor.raft.decoder import Decoder
-from raftmon.monitor.raft.message import Channel, RaftMessage
+from raftmon.monitor.raft.message import Channel, Entry, RaftMessage
 from raftmon.monitor.raft.violations import Violation
 from tests.monitor.raft.wire import DATA, GOLDEN, message
 
 LATER = Channel(99, "message", "etcd", "n2", "n1", opened_ns=5_000_000)
 ELSEWHERE = Channel(77, "message", "etcd", "n2", "n1")
 PIPELINE = Channel(78, "pipeline", "etcd", "n2", "n1", opened_ns=5_000_000)
-N3 = message("MsgHeartbeat", "n1", "n3", 2)  # three nodes are seen: one beside the leader makes a quorum
 
 
 def broken(*messages: RaftMessage, complete: bool = True) -> list[Violation]:
-    checker = ConformanceChecker(variants=variants_of())
+    checker = ConformanceChecker({str(number): f"n{number}" for number in range(1, 7)}, variants=variants_of())
     checker.complete = complete
     found = (violation for one in messages for violation in checker.feed(one))
     return [violation for violation in found if violation.invariant in RULES]
-
-
-def change(sent: RaftMessage) -> RaftMessage:
-    return dataclasses.replace(sent, entries=tuple(dataclasses.replace(one, type=1) for one in sent.entries))
 
 
 def append(term: int, index: int, target: str = "n2", entry_term: int | None = None, **more: object) -> RaftMessage:
@@ -39,6 +35,50 @@ def append(term: int, index: int, target: str = "n2", entry_term: int | None = N
     return message("MsgApp", "n1", target, term, index=index, **found)  # type: ignore[arg-type]
 
 
+def elect(
+    term: int, last: tuple[int, int], *, leader: str = "n1", nodes: int = 3, votes: int | None = None
+) -> list[RaftMessage]:
+    """The election of a node whose log ends with ``last``, as (term, index). ``votes`` others grant, or all."""
+    others = [f"n{number}" for number in range(1, nodes + 1) if f"n{number}" != leader]
+    granting = others[:votes]
+    requests = [message("MsgVote", leader, node, term, log_term=last[0], index=last[1]) for node in others]
+    responses = [message("MsgVoteResp", node, leader, term, reject=node not in granting) for node in others]
+    return [*requests, *responses, message("MsgHeartbeat", leader, others[0], term, packet=9)]
+
+
+def acknowledge(node: str, term: int, index: int, **more: object) -> RaftMessage:
+    return message("MsgAppResp", node, "n1", term, index=index, stream="message", **more)
+
+
+def announce(term: int, commit: int, entry_term: int | None = None) -> RaftMessage:
+    """An empty append by which n1 tells n3 its commit index."""
+    return message("MsgApp", "n1", "n3", term, log_term=entry_term or term, index=commit, commit=commit, packet=9)
+
+
+def change_member(term: int, index: int, action: str, number: int) -> RaftMessage:
+    """An append with etcd's entry after ``index`` that changes the role of the node with this number."""
+    action_number = ["add_node", "remove_node", "update_node", "add_learner"].index(action)
+    entry = Entry(term, index + 1, bytes([0x10, action_number, 0x18, number]), 1, read_entry_data)
+    return dataclasses.replace(append(term, index), entries=(entry,))
+
+
+def second_change(term: int) -> RaftMessage:
+    return dataclasses.replace(change_member(term, 11, "add_node", 5), first_packet=9)
+
+
+def commit_older_entry(*between: RaftMessage, nodes: int = 3) -> tuple[RaftMessage, ...]:
+    """n1 creates entry 11 in term 2, and commits it in term 4."""
+    first_term = (*elect(2, (1, 9), nodes=nodes), append(2, 10), *between)
+    return (*first_term, *elect(4, (2, 11), nodes=nodes), announce(4, 11, entry_term=2))
+
+
+TERM_2 = elect(2, (1, 9))
+TERM_5 = elect(5, (4, 9))
+CONFIRMED_READ = (
+    message("MsgReadIndex", "n2", "n1", 0, context=b"r1"),
+    message("MsgHeartbeat", "n1", "n3", 2, context=b"new"),
+    message("MsgHeartbeatResp", "n3", "n1", 2, context=b"new", stream="message"),
+)
 ACK = message("MsgAppResp", "n2", "n1", 5, index=11, stream="message", packet=7)
 FORGED: dict[str, tuple[RaftMessage, ...]] = {
     "vote_asked": (message("MsgVoteResp", "n2", "n3", 6, packet=9),),
@@ -62,11 +102,29 @@ FORGED: dict[str, tuple[RaftMessage, ...]] = {
         message("MsgHeartbeatResp", "n2", "n1", 5, stream="message", packet=7),
         message("MsgAppResp", "n2", "n1", 4, index=11, stream="message", packet=9),
     ),
-    "commit_own_term": (
-        N3,
-        append(2, 10, commit=10),
-        append(4, 11, "n3", entry_term=2, log_term=2),
-        message("MsgApp", "n1", "n3", 4, log_term=2, index=11, commit=11, packet=9),
+    "leader_majority": (*elect(2, (1, 9), votes=0),),
+    "commit_majority": (*TERM_2, append(2, 10), announce(2, 11)),
+    "commit_own_term": commit_older_entry(),
+    "commit_matched": (*TERM_5, append(5, 10), ACK, message("MsgHeartbeat", "n1", "n3", 5, commit=11, packet=9)),
+    "previous_entry": (
+        *TERM_2,
+        append(2, 10),
+        message("MsgApp", "n2", "n1", 4, log_term=3, index=11),
+        message("MsgAppResp", "n1", "n2", 4, index=11, packet=9),
+    ),
+    "log_kept": (
+        append(5, 10),
+        ACK,
+        message("MsgVote", "n2", "n3", 6, log_term=5, index=10, packet=9),
+    ),
+    "learner_passive": (
+        change_member(2, 10, "add_learner", 4),
+        message("MsgPreVote", "n4", "n1", 3, log_term=2, index=11, packet=9),
+    ),
+    "read_current": (
+        *TERM_2,
+        *CONFIRMED_READ,
+        message("MsgReadIndexResp", "n1", "n2", 2, index=9, context=b"r1", packet=9),
     ),
     "ack_true": (append(5, 10), message("MsgAppResp", "n2", "n1", 5, index=12, stream="message", packet=9)),
     "ack_kept": (
@@ -79,20 +137,21 @@ FORGED: dict[str, tuple[RaftMessage, ...]] = {
     "transfer": (message("MsgTimeoutNow", "n1", "n2", 5, packet=9),),
     "pre_vote": (
         message("MsgPreVote", "n3", "n2", 6, packet=7),
+        message("MsgPreVoteResp", "n2", "n3", 6),
         message("MsgHeartbeatResp", "n2", "n1", 6, stream="message", packet=9),
     ),
     "snapshot": (
-        N3,
-        append(5, 10, commit=10),
+        *TERM_5,
+        append(5, 10),
         dataclasses.replace(message("MsgSnap", "n1", "n3", 5, packet=9), snapshot_index=11),
     ),
-    "membership": (N3, change(append(5, 10, packet=7)), change(append(5, 11, packet=9))),
+    "membership": (*TERM_5, change_member(5, 10, "add_node", 4), second_change(5)),
     "read_index": (
-        N3,
+        *TERM_2,
         message("MsgHeartbeat", "n1", "n3", 2, context=b"old"),
         message("MsgReadIndex", "n2", "n1", 0, context=b"r1", packet=7),
         message("MsgHeartbeatResp", "n3", "n1", 2, context=b"old", stream="message"),
-        message("MsgReadIndexResp", "n1", "n2", 2, context=b"r1", packet=9),
+        message("MsgReadIndexResp", "n1", "n2", 2, index=10, context=b"r1", packet=9),
     ),
 }
 
@@ -132,19 +191,15 @@ EXPLAINED: dict[str, tuple[RaftMessage, ...]] = {
         message("MsgVote", "n3", "n2", 7, log_term=5, index=10),
         message("MsgVoteResp", "n2", "n3", 7),
     ),
-    "a quorum had the entry in its own term, and that leader never said so": (
-        N3,
-        append(2, 10, commit=10),
-        message("MsgAppResp", "n2", "n1", 2, index=11, stream="message"),
-        append(4, 11, "n3", entry_term=2, log_term=2),
-        message("MsgApp", "n1", "n3", 4, log_term=2, index=11, commit=11),
+    "a quorum had the entry in its own term, and that leader never said so": commit_older_entry(
+        acknowledge("n2", 2, 11)
     ),
     "an entry of the own term commits those before it": (
-        N3,
-        append(2, 10, commit=10),
-        message("MsgApp", "n1", "n3", 4, log_term=2, index=11, commit=11, entries=[(4, 12, b"")]),
-        message("MsgApp", "n1", "n3", 4, log_term=4, index=12, commit=12),
-    )[:2],
+        *commit_older_entry()[:-1],
+        message("MsgApp", "n1", "n2", 4, log_term=2, index=11, entries=[(4, 12, b"")]),
+        acknowledge("n2", 4, 12),
+        announce(4, 11, entry_term=2),
+    ),
     "a stale append is answered with what is committed": (
         message("MsgApp", "n1", "n2", 5, index=20, log_term=5, commit=20),
         message("MsgApp", "n1", "n3", 5, index=3, log_term=5),
@@ -177,11 +232,11 @@ EXPLAINED: dict[str, tuple[RaftMessage, ...]] = {
         message("MsgHeartbeatResp", "n2", "n1", 6, stream="message"),
     ),
     "a heartbeat newer than the read was acknowledged": (
-        N3,
+        *TERM_2,
         message("MsgReadIndex", "n2", "n1", 0, context=b"r1"),
         message("MsgHeartbeat", "n1", "n3", 2, context=b"new"),
         message("MsgHeartbeatResp", "n3", "n1", 2, context=b"new", stream="message"),
-        message("MsgReadIndexResp", "n1", "n2", 2, context=b"r1"),
+        message("MsgReadIndexResp", "n1", "n2", 2, index=10, context=b"r1"),
     ),
 }
 
@@ -194,10 +249,11 @@ def test_what_hidden_steps_explain_is_no_violation(why: str) -> None:
 def test_an_acknowledgement_that_a_rule_dropped_was_not_received_and_what_it_forged_nobody_sent() -> None:
     checker = ConformanceChecker(variants=variants_of())
     lost = message("MsgAppResp", "n2", "n1", 2, index=11, stream="message")
-    for one in (N3, append(2, 10, commit=10)):
+    for one in (*TERM_2, append(2, 10)):
         checker.feed(one)
     checker.feed(lost, "drop MsgAppResp term 2 index 11")
-    checker.feed(append(4, 11, "n3", entry_term=2, log_term=2))
+    for one in elect(4, (2, 11)):
+        checker.feed(one)
     late = message("MsgApp", "n1", "n3", 4, log_term=2, index=11, commit=11)
     assert [violation.invariant for violation in checker.feed(late)] == ["commit_own_term"]
     assert checker.feed(message("MsgTimeoutNow", "n3", "n2", 9), "forge MsgTimeoutNow term 9 index 0") == []
@@ -251,27 +307,19 @@ def test_a_codec_s_own_row_may_ask_more_rules() -> None:
 
 
 def test_after_a_change_of_members_nobody_knows_how_many_vote() -> None:
-    """Of four nodes one is taken out: then one beside the leader is a quorum."""
+    """Of five nodes some are taken out: then one beside the leader may be a quorum."""
     channel = Channel(1, "peer", "hashicorp-raft", "n1", "n2")
-    sent = [append(2, 10, target, commit=10) for target in ("n2", "n3", "n4")]
-    out = dataclasses.replace(sent[0], entries=(dataclasses.replace(sent[0].entries[0], type=3),))
-    rest = [
-        message("MsgAppResp", "n2", "n1", 2, index=11, stream="message"),
-        append(4, 11, "n3", entry_term=2, log_term=2),
-    ]
-    rest.append(message("MsgApp", "n1", "n3", 4, log_term=2, index=11, commit=11))
-    for first, rules in ((sent, ["commit_own_term"]), ([out, *sent[1:]], [])):
-        record = (dataclasses.replace(one, channel=channel) for one in (*first, *rest))
+    removal = dataclasses.replace(append(2, 9), entries=(Entry(2, 10, b"x", 3),))
+    for changes, rules in (([], ["commit_own_term"]), ([removal], [])):
+        sent = commit_older_entry(*changes, acknowledge("n2", 2, 11), nodes=5)
+        record = (dataclasses.replace(one, channel=channel) for one in sent)
         assert [one.invariant for one in broken(*record)] == rules
 
 
 def test_a_quorum_of_five_is_two_where_only_three_vote() -> None:
     def committed(system: str) -> list[str]:
         channel = Channel(1, "peer", system, "n1", "n2")
-        sent = [append(2, 10, target, commit=10) for target in ("n2", "n3", "n4", "n5")]
-        sent += [message("MsgAppResp", "n2", "n1", 2, index=11, stream="message")]
-        sent += [append(4, 11, "n3", entry_term=2, log_term=2)]
-        sent += [message("MsgApp", "n1", "n3", 4, log_term=2, index=11, commit=11)]
+        sent = commit_older_entry(acknowledge("n2", 2, 11), nodes=5)
         return [one.invariant for one in broken(*(dataclasses.replace(one, channel=channel) for one in sent))]
 
     assert committed("dqlite") == []
@@ -279,8 +327,7 @@ def test_a_quorum_of_five_is_two_where_only_three_vote() -> None:
 
 
 def test_partitions_of_kafka_commit_what_all_in_sync_have_and_its_metadata_what_a_quorum_has() -> None:
-    sent = append(2, 10), append(4, 11, "n3", entry_term=2, log_term=2)
-    sent += (message("MsgApp", "n1", "n3", 4, log_term=2, index=11, commit=11),)
+    sent = commit_older_entry()
     channel = Channel(1, "peer", "kafka", "n1", "n2")
     for group, rules in (("", ["commit_own_term"]), ("k0-0", [])):
         record = (dataclasses.replace(one, channel=channel, group=group) for one in sent)
@@ -291,12 +338,12 @@ def test_a_thousand_late_answers_of_one_node_do_not_hide_anothers() -> None:
     """After a cut, a follower answers all heartbeats of that time at once."""
     late = message("MsgHeartbeatResp", "n2", "n1", 2, context=b"old", stream="message")
     messages = (
-        N3,
+        *TERM_2,
         message("MsgHeartbeat", "n1", "n2", 2, context=b"old"),
         message("MsgReadIndex", "n2", "n1", 0, context=b"r1", packet=7),
         message("MsgHeartbeat", "n1", "n3", 2, context=b"new"),
         message("MsgHeartbeatResp", "n3", "n1", 2, context=b"new", stream="message"),
         *[late] * 1500,
-        message("MsgReadIndexResp", "n1", "n2", 2, context=b"r1", packet=9),
+        message("MsgReadIndexResp", "n1", "n2", 2, index=10, context=b"r1", packet=9),
     )
     assert broken(*messages) == []

@@ -1,0 +1,74 @@
+"""Decides whether a leader may have had a majority: of votes, of copies of an entry, or of responses to heartbeats.
+
+Each function returns True if the recording cannot tell.
+"""
+
+from __future__ import annotations
+
+from raftmon.monitor.raft.conformance.rules import Variant
+from raftmon.monitor.raft.group import Group
+
+
+def may_be_majority(group: Group, variant: Variant, term: int, supporters: set[str], index: int | None) -> bool:
+    """Whether the leader of ``term`` and ``supporters`` may be a majority. ``index`` is as in ``Voters.electorate``."""
+    if not group.voters.can_count(term):
+        return True
+
+    leader = group.voters.elected[term].node
+    voters, learners, unknown_changes = group.voters.electorate(term, index)
+    unrecorded = {node for node in group.nodes if not group.voters.is_recorded(node, leader)}
+    in_favour = ((supporters | unrecorded) - learners) | {leader}
+    against = voters - in_favour
+
+    if unknown_changes:
+        # Each change may have removed a voter, and so may one more that the leader has not sent yet.
+        return len(in_favour) > 1 or len(against) <= unknown_changes + 1
+    if len(in_favour) == len(against) and variant.change_types and index is not None:
+        # A removal takes effect before it is sent. It makes the majority smaller if the number of voters was even.
+        return bool(group.voters.changes) or len(group.nodes) % 2 == 0 or len(in_favour) > variant.most_voters // 2
+    return len(in_favour) > min(len(against), variant.most_voters // 2)
+
+
+def acknowledgers(group: Group, term: int, index: int, *, with_dropped: bool) -> set[str]:
+    """Return the nodes that acknowledged ``index`` in a term. ``with_dropped``: also if a rule dropped the message."""
+    tables = (group.acks, group.dropped_acks) if with_dropped else (group.acks,)
+    return {node for table in tables for node, highest in table.get(term, {}).items() if highest >= index}
+
+
+def may_be_elected(group: Group, variant: Variant, term: int) -> bool:
+    """Whether a majority may have voted for the leader of ``term``, whose candidacy was recorded."""
+    granted = group.voters.elected[term].granted
+    if not variant.asks_voters and (granted or not group.voters.has_responses):
+        return True
+    return may_be_majority(group, variant, term, granted, None)
+
+
+def may_be_replicated(group: Group, variant: Variant, term: int, index: int) -> bool:
+    """Whether a majority may have the entry that the leader of ``term`` created at ``index``."""
+    copies = acknowledgers(group, term, index, with_dropped=True)
+    if copies and not variant.asks_voters:
+        return True
+    return may_be_majority(group, variant, term, copies, index)
+
+
+def may_be_committed(group: Group, variant: Variant, index: int, first_term: int, last_term: int) -> bool:
+    """Whether a leader of these terms may have known that a majority had everything up to ``index``.
+
+    ``first_term`` is the term of the entry, or 0 if that is unknown.
+    """
+    terms = {first_term, *(term for term in group.leaders if first_term < term <= last_term)}
+    for term in terms:
+        copies = acknowledgers(group, term, index, with_dropped=False)
+        if may_be_majority(group, variant, term, copies, index):
+            return True
+    return False
+
+
+def describe_support(group: Group, term: int, supporters: set[str], index: int | None) -> str:
+    """Return who supported a leader and who did not, such as ``only n1 and the learner n4, not the voters n2, n3``."""
+    leader = group.voters.elected[term].node
+    voters, learners, _ = group.voters.electorate(term, index)
+    names = [f"the learner {node}" if node in learners else node for node in sorted(supporters - {leader})]
+    missing = sorted(voters - supporters)
+    noun = "voter" if len(missing) == 1 else "voters"
+    return f"only {' and '.join([leader, *names])}, not the {noun} {', '.join(missing)}"

@@ -1,0 +1,68 @@
+"""Infers entries of a node's log from its acknowledgements, its requests for votes, and its appends as a leader."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from raftmon.monitor.raft.conformance.rules import Variant
+from raftmon.monitor.raft.group import Group, Known
+from raftmon.monitor.raft.message import RaftMessage
+
+
+def shown_entries(group: Group, variant: Variant, node: str) -> Iterator[Known]:
+    """Yield the last entry that a node has shown in each of the three ways. Later leaders may have replaced them."""
+    if node in group.known:
+        yield group.known[node]
+    if node in group.log_ends:
+        yield group.log_ends[node]
+
+    term = group.leading.get(node)
+    if term is not None and variant.acks_match:
+        index = max(group.sent.get((term, node, follower), 0) for follower in group.nodes)
+        entry = group.by_leader.get(term, {}).get(index)
+        if entry is not None and entry[0] == term and group.leader_of(term) == node:
+            yield Known(term, index, term, entry[1])
+
+
+def kept_entries(group: Group, variant: Variant, node: str, message: RaftMessage) -> Iterator[Known]:
+    """Yield the entries that a node must still have when it sends ``message``, which is about a later term."""
+    for known in shown_entries(group, variant, node):
+        if not group.reached.get(node, 0) <= known.term < message.term:
+            continue
+        kind = known.fact[3]
+        is_on_disk = kind == "MsgAppResp" or kind in variant.stores_before
+        if is_on_disk or _is_same_process(group, known, message):
+            yield known
+
+
+def _is_same_process(group: Group, known: Known, message: RaftMessage) -> bool:
+    """Whether the connection of ``message`` is so old that its sender has not restarted since it showed ``known``.
+
+    The time of that earlier message proves nothing, because the kernel still sends what a killed process wrote.
+    """
+    running_ns = known.fact[7]
+    if known.fact[3] == "MsgApp" and known.term in group.leaders:
+        running_ns = max(running_ns, group.leaders[known.term][0])
+    return message.channel.opened_ns <= running_ns
+
+
+def conflicting_entry(group: Group, variant: Variant, node: str, append: RaftMessage) -> Known | None:
+    """Return an entry of a node which proves that the node lacks the entry before ``append``, or None."""
+    if not append.index or not append.log_term:
+        return None
+
+    for known in shown_entries(group, variant, node):
+        if known.term < group.overwritten.get(node, 0) or known.term >= append.term or known.index < append.index:
+            continue
+        # Up to that entry, the node's log equals that of the leader that created the entry.
+        own_term = group.held(known.entry_term, append.index)
+        if append.log_term > known.entry_term or own_term not in (0, append.log_term):
+            return known
+    return None
+
+
+def describe_entry(known: Known) -> str:
+    """Return how a node showed an entry, such as ``had acknowledged entry 7 of term 2``."""
+    verbs = {"MsgAppResp": "had acknowledged", "MsgApp": "had sent"}
+    verb = verbs.get(known.fact[3], "had asked for votes with")
+    return f"{verb} entry {known.index} of term {known.entry_term}"

@@ -1,0 +1,132 @@
+"""Counts how often each rule was at stake: how often a node that ignores the rule would have acted differently.
+
+Most rules are at stake whenever they are checked. Those in ``OCCASIONS`` demand that a node refuses something, so they
+hold trivially in a run in which there was nothing to refuse. Only a response proves that a node faced a request.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from raftmon.monitor.raft.conformance import majorities, node_logs
+from raftmon.monitor.raft.conformance.rules import RULES, SENT_ALL, Variant
+from raftmon.monitor.raft.group import Group
+from raftmon.monitor.raft.message import LEADER_KINDS, Channel, RaftMessage
+from raftmon.monitor.raft.violations import INVARIANTS
+
+OCCASIONS: dict[str, str] = {
+    "election_safety": "a term had a second candidate",
+    "leader_majority": "a candidate did not become the leader",
+    "one_vote": "a node that had voted responded to another candidate of that term",
+    "vote_own": "a candidate responded to another candidate of its term",
+    "vote_log": "a node that was free to vote responded to a candidate with a worse log",
+    "old_term": "a node responded to the leader of an earlier term",
+    "no_stale_append": "a node responded to the leader of an earlier term",
+    "commit_own_term": "a majority acknowledged an uncommitted entry of an earlier term, and none of the leader's",
+    "term_remembered": "a node connected again, as it does after a restart",
+    "ack_kept": "a follower connected again to the leader whose entries it had acknowledged",
+    "learner_passive": "an election took place while there was a learner",
+}
+"""When each of these rules is at stake."""
+
+_OF_PARTITIONS = ("named_leader", "in_sync_leader", "in_sync_complete", "no_cut_below_commit")
+
+
+def applicable_rules(variant: Variant, channel: Channel) -> set[str]:
+    """Return the invariants and rules of which a system's messages can show that they were at stake."""
+    if not variant.is_raft:
+        return {*INVARIANTS, SENT_ALL} - {*_OF_PARTITIONS, *OCCASIONS}
+
+    conditions = {
+        **dict.fromkeys(_OF_PARTITIONS, variant.in_sync),
+        **dict.fromkeys(("old_term", "ack_true", "previous_entry", "log_kept"), variant.acks_match),
+        **dict.fromkeys(("no_stale_append", "vote_log"), channel.answers_bear_own_term),
+        **dict.fromkeys(("membership", "learner_passive"), variant.changes_typed),
+        **dict.fromkeys(("read_index", "read_current"), variant.reads_asked),
+        "ack_kept": variant.acks_match and variant.rejects_name_append,
+        "commit_majority": variant.acks_match or variant.acks_indexed,
+        "commit_matched": variant.heartbeats_match,
+        "first_entry": variant.empty_first,
+        "pre_vote": variant.pre_vote,
+        "term_remembered": bool(variant.sends_connected),
+    }
+    return {name for name in (*INVARIANTS, *RULES) if conditions.get(name, True)}
+
+
+@dataclass(slots=True)
+class Stakes:
+    """Counts the ``OCCASIONS`` in a recording. None of them occurs in the messages that ``Steady`` accepts."""
+
+    occasions: Counter[str] = field(default_factory=Counter)
+    applicable: dict[str, set[str]] = field(default_factory=dict)  # by system
+
+    def add_system(self, variant: Variant, channel: Channel) -> None:
+        """Record that the recording has messages of this channel's system."""
+        if channel.system not in self.applicable:
+            self.applicable[channel.system] = applicable_rules(variant, channel)
+
+    def totals(self, checked: Mapping[str, int], broken: Counter[str]) -> dict[str, int]:
+        """Return how often each applicable rule was at stake, given how often it was checked and broken."""
+        totals = {}
+        for name in set(broken).union(*self.applicable.values()):
+            count = self.occasions[name] if name in OCCASIONS else checked[name]
+            totals[name] = max(count, broken[name])
+        return totals
+
+    def count(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
+        """Count the occasions that a message shows. Call this before the group learns from the message."""
+        kind = message.kind
+        term = message.term
+        if term and message.channel.name in variant.sends_connected:
+            self._count_connection(group, message, source, target)
+
+        if kind == "MsgVote" and (term, source) not in group.voters.candidacies:
+            self.occasions["leader_majority"] += 1  # until it wins
+            if any((term, node) in group.voters.candidacies for node in group.nodes):
+                self.occasions["election_safety"] += 1
+        elif kind in LEADER_KINDS and term not in group.leaders and term in group.voters.elected:
+            self.occasions["leader_majority"] -= 1
+            self.occasions["learner_passive"] += len(group.voters.electorate(term, None).learners)
+        elif kind == "MsgVoteResp" and message.reject:
+            self._count_refused_vote(group, variant, message, source, target)
+        elif kind == "MsgAppResp" or (kind == "MsgHeartbeatResp" and message.reject):
+            self._count_response(group, variant, message, source, target)
+
+    def _count_connection(self, group: Group, message: RaftMessage, source: str, target: str) -> None:
+        stream = message.channel.stream
+        link = (source, target, message.channel.name)
+        if stream > group.streams.setdefault(link, stream):
+            group.streams[link] = stream
+            self.occasions["term_remembered"] += 1
+            self.occasions["ack_kept"] += (message.term, target, source) in group.answered
+
+    def _count_refused_vote(
+        self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str
+    ) -> None:
+        candidacy = group.voters.candidacies.get((message.term, target))
+        if candidacy is None:
+            return
+
+        if (message.term, source) in group.voters.candidacies:
+            self.occasions["vote_own"] += 1
+        elif (message.term, source) in group.votes:
+            self.occasions["one_vote"] += 1
+        else:
+            log_end = (candidacy.last_term, candidacy.last_index)
+            entries = node_logs.kept_entries(group, variant, source, message)
+            self.occasions["vote_log"] += any(log_end < (known.entry_term, known.index) for known in entries)
+
+    def _count_response(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
+        term = group.leading.get(target, 0)
+        index = message.index
+        if 0 < term < message.term:
+            self.occasions["old_term"] += 1
+            self.occasions["no_stale_append"] += 1
+        elif (
+            not message.reject and message.term in (0, term) and group.commit < index <= group.older_up_to.get(term, 0)
+        ):
+            copies = majorities.acknowledgers(group, term, index, with_dropped=False) | {source}
+            if group.voters.can_count(term) and majorities.may_be_majority(group, variant, term, copies, index):
+                self.occasions["commit_own_term"] += 1

@@ -1,0 +1,94 @@
+"""Knows which rules a correct node may seem to break after it got a message that the recording does not show.
+
+The recording has what nodes sent. It lacks forged messages and the new content of rewritten ones, and it shows a
+message as dropped although ``raftmon ctl deliver`` delivered it later.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+FORGED = "forged"
+REWRITTEN = "rewritten"
+REDELIVERED = "delivered again"
+
+_OF_COMMITS = ("commit_own_term", "snapshot", "membership")
+_OF_ACKS = (*_OF_COMMITS, "commit_majority", "commit_matched", "read_current", "sent_all")
+_OF_APPENDS = (
+    *_OF_ACKS,
+    "ack_true",
+    "ack_kept",
+    "previous_entry",
+    "log_kept",
+    "vote_log",
+    "one_role",
+    "learner_passive",
+)
+_OF_READS = ("read_index", "read_current")
+
+# The rules that rely on the content of each kind of message. Any message can raise a term, which pre_vote relies on.
+_RELY_ON_CONTENT = {
+    "MsgVote": ("vote_asked", "vote_log"),
+    "MsgVoteResp": ("leader_majority",),
+    "MsgApp": (*_OF_APPENDS, "no_stale_append"),
+    "MsgSnap": (*_OF_APPENDS, "no_stale_append"),
+    "MsgHeartbeat": (*_OF_APPENDS, *_OF_READS, "no_stale_append"),
+    "MsgAppResp": _OF_ACKS,
+    "MsgHeartbeatResp": _OF_READS,
+    "MsgReadIndex": _OF_READS,
+}
+_RELY_ON_LOSS = {
+    "MsgApp": ("previous_entry",),
+    "MsgSnap": ("previous_entry",),
+    "MsgHeartbeat": ("previous_entry",),
+    "MsgAppResp": _OF_COMMITS,
+    "MsgHeartbeatResp": ("read_index",),
+}
+_REWRITE = re.compile(r"(?:^|, )(?:rewrite|corrupt|user verdict)(?: (Msg\w+))?")
+
+
+class Intervention(NamedTuple):
+    """A message that was FORGED, REWRITTEN or REDELIVERED. ``kind`` is empty for bytes of any message."""
+
+    time_ns: int
+    how: str
+    kind: str
+
+    def explains(self, rule: str) -> bool:
+        """Whether a correct node may seem to break this rule afterwards."""
+        if self.how == REDELIVERED:
+            return rule in _RELY_ON_LOSS.get(self.kind, ())
+        kinds = [self.kind] if self.kind else _RELY_ON_CONTENT
+        return rule == "pre_vote" or any(rule in _RELY_ON_CONTENT.get(kind, ()) for kind in kinds)
+
+
+@dataclass(slots=True)
+class Tampering:
+    """The interventions in one recording.
+
+    ``logged`` returns those in the run's event log, and is called only before a violation is reported. ``excused``
+    maps each rule whose violation was not reported to the reason.
+    """
+
+    logged: Callable[[], Iterable[Intervention]] = list
+    rewrites: dict[str, Intervention] = field(default_factory=dict)
+    excused: dict[str, str] = field(default_factory=dict)
+
+    def add_comment(self, comment: str, time_ns: int) -> None:
+        """Record the rewrites that a packet's comment describes."""
+        for kind in _REWRITE.findall(comment):
+            self.rewrites.setdefault(kind, Intervention(time_ns, REWRITTEN, kind))
+
+    def excuses(self, rule: str, time_ns: int) -> bool:
+        """Whether an intervention before ``time_ns`` explains a violation of this rule."""
+        if rule in self.excused:
+            return True
+
+        for intervention in (*self.rewrites.values(), *self.logged()):
+            if intervention.time_ns <= time_ns and intervention.explains(rule):
+                self.excused[rule] = f"a {intervention.kind or 'packet'} was {intervention.how}"
+                return True
+        return False
