@@ -125,6 +125,8 @@ class Monitor:
             kernel_path=self._kernel_path() if config.leave_to_kernel else None,
             dialers=self._dialers,
         )
+        if self.handler.kernel_path is not None:
+            self.messages.bypass = self.handler.kernel_path.bypass
         # The queue first: where another monitor holds it, no file of a record may have been opened.
         self.loop = QueueLoop(config, self.handler, self.delivery, quiet_processor(os.getpid()))
         if recorder is None and config.record:

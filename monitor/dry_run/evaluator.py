@@ -5,7 +5,7 @@ No node reacts to an action, so the traffic after it is that of the input.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -135,6 +135,10 @@ class _DryStage(MessageRules):
     def refuse(self, action: Action, whose: str, *, snapshot: bool) -> None:
         if self._live is not None:
             self._live.refuse(action, whose, snapshot=snapshot)
+
+    def refuse_rewrite(self, action: RewriteMessage, kinds: Collection[str], whose: str) -> None:
+        if self._live is not None:
+            self._live.refuse_rewrite(action, kinds, whose)
 
     def deliver_kept(self, message: KeptMessage) -> None:
         self._released.append(message.head)

@@ -68,6 +68,7 @@ class BoundRule:
     gate: RuleGate
     test: Callable[[MessageHead], bool]
     held: deque[KeptMessage] = field(default_factory=deque)
+    waits_since_ns: int = 0  # for an occasion to forge its message
 
 
 _MAX_ANSWERS = 100  # the number of different replays that functions may return

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import re
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
 
@@ -21,17 +23,49 @@ SAME = "same edit as before"
 
 _MAX_OPEN = 256  # per kind; a message that was removed permanently never completes
 _LOSES = frozenset({"drop", "delay", "hold"})
-_EDIT = re.compile(r"(?:^|, )((drop|delay|duplicate|hold|forge) (Msg\w+) term (\d+|\?) index (\d+|\?))(?: #(\d+))?")
+_EDIT = re.compile(
+    r"(?:^|, )((drop|delay|duplicate|hold|forge|rewrite) (Msg\w+) term (\d+|\?) index (\d+|\?)(?: \([^)]*\))?)"
+    r"(?: #(\d+))?"
+)
+_MAX_CHANGES_SHOWN = 8
+_MAX_BYTES_SHOWN = 40
+_ESCAPED = re.compile(rb'[^ -~]|[,)"\\]')  # a comma or a parenthesis would end the edit's comment
 
 
-def describe(action: str, head: MessageHead, ordinal: int = 1) -> str:
+class FieldChange(NamedTuple):
+    """A field of a rewritten message, with its value before and after."""
+
+    name: str
+    old: int | bytes
+    new: int | bytes
+
+    def __str__(self) -> str:
+        return f"{self.name} {self._format(self.old)} -> {self._format(self.new)}"
+
+    def _format(self, value: int | bytes) -> str:
+        if self.name == "reject":
+            return "true" if value else "false"
+        if isinstance(value, int):
+            return str(value)
+        text = _ESCAPED.sub(lambda byte: b"\\x%02x" % byte[0][0], value[:_MAX_BYTES_SHOWN]).decode()
+        return f'"{text}"' if len(value) <= _MAX_BYTES_SHOWN else f'"{text}..." of {len(value)} B'
+
+
+def describe(action: str, head: MessageHead, ordinal: int = 1, changes: Sequence[FieldChange] = ()) -> str:
     """Return the comment for one edit, such as ``drop MsgApp term 3 index 17``. ``?`` is a field missing in the header.
 
     A final ``#2`` means the second message of this kind, term and index that was decided with this packet.
+    ``changes`` of a rewrite follow the index, as in ``(commit 17 -> 0)``.
     """
     term = "?" if head.term is None else head.term
     index = "?" if head.index is None else head.index
-    return f"{action} {head.kind} term {term} index {index}" + (f" #{ordinal}" if ordinal > 1 else "")
+    text = f"{action} {head.kind} term {term} index {index}"
+    if changes:
+        shown = [str(change) for change in changes[:_MAX_CHANGES_SHOWN]]
+        if len(changes) > len(shown):
+            shown.append(f"{len(changes) - len(shown)} more")
+        text += f" ({'; '.join(shown)})"
+    return f"{text} #{ordinal}" if ordinal > 1 else text
 
 
 @dataclass(slots=True)

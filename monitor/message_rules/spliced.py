@@ -9,7 +9,7 @@ others. If the messages of a protocol cannot be edited, each rule on them is ref
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from raftmon.monitor.message_rules.bound_rule import BoundRule, KeptMessage
@@ -30,7 +30,7 @@ from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
 from raftmon.monitor.rules.actions.decision import ActionEffect, Decision
 from raftmon.monitor.rules.actions.effects import draw_delay_ns
-from raftmon.monitor.rules.actions.kinds import Accept, Action, Delay, Duplicate, Forge, Hold
+from raftmon.monitor.rules.actions.kinds import Accept, Action, Delay, Duplicate, Forge, Hold, RewriteMessage
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name
@@ -66,6 +66,9 @@ class SplicedRules(MessageRules):
         if isinstance(action, Forge) and action.kind not in codec.forges:
             possible = ", ".join(sorted(codec.forges)) or "none"
             raise InputError(f"{whose}: a {action.kind} of {codec.name} cannot be forged (possible: {possible})")
+
+    def refuse_rewrite(self, action: RewriteMessage, kinds: Collection[str], whose: str) -> None:
+        raise InputError(f"{whose}: rewrite is impossible with {self.codec.name}: this codec cannot encode messages")
 
     def check_taking(self, *, in_order: bool) -> None:
         if self.codec.in_order and not in_order:
@@ -273,5 +276,6 @@ def message_rules(
         return SplicedRules(codec, send, **options)
     if codec is not None and codec.editable:
         stage: MessageRules = by_name(codec.editor)(peers or {}, **options)
+        stage.send = send
         return stage
     return MessageRules(why_not=UNREAD if codec is None else codec.why_not, **options)

@@ -25,7 +25,8 @@ from raftmon.monitor.message_rules.bound_rule import (
     targets,
     trigger_of,
 )
-from raftmon.monitor.message_rules.comments import describe
+from raftmon.monitor.message_rules.comments import FieldChange, describe
+from raftmon.monitor.message_rules.interest import kinds_matched
 from raftmon.monitor.message_rules.triggers import Armed, Trigger, TriggerWatch
 from raftmon.monitor.message_rules.user_actions import FATES, SIDE_EFFECTS, collect_actions
 from raftmon.monitor.raft.message import LEADER_KINDS, MessageHead, RaftMessage
@@ -52,6 +53,9 @@ from raftmon.setup.topology import Link
 
 if TYPE_CHECKING:
     from raftmon.monitor.control.node_signals import NodeSignals
+
+_FAULT_PREFIX = "fault-"  # of the rules that the driver's faults add
+_FORGE_PATIENCE_NS = 5_000_000_000
 
 _SHARE = 0.05
 """If a larger share of the messages passed unread, a fault on messages did not do what it reports."""
@@ -161,8 +165,10 @@ class MessageRules:
     rules take effect. Call all methods on the loop's thread.
     """
 
-    reads_acks = True
-    """If false, TCP packets without payload are skipped, except SYN and RST."""
+    bypass: Callable[[bytes, bytes | None], None] | None = None
+    """``KernelPath.bypass``, if the kernel forwards packets."""
+    send: Callable[[bytes], object]
+    """Sends an IP packet with delivery addresses. ``message_rules`` sets it."""
     failed: Callable[[Exception], None]
     """Called with the exception of a codec, whose message then passes. By default it raises the exception."""
 
@@ -207,6 +213,13 @@ class MessageRules:
         """Return the effect that reads a link's packets, or None if none of their messages matters."""
         return None
 
+    def skimmer(self, link: Link) -> Callable[[bytes], bool] | None:
+        """Return a cheap test of whether an IP packet passes without the link's effect, or None if there is none.
+
+        Called after ``bind``, if the link has no packet rules.
+        """
+        return None
+
     def deliver_kept(self, message: KeptMessage) -> None:
         """Deliver a message that was taken, held or remembered."""
         raise NotImplementedError
@@ -231,6 +244,9 @@ class MessageRules:
         raise InputError(
             f"{whose} {what} on single messages, which is impossible: {self._why_not}; use {instead} instead"
         )
+
+    def refuse_rewrite(self, action: RewriteMessage, kinds: Collection[str], whose: str) -> None:
+        """Raise InputError if the action's fields cannot be written in messages of these kinds. Follows ``refuse``."""
 
     def check_taking(self, *, in_order: bool) -> None:
         """Raise InputError if messages cannot be taken off the wire and delivered one by one.
@@ -258,6 +274,8 @@ class MessageRules:
                     f"the rule {rule.name!r}: a message can be accepted, dropped, delayed, duplicated, held, replayed "
                     f"or forged, not {type(rule.action).__name__.lower()}"
                 )
+            if isinstance(rule.action, RewriteMessage):
+                self.refuse_rewrite(rule.action, kinds_matched(rule.match), f"the rule {rule.name!r}")
             for leaf in asked:
                 if not isinstance(leaf, Links):
                     head_test(leaf)
@@ -290,7 +308,8 @@ class MessageRules:
         bounds = [
             known.pop(id(gate)) if id(gate) in known else BoundRule(gate, head_test(gate.rule.match)) for gate in gates
         ]
-        self._rules[link] = tuple(bounds)
+        # The first rule that matches decides, and a user's rule must not keep a fault from happening.
+        self._rules[link] = tuple(sorted(bounds, key=lambda bound: not bound.gate.name.startswith(_FAULT_PREFIX)))
         for bound in bounds:
             if isinstance(bound.gate.rule.action, Forge) and bound not in before:
                 self._to_forge.append((link, bound))
@@ -382,12 +401,14 @@ class MessageRules:
             gate, action = bound.gate, bound.gate.rule.action
             assert isinstance(action, Forge)
             there = bound in self._rules.get(link, ())
-            if there and not (possible(link, action) and gate.in_window(now_ns)):
+            if there and not gate.in_window(now_ns):
+                continue
+            if there and not possible(link, action):
+                _report_overdue_forge(bound, now_ns)
                 continue
             self._to_forge.remove((link, bound))
             if there and gate.fires():
-                self._acting = gate
-                self._forge(link, action)
+                self._send_forged(link, gate, action)
                 self._elections.forged(gate, link, action, now_ns)
 
     def _choose_actions(self, link: Link, gate: RuleGate, head: MessageHead) -> Sequence[Action]:
@@ -408,6 +429,8 @@ class MessageRules:
             actions = collect_actions(None if result is view else result, assigned, self._hosts)
             for chosen in actions:
                 self.refuse(chosen, "message(view)", snapshot=head.carrier == "snapshot")
+                if isinstance(chosen, RewriteMessage):
+                    self.refuse_rewrite(chosen, (head.kind,), "message(view)")
         except (Exception, SystemExit) as error:  # an error in a user's code must never stop traffic
             gate.failed(error)
             return ()
@@ -430,12 +453,35 @@ class MessageRules:
         elif not isinstance(action, Accept | RewriteMessage):
             comments.append(describe(type(action).__name__.lower(), head, ordinal))
             if isinstance(action, Forge):
-                self._forge(link, action)
+                self._send_forged(link, gate, action)
+
+    def _send_forged(self, link: Link, gate: RuleGate, action: Forge) -> None:
+        self._acting = gate
+        self._forge(link, action)
+        if action.kind != "MsgTimeoutNow":  # that one equals a timer that fires early, which Raft tolerates
+            gate.changed_data()
+
+    def _note_rewrite(
+        self, gate: RuleGate, head: MessageHead, changes: Sequence[FieldChange], ordinal: int = 1
+    ) -> None:
+        """Count and describe a rewrite. If the message already had the new values, the rule did not act."""
+        if changes:
+            gate.acted(0)
+            gate.changed_data()
+            self._packet.comments.append(describe("rewrite", head, ordinal, changes))
 
     def _signal(self, link: Link, rule: str, action: Kill | Pause) -> str:
         node = node_of(action, link)
         done = self.nodes is not None and self.nodes.act(action, node, rule, self._packet.now_ns)
         return f"{type(action).__name__.lower()} {node}" + ("" if done else ": was not there")
+
+
+def _report_overdue_forge(bound: BoundRule, now_ns: int) -> None:
+    """Report once that a rule has waited in vain for a stream to forge its message in, on all its links."""
+    bound.waits_since_ns = bound.waits_since_ns or now_ns
+    counters = bound.gate.counters
+    if now_ns - bound.waits_since_ns > _FORGE_PATIENCE_NS and not counters.packets and not counters.unable:
+        bound.gate.could_not_act("no message passed on its links after which this kind can be forged")
 
 
 def _raised(error: Exception) -> None:

@@ -2,7 +2,8 @@
 
 A packet that goes through the queue costs two process switches, which takes a fifth of a busy cluster's speed. So links
 without rules are left to the kernel (``raftmon.setup.network.nftables``) until a rule names them. From then on their
-packets come to the queue. Every packet of a link is either queued or copied. When the monitor ends, no packet passes.
+packets come to the queue, except those that its rules on messages cannot concern (``bypass``). Every packet of a link
+is either queued or copied. When the monitor ends, no packet passes.
 
 Copies come from the packet log (NFLOG, linux/netfilter/nfnetlink_log.h), stamped with the wall clock. Everything else
 in a run has CLOCK_MONOTONIC, so the difference is measured. The recording has all packets in the order of their times:
@@ -32,7 +33,15 @@ from raftmon.monitor.rules.rule import RuleSet
 from raftmon.setup.errors import InputError
 from raftmon.setup.network.firewall import WANTED_MARK
 from raftmon.setup.network.nfqueue import ACK, REQUEST, attribute, make_room, message, netfilter
-from raftmon.setup.network.nftables import FORWARD, LinkTable, PassingLinks, in_links, kernel_can, set_mark
+from raftmon.setup.network.nftables import (
+    FORWARD,
+    LinkTable,
+    PassingFlows,
+    PassingLinks,
+    in_links,
+    kernel_can,
+    set_mark,
+)
 from raftmon.setup.speedups.loader import twin
 from raftmon.setup.topology import CLIENT_NET, NODE_NET
 
@@ -285,6 +294,9 @@ class KernelPath:
             self._log.close()
             self._caller.close()
             raise
+        self._flows: PassingFlows | None = None
+        with contextlib.suppress(OSError):  # links with rules are then queued completely
+            self._flows = PassingFlows(*_networks(passable[0]), _GROUP, _AT_ONCE)
         self._passing: frozenset[bytes] = frozenset()
         self._ended = False
         self._later: Batch | None = None  # judged after the newest copy that is here
@@ -302,10 +314,26 @@ class KernelPath:
 
     def let_pass(self, free: Iterable[bytes]) -> None:
         """Have the kernel forward packets with these addresses on arrival, and queue all others."""
+        self._end_bypasses()
         wanted = self._links.keys() & set(free)
         if wanted != self._passing and not self._ended:
             self._table.set(wanted)
             self._passing = frozenset(wanted)
+
+    def bypass(self, addresses: bytes, ports: bytes | None) -> None:
+        """Have the kernel forward a part of a queued link until the next ``let_pass``; see ``PassingFlows.add``."""
+        if self._flows is not None and addresses in self._links and not self._ended:
+            with contextlib.suppress(OSError):  # its packets continue to be queued
+                self._flows.add(addresses, ports)
+
+    def _end_bypasses(self) -> None:
+        if self._flows is None:
+            return
+        try:
+            self._flows.clear()
+        except OSError:
+            self._flows.close()
+            self._flows = None
 
     def gather(self, *, whole: bool = False, patient: bool = False) -> bool:
         """Read the available copies. If ``whole``, have the kernel deliver those first that it still keeps.

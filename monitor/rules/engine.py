@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from raftmon.monitor.packets.view import ACK, RST, SYN, TCP, PacketView
+from raftmon.monitor.packets.view import ACK, SYN, TCP, PacketView
 from raftmon.monitor.rules.actions.decision import ActionEffect, Decision, Order, Scene
 from raftmon.monitor.rules.actions.effects import bind
 from raftmon.monitor.rules.actions.kinds import Accept, Call, Corrupt, Rewrite
@@ -139,7 +139,6 @@ class PacketRule(RuleGate):
         self.hung = False  # disabled, because its code did not return
 
 
-_SYN_RST = SYN | RST
 _MOST_LETTERS = 300
 
 RESIZED_ADVICE = (
@@ -293,10 +292,12 @@ class Engine:
         link, order, act, ask = line.link, line.order, self._act, self._ask
         observe = line.connections.observe if tracks else None
         entries = tuple((one, one.test, one.windowed) for one in line.bound.values())
-        leaves_acks = stage is not None and not (getattr(self._message_stage, "reads_acks", True) or entries or tracks)
+        passes = None
+        if stage is not None and self._message_stage is not None and not entries and not tracks:
+            passes = self._message_stage.skimmer(link)
 
         def evaluate(data: bytes, now_ns: int) -> Verdict:
-            if leaves_acks and now_ns >= order.horizon_ns and _is_bare_ack(data):
+            if passes is not None and now_ns >= order.horizon_ns and passes(data):
                 return ACCEPT
             view = PacketView(data, link, now_ns)
             if observe is not None:
@@ -397,14 +398,3 @@ def _changes_payload(decision: Decision) -> bool:
     """Whether the receiver gets another payload than was sent. Changed headers, such as the TTL, do not count."""
     packets = [decision.data] if decision.verdict is None else [copy.data for copy in decision.verdict.copies]
     return any(isinstance(data, bytes) and PacketView(data).payload != decision.view.payload for data in packets)
-
-
-def _is_bare_ack(data: bytes) -> bool:
-    """Whether this is a TCP packet without payload, SYN or RST, and with an IPv4 header without options."""
-    return (
-        len(data) >= 40
-        and data[0] == 0x45
-        and data[9] == TCP
-        and len(data) == 20 + (data[32] >> 4) * 4
-        and not data[33] & _SYN_RST
-    )

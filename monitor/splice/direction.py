@@ -11,6 +11,7 @@ RFC 9293 (header), RFC 7323 (window scale, timestamps), RFC 2018 and 2883 (SACK 
 from __future__ import annotations
 
 import struct
+from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -39,14 +40,21 @@ class Insert:
     data: bytes
 
 
-Edit = Keep | Remove | Insert
+@dataclass(frozen=True, slots=True)
+class Overwrite:
+    """Pass ``data`` instead of as many bytes. Unlike inserted bytes, they travel in the sender's own segments."""
+
+    data: bytes
+
+
+Edit = Keep | Remove | Insert | Overwrite
 
 
 class EditPolicy(Protocol):
     """Decides about the bytes of one direction, by edits in stream order."""
 
     def feed(self, data: bytes) -> Sequence[Edit]:
-        """Return the edits for the next bytes. The kept and removed sizes must add up to ``len(data)``."""
+        """Return the edits for the next bytes. The sizes of all but insertions must add up to ``len(data)``."""
 
     def finish(self) -> Sequence[Edit]:
         """Return the edits at the end of the stream. Only Insert is allowed."""
@@ -71,10 +79,11 @@ class OutgoingSegment:
     window: int
     payload: bytes
     options: bytes
-    mss: int | None = None
-    scale: int | None = None
-    stamps: tuple[int, int] | None = None
-    sack: tuple[tuple[int, int], ...] = ()
+    # These are parsed from ``options``, so comparisons need not include them.
+    mss: int | None = field(default=None, compare=False)
+    scale: int | None = field(default=None, compare=False)
+    stamps: tuple[int, int] | None = field(default=None, compare=False)
+    sack: tuple[tuple[int, int], ...] = field(default=(), compare=False)
 
 
 @dataclass(slots=True)
@@ -183,6 +192,7 @@ class EditMap:
         self.edits: list[AppliedEdit] = []
         self.base = self.edited_base = 0
         self.next = self.edited_next = 0
+        self.overwritten: deque[tuple[int, bytes]] = deque()  # (offset in the original stream, new bytes)
         self.owned = 0
         """The number of inserted bytes that are not acknowledged yet."""
 
@@ -190,6 +200,22 @@ class EditMap:
         """Pass the next ``size`` bytes unchanged."""
         self.next += size
         self.edited_next += size
+
+    def overwrite(self, data: bytes) -> None:
+        """Pass ``data`` instead of the next bytes."""
+        self.overwritten.append((self.next, data))
+        self.keep(len(data))
+
+    def apply_overwrites(self, start: int, payload: bytes) -> bytes:
+        """Return the original bytes from offset ``start`` on, with what overwrites them."""
+        for offset, data in reversed(self.overwritten):
+            first = max(offset, start)
+            last = min(offset + len(data), start + len(payload))
+            if first < last:
+                payload = payload[: first - start] + data[first - offset : last - offset] + payload[last - start :]
+            if offset <= start:
+                break
+        return payload
 
     def remove(self, size: int) -> None:
         """Remove the next ``size`` bytes."""
@@ -262,6 +288,8 @@ class EditMap:
             edited = self.edits[0].edited
         if edited > self.edited_base:
             self.base, self.edited_base = self.base + edited - self.edited_base, edited
+        while self.overwritten and self.overwritten[0][0] + len(self.overwritten[0][1]) <= self.base:
+            self.overwritten.popleft()
 
 
 class Direction:

@@ -26,6 +26,7 @@ from raftmon.monitor.splice.direction import (
     EditPolicy,
     Insert,
     OutgoingSegment,
+    Overwrite,
     Remove,
     SplicedPackets,
     build,
@@ -242,6 +243,7 @@ class Splicer:
     ) -> list[bytes]:
         """Return the packets for the parts of the segment that pass. Inserted bytes may have used up the window."""
         out = []
+        payload = direction.map.apply_overwrites(start, segment.payload)
         pieces = direction.map.pieces(start, end)
         fin_place = direction.translate(end)
         fin = fin and end >= direction.map.base
@@ -253,8 +255,10 @@ class Splicer:
             flags = new.flags & ~FIN
             if fin and place + last - first == fin_place and last == pieces[-1][1]:
                 flags, fin = flags | FIN, False
-            data = segment.payload[first - start : last - start]
-            out.append(build(packet, replace(new, seq=direction.number(place), flags=flags, payload=data)))
+            piece = replace(
+                new, seq=direction.number(place), flags=flags, payload=payload[first - start : last - start]
+            )
+            out.append(packet if piece == segment else build(packet, piece))
         if fin:
             out.append(build(packet, replace(new, seq=direction.number(fin_place))))
         return out
@@ -263,6 +267,10 @@ class Splicer:
         for operation in operations:
             if isinstance(operation, Insert):
                 self._insert(direction, operation.data)
+                continue
+            if isinstance(operation, Overwrite):
+                self.edited = True
+                direction.map.overwrite(operation.data)
                 continue
             size = min(operation.size, end - direction.map.next)
             if isinstance(operation, Remove) and size and len(direction.map.edits) < MAX_EDITS:

@@ -27,6 +27,7 @@ _SUBSYSTEM = 10  # NFNL_SUBSYS_NFTABLES
 _BEGIN, _END = 0x10, 0x11  # NFNL_MSG_BATCH_*
 _NEWTABLE, _NEWCHAIN, _NEWRULE, _NEWSET, _NEWSETELEM, _DELSETELEM = 0, 3, 6, 9, 12, 14
 _ERROR, _CREATE = 2, 0x400
+_APPEND = 0x800  # else a new rule precedes the others
 _NESTED = 0x8000
 _SO_SNDBUFFORCE = 32
 _IPV4 = 2  # NFPROTO_IPV4
@@ -35,6 +36,10 @@ _OWNER = 2  # NFT_TABLE_F_OWNER
 _REGISTER = 1
 _PACKET_MARK = 3  # NFT_META_MARK
 _NETWORK_HEADER = 1
+_TRANSPORT_HEADER = 2
+_PORTS_REGISTER = 10  # NFT_REG32_02: the four bytes after a pair of addresses in _REGISTER
+_DYNAMIC = 0x20  # NFT_SET_EVAL: rules change the set
+_DELETE = 2  # NFT_DYNSET_OP_DELETE
 _ANSWER_BYTES = 1 << 16
 _AT_ONCE = 3000  # links per message
 _ASKED_BYTES = 4 << 20  # one transaction is one datagram: 20 bytes per link, twice if all change
@@ -61,9 +66,9 @@ def expression(name: str, *parts: bytes) -> bytes:
     return nested(1, text(1, name), nested(2, *parts))
 
 
-def load(offset: int, size: int) -> bytes:
+def load(offset: int, size: int, header: int = _NETWORK_HEADER, register: int = _REGISTER) -> bytes:
     """Return an expression that loads bytes of the packet's header into the register."""
-    return expression("payload", number(1, _REGISTER), number(2, _NETWORK_HEADER), number(3, offset), number(4, size))
+    return expression("payload", number(1, register), number(2, header), number(3, offset), number(4, size))
 
 
 def write(offset: int, value: bytes) -> tuple[bytes, bytes]:
@@ -95,6 +100,9 @@ class LinkTable:
     Raises OSError if the kernel refuses the table.
     """
 
+    _KEY_BYTES = 8
+    _SET_FLAGS = 0
+
     def __init__(self, name: str, chains: Iterable[tuple[str, int, Iterable[Iterable[bytes]]]]) -> None:
         self._name = name
         self._socket = netfilter()
@@ -103,9 +111,10 @@ class LinkTable:
         self._number = 0
         self._links: frozenset[bytes] = frozenset()
         table = text(1, name)
+        layout = number(3, self._SET_FLAGS) + number(4, 0) + number(5, self._KEY_BYTES)
         made = [
             (_NEWTABLE, table + number(2, _OWNER)),
-            (_NEWSET, table + text(2, _SET) + number(3, 0) + number(4, 0) + number(5, 8) + number(10, 1)),
+            (_NEWSET, table + text(2, _SET) + layout + number(10, 1)),
         ]
         for chain, hook, rules in chains:
             place = nested(4, number(1, hook), number(2, _BEFORE_MANGLE))
@@ -138,7 +147,7 @@ class LinkTable:
             return
         first = self._number + 1
         sent = [self._message(_BEGIN, 0, b"", of=_SUBSYSTEM)]
-        sent += [self._message(_SUBSYSTEM << 8 | kind, ACK | _CREATE, body) for kind, body in steps]
+        sent += [self._message(_SUBSYSTEM << 8 | kind, ACK | _CREATE | _APPEND, body) for kind, body in steps]
         sent.append(self._message(_END, 0, b"", of=_SUBSYSTEM))
         self._socket.send(b"".join(sent))
         waiting = {first + 1 + place for place in range(len(steps))}
@@ -182,6 +191,17 @@ def _log(group: int, at_once: int) -> bytes:
     return expression("log", attribute(1, struct.pack(">H", group)), attribute(4, struct.pack(">H", at_once)))
 
 
+def _equals(value: bytes) -> bytes:
+    """Return an expression that continues only if the register begins with these bytes."""
+    return expression("cmp", number(1, _REGISTER), number(2, 0), nested(3, attribute(1, value)))
+
+
+def _forward(real: bytes, presented: bytes, group: int, at_once: int) -> tuple[bytes, ...]:
+    """Return expressions that copy a packet to the log, and send it past the queue; see ``PassingLinks``."""
+    readdress = (*write(SOURCE, presented), *write(DESTINATION, real)) if real != presented else ()
+    return (_log(group, at_once), *set_mark(PASSED_MARK), *readdress)
+
+
 class PassingLinks(LinkTable):
     """The links whose packets the kernel forwards without queueing them. Initially there are none.
 
@@ -191,16 +211,84 @@ class PassingLinks(LinkTable):
     """
 
     def __init__(self, real: bytes, presented: bytes, group: int, at_once: int, call: str) -> None:
-        passing = (
-            *in_links(),
-            _log(group, at_once),
-            *set_mark(PASSED_MARK),
-            *((*write(SOURCE, presented), *write(DESTINATION, real)) if real != presented else ()),
-        )
+        passing = (*in_links(), *_forward(real, presented, group, at_once))
         calling = (
             load(DESTINATION, 4),
-            expression("cmp", number(1, 1), number(2, 0), nested(3, attribute(1, socket.inet_aton(call)))),
+            _equals(socket.inet_aton(call)),
             _log(group, 1),
             expression("immediate", number(1, 0), nested(2, nested(2, number(1, 0)))),  # drop
         )
         super().__init__("raftmon", (("pass", PREROUTING, [passing]), ("call", OUTPUT, [calling])))
+
+
+HTTP_STARTS = (b"POST /ra", b"HTTP/1.1")
+"""A segment that begins so starts a new exchange between etcd members, which may contain any message."""
+
+_TOTAL_LENGTH, _PROTOCOL = 2, 9  # offsets in the IPv4 header
+_DATA_OFFSET, _TCP_FLAGS = 12, 13  # offsets in the TCP header
+_TCP_HEADER_SIZES = (20, 32, 44)  # without options, with timestamps, and with a SACK block besides
+_SYN = b"\x02"
+_BARE_ACK_LENGTH = (52).to_bytes(2, "big")
+_BARE_ACK = b"\x80\x10"  # a header of 32 bytes, and no flag but ACK
+_NO_PORTS = bytes(4)
+_ACCEPT = 1  # NF_ACCEPT
+
+
+class PassingFlows(LinkTable):
+    """The parts of queued links that the kernel forwards: one direction of a TCP connection, or bare acknowledgements.
+
+    The kernel itself takes a connection out at a SYN or at one of ``HTTP_STARTS``. If the monitor did, the segments
+    after that one would already have passed. The arguments are those of ``PassingLinks``.
+    """
+
+    _KEY_BYTES = 12
+    _SET_FLAGS = _DYNAMIC
+
+    def __init__(self, real: bytes, presented: bytes, group: int, at_once: int) -> None:
+        addresses, lookup = in_links()
+        is_tcp = (load(_PROTOCOL, 1), _equals(bytes([socket.IPPROTO_TCP])))
+        flow = (addresses, load(0, 4, _TRANSPORT_HEADER, _PORTS_REGISTER))
+        take_out = expression("dynset", text(1, _SET), number(2, 1), number(3, _DELETE), number(4, _REGISTER))
+        end_chain = expression("immediate", number(1, 0), nested(2, nested(2, number(1, _ACCEPT))))
+        forward = (lookup, *_forward(real, presented, group, at_once), end_chain)
+
+        acknowledgements = (
+            *is_tcp,
+            load(_TOTAL_LENGTH, 2),
+            _equals(_BARE_ACK_LENGTH),
+            load(_DATA_OFFSET, 2, _TRANSPORT_HEADER),
+            _equals(_BARE_ACK),
+            addresses,
+            expression("immediate", number(1, _PORTS_REGISTER), nested(2, attribute(1, _NO_PORTS))),
+        )
+        syn_bit = expression(
+            "bitwise",
+            number(1, _REGISTER),
+            number(2, _REGISTER),
+            number(3, 1),
+            nested(4, attribute(1, _SYN)),
+            nested(5, attribute(1, bytes(1))),
+        )
+
+        rules = [
+            (*acknowledgements, *forward),
+            (load(_TCP_FLAGS, 1, _TRANSPORT_HEADER), syn_bit, _equals(_SYN), *flow, take_out),
+        ]
+        for start in HTTP_STARTS:
+            for offset in _TCP_HEADER_SIZES:
+                rules.append((load(offset, len(start), _TRANSPORT_HEADER), _equals(start), *flow, take_out))
+        rules.append((*is_tcp, *flow, *forward))
+
+        super().__init__("raftmon-flows", (("pass", PREROUTING, rules),))
+        self._is_empty = True
+
+    def add(self, addresses: bytes, ports: bytes | None) -> None:
+        """Forward a connection's direction, or without ``ports`` a link's acknowledgements. Raises OSError."""
+        self._is_empty = False
+        self._do((_NEWSETELEM, self._elements([addresses + (ports or _NO_PORTS)])))
+
+    def clear(self) -> None:
+        """Queue everything again. Raises OSError."""
+        if not self._is_empty:
+            self._do((_DELSETELEM, text(1, self._name) + text(2, _SET)))
+            self._is_empty = True

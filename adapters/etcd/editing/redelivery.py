@@ -10,6 +10,7 @@ from collections import defaultdict, deque
 from collections.abc import Mapping
 from functools import partial
 
+from raftmon.adapters.etcd.codec.raftpb import read_message
 from raftmon.adapters.etcd.editing.agent import Make, PostAgent
 from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
 from raftmon.monitor.message_rules.bound_rule import KeptMessage
@@ -65,7 +66,13 @@ class Redelivery:
                 self._without_term[link.source].append((message, due_ns))
                 return
             # An empty append at the commit index has the same effect. The follower checks its term as usual.
-            raw = replace_fields(raw, {_TERM: term, _LOG_TERM: term, _INDEX: head.commit or 0})
+            known = read_message(raw, 0, len(raw))  # a rewrite may have set them
+            position = {
+                _TERM: known.term or term,
+                _LOG_TERM: known.log_term or term,
+                _INDEX: known.index or head.commit or 0,
+            }
+            raw = replace_fields(raw, position)
 
         body: bytes | Make = raw
         if not head.sender or not head.receiver:

@@ -2,35 +2,55 @@
 
 A message is decided at its header. A lost message becomes one that its receiver ignores. A delayed, duplicated, held or
 forged message is delivered by a ``PostAgent``, as a peer would do it.
+
+Some rules need a complete message, or change its length. Their streams go through a splicer (``spliced_stream``).
+Elsewhere, as in a POST, the message is taken out, decided when it is complete, and delivered by the agent.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from raftmon.adapters.etcd.editing.agent import ETCD_PEER_PORT, PostAgent, forged_message, recorded_again
 from raftmon.adapters.etcd.editing.redelivery import Redelivery
+from raftmon.adapters.etcd.editing.rewriting import MessageRewriter
+from raftmon.adapters.etcd.editing.scanner import peek, report_complete
+from raftmon.adapters.etcd.editing.skimmer import Skimmer
 from raftmon.adapters.etcd.editing.snapshots import SnapshotMemory
-from raftmon.adapters.etcd.editing.stream_editor import StreamEditor
+from raftmon.adapters.etcd.editing.spliced_stream import SplicedStream
+from raftmon.adapters.etcd.editing.stream_editor import StreamEditor, find_frames
 from raftmon.monitor.message_rules.bound_rule import HOLDS_TOO_MANY, BoundRule, KeptMessage
-from raftmon.monitor.message_rules.comments import SAME
+from raftmon.monitor.message_rules.comments import HELD, SAME
+from raftmon.monitor.message_rules.interest import KINDS_WITH_WRITES, RuleInterest
 from raftmon.monitor.message_rules.stage import MessageRules, PacketAtHand, Reach
-from raftmon.monitor.packets.view import RST, SYN, TCP, with_payload
-from raftmon.monitor.raft.message import KINDS, MessageHead, RaftMessage
+from raftmon.monitor.packets.view import RST, SYN, TCP, Connection, PacketView, with_payload
+from raftmon.monitor.raft.message import KINDS, LoggedOperation, MessageHead, RaftMessage
 from raftmon.monitor.rules.actions.decision import ActionEffect, Decision
 from raftmon.monitor.rules.actions.effects import draw_delay_ns
-from raftmon.monitor.rules.actions.kinds import Accept, Action, Delay, Duplicate, Forge, Hold
+from raftmon.monitor.rules.actions.kinds import (
+    Accept,
+    Action,
+    Delay,
+    Duplicate,
+    Forge,
+    Hold,
+    MessageCall,
+    RewriteMessage,
+)
 from raftmon.monitor.rules.rule import RuleGate, RuleSet
 from raftmon.setup.errors import InputError
+from raftmon.setup.network.nftables import HTTP_STARTS
 from raftmon.setup.topology import Link
 
 if TYPE_CHECKING:
     from raftmon.monitor.control.node_signals import NodeSignals
 
 _MAX_STREAMS = 1024
+_MAX_SPLICED_PER_LINK = 16
 _MAX_HELD = 10_000
 _LOOK_NS = 10_000_000  # time between checks whether a rule's window for a forged message is open
 
@@ -51,8 +71,6 @@ def edited_rules(
 class EditedRules(MessageRules):
     """Carries out rules on etcd's messages. ``agent`` delivers those that rules delay, copy, hold, replay or forge."""
 
-    reads_acks = False  # the number of bytes in a stream never changes
-
     def __init__(
         self,
         agent: PostAgent,
@@ -66,6 +84,10 @@ class EditedRules(MessageRules):
         self._redelivery = Redelivery(agent)
         self._snapshots = SnapshotMemory()
         self._stream: StreamEditor | None = None  # of the packet at hand
+        self._splicing: SplicedStream | None = None  # of the packet at hand
+        self._spliced: dict[Connection, SplicedStream] = {}
+        self._ruleset = RuleSet()
+        self._interests: dict[Link, RuleInterest] = {}
         self._streams: defaultdict[Link, dict[bytes, StreamEditor]] = defaultdict(dict)
         self._alike: Counter[tuple[str, int | None, int | None]] = Counter()  # messages decided with this packet
         self._loaded_ns = self._looked_ns = 0
@@ -73,12 +95,48 @@ class EditedRules(MessageRules):
     def refuse(self, action: Action, whose: str, *, snapshot: bool) -> None:
         """See ``MessageRules.refuse``. Every action is possible on every message."""
 
+    def refuse_rewrite(self, action: RewriteMessage, kinds: Collection[str], whose: str) -> None:
+        """See ``MessageRules.refuse_rewrite``. Every raftpb.Message has all fields, but few have writes."""
+        for name, _ in action.changes:
+            if name in ("key", "value") and KINDS_WITH_WRITES.isdisjoint(kinds):
+                raise InputError(f"{whose}: only a MsgApp or a MsgProp has a {name} to rewrite; name one of them")
+
     def check_taking(self, *, in_order: bool) -> None:
         """See ``MessageRules.check_taking``. The agent can deliver any message, in any order."""
 
     def load(self, rules: RuleSet, now_ns: int) -> None:
         super().load(rules, now_ns)
         self._loaded_ns = now_ns
+        self._ruleset = rules
+        self._interests.clear()
+
+    def _interest(self, link: Link) -> RuleInterest:
+        if link not in self._interests:
+            self._interests[link] = RuleInterest.of(self._ruleset.for_link(link))
+        return self._interests[link]
+
+    def _may_splice(self, link: Link) -> bool:
+        """Whether a splicer may need the link's packets. It translates acknowledgements, too."""
+        directions = (link, Link(link.target, link.source))
+        if any(self._interest(direction).complete for direction in directions):
+            return True
+        return any(stream.link in directions for stream in self._spliced.values())
+
+    def skimmer(self, link: Link) -> Callable[[bytes], bool] | None:
+        """See ``MessageRules.skimmer``."""
+        if self._may_splice(link):
+            return None
+
+        interest = self._interest(link)
+        may_arm = any(isinstance(rule.action, MessageCall) for rule in self._ruleset)  # by returning ``replay``
+        if self.watch.waiting or self.table.open or may_arm:
+            interest = RuleInterest(matched=frozenset(KINDS), detailed=frozenset(KINDS))
+        tests = [bound.test for bound in self._rules[link]]
+        return Skimmer(self._streams[link], interest, tests, self.reach[link], self._bypass).passes
+
+    def _bypass(self, addresses: bytes, ports: bytes | None) -> None:
+        if self.bypass is not None:
+            self.bypass(addresses, ports)
 
     def bind(self, link: Link, gates: Sequence[RuleGate]) -> ActionEffect | None:
         """See ``MessageRules.bind``. Messages are forged as their rules take effect."""
@@ -109,10 +167,17 @@ class EditedRules(MessageRules):
 
     @property
     def due_ns(self) -> int | None:
-        return self._looked_ns + _LOOK_NS if self._to_forge else None
+        times = [due_ns for stream in self._spliced.values() if (due_ns := stream.splicer.due_ns) is not None]
+        if self._to_forge:
+            times.append(self._looked_ns + _LOOK_NS)
+        return min(times, default=None)
 
     def tick(self, now_ns: int) -> None:
-        """Forge the messages that are due."""
+        """Forge the messages that are due, and repeat inserted bytes that were not acknowledged."""
+        for stream in self._spliced.values():
+            for packet in stream.splicer.tick(now_ns):
+                self.send(self._present(packet))
+
         self._looked_ns = now_ns
         self._forge_what_waits(now_ns, lambda _link, _action: True)
 
@@ -141,7 +206,13 @@ class EditedRules(MessageRules):
 
     def _effect(self, link: Link) -> ActionEffect | None:
         # Retransmissions must get the same edits, so a link with earlier edits remains observed.
-        if self._rules[link] or self._streams.get(link) or self.watch.waiting or self.table.open:
+        if (
+            self._rules[link]
+            or self._streams.get(link)
+            or self.watch.waiting
+            or self.table.open
+            or self._may_splice(link)
+        ):
             return partial(self._apply, link, self.reach[link])
         return None
 
@@ -151,6 +222,11 @@ class EditedRules(MessageRules):
         if view.protocol != TCP or view.malformed or view.is_fragment:
             return False
         flow, flags = view.flow, view.flags or 0
+        if self._spliced and (connection := view.connection) in self._spliced:
+            if not flags & SYN:
+                return self._splice(link, self._spliced[connection], decision)
+            del self._spliced[connection]
+
         if flags & SYN:
             self._open(link, flow, joined=False).start((view.seq or 0) + 1)
             return False
@@ -161,7 +237,69 @@ class EditedRules(MessageRules):
         if not payload or (decision.data is not None and len(decision.data) != view.end):
             return False
         stream = self._streams[link].get(flow) or self._open(link, flow, joined=True)
+        seq = view.seq or 0
+        if stream.skipped:
+            in_database = stream.scanner is not None and stream.scanner.passes_database
+            if stream.bytes_behind(seq) or (in_database and not payload.startswith(HTTP_STARTS)):
+                return False
+            stream = self._open(link, flow, joined=True)
+
+        if self._needs_splicer(link, stream, seq, payload):
+            return self._splice(link, self._hand_over(link, view), decision)
+        return self._edit_in_place(stream, reach, decision, payload)
+
+    def _needs_splicer(self, link: Link, stream: StreamEditor, seq: int, payload: bytes) -> bool:
+        """Whether rules need complete messages of this stream, and a splicer can begin with this segment."""
+        kinds = self._interest(link).complete
+        if not kinds or not stream.can_hand_over(seq):
+            return False
+
+        carrier = "" if stream.scanner is None else stream.scanner.carrier
+        if not carrier and not payload.startswith(HTTP_STARTS):
+            _, carrier = next(iter(find_frames(payload)), (0, ""))
+        if carrier == "msgapp":
+            return "MsgApp" in kinds
+        return carrier == "message" and bool(kinds - {"MsgApp", "MsgSnap"})
+
+    def _hand_over(self, link: Link, view: PacketView) -> SplicedStream:
+        """Replace the editor of a packet's stream by a splicer."""
+        assert view.connection is not None
+        stream = SplicedStream(link, self._streams[link].pop(view.flow))
+
+        # A link has two streams at a time, so the others have ended, with or without a packet that showed it.
+        earlier = [connection for connection, other in self._spliced.items() if other.link == link]
+        if len(earlier) >= _MAX_SPLICED_PER_LINK:
+            del self._spliced[min(earlier, key=lambda connection: self._spliced[connection].last_packet_ns)]
+        self._spliced[view.connection] = stream
+        return stream
+
+    def _splice(self, link: Link, stream: SplicedStream, decision: Decision) -> bool:
+        self._stream = None
+        self._splicing = stream
+        packet = self._packet = PacketAtHand(decision.now_ns)
+        self._alike.clear()
+
+        data = decision.view.data if decision.data is None else decision.data
+        unread = stream.unread
+        outcome = stream.packet(link, data, decision.now_ns)
+        if stream.unread > unread:
+            self.reach[link].passed(stream.unread - unread, known=True)
+        if stream.began_message:
+            packet.comments.append(HELD)
+
+        decision.rules += packet.acted
+        decision.inject = (*decision.inject, *map(self._present, outcome.extra))
+        if outcome.packet is None:
+            return decision.lose(", ".join(packet.comments) or "spliced: comes again in order, or says nothing new")
+        decision.comments += packet.comments
+        if outcome.packet != data:
+            decision.data = outcome.packet
+        return bool(decision.data or outcome.extra or packet.comments or packet.acted)
+
+    def _edit_in_place(self, stream: StreamEditor, reach: Reach, decision: Decision, payload: bytes) -> bool:
+        view = decision.view
         self._stream = stream
+        self._splicing = None
         packet = self._packet = PacketAtHand(decision.now_ns)
         self._alike.clear()
         read, unread = reach.read, stream.unread
@@ -180,7 +318,7 @@ class EditedRules(MessageRules):
             decision.comments.append(", ".join(packet.comments) or SAME)
             return True
         decision.comments += packet.comments
-        return bool(packet.acted)
+        return bool(packet.acted or edited.released)
 
     def _released(self, token: object, payload: bytes | None) -> bytes:
         assert isinstance(token, bytes)
@@ -197,17 +335,60 @@ class EditedRules(MessageRules):
     def _decide(self, link: Link, head: MessageHead) -> bool:
         """Evaluate the rules for a message, and return whether to remove it from the stream."""
         self._redelivery.observe(link, head)
+        is_complete = head.entries is not None and head.commit is not None
+        if is_complete or head.carrier == "snapshot" or head.kind not in self._interest(link).complete:
+            return self._evaluate(link, head)
+
+        self._acting = None
+        self._when_whole(link, head, self._decide_complete)
+        self._packet.comments.append(HELD)
+        return True
+
+    def _decide_complete(self, message: KeptMessage) -> None:
+        """Decide a message that was taken out before it was complete. If it passes, the agent delivers it."""
+        raw = message.head.raw
+        assert raw is not None
+        head = peek(raw, message.head.carrier, whole=True)
+        head.size = message.head.size or len(raw)
+        head.raw = raw
+
+        if not self._evaluate(message.link, head):
+            self.deliver_kept(message)
+        report_complete(head)
+
+    def _evaluate(self, link: Link, head: MessageHead) -> bool:
         alike = (head.kind, head.term, head.index)
         self._alike[alike] += 1
         found = self._ask(link, head, self._alike[alike])
         if found is None:
             return False
         bound, action = found
+        if bound is not None and isinstance(action, RewriteMessage):
+            if head.carrier == "snapshot":  # the comment follows with the end of its database
+                self._packet.comments.append(HELD)
+            self._when_whole(link, head, partial(self._rewrite, bound, action, self._alike[alike]))
         if bound is not None and isinstance(action, Delay | Duplicate | Hold):
             delay_ns = draw_delay_ns(action, bound.gate.rng, bound.gate.drawn) if isinstance(action, Delay) else 0
             carry_out = partial(self._carry_out, bound, action, self._packet.now_ns + delay_ns)
             self._when_whole(link, head, carry_out)
         return not isinstance(action, Accept | Duplicate)
+
+    def _rewrite(self, bound: BoundRule, action: RewriteMessage, ordinal: int, message: KeptMessage) -> None:
+        """Put the changed message in the place of the original. If that is impossible, the agent delivers it."""
+        head = message.head
+        assert head.raw is not None
+
+        def selects(operations: list[LoggedOperation]) -> bool:
+            names = [operation.name for operation in operations]
+            return bound.test(replace(head, logged=operations, operations=names, keys=[operations[-1].key]))
+
+        rewriter = MessageRewriter(head.kind, dict(action.changes), selects)
+        raw = rewriter.rewrite(head.raw)
+        self._note_rewrite(bound.gate, head, rewriter.changes, ordinal)
+
+        changed_fields = [change.name for change in rewriter.changes]
+        if self._splicing is None or not self._splicing.replace(head, raw, changed_fields):
+            self.deliver_kept(replace(message, head=replace(head, raw=raw)))
 
     def _carry_out(self, bound: BoundRule, action: Action, due_ns: int, message: KeptMessage) -> None:
         if isinstance(action, Hold) and bound in self._rules[message.link]:

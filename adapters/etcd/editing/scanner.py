@@ -20,8 +20,10 @@ from functools import partial
 
 from raftmon.adapters.etcd.codec.raftpb import encode_message, read_entry, read_message
 from raftmon.adapters.etcd.codec.requests import read_entry_data
+from raftmon.adapters.etcd.editing.frames import MAX_FRAME
+from raftmon.adapters.etcd.editing.rewriting import NESTED_REQUESTS
 from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
-from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, read_varint, write_varint
+from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, read_varint, write_fields, write_varint
 from raftmon.monitor.raft.message import KINDS, MessageHead
 
 PEEK = 160
@@ -29,9 +31,8 @@ PEEK = 160
 
 _ENTRY_PEEK = 48
 _LEAST_ENTRY = 4  # a term and an index
-_MAX_KEYS = 64
-_MAX_FRAME = 64 << 20
-_MAX_COLLECTED = 2 * _MAX_FRAME
+_MAX_NESTING = 16
+_MAX_COLLECTED = 2 * MAX_FRAME
 _OLD_TERM = 1  # members start in this term, so every leader has a later one
 _U64 = struct.Struct(">Q")
 
@@ -46,9 +47,7 @@ _ENTRY_DATA = re.compile(
     rb"(?:\x08([\x00-\x02]))?(?:\x10" + VARINT + rb")?(?:\x18" + VARINT + rb")?\x22" + VARINT, re.DOTALL
 ).match
 _UP_TO_TERM = re.compile(rb"\x08.\x10" + VARINT + rb"\x18" + VARINT + rb"\x20" + VARINT, re.DOTALL).match
-_SCALARS = {2: "receiver", 3: "sender", 4: "term", 5: "log_term", 6: "index", 8: "commit"}
-
-_MAX_OPERATIONS = 256
+_SCALARS = {2: "receiver", 3: "sender", 4: "term", 5: "log_term", 6: "index", 8: "commit", 11: "reject_hint"}
 
 
 class MessageScanner:
@@ -71,6 +70,7 @@ class MessageScanner:
         self.state = state  # for msgapp: (term, index) before the next frame
         self.ends = ends  # (sender, receiver) on this stream, as soon as a message contains them
         self.cutting = False  # whether it is removing entries at the moment; it must not lose its position then
+        self.between_frames = False  # whether the next byte begins a frame of a stream
         self.database: SnapshotDatabase | None = None  # set by ``decide`` if it wants a snapshot
         self._snapshot: MessageHead | None = None  # once its database has begun
         self._decide, self._size = decide, size
@@ -85,6 +85,11 @@ class MessageScanner:
         """The stream offset of the first byte that must not pass yet, or None if all bytes may."""
         return self._runs[0][0] if self._buffer and self.carrier else None
 
+    @property
+    def passes_database(self) -> bool:
+        """Whether the rest of the body is a snapshot's database that no rule keeps."""
+        return self._snapshot is not None and self.database is None
+
     def feed(self, data: bytes, place: int) -> list[Patch]:
         """Return the edits for the next bytes of the body, which are at stream offset ``place``. Raises Malformed."""
         self._patches = []
@@ -96,7 +101,7 @@ class MessageScanner:
     def finish(self) -> None:
         """Note the end of the body, which completes a snapshot."""
         if self._snapshot is not None:
-            _report_complete(self._snapshot)
+            report_complete(self._snapshot)
         self.database = None
 
     def _pass_database(self) -> Iterator[None]:
@@ -156,16 +161,20 @@ class MessageScanner:
         if self.carrier == "snapshot":
             self._snapshot = head
         elif head.wanted:
-            _report_complete(head)
+            report_complete(head)
 
     def _scan(self) -> Iterator[None]:
         if not self.carrier:
             yield from self._wait(1)
-            if self._buffer[0] == 0:  # link heartbeats of msgapp, or the size of a message: neither is ever edited
-                yield from self._wait(9)
+            # Zeros are link heartbeats of msgapp, or the size of a message: neither is ever edited.
+            while self._buffer[0] == 0 and len(self._buffer) < 9:
+                self.between_frames = not any(self._buffer)
+                yield
             self.carrier = "message" if self._buffer[0] == 0 and self._buffer[8] == 8 else "msgapp"
         while self.carrier != "pipeline":
+            self.between_frames = self.carrier != "snapshot"
             yield from self._wait(1)
+            self.between_frames = False
             kind = self._buffer[0] if self.carrier == "msgapp" else 2
             if kind == 0:
                 yield from self._pass(len(self._buffer) - len(self._buffer.lstrip(b"\0")))
@@ -183,7 +192,7 @@ class MessageScanner:
         """Decide a complete raftpb.Message, after ``framing`` bytes that end with its size."""
         yield from self._wait(framing)
         size = _U64.unpack_from(self._buffer, framing - 8)[0] if framing else self._size
-        if size > _MAX_FRAME or size < 2:
+        if size > MAX_FRAME or size < 2:
             raise Malformed(f"a frame of {size} bytes")
         yield from self._wait(framing + min(size, PEEK))
         data = bytes(self._buffer[framing : framing + size])
@@ -210,7 +219,9 @@ class MessageScanner:
         yield from self._wait(17)
         (count,) = _U64.unpack_from(self._buffer, 1)
         term, index = self.state if self.state is not None else (None, None)
-        head = MessageHead("MsgApp", "msgapp", None, None, term, term, index, count)
+        head = MessageHead(
+            "MsgApp", "msgapp", None, None, term, term, index, count, reject=False, reject_hint=0, system="etcd"
+        )
         if not count:
             (head.commit,) = _U64.unpack_from(self._buffer, 9)
             head.size = 17
@@ -223,7 +234,7 @@ class MessageScanner:
 
     def _entries(self, head: MessageHead, count: int) -> Iterator[None]:
         (size,) = _U64.unpack_from(self._buffer, 9)
-        if count > _MAX_FRAME // (8 + _LEAST_ENTRY) or size > _MAX_FRAME:
+        if count > MAX_FRAME // (8 + _LEAST_ENTRY) or size > MAX_FRAME:
             raise Malformed(f"{count} entries, the first of {size} bytes")
         yield from self._wait(17 + min(size, PEEK))
         match = ENTRY_HEAD(bytes(self._buffer[17 : 17 + size]))
@@ -233,6 +244,8 @@ class MessageScanner:
         if not index:
             raise Malformed("an entry has index 0")
         head.index = index - 1
+        head.first_index = index
+        head.last_index = head.index + count
         head.term = head.log_term = value_of(match.group(1))
         head.size = 25 + size if count == 1 else None  # the sizes of further entries are not known yet
         self._at_hand(head, count)
@@ -244,7 +257,7 @@ class MessageScanner:
         for _ in range(count):
             yield from self._wait(8)
             (size,) = _U64.unpack_from(self._buffer)
-            if size > _MAX_FRAME or size < _LEAST_ENTRY:
+            if size > MAX_FRAME or size < _LEAST_ENTRY:
                 raise Malformed(f"an entry of {size} bytes")
             if self.cutting:
                 yield from self._wait(8 + min(size, _ENTRY_PEEK))
@@ -259,18 +272,19 @@ class MessageScanner:
     def _at_hand(self, head: MessageHead, count: int) -> None:
         """Add the keys of the entries that have arrived to the header, and the commit index if all have."""
         place = 9
-        for number in range(count):
+        for _ in range(count):
             if place + 8 > len(self._buffer):
                 return
             (size,) = _U64.unpack_from(self._buffer, place)
-            if number < _MAX_KEYS:
-                add_key(head, bytes(self._buffer[place + 8 : place + 8 + size]))
+            add_key(head, bytes(self._buffer[place + 8 : place + 8 + size]))
             place += 8 + size
         if place + 8 <= len(self._buffer):
             (head.commit,) = _U64.unpack_from(self._buffer, place)
+            head.size = place + 8
 
 
-def _report_complete(head: MessageHead) -> None:
+def report_complete(head: MessageHead) -> None:
+    """Call the functions that wanted the message, once."""
     callbacks = head.wanted
     head.wanted = ()  # they refer to a snapshot's database, which is freed when it has been delivered
     for callback in callbacks:
@@ -279,7 +293,7 @@ def _report_complete(head: MessageHead) -> None:
 
 def peek(data: bytes, carrier: str, *, whole: bool) -> MessageHead:
     """Return the scalar fields at the beginning of a raftpb.Message. ``data`` may be incomplete."""
-    head = MessageHead("", carrier)
+    head = MessageHead("", carrier, system="etcd")
     place = entries = reached = 0
     with contextlib.suppress(Malformed):  # it continues in the next segment
         while place < len(data) and data[place] & 5 == 0:  # a varint, or a size and as many bytes
@@ -298,6 +312,12 @@ def peek(data: bytes, carrier: str, *, whole: bool) -> MessageHead:
     head.kind = head.kind or KINDS[0]
     if whole and place <= len(data):
         head.entries = entries
+        head.reject = bool(head.reject)
+        if head.kind == "MsgApp" and entries:
+            head.first_index = (head.index or 0) + 1
+            head.last_index = (head.index or 0) + entries
+        elif head.kind == "MsgSnap" and (snapshot := read_message(data, 0, len(data)).snapshot):
+            head.snapshot_index = snapshot[0]
         reached = max(*_SCALARS, reached) + 1
     for number, name in _SCALARS.items():  # fields are in the order of their numbers; etcd 3.7 omits zeros
         if number < reached and getattr(head, name) is None:
@@ -324,18 +344,39 @@ def _scalar(head: MessageHead, number: int, value: int) -> None:
 def add_key(head: MessageHead, entry: bytes) -> None:
     """Add the operations of an entry, which may be truncated, and the keys that it writes, to the header."""
     match = _ENTRY_DATA(entry)
-    if match is None or len(head.operations) >= _MAX_OPERATIONS:
-        return
-    data = entry[match.end() :]
-    operations = read_entry_data((match.group(1) or b"\0")[0], data)
-    if operations[0].name == "opaque":  # truncated; a put's key is near its beginning
-        found = re.match(rb"(?:\x08" + VARINT + rb")?\x22" + VARINT + rb"\x0a([\x00-\x7f])", data, re.DOTALL)
-        if found is not None:
-            head.keys.append(data[found.end() : found.end() + found.group(3)[0]])
-            head.operations.append("put")
-        return
+    if match is None:
+        empty = ENTRY_HEAD(entry)
+        if empty is None or empty.end() < len(entry):
+            return
+        operations = read_entry_data(0, b"")
+    else:
+        data = entry[match.end() :]
+        if len(data) < value_of(match[4]) and not (data := _close_truncated(data, "request")):
+            return
+        operations = read_entry_data((match[1] or b"\0")[0], data)
+
+    head.logged += operations
     head.operations += [operation.name for operation in operations]
     head.keys += [operation.key for operation in operations if operation.key]
+
+
+def _close_truncated(data: bytes, message_type: str, depth: int = 0) -> bytes:
+    """Return the beginning of a request as a valid one. A key or value that is cut off is left out."""
+    complete = 0
+    with contextlib.suppress(Malformed):
+        while complete < len(data):
+            tag, offset = read_varint(data, complete, len(data))
+            value, offset = read_varint(data, offset, len(data))
+            end = offset + value if tag & 7 else offset
+            if end <= len(data):
+                complete = end
+                continue
+
+            nested_type = NESTED_REQUESTS.get(message_type, {}).get(tag >> 3)
+            if nested_type is None or depth >= _MAX_NESTING:
+                break
+            return data[:complete] + write_fields([(tag >> 3, _close_truncated(data[offset:], nested_type, depth + 1))])
+    return data[:complete]
 
 
 def disguised_entry(size: int, entry: bytes) -> bytes:

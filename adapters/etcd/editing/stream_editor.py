@@ -25,9 +25,10 @@ from raftmon.monitor.raft.message import MessageHead
 HOLD_NS = 50_000_000
 _RESYNC_NS = 2_000_000_000
 _MOST_HELD = 16
+_MAX_WINDOW = 16 << 20  # no retransmission is further behind
 _MAX_PATCHES = 100_000
 _MASK, _HALF = 0xFFFFFFFF, 0x80000000
-_NOWHERE = Flow("", 0, "", 0, True, True)
+NO_FLOW = Flow("", 0, "", 0, True, True)
 _CHUNK_HEADER = re.compile(rb"(?:^|(?<=\r\n))[0-9a-f]{1,8}\r\n")
 _MESSAGE_START = re.compile(rb"(\x02)?\x00{4}.{4}\x08[\x02-\x17]\x10[\x80-\xff]{0,9}[\x00-\x7f]\x18", re.DOTALL).match
 _APPEND_START = re.compile(rb"\x01\x00{5}.{3}\x00{4}.{4}", re.DOTALL).match
@@ -53,6 +54,9 @@ class _Patches:
 
     def __init__(self) -> None:
         self._patches: list[Patch] = []
+
+    def __len__(self) -> int:
+        return len(self._patches)
 
     def add(self, patches: list[Patch]) -> None:
         self._patches += patches
@@ -145,11 +149,12 @@ class StreamEditor:
     def __init__(self, decide: Callable[[MessageHead], bool], *, joined: bool = False) -> None:
         self.decide = decide
         self.carries = False
+        self.skipped = 0  # segments that passed without ``segment`` or ``advance``; the position is lost then
         self.patches = _Patches()
         self.scanner: MessageScanner | None = None
         self._counters = TapCounters()
         self._let_go = 0
-        self.tap = HttpTap(_Editing(self), self._counters, _NOWHERE, joined=joined)
+        self.tap = HttpTap(_Editing(self), self._counters, NO_FLOW, joined=joined)
         self._next_seq: int | None = None
         self._next_place = 0
         self._held: list[tuple[int, bytes, object]] = []
@@ -160,6 +165,44 @@ class StreamEditor:
     def unread(self) -> int:
         """The number of bytes that passed without being decoded, so that no rule was evaluated for them."""
         return self._counters.unparsed + self._counters.skipped + self._let_go
+
+    @property
+    def is_untouched(self) -> bool:
+        """Whether no segment was edited or is held, so that retransmissions may pass unseen."""
+        return not self._held and not self.patches
+
+    def is_between_frames(self, seq: int) -> bool:
+        """Whether the segment at ``seq`` is the next one, and begins both a chunk and a frame of a stream."""
+        return (
+            seq == self._next_seq
+            and self.scanner is not None
+            and self.scanner.between_frames
+            and self.tap.between_chunks
+            and not self.skipped
+        )
+
+    def can_hand_over(self, seq: int) -> bool:
+        """Whether another editor can continue with the segment at ``seq``, because no message is under way."""
+        if self.scanner is not None:
+            return self.is_between_frames(seq)
+        return self._next_seq in (None, seq) and not self._held and (self.tap.lost or self.tap.between_chunks)
+
+    def advance(self, size: int) -> None:
+        """Move on by ``size`` bytes of the stream."""
+        assert self._next_seq is not None
+        self._next_place += size
+        self._next_seq = (self._next_seq + size) & _MASK
+        self._ahead_ns = 0
+
+    def bytes_behind(self, seq: int) -> int:
+        """Return how far a retransmission at ``seq`` is behind the stream's position, or 0 for any other segment."""
+        behind = 0 if self._next_seq is None else (self._next_seq - seq) & _MASK
+        return behind if behind <= _MAX_WINDOW else 0
+
+    def repeat_edits(self, seq: int, payload: bytes) -> bytes | None:
+        """Return a retransmission's payload with its earlier edits, or None if it has none."""
+        behind = self.bytes_behind(seq)
+        return self.patches.apply(self._next_place - behind, payload) if behind else None
 
     def start(self, seq: int) -> None:
         """Set the sequence number of the stream's first byte."""
@@ -180,8 +223,7 @@ class StreamEditor:
         self.tap.data(fresh, self._next_place)
         if self.tap.lost:
             self.scanner = None
-        self._next_place += len(fresh)
-        self._next_seq = (self._next_seq + len(fresh)) & _MASK
+        self.advance(len(fresh))
         return self._undecided(place, payload, now_ns, token) or self._go_on(place, payload)
 
     def _undecided(self, place: int, payload: bytes, now_ns: int, token: object) -> Edited | None:

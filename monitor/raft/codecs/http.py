@@ -280,6 +280,11 @@ class HttpTap:
         """Whether the tap is searching for an offset at which it can join."""
         return self._state == _JOIN
 
+    @property
+    def between_chunks(self) -> bool:
+        """Whether the next byte is the first of a chunk's header."""
+        return self._state == _SIZE and not self._held
+
     def hole(self, size: int) -> None:
         """Skip missing bytes. Inside an ignored body of known length they do no harm, else a new start is needed."""
         if self._state in (_DATA, _LENGTH) and self._left > size and self._body is IGNORED:

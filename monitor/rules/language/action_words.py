@@ -92,9 +92,37 @@ def _rate(cursor: Cursor, _word: str) -> kinds.Action:
 
 
 def _rewrite(cursor: Cursor, _word: str) -> kinds.Action:
-    find = cursor.literal()
-    cursor.expect_text("to")
-    return kinds.Replace(find, cursor.literal())
+    if cursor.here.kind == "string":
+        find = cursor.literal()
+        cursor.expect_text("to")
+        return kinds.Replace(find, cursor.literal())
+
+    fields: dict[str, int | bytes] = {}
+    while cursor.at(*kinds.REWRITTEN_FIELDS):
+        token = cursor.take()
+        if token.text in fields:
+            cursor.fail(f"{token.text} is rewritten twice", token)
+        cursor.accept("=")
+        fields[token.text] = _parse_field_value(cursor, token.text)
+    if not fields:
+        names = ", ".join(kinds.REWRITTEN_FIELDS)
+        cursor.fail(f"expected bytes in double quotes, or a field of a message ({names}), not {cursor.here}")
+    return kinds.RewriteMessage.of(**fields)
+
+
+def _parse_field_value(cursor: Cursor, name: str) -> int | bytes:
+    if name in kinds.REWRITTEN_NUMBERS:
+        return cursor.whole(f"a number for {name}", 0, kinds.MAX_FIELD_NUMBER)
+    if name in kinds.REWRITTEN_BYTES:
+        return cursor.literal()
+    return cursor.expect_text("true", "false") == "true"
+
+
+def _write_rewritten_fields(action: kinds.RewriteMessage) -> str:
+    words = ["rewrite"]
+    for name, value in action.changes:
+        words += (name, literal(value) if isinstance(value, bytes) else str(value).lower())
+    return " ".join(words)
 
 
 def _node(cursor: Cursor) -> str:
@@ -196,10 +224,13 @@ PACKET_ACTIONS: tuple[Word[kinds.Action], ...] = (
         {"rate": kinds.Rate},
     ),
     Word(
-        'rewrite "old" to "new"',
-        "replaces bytes of the payload",
+        'rewrite "old" to "new", rewrite commit 0',
+        "replaces bytes of the payload, or sets fields of a Raft message",
         _rewrite,
-        {kinds.Replace: lambda x: f"rewrite {literal(x.find)} to {literal(x.put)}"},
+        {
+            kinds.Replace: lambda x: f"rewrite {literal(x.find)} to {literal(x.put)}",
+            kinds.RewriteMessage: _write_rewritten_fields,
+        },
     ),
     Word(
         "kill n3, kill source, kill leader",

@@ -80,7 +80,7 @@ def test_the_view_of_appends_has_their_keys_and_size(tmp_path: Path) -> None:
     assert seen == [
         (0, (), len(first), 0),
         (1, (b"k",), len(one), 9),
-        (2, (b"a", b"b"), None, 9),
+        (2, (b"a", b"b"), 75, 9),
         (0, (), len(none), 12),
     ]
 
@@ -127,7 +127,7 @@ def test_another_message_can_be_forged_beside_it(tmp_path: Path) -> None:
 
 def test_a_condition_restricts_it(tmp_path: Path) -> None:
     bench = bench_of(tmp_path, 'match = "n1->n2 MsgVoteResp"\ndef message(view): return drop()').stream()
-    assert bench.engine.chain(1) is None
+    assert not bench.engine.ruleset.for_link(LINKS[1])
     assert bench >> raftpb(8) << PASSES >> VOTE << LOST
 
 

@@ -7,6 +7,9 @@ from typing import Any
 
 import pytest
 
+from raftmon.adapters.etcd.editing.skimmer import Skimmer
+from raftmon.monitor.message_rules.interest import RuleInterest
+from raftmon.monitor.message_rules.stage import Reach
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
 from raftmon.monitor.rules.actions.decision import Decision
 from raftmon.monitor.rules.actions.kinds import Action
@@ -41,6 +44,9 @@ class Stage:
 
     def load(self, rules: object, now_ns: int) -> None:
         self.loads = getattr(self, "loads", 0) + 1
+
+    def skimmer(self, link: Link) -> Any:
+        return None
 
     def bind(self, link: Link, gates: Any) -> Any:
         if link != THERE:
@@ -103,7 +109,8 @@ def test_message_rules_see_what_was_accepted_but_not_what_was_lost() -> None:
 @pytest.mark.parametrize("reads", [True, False])
 def test_packets_without_payload_are_left_out_where_the_stage_says_so(reads: bool) -> None:
     stage = Stage()
-    stage.reads_acks = reads
+    if not reads:
+        stage.skimmer = lambda _link: Skimmer({}, RuleInterest(), (), Reach(), lambda *_: None).passes
     chain = chain_with(LETTERS, message_stage=stage)
     for flags in (ACK, ACK | FIN):
         assert chain(craft(THERE, flags=flags, payload=b""), 0) is ACCEPT

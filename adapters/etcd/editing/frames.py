@@ -1,0 +1,68 @@
+"""Measures and writes the frames of etcd's two streams (rafthttp/msg_codec.go and msgappv2_codec.go)."""
+
+from __future__ import annotations
+
+import struct
+
+from raftmon.adapters.etcd.codec.raftpb import read_message
+from raftmon.monitor.raft.codecs.protobuf import Malformed, fields, write_fields
+from raftmon.monitor.raft.message import KINDS
+
+LINK_HEARTBEAT, APP_ENTRIES, FULL_MESSAGE = range(3)
+"""The first byte of a frame of the msgapp stream."""
+MAX_FRAME = 64 << 20
+
+_U64 = struct.Struct(">Q")
+_TYPE, _TERM, _INDEX, _ENTRIES = 1, 4, 6, 7  # fields of raftpb.Message
+
+
+def find_frame_end(carrier: str, data: bytes | bytearray, start: int) -> int:
+    """Return the end of the frame at ``start``. Raises Malformed.
+
+    If the frame is incomplete, the result is beyond the data, and the frame is at least that long.
+    """
+    frame_type = FULL_MESSAGE
+    end = start + _U64.size
+    if carrier == "msgapp":
+        frame_type = data[start]
+        if frame_type == LINK_HEARTBEAT:
+            return start + 1
+        if frame_type > FULL_MESSAGE:
+            raise Malformed(f"msgappv2 has no frame type {frame_type}")
+        end += 1
+    if end > len(data):
+        return end
+
+    (number,) = _U64.unpack_from(data, end - _U64.size)
+    if frame_type == FULL_MESSAGE:
+        end += number
+    else:
+        while number and end + _U64.size <= len(data):
+            end += _U64.size + _U64.unpack_from(data, end)[0]
+            number -= 1
+        end += _U64.size * (number + 1)  # the sizes of the missing entries, and the commit index
+
+    if end - start > MAX_FRAME:
+        raise Malformed(f"a frame of {end - start} bytes")
+    return end
+
+
+def write_frame(raw: bytes) -> bytes:
+    """Return a raftpb.Message, or an entry, with its size before it."""
+    return _U64.pack(len(raw)) + raw
+
+
+def write_app_entries(raw: bytes) -> bytes:
+    """Return the entries and the commit index of a MsgApp as a frame. The receiver infers the other fields."""
+    entries = [write_frame(value) for number, value in fields(raw) if number == _ENTRIES and isinstance(value, bytes)]
+    commit = read_message(raw, 0, len(raw)).commit
+    return b"".join([bytes([APP_ENTRIES]), _U64.pack(len(entries)), *entries, _U64.pack(commit)])
+
+
+def write_full_message(raw: bytes, term: int, index: int) -> bytes:
+    """Return frames for the msgapp stream that deliver a message, and leave the decoder at this term and index.
+
+    The decoder takes both from each full message, so a second one follows. It has a local type, which Raft ignores.
+    """
+    position = write_fields([(_TYPE, KINDS.index("MsgBeat")), (_TERM, term), (_INDEX, index)])
+    return b"".join(bytes([FULL_MESSAGE]) + write_frame(message) for message in (raw, position))

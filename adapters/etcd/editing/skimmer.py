@@ -1,0 +1,155 @@
+"""Recognizes packets that no rule on messages concerns, at a fraction of the cost of editing them.
+
+These are acknowledgements, a snapshot's database, a msgapp stream while no rule may match an append, and segments of
+complete messages that match no rule. The kernel is asked to forward the first three, if there are many.
+"""
+
+from __future__ import annotations
+
+import re
+import struct
+from collections.abc import Callable, Mapping, Sequence
+
+from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, find_frame_end
+from raftmon.adapters.etcd.editing.scanner import MessageScanner
+from raftmon.adapters.etcd.editing.stream_editor import StreamEditor
+from raftmon.monitor.message_rules.interest import RuleInterest
+from raftmon.monitor.message_rules.stage import Reach
+from raftmon.monitor.packets.view import RST, SYN, TCP
+from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints
+from raftmon.monitor.raft.message import KINDS, MessageHead
+from raftmon.monitor.rules.conditions.messages import HeadTest
+from raftmon.setup.network.nftables import HTTP_STARTS
+
+PACKETS_BEFORE_BYPASS = 64
+"""Changing the kernel's table costs about as much as queueing this many packets."""
+
+_HEADERS = struct.Struct(">B5xHxB2x8s4sI4xBB")  # the fields of IPv4 and TCP that ``passes`` names
+_IPV4_WITHOUT_OPTIONS = 0x45
+_IP_HEADER_BYTES = 20
+_FRAGMENT_BITS = 0x3FFF
+_PROTOCOL = bytes([TCP])  # as in ``PacketView.flow``
+_CHUNK = re.compile(rb"([0-9a-f]{1,4})\r\n").match
+_ID = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
+_FIRST_FIELDS = re.compile(
+    rb"\x08.\x10%b\x18%b(?:\x20%b)?(?:\x28%b)?(?:\x30%b)?" % (_ID, _ID, VARINT, VARINT, VARINT), re.DOTALL
+).match
+_SIZE_BYTES = 8
+_numbers = Varints()
+
+
+class Skimmer:
+    """Skims the packets of one link, until its rules change.
+
+    ``streams`` are the link's editors by flow, ``tests`` the conditions of its rules. ``bypass`` is that of
+    ``MessageRules``.
+    """
+
+    def __init__(
+        self,
+        streams: Mapping[bytes, StreamEditor],
+        interest: RuleInterest,
+        tests: Sequence[HeadTest],
+        reach: Reach,
+        bypass: Callable[[bytes, bytes | None], None],
+    ) -> None:
+        self._streams = streams
+        self._matched = interest.matched
+        self._tests = tests
+        self._reach = reach
+        self._bypass = bypass
+        self._acknowledgements = 0
+        self._head = MessageHead("", "")  # used for every message, as creating one costs more than the rest
+
+        # Heartbeats are always read: they have the ids and the term that appends leave out.
+        self._always_read = interest.detailed | {"MsgHeartbeat"}
+
+    def passes(self, packet: bytes) -> bool:
+        """Whether an IP packet passes unchanged. If not, nothing was consumed, and the link's editor must get it."""
+        if len(packet) < _HEADERS.size:
+            return False
+        version, fragment, protocol, addresses, ports, seq, words, flags = _HEADERS.unpack_from(packet)
+        if version != _IPV4_WITHOUT_OPTIONS or protocol != TCP or fragment & _FRAGMENT_BITS or flags & (SYN | RST):
+            return False
+
+        start = _IP_HEADER_BYTES + (words >> 4) * 4
+        if start == len(packet):
+            self._acknowledgements += 1
+            if not self._acknowledgements % PACKETS_BEFORE_BYPASS:
+                self._bypass(addresses, None)
+            return True
+
+        stream = self._streams.get(addresses + _PROTOCOL + ports)
+        if stream is None or (scanner := stream.scanner) is None:
+            return False
+        is_ignored = scanner.passes_database or (scanner.carrier == "msgapp" and "MsgApp" not in self._matched)
+        if is_ignored and stream.is_untouched and not packet.startswith(HTTP_STARTS, start):
+            stream.skipped += 1
+            if not stream.skipped % PACKETS_BEFORE_BYPASS:
+                self._bypass(addresses, ports)
+            return True
+
+        if not stream.is_between_frames(seq) or not self._skim_chunk(scanner, packet, start):
+            return False
+        stream.advance(len(packet) - start)
+        return True
+
+    def _skim_chunk(self, scanner: MessageScanner, packet: bytes, start: int) -> bool:
+        """Whether the payload is one chunk of complete messages that match no rule. If so, they count as read."""
+        chunk = _CHUNK(packet, start)
+        if chunk is None or not scanner.carrier:
+            return False
+        offset = chunk.end()
+        chunk_end = offset + int(chunk[1], 16)
+        if offset == chunk_end or packet[chunk_end:] != b"\r\n":
+            return False
+
+        state = scanner.state
+        messages = 0
+        while offset < chunk_end:
+            try:
+                end = find_frame_end(scanner.carrier, packet, offset)
+            except Malformed:
+                return False
+            if end > chunk_end:
+                return False
+            if scanner.carrier == "message":
+                if not self._skim_message(packet, offset + _SIZE_BYTES, end):
+                    return False
+            elif (state := self._skim_append(packet, offset, state)) is None:
+                return False
+            messages += 1
+            offset = end
+
+        scanner.state = state
+        self._reach.read += messages
+        return True
+
+    def _skim_message(self, packet: bytes, start: int, end: int) -> bool:
+        fields = _FIRST_FIELDS(packet, start, end)
+        if fields is None or packet[start + 1] >= len(KINDS):
+            return False
+        kind = KINDS[packet[start + 1]]
+        if kind in self._always_read:
+            return False
+        if kind not in self._matched:
+            return True
+        term, log_term, index = fields.groups()
+        return not self._matches(kind, _numbers[term], _numbers[log_term], _numbers[index])
+
+    def _skim_append(self, packet: bytes, start: int, state: tuple[int, int] | None) -> tuple[int, int] | None:
+        """Return the stream's (term, index) after an append that matches no rule, or None for any other frame."""
+        if state is None or packet[start] != APP_ENTRIES or "MsgApp" in self._always_read:
+            return None
+        term, index = state
+        if self._matches("MsgApp", term, term, index):
+            return None
+        return term, index + int.from_bytes(packet[start + 1 : start + 1 + _SIZE_BYTES], "big")
+
+    def _matches(self, kind: str, term: int, log_term: int, index: int) -> bool:
+        head = self._head
+        head.kind = kind
+        head.term = term
+        head.log_term = log_term
+        head.index = index
+        return any(test(head) for test in self._tests)

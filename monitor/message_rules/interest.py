@@ -1,0 +1,64 @@
+"""Derives from rules which messages they may match, and how much of these has to be read."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from raftmon.monitor.raft.message import ALL_KINDS
+from raftmon.monitor.rules.actions.kinds import Forge, MessageCall, RewriteMessage
+from raftmon.monitor.rules.conditions import AllOf, AnyOf, Match, Not
+from raftmon.monitor.rules.conditions.messages import KindIs, fields_read
+from raftmon.monitor.rules.rule import Rule
+
+KINDS_WITH_WRITES = frozenset({"MsgApp", "MsgProp"})
+_FIRST_FIELDS = frozenset({"term", "log_term", "index"})
+
+
+def kinds_matched(match: Match) -> frozenset[str]:
+    """Return the kinds of messages for which a condition may hold."""
+    return frozenset(kind for kind in ALL_KINDS if _may_result_in(True, match, kind))
+
+
+def _may_result_in(result: bool, match: Match, kind: str) -> bool:
+    if isinstance(match, KindIs):
+        return (match.kind == kind) == result
+    if isinstance(match, Not):
+        return _may_result_in(not result, match.part, kind)
+    if isinstance(match, AllOf | AnyOf):
+        needs_all_parts = isinstance(match, AllOf) == result
+        combine = all if needs_all_parts else any
+        return combine(_may_result_in(result, part, kind) for part in match.parts)
+    return True
+
+
+@dataclass(frozen=True, slots=True)
+class RuleInterest:
+    """The kinds of messages that the rules of a link need. Each set contains the next one.
+
+    - ``matched``: a rule may match them
+    - ``detailed``: a rule needs more of them than term, log term and index
+    - ``complete``: none of their bytes may pass before the last one has arrived
+    """
+
+    matched: frozenset[str] = frozenset()
+    detailed: frozenset[str] = frozenset()
+    complete: frozenset[str] = frozenset()
+
+    @classmethod
+    def of(cls, rules: Iterable[Rule]) -> RuleInterest:
+        """Return the interest of the rules on messages among ``rules``."""
+        matched: set[str] = set()
+        detailed: set[str] = set()
+        complete: set[str] = set()
+        for rule in rules:
+            if rule.stage != "message" or isinstance(rule.action, Forge):
+                continue
+            kinds = kinds_matched(rule.match)
+            matched |= kinds
+            if isinstance(rule.action, MessageCall | RewriteMessage):
+                complete |= kinds
+            elif fields_read(rule.match) - _FIRST_FIELDS:
+                detailed |= kinds
+                complete |= kinds & KINDS_WITH_WRITES  # the others are small
+        return cls(frozenset(matched), frozenset(detailed | complete), frozenset(complete))
