@@ -12,7 +12,9 @@ from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from raftmon.monitor.message_rules.bound_rule import BoundRule, KeptMessage
+from raftmon.monitor.message_rules.bound_rule import HOLDS_TOO_MANY, BoundRule, KeptMessage
+from raftmon.monitor.message_rules.comments import HELD
+from raftmon.monitor.message_rules.interest import KINDS_WITH_WRITES, kinds_matched
 from raftmon.monitor.message_rules.spliced_connection import (
     MAX_WAITING,
     EditedDirection,
@@ -104,8 +106,10 @@ class SplicedRules(MessageRules):
         fields = {name: getattr(action, name) for name in ("term", "index", "log_term", "commit", "reject")}
         try:
             unit = self.codec.forge(action.kind, fields, direction.last_unit)
-        except Malformed:
+        except Malformed as error:
             self.undeliverable += 1
+            if self._acting is not None:
+                self._acting.could_not_act(f"the message could not be forged ({error})")
             return
         head = MessageHead(action.kind, "spliced", None, None, action.term, action.log_term, action.index, 0)
         self._back.give(KeptMessage(self._packet.now_ns, link, head, (direction, unit)))
@@ -146,10 +150,13 @@ class SplicedRules(MessageRules):
         data = view.data if decision.data is None else decision.data
         direction = one.directions[view.link != one.directions[0].link]
         unread = direction.unread
+        direction.began_unit = False
         outcome = one.splicer.packet(direction.forth, data, decision.now_ns)
         if direction.unread > unread:
             self.reach[direction.link].passed(direction.unread - unread, known=direction.carries)
         comments = packet.comments
+        if direction.began_unit:  # so that the recorder assigns a later packet's comment to this message
+            comments.append(HELD)
         decision.rules += packet.acted
         decision.inject = (*decision.inject, *(self._present(packet) for packet in outcome.extra))
         if outcome.packet is None:
@@ -160,7 +167,7 @@ class SplicedRules(MessageRules):
             decision.comments.append(", ".join(comments) or "spliced")
             return True
         decision.comments += comments
-        return bool(packet.acted)
+        return bool(packet.acted or outcome.extra)
 
     def _connection(self, view: PacketView) -> SplicedConnection | None:
         link, key = view.link, view.connection
@@ -179,6 +186,14 @@ class SplicedRules(MessageRules):
         ports = view.source_port or 0, view.target_port or 0
         one = self._connections[key] = SplicedConnection(self, link, ports, joined=not opens)
         return one
+
+    def report_too_large(self, link: Link) -> None:
+        """Report a unit that passes unread for its size, to the rules that may match a large message."""
+        for bound in self._rules.get(link, ()):
+            gate = bound.gate
+            may_match = kinds_matched(gate.rule.match) & {*KINDS_WITH_WRITES, "MsgSnap"}
+            if may_match and gate.in_window(self._packet.now_ns) and not isinstance(gate.rule.action, Accept | Forge):
+                gate.could_not_act("a message was too large to be read, and passed")
 
     def decide(self, direction: EditedDirection, unit: bytes) -> UnitFate:
         """Decide the fate of a unit: evaluate the rules for its messages."""
@@ -223,6 +238,8 @@ class SplicedRules(MessageRules):
         now_ns = self._packet.now_ns
         if isinstance(action, Accept):
             return UnitFate()
+        if isinstance(action, Delay | Duplicate) and len(self._back) >= MAX_WAITING:
+            return self._pass_instead(bound, "too many messages were waiting for their delivery")
         if isinstance(action, Delay):
             due_ns = now_ns + draw_delay_ns(action, bound.gate.rng, bound.gate.drawn)
             if self.codec.in_order:
@@ -231,7 +248,7 @@ class SplicedRules(MessageRules):
             self._back.postpone(due_ns, direction, unit)
         elif isinstance(action, Hold):
             if len(bound.held) >= MAX_WAITING:
-                return UnitFate()
+                return self._pass_instead(bound, HOLDS_TOO_MANY)
             if self.codec.in_order:
                 queued = QueuedUnit(unit, held=True)
                 message.item = direction, queued
@@ -245,13 +262,29 @@ class SplicedRules(MessageRules):
             for number in range(1, action.copies + 1):
                 self._back.postpone(now_ns + int(number * action.gap_ms * 1e6), direction, unit)
             return UnitFate()
-        elif self.codec.instead_of is not None:
-            try:
-                instead = self.codec.instead_of(unit)
-            except Malformed:  # no harmless replacement is known, so it passes
-                instead = None
-            return UnitFate(lost=instead is not None, instead=instead or b"")
+        else:
+            return self._drop(bound, message.head, unit)
         return UnitFate(lost=True)
+
+    def _drop(self, bound: BoundRule, head: MessageHead, unit: bytes) -> UnitFate:
+        if self.codec.instead_of is None:
+            return UnitFate(lost=True)
+        try:
+            instead = self.codec.instead_of(unit)
+        except Malformed:
+            instead = None
+
+        if instead is not None:
+            return UnitFate(lost=True, instead=instead)
+        if head.reject:  # it is already the refusal that would replace it
+            return UnitFate()
+        return self._pass_instead(bound, "the codec has no replacement for the dropped message")
+
+    def _pass_instead(self, bound: BoundRule, reason: str) -> UnitFate:
+        """Let a message pass against its rule. Its comment is withdrawn, as checks of the recording rely on that."""
+        bound.gate.could_not_act(reason)
+        self._packet.comments.pop()
+        return UnitFate()
 
 
 UNREAD = "nobody reads what these nodes say to each other (--codec FILE.py teaches it: docs/raft.md)"

@@ -78,6 +78,7 @@ class EditedDirection:
         self.taken: KeptMessage | None = None  # the last message that a table holds, if the order matters
         self.last_unit = b""
         self.carries = False  # whether messages were seen here; nodes may have other connections for other purposes
+        self.began_unit = False  # whether the last bytes had the beginning of a unit, but not its end
         self.dropped = False  # whether the last unit was removed permanently
         self.unread = 0  # bytes that passed without being decoded
 
@@ -112,16 +113,23 @@ class EditedDirection:
                 self._synchronised = False
                 size = len(self._buffer)
             if size is not None and size > len(self._buffer) and size > _MAX_UNIT:
+                self._report_too_large()
                 self._blind = size - len(self._buffer)
                 size = len(self._buffer)
             elif size is None and len(self._buffer) > self._max_searched:
+                self._report_too_large()
                 self._synchronised, size = False, len(self._buffer)
             elif size is None or size > len(self._buffer):
                 break
             out += self._unit(bytes(self._buffer[:size]), asked=self._synchronised and not self._blind)
         out.append(Remove(len(self._buffer) - self._withheld))
+        self.began_unit = bool(self._buffer) and not self._withheld
         self._withheld = len(self._buffer)
         return out
+
+    def _report_too_large(self) -> None:
+        if self.carries:
+            self._owner.report_too_large(self.link)
 
     def _measure_unit(self) -> int | None:
         unit = self._owner.unit
@@ -143,6 +151,21 @@ class EditedDirection:
         self._withheld -= before
         del self._buffer[: len(unit)]
         self._progress.resume = None
+
+        framing = self._owner.unit
+        if asked and isinstance(framing, ResumableUnit) and framing.split is not None:
+            definitions, message = framing.split(unit)
+            if definitions:
+                self.read(definitions)
+                return [
+                    Remove(len(unit) - before),
+                    Insert(definitions),
+                    *self._decide(message, len(message), asked=True),
+                ]
+        return self._decide(unit, before, asked=asked)
+
+    def _decide(self, unit: bytes, before: int, *, asked: bool) -> list[Edit]:
+        """Return the edits for a unit of which ``before`` bytes are already removed from the stream."""
         fate = self._owner.decide(self, unit) if asked else UnitFate()
         self.dropped = fate.lost and not fate.instead
         self.unread += 0 if asked else len(unit)
@@ -205,6 +228,14 @@ def head_of(message: RaftMessage) -> MessageHead:
     head.keys = [operation.key for operation in operations if operation.key]
     head.operations = [operation.name for operation in operations]
     head.context, head.group = message.context or None, message.group
+    head.logged = operations
+    head.reject_hint = message.reject_hint
+    head.snapshot_index = message.snapshot_index
+    head.channel = message.channel.name
+    head.system = message.channel.system
+    if message.entries and message.entries[0].index:
+        head.first_index = message.entries[0].index
+        head.last_index = message.entries[-1].index
     return head
 
 

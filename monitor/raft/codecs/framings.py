@@ -228,6 +228,7 @@ class CodecTap(FramedTap):
 
     codec = ""
     dials: bool | None = None
+    rule_unit: ResumableUnit | None = None  # the result of ``unit_of``, if a message has several parts
     channel_name = "peer"
 
     def __init__(self, out: Output, flow: Flow, *, joined: bool) -> None:
@@ -360,9 +361,13 @@ class ResumableUnit:
     """A ``Codec.unit`` that reads no byte twice if its caller keeps the progress while the unit arrives.
 
     Without that, the time to find the end of a large message would grow with the square of its size.
+
+    ``split(unit)`` is for units that define what later ones use. It returns these definitions, which always pass, and
+    the message without them.
     """
 
     search: Callable[[bytes | bytearray, UnitProgress], int | None]
+    split: Callable[[bytes], tuple[bytes, bytes]] | None = None
 
     def __call__(self, data: bytes | bytearray) -> int | None:
         """Return the size of the first unit, or None if more bytes are needed. Raises Malformed."""
@@ -380,6 +385,8 @@ def unit_of(tap: type[FramedTap]) -> Callable[[bytes | bytearray], int | None]:
             f"unit_of takes the class of a tap that says where a message ends (end_of), not {tap!r}: subclass one of "
             "raftmon.codecs' framings, or write unit(data) yourself (docs/raft.md)"
         )
+    if issubclass(tap, CodecTap) and tap.rule_unit is not None:
+        return tap.rule_unit
     if issubclass(tap, LengthPrefixedTap) and tap.end_of is LengthPrefixedTap.end_of:
         return functools.partial(_length_prefixed, tap)  # the size is known before the complete message has arrived
     if tap.end_of is JsonStreamTap.end_of:

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.base import Output
 from raftmon.monitor.raft.codecs.framing import MORE
-from raftmon.monitor.raft.codecs.framings import CodecTap
+from raftmon.monitor.raft.codecs.framings import CodecTap, ResumableUnit, UnitProgress
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
 _MAX_TYPES = 10_000
@@ -259,6 +259,49 @@ class NetRpcCall:
     error: str = ""
 
 
+_MAX_MESSAGE = 16 << 20
+_VALUES_OF_CALL = 2  # its header and its content
+
+
+def _defines_type(data: bytes | bytearray, start: int, end: int) -> bool:
+    """Whether a gob message defines a type. Its id is negative then, and the lowest bit is the sign."""
+    _, offset = gob_uint(data, start, end)
+    return bool(gob_uint(data, offset, end)[0] & 1)
+
+
+def _measure_call(data: bytes | bytearray, _progress: UnitProgress) -> int | None:
+    """See ``Codec.unit``. A unit is a greeting, or a header with its content and the definitions of their types."""
+    if _opens(bytes(data[:8])):
+        end = data.find(b"\n\n")
+        return None if end < 0 else end + 2
+
+    start = 0
+    values = 0
+    while values < _VALUES_OF_CALL:
+        end = gob_message(data, start, _MAX_MESSAGE) if start < len(data) else MORE
+        if end == MORE:
+            return None
+        values += not _defines_type(data, start, end)
+        start = end
+    return start
+
+
+def _split_call(unit: bytes) -> tuple[bytes, bytes]:
+    """See ``ResumableUnit.split``. gob defines a type once per connection, before its first value."""
+    if _opens(unit[:8]):
+        return b"", unit
+
+    definitions: list[bytes] = []
+    values: list[bytes] = []
+    start = 0
+    while start < len(unit):
+        end = gob_message(unit, start, _MAX_MESSAGE)
+        parts = definitions if _defines_type(unit, start, end) else values
+        parts.append(unit[start:end])
+        start = end
+    return b"".join(definitions), b"".join(values)
+
+
 class NetRpcTap(CodecTap):
     """One direction of a connection. ``read(call, raw, first, mark)`` gets a ``NetRpcCall``.
 
@@ -266,7 +309,8 @@ class NetRpcTap(CodecTap):
     because its types are unknown.
     """
 
-    max_message = 16 << 20
+    max_message = _MAX_MESSAGE
+    rule_unit = ResumableUnit(_measure_call, _split_call)
 
     def __init__(self, out: Output, flow: Flow, *, joined: bool) -> None:
         super().__init__(out, flow, joined=joined)

@@ -155,6 +155,17 @@ def test_rules_delay_a_single_message_and_what_comes_behind_it() -> None:
     assert bench >> ping << ping
 
 
+def test_rules_act_on_a_connection_whose_server_speaks_first() -> None:
+    opening, asked, *_ = [payload for side, payload in TALK if side == "client"]
+    vote = frame(0, 1, 1, grpc(Ask(term=2, address="10.77.2.2:7000")))
+    settings = frame(4, 0, 0, bytes(6))
+    bench = Bench("n1->n2 MsgVote delay 50ms", codec=RULED)
+
+    bench.packet(1, 501, 101, settings)
+
+    assert bench >> opening << opening >> asked << asked.removesuffix(vote) >> 60 * MS << vote
+
+
 def test_rules_can_lose_or_copy_no_message() -> None:
     for action in ("drop", "duplicate"):
         with pytest.raises(InputError, match="HTTP/2 counts the bytes"):

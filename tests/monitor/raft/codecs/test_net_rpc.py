@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import struct
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -10,8 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftmon.codecs import Codec, Malformed, NetRpcCall, NetRpcTap, taps_of
+from raftmon.codecs import Codec, Malformed, NetRpcCall, NetRpcTap, taps_of, unit_of
 from raftmon.monitor.raft.codecs.net_rpc import GobTypes, gob_message
+from tests.monitor.message_rules.test_spliced import Bench
 from tests.monitor.raft.codecs.talks import LOOK, Talk, broken_promises, decoded, looks
 
 # What follows writes gob as its documentation says, independently of the reader.
@@ -205,6 +207,18 @@ def test_a_raft_over_net_rpc_is_read() -> None:
     assert looks(found)[:3] == LOOK
     assert len(found) == 30
     assert decoder.taps.unparsed == decoder.taps.skipped == decoder.buffers.used == 0
+
+
+def test_a_dropped_call_loses_its_header_too_and_leaves_its_types() -> None:
+    bench = Bench("MsgVote drop", codec=replace(CODEC, unit=unit_of(ToyTap)))
+    greeting = TALK[0][1]
+    vote = ask("Raft.Vote", 0, 2)
+    append = ask("Raft.Append", 1, 2)
+    header_end = gob_message(vote, 0, len(vote))
+
+    assert bench >> greeting << greeting
+    assert bench >> REQUEST + vote[:header_end] << b"" >> ASK + vote[header_end:] << REQUEST + ASK
+    assert bench >> append + vote + append << append + append
 
 
 def test_it_keeps_the_contract(tmp_path: Path) -> None:
