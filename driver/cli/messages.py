@@ -1,7 +1,8 @@
-"""List the Raft messages between nodes. --where compares fields with = != < <= > >= ~ (contains) !~ in (…) between
-… and …, joined by and, or, not and parentheses.
+"""List the Raft messages between nodes. --where takes the filters of rules: links, kinds, and comparisons with
+= != < <= > >= ~ (contains) !~ in (…) between … and …, joined by and, or, not and parentheses (docs/filters.md).
 
 raftmon messages --where 'kind = "MsgVote" and term > 3'
+raftmon messages --rule 'n1->n2 MsgApp key = k1 drop every 5'
 raftmon messages --trace k1=23
 raftmon messages --lost --format mermaid
 raftmon messages capture.pcap.gz --stats --format json
@@ -33,6 +34,7 @@ from raftmon.driver.cli.console import print_json
 from raftmon.driver.cli.message_source import MessageSource, add_message_source, message_source, print_zero
 from raftmon.driver.cli.message_statistics import print_statistics
 from raftmon.driver.cli.message_trace import find_write, print_outcome, read_operation
+from raftmon.driver.cli.rule_preview import RulePreview
 from raftmon.monitor.raft.database.query import Filter, read_meta, select_messages, statistics
 from raftmon.monitor.raft.database.where import FIELDS
 from raftmon.monitor.raft.message import kinds_asked
@@ -142,6 +144,11 @@ def parser(made: CommandParser) -> None:
         "follow one write from its proposal to its commit on each node: KEY, KEY=VALUE, index:N of the log, or op:N of "
         "the history; the first one within --since, --until and --term",
     )
+    made.add(
+        "--rule RULE", "dry run: only messages on which this rule would act, with its action; repeatable", many=True
+    )
+    made.add("--rules FILE.py", "dry run of your rules in Python; repeatable", many=True)
+    made.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
     made.add("-v --verbose", "print all operations of a message, not only the first three")
     made.add("--limit N", "at most so many", int)
     made.add("--follow", "keep printing new messages of a live run")
@@ -179,9 +186,16 @@ def main(arguments: argparse.Namespace) -> int:
         if arguments.trace is not None:
             _print_trace(source, reader, wanted, arguments)
         else:
+            preview = RulePreview(arguments, source) if _is_dry_run(arguments) else None
             print_zero("messages", source)
-            _PRINTERS[arguments.format](_read_messages(source, reader, wanted, arguments), arguments)
+            _PRINTERS[arguments.format](_read_messages(source, reader, wanted, arguments, preview), arguments)
+            if preview is not None:
+                preview.print_summary()
     return 0
+
+
+def _is_dry_run(arguments: argparse.Namespace) -> bool:
+    return bool(arguments.rule or arguments.rules or arguments.rule_option)
 
 
 def _check_options(arguments: argparse.Namespace) -> None:
@@ -198,6 +212,11 @@ def _check_options(arguments: argparse.Namespace) -> None:
     given = [option for option, is_given in filters.items() if is_given]
     bounds = [f"--{name}" for name in ("term", "since", "until", "around") if getattr(arguments, name) is not None]
 
+    for name in ("stats", "trace", "follow"):
+        if _is_dry_run(arguments) and getattr(arguments, name):
+            raise InputError(
+                f"--rule and --rules list what rules would do to the recorded messages: leave out --{name}"
+            )
     if arguments.trace is not None and (given or arguments.stats):
         raise InputError(f"--trace selects its messages itself: leave out {', '.join(given) or '--stats'}")
     if arguments.follow and (arguments.lost or arguments.format == "mermaid"):
@@ -245,10 +264,16 @@ def _filter(arguments: argparse.Namespace, source: MessageSource, start_ns: int)
 
 
 def _read_messages(
-    source: MessageSource, reader: MessageReader, wanted: Filter, arguments: argparse.Namespace
+    source: MessageSource,
+    reader: MessageReader,
+    wanted: Filter,
+    arguments: argparse.Namespace,
+    preview: RulePreview | None,
 ) -> Iterator[dict[str, Any]]:
     """Yield the selected messages as objects. If there are none, say so."""
     rows = _select_rows(source, wanted, follow=arguments.follow)
+    if preview is not None:
+        rows = (row for row in rows if preview.get_actions(row["id"]))
     if arguments.lost:
         rows = _keep_lost(rows, reader.arrivals)
     if arguments.limit is not None and arguments.limit >= 0:
@@ -257,7 +282,10 @@ def _read_messages(
     is_empty = True
     for row in rows:
         is_empty = False
-        yield reader.read(row)
+        message = reader.read(row)
+        if preview is not None:
+            message["would"] = preview.get_actions(row["id"])
+        yield message
     if is_empty:
         _print_note("no message of this record is like that")
 

@@ -6,10 +6,8 @@ import argparse
 import sys
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator
 from contextlib import redirect_stdout
 from operator import itemgetter
-from typing import Any
 
 from raftmon.driver.cli.message_source import MessageSource, codecs_of_run
 from raftmon.driver.quantities import counted
@@ -104,11 +102,9 @@ class RulePreview:
             if start < stop:
                 self._message_actions[row["id"]] += [text for _, text in actions[start:stop]]
 
-    def select(self, messages: Iterable[dict[str, Any]]) -> Iterator[dict[str, Any]]:
-        """Yield the messages on which a rule would act, with the list of actions as ``would``."""
-        for message in messages:
-            if actions := self._message_actions.get(message["id"]):
-                yield message | {"would": actions}
+    def get_actions(self, message_id: int) -> list[str]:
+        """Return a text for each action that a rule would take on the message or on its packets."""
+        return self._message_actions.get(message_id, [])
 
     def print_summary(self) -> None:
         """Print to stderr how often each rule would act, and what the rules could not see."""

@@ -93,6 +93,11 @@ def test_every_fifth_append_with_entries_is_lost() -> None:
     assert [number for number, lost in enumerate(changed) if lost] == [9, 19]
 
 
+def test_appends_are_released_in_batches_of_three() -> None:
+    results = replay(FOLDER.joinpath("append_in_batches").with_suffix(".py"), ['n1->n3 MsgApp put "k"'] * 7)
+    assert [len(result.released) for result in results] == [0, 0, 0, 3, 0, 0, 3]
+
+
 def test_every_example_has_its_test() -> None:
     here = Path(__file__).read_text()
     assert [path.stem for path in FOLDER.glob("*.py") if f'"{path.stem}"' not in here] == []

@@ -89,4 +89,6 @@ def format_detail(message: dict[str, Any], *, complete: bool = False) -> str:
         parts.append("lost")
     elif message["arrival"] == Fate.LATE:
         parts.append(f"arrived {message['late_ms']:,.0f} ms later")
+    if "would" in message:
+        return f"{', '.join(parts)} => {', '.join(message['would'])}".lstrip()
     return ", ".join(parts)
