@@ -59,6 +59,7 @@ class MonitorConfig:
     - ``decode``: the system whose messages the recorder decodes, or None. ``codecs``: the paths of further codecs
     - ``leave_to_kernel``: let the kernel forward links without rules, if it can (``monitor.queue.kernel_path``)
     - ``wanted_clients``: queue only those client packets that concern a rule. The monitor marks them
+    - ``mtu``: the size of the largest packet between the hosts. ``tls``: the nodes are known to talk TLS
     """
 
     queue: int
@@ -87,6 +88,8 @@ class MonitorConfig:
     )
     task_limit_s: float = 10.0
     rule_options: tuple[str, ...] = ()
+    mtu: int = 1500
+    tls: bool = False
 
     def __post_init__(self) -> None:
         names = [host.name for host in self.hosts]

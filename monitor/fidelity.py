@@ -259,7 +259,7 @@ _MUST_BE_ZERO = {
     ),
     "truncated": (
         "{} packets were larger than the queue can hand over and came cut",
-        "give the network an MTU of 1500 (docs/monitor.md), and run again",
+        "lower the MTU, or start the monitor again after it has changed (docs/monitor.md)",
     ),
     "recorder_lost_packets": ("{} packets are missing in the record because the recorder did not keep up", _LESS),
     "hold_overflow": (

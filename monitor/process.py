@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from pathlib import Path
@@ -20,7 +20,9 @@ from raftmon.monitor.control.server import ControlServer
 from raftmon.monitor.cpu import quiet_processor
 from raftmon.monitor.fidelity import DRIVER, MONITOR, RECORDER, Heartbeats, MonitorCounters, Pulse, disturbances
 from raftmon.monitor.message_rules.spliced import message_rules
+from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.packets.addresses import AddressBook
+from raftmon.monitor.packets.tls_share import ENCRYPTED
 from raftmon.monitor.queue.delivery import Delivery, RawSender, TaskPool
 from raftmon.monitor.queue.dialers import Dialers, PortOwners
 from raftmon.monitor.queue.handler import PacketHandler
@@ -50,6 +52,7 @@ class Monitor:
 
     The operations of the control socket use its public parts. ``find`` returns a recorded message by its number, and is
     None if none are recorded. ``clients`` has the kernel queue clients' packets if a rule concerns them.
+    ``rules_waiting`` has what each rule waits for before it takes effect, and ``rules_refused`` why one never did.
 
     Raises InputError for invalid rules, RaftmonError if the kernel refuses a step.
     """
@@ -72,8 +75,6 @@ class Monitor:
         self._book = AddressBook(config)
         self.links = self._book.links
         started_ns = time.monotonic_ns()
-        peers = {host.name: (host.address, host.port) for host in config.hosts}
-        codec = codec_of(config.decode, all_codecs(config.codecs))
         self.nodes = NodeSignals(
             possible=config.mode != "attach",
             on_act=lambda act: self._log.warning(f"node-{act.what}-by-rule", **asdict(act)),
@@ -85,7 +86,7 @@ class Monitor:
             if host.address.startswith(f"{CLIENT_NET}.") and config.mode != "attach"
         }
         ours: dict[str, Any] = {"present": self._book.present, "nodes": self.nodes}
-        self.messages = message_rules(codec, send=self._raw.send, peers=peers, clients=clients, **ours)
+        self.messages = self._make_message_stage(clients)
         self.nodes.keeper = self.messages.table
         self._watchdog = Watchdog()
         self.engine = Engine(
@@ -105,6 +106,8 @@ class Monitor:
         self._scripts = self._load_scripts()
         rules = ruleset_from_items(list(config.rules), names)  # type: ignore[arg-type]
         self._of_roles = tuple(rule for rule in rules if named_roles(rule, names))  # inactive until there is a leader
+        self.rules_waiting = {rule.name: "a leader" for rule in self._of_roles}
+        self.rules_refused: dict[str, str] = {}
         there = RuleSet(tuple(rule for rule in rules if rule not in self._of_roles), rules.names, rules.numbered)
         self.engine.load(self._scripts.apply(there), started_ns)
         self.clients = ClientLinks(clients, self._book.by_pair.values()) if config.wanted_clients else None
@@ -157,6 +160,26 @@ class Monitor:
             note=self._note,
             strict=config.strict,
         )
+
+    def _make_message_stage(self, clients: Iterable[str]) -> MessageRules:
+        config = self._config
+        if config.tls:
+            return MessageRules(why_not=ENCRYPTED)
+
+        return message_rules(
+            codec_of(config.decode, all_codecs(config.codecs)),
+            present=self._book.present,
+            send=self._raw.send,
+            peers={host.name: (host.address, host.port) for host in config.hosts},
+            nodes=self.nodes,
+            clients=clients,
+        )
+
+    @property
+    def sees_tls(self) -> bool:
+        """Whether the nodes talk TLS, according to the configuration or to their latest packets."""
+        share = self.handler.tls_share
+        return self._config.tls or (share is not None and share.dominates)
 
     def _kernel_path(self) -> KernelPath | None:
         try:
@@ -228,6 +251,9 @@ class Monitor:
             "message_rules": self.engine.tallies.list_message_rules(),
             "messages": {**self.messages.stats(), **self.engine.codec_failures},
             "node_acts": [asdict(act) for act in list(self.nodes.acts)[-_MOST_ACTS:]],
+            "rules_waiting": dict(self.rules_waiting),
+            "rules_refused": dict(self.rules_refused),
+            "tls": self.sees_tls,
             "rules_forgotten": self.engine.tallies.forgotten,
             "rules_hung": list(self.engine.hung),
             "paused": self.handler.paused,
@@ -276,6 +302,10 @@ class Monitor:
             self._recorder.finish()
         self.messages.close()
         self._raw.close()
+        for rule in self._of_roles:
+            if self.rules_waiting.pop(rule.name, None):
+                self.rules_refused[rule.name] = "no decoded message showed a leader, so the rule has to name the nodes"
+
         counters = {**self.counters(), "rule_windows": self.engine.windows(time.monotonic_ns()), "finished": True}
         counters["disturbed"] = disturbances(counters)
         path = Path(self._config.folder) / "monitor.json"

@@ -25,6 +25,7 @@ from typing import Any
 import orjson
 
 from raftmon.driver.analysis.exports.archive import is_packed_run, unpack
+from raftmon.driver.analysis.results.attached import is_attached_recording, judge_recording
 from raftmon.driver.analysis.results.recovery import kept_last_reads, kept_of_nodes, read_kept_results
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT, describe_interventions
 from raftmon.driver.analysis.results.verdict import stores_result
@@ -129,11 +130,29 @@ def main(arguments: argparse.Namespace) -> int:
     if is_packed_run(path):
         with tempfile.TemporaryDirectory(prefix="raftmon-") as folder:
             return _check_file(unpack(path, Path(folder)).path, arguments, str(path))
+    if is_attached_recording(path) and not any(path.glob("history.*")):
+        return _check_recording(path, arguments)
     if path.is_dir() and not is_history_folder(path):
         if arguments.html is not None:
             raise InputError(f"--html draws one history, and {path} is a folder of them: name a file")
         return _check_folder(path, arguments)
     return _check_file(path, arguments)
+
+
+def _check_recording(path: Path, arguments: argparse.Namespace) -> int:
+    """Check the folder of an attached monitor, which has messages and no history."""
+    if arguments.checker or arguments.html is not None:
+        raise InputError(f"{path} has Raft messages and no history of clients: leave out --checker, --model and --html")
+
+    results = judge_recording(RunFolder(path))
+    if arguments.json:
+        print(_json({"file": str(path), **results.to_json()}))
+    else:
+        print(f"{path}: a recording of raftmon monitor")
+        warnings = [f"warning: {warning}" for warning in results.warnings]
+        print("\n".join([*results.interventions, *results.sentences, *warnings]))
+        print(f"verdict: {results.valid.value}")
+    return results.valid.exit_status
 
 
 def _read(path: Path, arguments: argparse.Namespace) -> History:

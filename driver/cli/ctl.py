@@ -22,6 +22,7 @@ from typing import Any
 
 import orjson
 
+from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.quantities import counted
 from raftmon.driver.storage.run_folder import find_run, live_socket
@@ -77,6 +78,9 @@ def main(arguments: argparse.Namespace) -> int:
     with MonitorClient(path, author) as client:
         if operation == "watch":
             return _watch(client, arguments.json)
+        if operation == "rules" and not arguments.json:
+            print("\n".join(_describe_rules(client.rules(), client.stats())))
+            return 0
         method = getattr(client, operation)
         if operation == "deliver":
             argument = _number(argument, "the id of a recorded message")
@@ -95,13 +99,20 @@ def _number(text: str, what: str) -> int:
     return int(text)
 
 
+def _describe_rules(rules: list[dict[str, Any]], counters: Mapping[str, Any]) -> list[str]:
+    """Return a line for each rule with its counts, and a warning for everything that a rule could not do."""
+    lines = []
+    for rule in rules:
+        more = "".join(f", {key} {value}" for key, value in rule.items() if key not in ("name", "match", "action"))
+        counts = counters["rules"].get(rule["name"], {})
+        hits = f"matched {counts.get('packets', 0):,}, acted on {counts.get('hits', 0):,}"
+        lines.append(f"{rule['name']}: {rule.get('match', '')} {rule.get('action', '')}{more}  ({hits})")
+
+    warnings = [f"warning: {shortfall.sentence}" for shortfall in find_rule_shortfalls(counters)]
+    return [*(lines or ["no rules"]), *warnings]
+
+
 def _words(operation: str, argument: str | None, result: Any) -> list[str]:
-    if operation == "rules":
-        shown = []
-        for rule in result:
-            more = "".join(f", {key} {value}" for key, value in rule.items() if key not in ("name", "match", "action"))
-            shown.append(f"{rule['name']}: {rule.get('match', '')} {rule.get('action', '')}{more}")
-        return shown or ["no rules"]
     if operation in ("held", "release"):
         form = "{rule}: {kind} {link} term {term} index {index}"
         return [form.format_map(one) for one in result] or ["no rule holds a message"]

@@ -15,25 +15,35 @@ import fcntl
 import os
 import signal
 import sys
+import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
-import psutil
-
+from raftmon.driver.analysis.results.live_warnings import LiveWarnings
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.monitor.attach.chains import bridges, local_addresses, parse_hosts, plan, unreached, unseen
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.attach.chains import (
+    bridges,
+    find_largest_mtu,
+    local_addresses,
+    parse_hosts,
+    plan,
+    unreached,
+    unseen,
+)
 from raftmon.monitor.attach.guardian import installed
 from raftmon.monitor.config import MonitorConfig, MonitoredHost
 from raftmon.monitor.process import Monitor
 from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
-from raftmon.setup.errors import InputError
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.network.nfqueue import MOST_BYTES
 from raftmon.setup.plugins.registry import whole_path
 from raftmon.setup.util.temporary_folder import temporary_folder
 
 _CAPTURE = "clients.pcapng"
 _RECORDED = (_CAPTURE, "packets.pcapng", "messages.sqlite", "monitor.json")
-_LARGEST_MTU = 4000  # what NetfilterQueue hands over of a packet
+_WARN_EVERY_S = 1.0
 
 
 @command(__doc__)
@@ -55,7 +65,10 @@ def parser(made: CommandParser) -> None:
         "the address under which its peers know the node; this host must be the route to it",
         many=True,
     )
-    made.add("--record DIR", "write packets.pcapng, messages.sqlite, events.jsonl and monitor.json there", Path)
+    made.add(
+        "--record DIR", "write packets.pcapng, messages.sqlite, events.jsonl, monitor.json and report.html there", Path
+    )
+    made.add("--store DIR", "with --record: the store that lists the recording (default: ./store)", Path)
     made.add("--system NAME", "what the nodes run: its messages are decoded, and rules may name them")
     made.add("--codec CODEC", "a codec by name, or your own FILE.py", many=True)
     made.add("--rules FILE.py", "rules in Python", many=True)
@@ -75,10 +88,48 @@ def main(arguments: argparse.Namespace) -> int:
         raise InputError("raftmon monitor needs --queue N and the nodes, or --clients")
     if arguments.interface or arguments.closed or arguments.tls_keys:
         raise InputError("--interface, --closed and --tls-keys need --clients")
+    if arguments.store is not None and arguments.record is None:
+        raise InputError("--store lists a recording: give --record DIR too")
+
     hosts = parse_hosts(arguments.node, arguments.present)
     with _folder(arguments.record) as folder:
         _serve(arguments, hosts, folder)
+        _conclude(arguments, RunFolder(folder))
     return 0
+
+
+def _warn(text: str) -> None:
+    print(f"raftmon monitor: {text}", file=sys.stderr, flush=True)
+
+
+def _keep_warning(process: Monitor, ended: threading.Event) -> None:
+    """Print each problem of the live monitor once, until it has ended."""
+    warnings = LiveWarnings()
+    while not ended.wait(_WARN_EVERY_S):
+        with contextlib.suppress(TimeoutError, OSError):  # the loop is busy or has ended, or the terminal is gone
+            counters = process.loop.post(process.counters).result(_WARN_EVERY_S)
+            for warning in warnings.find_new(counters, time.monotonic()):
+                _warn(f"warning: {warning}")
+
+
+def _conclude(arguments: argparse.Namespace, recording: RunFolder) -> None:
+    """Write the report of a recording, and print the summary."""
+    # The checkers are imported late, so that they do not delay the monitor's start.
+    from raftmon.driver.analysis.report.attached import store_recording
+    from raftmon.driver.analysis.results.attached import judge_recording
+    from raftmon.driver.analysis.results.summary import box
+    from raftmon.driver.cli.console import NeutralConsole
+
+    results = judge_recording(recording)
+    stored_path = ""
+    if arguments.record is not None:
+        try:
+            stored_path = str(store_recording(recording, results, arguments.store or Path("store")).path)
+        except (RaftmonError, OSError) as error:
+            _warn(f"the recording is complete, but it has no report: {error}")
+
+    with contextlib.suppress(OSError):  # after SIGHUP, the terminal is gone
+        NeutralConsole(highlight=False).print(box(results, stored_path))
 
 
 def _watch_clients(arguments: argparse.Namespace) -> int:
@@ -88,6 +139,9 @@ def _watch_clients(arguments: argparse.Namespace) -> int:
 
     if arguments.queue is not None or arguments.node or arguments.rule or arguments.rules or arguments.install:
         raise InputError("--clients copies packets and needs no queue: leave --queue, --node, --rule and --install out")
+    for name in ("present", "system", "codec", "strict", "store"):
+        if getattr(arguments, name):
+            _warn(f"warning: --{name} has no effect with --clients")
     if any(not 0 < port < 65_536 for port in arguments.clients) or len(arguments.clients) > 100:
         raise InputError("--clients takes up to 100 TCP ports, from 1 to 65535")
     with contextlib.ExitStack() as stack:
@@ -103,6 +157,8 @@ def _serve(arguments: argparse.Namespace, hosts: tuple[MonitoredHost, ...], fold
     elif system is not None and codec_of(system, known) is None:
         names = sorted({name.rstrip("*") for codec in known for name in (codec.name, *codec.systems)})
         raise InputError(f"--system {system}: no codec reads its messages; there are codecs for {', '.join(names)}")
+
+    interface, mtu = find_largest_mtu(hosts, local_addresses())
     config = MonitorConfig(
         arguments.queue,
         hosts,
@@ -119,6 +175,7 @@ def _serve(arguments: argparse.Namespace, hosts: tuple[MonitoredHost, ...], fold
         record=arguments.record is not None,
         malformed=arguments.malformed,
         decode=system,
+        mtu=mtu,
         codecs=tuple(map(whole_path, arguments.codec)),
     )
     path = folder / "monitor-config.json"
@@ -127,16 +184,17 @@ def _serve(arguments: argparse.Namespace, hosts: tuple[MonitoredHost, ...], fold
     process = Monitor(config, path)
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, lambda *_: process.stop())
-    if any(host.address.startswith("127.") or host.address == "::1" for host in hosts):
-        with contextlib.suppress(OSError, KeyError):
-            mtu = psutil.net_if_stats()["lo"].mtu  # /sys may be that of another network namespace
-            if mtu > _LARGEST_MTU:  # the verdict would be unknown
-                cut = f"loopback's MTU is {mtu}, and packets over {_LARGEST_MTU} bytes reach the queue cut"
-                print(f"raftmon monitor: {cut}: run `ip link set lo mtu 1500` first", file=sys.stderr)
+    if mtu > MOST_BYTES:
+        _warn(
+            f"the MTU of {interface} is {mtu}, and the kernel truncates queued packets over {MOST_BYTES} bytes: run "
+            f"`ip link set {interface} mtu 65000` first"
+        )
     if any("FORWARD" in line for line in commands.lines()):
         for why in filter(None, (unseen(), unreached({host.name: host.address for host in hosts}))):
-            print(f"raftmon monitor: {why}", file=sys.stderr, flush=True)
+            _warn(why)
     with contextlib.ExitStack() as chains:
+        ended = threading.Event()
+        chains.callback(ended.set)
 
         def serving() -> None:
             """Have packets queued only when they are answered at once: a start may outlast an election timeout."""
@@ -150,6 +208,7 @@ def _serve(arguments: argparse.Namespace, hosts: tuple[MonitoredHost, ...], fold
             if arguments.record is not None and arguments.system is not None:
                 print(f"raftmon messages {folder} --follow, raftmon timeline {folder} show what is decoded", flush=True)
             print(f"raftmon ctl --socket {folder / 'monitor.sock'} talks to this monitor; Ctrl-C ends it", flush=True)
+            threading.Thread(target=_keep_warning, args=(process, ended), name="warnings", daemon=True).start()
 
         process.run(serving)
 

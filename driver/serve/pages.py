@@ -119,6 +119,7 @@ def run_page(
     """Return the page of a run. ``files`` are (path, size), and ``answer`` is the result of ``sql``, or an error."""
     scenario, sources = results.get("scenario"), []
     sentences = results.get("sentences") or [results.get("error")]
+    sentences = [*(results.get("interventions") or ()), *sentences, *(results.get("warnings") or ())]
     if isinstance(scenario, Mapping):  # an attempt of raftmon reproduce
         sentences = attempt_words(scenario)
         sources = [one for one in scenario.get("sources") or () if is_web_address(one)]

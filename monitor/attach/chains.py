@@ -79,6 +79,18 @@ def local_addresses() -> frozenset[str]:
     return frozenset(address.address.partition("%")[0] for found in psutil.net_if_addrs().values() for address in found)
 
 
+def find_largest_mtu(hosts: Sequence[MonitoredHost], local: frozenset[str]) -> tuple[str, int]:
+    """Return the name and MTU of the interface that may carry the largest packets between the hosts.
+
+    Loopback counts only if two hosts are in this namespace, whose addresses are ``local``.
+    """
+    local_hosts = [host for host in hosts if host.address in local or ipaddress.ip_address(host.address).is_loopback]
+    mtus = {name: interface.mtu for name, interface in psutil.net_if_stats().items()}
+    if len(local_hosts) < 2:
+        mtus.pop("lo", None)
+    return max(mtus.items(), key=lambda item: item[1], default=("", 0))
+
+
 @dataclass(frozen=True, slots=True)
 class IptablesPlan:
     """Commands as argument vectors. ``install`` activates the chains, ``remove`` removes them. Any removal may fail."""

@@ -16,7 +16,9 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
+from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.message_rules.triggers import Armed, parse_trigger, split_waiting
+from raftmon.monitor.packets.tls_share import ENCRYPTED
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.rules.actions.kinds import Kill, Pause
 from raftmon.monitor.rules.conditions import Always
@@ -119,6 +121,10 @@ class Control:
     def _load(self, ruleset: RuleSet) -> None:
         """Replace the active rules from the next packet on. Raises InputError, and changes nothing, if it cannot."""
         engine, clients, before = self._monitor.engine, self._monitor.clients, self._ruleset
+        if self._monitor.sees_tls:  # an attached monitor learns this from the packets, after its start
+            added = tuple(rule for rule in ruleset if rule.stage == "message" and rule not in before.rules)
+            MessageRules(why_not=ENCRYPTED).check(RuleSet(added, ruleset.names))
+
         engine.load(ruleset, time.monotonic_ns())
         if clients is not None:
             try:
@@ -132,6 +138,9 @@ class Control:
         """Return the rule for the nodes that have its roles now. Raises InputError if there is no leader for 2 s."""
         if not named_roles(rule, self._monitor.names):
             return rule
+        if self._monitor.sees_tls:
+            raise InputError(f"a rule cannot find the leader or a follower: {ENCRYPTED}; name the nodes")
+
         deadline_ns = time.monotonic_ns() + _LEADER_NS
         while (roles := self._monitor.leaders.now()) is None:
             if time.monotonic_ns() > deadline_ns:
@@ -159,11 +168,7 @@ class Control:
         if not isinstance(text, str) or not isinstance(rule, str | dict | None):
             raise InputError("when takes a trigger as text and a rule as text or object")
         trigger = parse_trigger(text, self._monitor.names)
-        if rule is not None:
-            checked = rule_from_item(rule, self._ruleset.names)
-            if not named_roles(checked, self._monitor.names):
-                self._monitor.messages.check(with_items(self._ruleset, [checked]))
-                self._monitor.nodes.check(RuleSet((checked,)))
+        self._check_waiting_rule(rule)
 
         def act(armed: Armed, given: str | Request) -> None:
             try:
@@ -174,11 +179,14 @@ class Control:
                 self._change(lambda rules: rules.with_rule(named), "trigger-fired", request, trigger=text)
                 armed.reaction_ns = time.monotonic_ns() - (armed.fired_ns or 0)
             except InputError as error:
+                if armed.reaction_ns is None:  # otherwise it took effect when the trigger fired earlier
+                    self._monitor.rules_refused[armed.name] = str(error)
                 self._log.warning("trigger-failed", trigger=text, error=str(error))
 
         at_once = None if rule is None else self._signal_of(rule)
 
         def fired(armed: Armed) -> None:
+            self._monitor.rules_waiting.pop(armed.name, None)
             if at_once is not None:  # on the loop's thread: no rule has to take effect first
                 name = at_once.name or armed.name
                 if isinstance(at_once.action, Kill | Pause):
@@ -190,9 +198,21 @@ class Control:
         def arm() -> str:
             armed = self._monitor.messages.arm(trigger, time.monotonic_ns(), fired)
             self._load(self._ruleset)  # so that messages on every link are read
+            if rule is not None and armed.fired_ns is None:
+                self._monitor.rules_waiting[armed.name] = f"the trigger '{text}'"
             return armed.name
 
         return self._on_loop(arm)
+
+    def _check_waiting_rule(self, rule: str | Request | None) -> None:
+        """Raise InputError if no trigger can fire here, or if its rule could not take effect."""
+        if self._monitor.sees_tls:
+            raise InputError(f"triggers wait for single messages, which is impossible here: {ENCRYPTED}")
+        if rule is not None:
+            checked = rule_from_item(rule, self._ruleset.names)
+            if not named_roles(checked, self._monitor.names):
+                self._monitor.messages.check(with_items(self._ruleset, [checked]))
+                self._monitor.nodes.check(RuleSet((checked,)))
 
     def _act(self) -> None:
         """Carry out the rules of triggers that fired, as the loop's thread must not wait for that."""
@@ -213,7 +233,14 @@ class Control:
             waiting, self._of_roles = self._of_roles, []
             there = [with_roles(rule, *roles) for rule in waiting]
             lines = [write_rule(rule) for rule in there]
-            self._change(lambda before: before.with_rules(there), "rule-added", {"author": "start"}, rule=lines)
+            for rule in waiting:
+                self._monitor.rules_waiting.pop(rule.name, None)
+
+            try:
+                self._change(lambda before: before.with_rules(there), "rule-added", {"author": "start"}, rule=lines)
+            except InputError as error:
+                self._monitor.rules_refused.update({rule.name: str(error) for rule in waiting})
+                raise
 
     def _signal_of(self, item: str | Request) -> Rule | None:
         """Return a rule that only kills or pauses a node, whatever passes, as it needs no packet. Else None."""
@@ -267,6 +294,7 @@ class Control:
         if all(rule.name != name for rule in self._ruleset):
             watch = self._monitor.messages.watch  # no rule has that name: it may be a trigger
             if self._on_loop(lambda: watch.disarm(name)):
+                self._monitor.rules_waiting.pop(name, None)
                 self._log.info("trigger-removed", author=author(request), name=name)
                 return name
         self._change(lambda before: before.without(name), "rule-removed", request, name=name)

@@ -6,21 +6,27 @@ from collections.abc import Iterable
 
 from raftmon.monitor.control.node_signals import NodeSignals
 from raftmon.monitor.message_rules.spliced import message_rules
+from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.message_rules.triggers import parse_trigger, split_waiting
+from raftmon.monitor.packets.tls_share import ENCRYPTED
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.rules.rule import RuleSet, named_roles, with_roles
+from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Topology
 
 
-def check_rules(lines: Iterable[str], topology: Topology, codec: Codec | None) -> None:
+def check_rules(lines: Iterable[str], topology: Topology, codec: Codec | None, *, tls: bool = False) -> None:
     """Raise InputError if a line is not a rule, or if this cluster's monitor would reject it.
 
     Lines can have the form ``when TRIGGER: RULE``. ``codec`` decodes the nodes' protocol; None if there is none.
+    ``tls`` is whether the nodes encrypt it.
     """
     nodes, clients = topology.node_names(), [host.name for host in topology.clients]
     names = [*nodes, *clients]
     stage = message_rules(codec, present=bytes, send=lambda _packet: None, clients=clients)
+    if tls:
+        stage = MessageRules(why_not=ENCRYPTED)
     signals = NodeSignals(possible=True, on_act=lambda _act: None)
     at_once, waiting = [], []
     for line in lines:
@@ -32,6 +38,11 @@ def check_rules(lines: Iterable[str], topology: Topology, codec: Codec | None) -
             at_once.append(line)
     for together in (at_once, *([rule] for rule in waiting)):
         rules = ruleset_from_items(together, names)
+        if tls and any(named_roles(rule, names) for rule in rules):
+            raise InputError(
+                f"a rule cannot find the leader or a follower: {ENCRYPTED}; give --leader n1, and name the nodes"
+            )
+
         # Any node can stand in for the leader: what is possible does not depend on the node.
         there = [with_roles(rule, nodes[0], nodes[1:2]) if named_roles(rule, names) else rule for rule in rules]
         checked = RuleSet(tuple(there), rules.names)

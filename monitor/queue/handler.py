@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.fidelity import MonitorCounters
 from raftmon.monitor.packets.addresses import AddressBook, Route, is_neutral, readdress
+from raftmon.monitor.packets.tls_share import TlsShare
 from raftmon.monitor.queue.delivery import Delivery
 from raftmon.monitor.queue.dialers import Dialers
 from raftmon.monitor.queue.kernel_path import KernelPath
@@ -28,6 +29,7 @@ from raftmon.setup.util.eventlog import EventLog
 _OWN_TIME_SHIFT = 8  # time is counted in steps of 256 ns; Histogram takes over once a second
 _OWN_TIME_STEPS = 4096
 _TOTAL_LENGTH = [length.to_bytes(2, "big") for length in range(65_536)]  # a valid header's field, by packet length
+_SAMPLED_PER_BATCH = 4
 _NO_OPTIONS = 0x45  # IPv4 with a header of 20 bytes
 
 FastRoute = tuple[bytes | None, int]
@@ -167,6 +169,8 @@ class PacketHandler(FastPath):
         self.link_packets: Counter[int] = Counter()
         self.failure: RaftmonError | None = None
         self.paused = False
+        # In a run, the adapter and the recorder know whether nodes talk TLS. An attached monitor may have neither.
+        self.tls_share = TlsShare() if config.mode == "attach" else None
         self.kernel_path = kernel_path
         self._dialers = dialers
         if dialers is not None:
@@ -203,6 +207,10 @@ class PacketHandler(FastPath):
 
     def take_batch(self) -> Batch | None:
         """Return and count the packets since the last call. None if there are none."""
+        if self.tls_share is not None:
+            for frame in self.frames[:_SAMPLED_PER_BATCH]:
+                self.tls_share.sample(frame[2])
+
         batch = self.take()
         if self.kernel_path is not None:
             batch = self.kernel_path.with_copies(batch)

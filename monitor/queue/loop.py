@@ -22,7 +22,7 @@ from raftmon.monitor.queue.delivery import Delivery
 from raftmon.monitor.queue.handler import PacketHandler
 from raftmon.monitor.recorder.pipe import BATCH_NS, Backlog
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.network.nfqueue import COPY_PACKET, NetfilterQueue, ResentPacket, content_can_be_replaced
+from raftmon.setup.network.nfqueue import COPY_PACKET, ResentPacket, content_can_be_replaced, open_queue
 
 _SECOND_NS = 1_000_000_000
 _HEARTBEAT_NS = 100_000_000  # how long the loop waits at most: what is stopped for longer was stopped or starved
@@ -68,7 +68,7 @@ class QueueLoop:
         handle = handler.callback(self._flush, self._periodic_work, self._posted, delivery)
         replaceable, send = content_can_be_replaced(), delivery.send
         try:
-            self._queue = NetfilterQueue()
+            self._queue = open_queue(config.mtu)
             self._queue.bind(
                 config.queue,
                 handle if replaceable else lambda packet: handle(ResentPacket(packet, send)),

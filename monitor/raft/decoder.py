@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from raftmon.monitor.packets.tcp_table import Budget, Consumer, Flow, StreamTable
+from raftmon.monitor.packets.tls_share import begins_tls_record
 from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, PairTaps, TapCounters, guess
 from raftmon.monitor.raft.codecs.own_entries import OwnEntries
 from raftmon.monitor.raft.codecs.table import BUILT_IN
@@ -34,6 +35,19 @@ class _Unread:
     def end(self) -> None:
         pass
 
+
+class _Encrypted(_Unread):
+    """Counts the bytes of a TLS connection. They are foreign bytes, too."""
+
+    def __init__(self, counters: TapCounters) -> None:
+        super().__init__(counters, "foreign")
+
+    def data(self, payload: bytes, mark: int) -> None:
+        super().data(payload, mark)
+        self._counters.tls += len(payload)
+
+
+_Protocol = Codec | Literal["foreign", "tls"]
 
 _MAX_HELD_EVENTS = 10_000
 _MAX_FAILURE = 300
@@ -139,6 +153,7 @@ class Decoder:
             "unparsed_first": self.taps.why,
             "skipped_bytes": self.taps.skipped,
             "foreign_bytes": self.taps.foreign,
+            "tls_bytes": self.taps.tls,
             "left_out_bytes": self.left_out.foreign,
             "hole_bytes": self.streams.hole_bytes,
             "duplicate_bytes": self.streams.duplicate_bytes,
@@ -216,8 +231,10 @@ class Decoder:
         one.peer, two.peer = two, one
         return one, two
 
-    def taps_for(self, codec: Codec | Literal["foreign"], client: Flow, server: Flow) -> tuple[Consumer, Consumer]:
+    def taps_for(self, codec: _Protocol, client: Flow, server: Flow) -> tuple[Consumer, Consumer]:
         """Return the consumers of both directions of a connection that uses this codec."""
+        if codec == "tls":
+            return _Encrypted(self.taps), _Encrypted(self.taps)
         if codec == "foreign":
             return _Unread(self.taps, "foreign"), _Unread(self.taps, "foreign")
         make = self._taps.get(codec.name)
@@ -251,7 +268,7 @@ class _Unsure:
         self.tap: Consumer | None = None
         self.data, self.hole, self.end = self._data, self._hole, self._end
 
-    def _decide(self, codec: Codec | Literal["foreign"]) -> None:
+    def _decide(self, codec: _Protocol) -> None:
         """Pass both directions to ``codec``, with the bytes kept so far."""
         sides = (self, self.peer) if self._flow.opener else (self.peer, self)
         taps = self._decoder.taps_for(codec, sides[0]._flow, sides[1]._flow)
@@ -270,7 +287,9 @@ class _Unsure:
         codec = guess(self._decoder.codecs, start, from_start=self._from_start)
         if codec == "foreign" and not self._flow.opener and self._from_start and len(start) < MAX_SNIFFED:
             return  # a server may send first, as over HTTP/2: wait for the client's bytes
-        if codec is not None:
+        if codec == "foreign" and begins_tls_record(start):
+            self._decide("tls")
+        elif codec is not None:
             self._decide(codec)
         elif not self._from_start:  # joined in mid-stream: try again with the next segment
             self._decoder.taps.skipped += len(start)

@@ -26,7 +26,10 @@ _BIND = 1
 _HEAD_OF_PACKET, _HEAD_OF_VERDICT, _PAYLOAD = 1, 2, 10  # NFQA_*
 _DROP, _ACCEPT = 0, 1  # NF_*
 _SO_RCVBUFFORCE = 33
-_MOST_BYTES = 4016  # of a packet, as in NetfilterQueue
+_COMPILED_MOST_BYTES = 4016  # NetfilterQueue has a fixed buffer, and truncates longer packets
+MOST_BYTES = 65_531
+"""The longest packet that the kernel hands over completely (NFQNL_MAX_COPY_RANGE)."""
+_RECEIVE_BYTES = MOST_BYTES + 4096  # with the netlink attributes around it
 _MESSAGE, _ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=HH")  # nlmsghdr and nlattr
 _BODY = _MESSAGE.size + 4  # where attributes begin, behind nfgenmsg
 _VERDICT_HEAD = struct.Struct(">II")
@@ -101,13 +104,13 @@ class QueueInPython:
         make_room(self._socket, sock_len)
         settings = (
             attribute(_COMMAND, struct.pack(">BxH", _BIND, socket.AF_INET))
-            + attribute(_PARAMETERS, struct.pack(">IB", min(range, _MOST_BYTES), mode))
+            + attribute(_PARAMETERS, struct.pack(">IB", min(range, MOST_BYTES), mode))
             + attribute(_MOST, struct.pack(">I", max_len))
         )
         self._number, self._callback = queue, callback
         self._socket.send(message(_CONFIG, REQUEST | ACK, queue, settings))
         while True:
-            answer = self._socket.recv(1 << 16)
+            answer = self._socket.recv(_RECEIVE_BYTES)
             if _MESSAGE.unpack_from(answer)[1] != _ERROR:
                 self._early.append(answer)
                 continue
@@ -132,7 +135,7 @@ class QueueInPython:
         receive, flags, take = self._socket.recv, 0 if block else socket.MSG_DONTWAIT, self._take
         while True:
             try:
-                received = receive(1 << 16, flags)
+                received = receive(_RECEIVE_BYTES, flags)
             except BlockingIOError:
                 return
             except OSError as error:
@@ -170,6 +173,11 @@ def _best() -> Any:
 
 
 NetfilterQueue = _best()
+
+
+def open_queue(mtu: int) -> Any:
+    """Return the fastest unbound queue that hands over packets of ``mtu`` bytes completely. Raises OSError."""
+    return NetfilterQueue() if mtu <= _COMPILED_MOST_BYTES else QueueInPython()
 
 
 _FIRST_USER_NAMESPACE = "user:[4026531837]"  # PROC_USER_INIT_INO of include/linux/proc_ns.h

@@ -63,6 +63,8 @@ def collect_warnings(faults: Sequence[FaultRow], counters: Counters | None) -> l
     for fault in faults:
         if fault.get("unavailable"):
             warnings.append(f"the fault {fault['name']} was not injected: {fault['unavailable']}")
+        elif fault.get("links") and (fault.get("receipt") or {}).get("verdict") == "inconclusive":
+            warnings.append(f"the fault {fault['name']} showed no effect: {fault['receipt']['sentence']}")
         elif _is_mismatch(fault) and (rival := _find_rival(fault, faults, counters)):
             warnings.append(f"the fault {fault['name']} is not confirmed, because {rival} hit the same node meanwhile")
     return warnings

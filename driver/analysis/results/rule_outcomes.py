@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS
 from raftmon.driver.quantities import counted
 from raftmon.monitor.message_rules.stage import reach_of, unread_words
+from raftmon.monitor.packets.tls_share import ENCRYPTED
 from raftmon.monitor.rules.engine import RESIZED_ADVICE
 
 Counters = Mapping[str, Any]
@@ -61,6 +62,9 @@ def find_rule_shortfalls(counters: Counters) -> Iterator[Shortfall]:
             sentence = f"rule {name} could not act on {count:,} of its matches: {reason}"
             yield Shortfall(f"{name}: {reason}", sentence, "narrow the rule, or use a rule on packets")
 
+    for name, reason in (counters.get("rules_refused") or {}).items():
+        yield Shortfall(f"{name} refused", f"rule {name} never took effect: {reason}", "change the rule")
+
     yield from _find_unread_traffic(counters)
 
 
@@ -71,8 +75,14 @@ def _find_unread_traffic(counters: Counters) -> Iterator[Shortfall]:
         return
 
     reach = reach_of(counters)
+    if is_encrypted(counters) and not reach.read:
+        sentence = f"rule {', '.join(names)} could not act: {ENCRYPTED}"
+        yield Shortfall("encrypted messages", sentence, "use a rule on packets, or a cluster without TLS")
+        return
+
     # A link between two followers has health probes and no messages, which is harmless if the codec fits the cluster.
-    nothing_decoded = reach.blind and get_decoder_counts(counters).get("messages") == 0
+    # A live recorder may not have decoded anything yet.
+    nothing_decoded = reach.blind and counters.get("finished") and get_decoder_counts(counters).get("messages") == 0
     if nothing_decoded or (reach.short and reach.unread > _UNREAD_AT_START):
         sentence = f"rule {', '.join(names)} did not see all messages: {unread_words(reach)}"
         advice = "give the rule from the start, or use a rule on packets"
@@ -85,9 +95,17 @@ def get_decoder_counts(counters: Counters) -> Mapping[str, Any]:
     return sinks.get("messages") or {}
 
 
+def is_encrypted(counters: Counters) -> bool:
+    """Whether the nodes talk TLS instead of a protocol that raftmon reads."""
+    decoded = get_decoder_counts(counters)
+    mostly_tls = 2 * decoded.get("tls_bytes", 0) > decoded.get("foreign_bytes", 0)
+    return bool(counters.get("tls") or mostly_tls) and not decoded.get("messages")
+
+
 def describe_idle_rules(counters: Counters) -> dict[str, str]:
     """Return a warning for each of the user's rules that never acted although nothing failed, by the rule's name."""
-    warnings = {}
+    waiting = counters.get("rules_waiting") or {}
+    warnings = {name: f"rule {name} did not take effect: it waited for {event}" for name, event in waiting.items()}
     for name, counts in select_user_rules(counters).items():
         if counts.get("hits") or counts.get("errors") or counts.get("unable"):
             continue

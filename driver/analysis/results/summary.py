@@ -163,7 +163,9 @@ def box(results: Results, folder: str, *, verbose: bool = False) -> Panel:
     body = Table.grid(padding=(0, 2))
     body.add_column(style="dim", no_wrap=True)
     body.add_column(overflow="fold")  # keeps paths complete, so that they can be copied
-    for name, lines in _rows(results, folder, verbose=verbose):
+    attached = results.config.get("attached")
+    rows = _attached_rows(results, folder) if attached else _rows(results, folder, verbose=verbose)
+    for name, lines in rows:
         if listed := list(lines):
             body.add_row(name, Group(*listed))
     verdict = results.valid.value
@@ -223,6 +225,8 @@ def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str
     else:
         yield "clients", _clients(results)
     yield "faults", fault_lines(results) if verbose else _first(fault_lines(results, receipts=False), "the report")
+    variables = (config.get("options") or {}).get("environment")
+    yield "environment", map(Text, variables if isinstance(variables, list) else ())
     yield "outages", outage_lines(results)
     windows = {one["name"].removeprefix("rule ") for one in results.rule_windows}
     yield "rules", rule_lines(results, listed=() if verbose else windows)
@@ -246,6 +250,16 @@ def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str
     unsure = [row["sentence"] for row in results.checkers.values() if row["valid"] == "unknown"]
     advice = what_to_do(unsure, where) if results.valid is Valid.UNKNOWN else ""
     yield "next", [Text(advice or _NEXT[results.valid.value].format(where))]
+
+
+def _attached_rows(results: Results, folder: str) -> Iterator[tuple[str, Iterable[RenderableType]]]:
+    """Yield (name, lines) for ``raftmon monitor``. ``folder`` is empty if there is no report."""
+    yield "warning", (Text(warning, style="yellow") for warning in [*results.warnings, *results.disturbed])
+    yield "rules", rule_lines(results)
+    yield "monitor", [_monitor(results)]
+    if folder:
+        yield "report", [Text(str(Path(folder) / "report.html"))]
+        yield "next", [Text(f"raftmon timeline {shlex.quote(folder)}")]
 
 
 def _clients(results: Results) -> Iterator[Text]:

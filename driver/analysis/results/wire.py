@@ -14,6 +14,7 @@ import orjson
 from rich.filesize import decimal
 
 from raftmon.adapters.registry import SYSTEMS
+from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
 from raftmon.driver.checkers.base import SAID, Checker, Result, Valid
 from raftmon.driver.checkers.coverage import Extent, with_extent
 from raftmon.driver.checkers.revision_reads import RevisionReads
@@ -299,6 +300,11 @@ def unread_wire(counters: Mapping[str, Any] | None, system: str) -> str | None:
     messages = (recorder.get("sinks") or {}).get("messages")
     if messages is None or messages.get("messages"):
         return None
+    if is_encrypted(counters or {}):
+        return (
+            "the nodes talk TLS, so no Raft message was read and Raft's invariants were not checked; raftmon does not "
+            "terminate TLS, because a proxy would hide the handshakes, resets and buffering that TLS adds"
+        )
     unread = sum(int(messages.get(name) or 0) for name in _UNREAD)
     known = SYSTEMS.get(system)
     if known is not None and known.raft_is_read:

@@ -29,7 +29,7 @@ class TapCounters:
 
     - ``unparsed``: bytes of a followed connection that were not understood
     - ``skipped``: bytes before a message boundary was found, at the start of the capture or after a hole
-    - ``foreign``: bytes of connections with other content
+    - ``foreign``: bytes of connections with other content; ``tls``: those of them that are TLS
     - ``why``: the first error of a codec's own code, and its source location
     """
 
@@ -37,6 +37,7 @@ class TapCounters:
     skipped: int = 0
     foreign: int = 0
     why: str = ""
+    tls: int = 0
 
     def not_understood(self, size: int, error: Exception) -> None:
         """Count a message of ``size`` bytes for which a codec raised ``error``."""

@@ -57,7 +57,7 @@ def main(middle, python, etcd, folder):
     between, hosts = {"router": around_router, "switch": around_switch}[middle](net)
     command = [python, "-m", "raftmon.driver.cli"]
     nodes = [word for host, address in hosts.items() for word in ("--node", f"{host}={address}:2380")]
-    options = ["--queue", "7", "--system", "etcd", "--install", "--record", str(out)]
+    options = ["--queue", "7", "--system", "etcd", "--install", "--record", str(out), "--store", f"{folder}/store"]
     log = (pathlib.Path(folder) / "monitor.log").open("wb")
     monitor = between.popen(
         [*command, "monitor", *options, *nodes, "--rule", "MsgApp delay 1ms", "--rule", "*->n3 delay 1ms"],

@@ -30,7 +30,7 @@ def test_a_cluster_of_somebody_else_is_decoded_ruled_and_asked(tmp_path):
         cluster = stack.enter_context(Cluster(topology, adapter, RunFolder.create(tmp_path, "theirs"), options))
         nodes = [word for node in topology.nodes for word in ("--node", f"{node.name}={node.address}:2380")]
         command = command_line("monitor", "--queue", 7, "--system", "etcd", "--install", "--record", out, *nodes)
-        monitor = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        monitor = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=tmp_path)
         stack.callback(monitor.kill)
         eventually((out / "monitor.sock").exists, "the control socket")
         second = raftmon("monitor", "--queue", "7", "--install", "--record", tmp_path / "second", *nodes)

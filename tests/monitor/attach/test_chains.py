@@ -159,7 +159,9 @@ class Node:
 
 
 def attached(folder, *options, prefix=()):
-    process = subprocess.Popen([*prefix, *RAFTMON, "monitor", "--record", folder, "--install", *options])
+    process = subprocess.Popen(
+        [*prefix, *RAFTMON, "monitor", "--record", folder, "--store", folder / "store", "--install", *options]
+    )
     wait_until_ready(folder / "monitor.sock", "test", 20, lambda: process.poll() is None).close()
     return process
 
@@ -286,7 +288,7 @@ def test_on_loopback_links_are_told_apart_by_who_dialled(tmp_path, capfd):
 @pytest.mark.net
 def test_without_install_the_lines_to_add_are_printed(tmp_path):
     options = ["--queue", "5", "--node", "a=10.0.0.1", "--node", "b=10.0.0.2", "--record", tmp_path]
-    process = subprocess.Popen([*RAFTMON, "monitor", *options], stdout=subprocess.PIPE, text=True)
+    process = subprocess.Popen([*RAFTMON, "monitor", *options], stdout=subprocess.PIPE, text=True, cwd=tmp_path)
     wait_until_ready(tmp_path / "monitor.sock", "test", 20, lambda: process.poll() is None).stop()
     text, _ = process.communicate(timeout=30)
     assert process.returncode == 0

@@ -1,0 +1,58 @@
+"""Enters the recording of an attached monitor into a store, with its results and its report."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from pathlib import Path
+
+from raftmon.driver.analysis.report.report import write_report
+from raftmon.driver.analysis.results.attached import MONITOR_CONFIG
+from raftmon.driver.analysis.results.results import Results
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.setup.util.format_versions import RUN_FORMAT
+
+_CAPTURE = "packets.pcapng"
+_FILES = (MONITOR_CONFIG, "monitor.json", "events.jsonl", "messages.sqlite", _CAPTURE)
+
+
+def store_recording(recording: RunFolder, results: Results, store: Path) -> RunFolder:
+    """Create a run in the store with hard links to the recording's files, and return it. Both get the report.
+
+    The recording's folder belongs to the user: no file in it is replaced, and ``raftmon clean`` never removes it.
+    Raises RaftmonError or OSError if a folder cannot be written.
+    """
+    system = re.sub(r"[^\w-]+", "-", results.config["system"] or "cluster")
+    run = RunFolder.create(store, f"attached-{system}")
+    for name in _FILES:
+        if (recording.path / name).exists():
+            _link_or_copy(recording.path / name, run.path / name)
+
+    monitor_config = recording.read(MONITOR_CONFIG)
+    plan = {
+        "format": RUN_FORMAT,
+        "config": results.config,
+        "nodes": {
+            host["name"]: [host["address"], host["presented"] or host["address"]] for host in monitor_config["hosts"]
+        },
+        "monotonic_ns": monitor_config["monotonic_ns"],
+        "wall_ns": monitor_config["wall_ns"],
+    }
+    run.save(CONFIG, plan)
+    run.save(RESULTS, results.to_json())
+
+    report = write_report(run.path)
+    if not os.path.lexists(recording.path / report.name):
+        shutil.copyfile(report, recording.path / report.name)
+    run.hand_over()
+    return run
+
+
+def _link_or_copy(source: Path, target: Path) -> None:
+    try:
+        os.link(source, target)
+    except OSError:
+        # The store is on another filesystem. The capture is large, and no page needs it.
+        if source.name != _CAPTURE:
+            shutil.copyfile(source, target)

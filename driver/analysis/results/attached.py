@@ -1,0 +1,80 @@
+"""Judges what ``raftmon monitor`` saw of a cluster that raftmon did not start. There is no history of clients."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from pathlib import Path
+
+from raftmon.driver.analysis.results.experiment import check_experiment, collect_warnings
+from raftmon.driver.analysis.results.live_warnings import NO_PACKETS
+from raftmon.driver.analysis.results.results import Results, RunFacts
+from raftmon.driver.analysis.results.rule_outcomes import Counters, describe_interventions, is_encrypted
+from raftmon.driver.analysis.results.wire import Invariants, unread_wire, wire_results
+from raftmon.driver.checkers.availability.rule_windows import rule_windows
+from raftmon.driver.checkers.base import Result, Valid, combine
+from raftmon.driver.histories.history import History
+from raftmon.driver.storage.run_folder import RunFolder, json_object
+from raftmon.monitor.fidelity import Spoils, find_disturbances
+from raftmon.monitor.packets.tls_share import ENCRYPTED
+
+MONITOR_CONFIG = "monitor-config.json"
+
+
+def is_attached_recording(path: Path) -> bool:
+    """Whether the folder was written by ``raftmon monitor --record``."""
+    return json_object(path / MONITOR_CONFIG).get("mode") == "attach"
+
+
+def judge_recording(folder: RunFolder) -> Results:
+    """Return the results of an attached monitor. *Valid* means that its rules acted and Raft's invariants held."""
+    counters = folder.read("monitor.json")
+    config = folder.read(MONITOR_CONFIG)
+    no_operations = History([])
+
+    results = wire_results(folder, no_operations, workload="")
+    if not results and counters:
+        reason = _explain_missing_messages(counters, config.get("decode"))
+        results.append(Result(Valid.UNKNOWN, Invariants.name, f"unknown: {reason}"))
+    results += _check_fidelity(counters)
+    results += check_experiment(no_operations, (), counters)
+
+    return Results(
+        valid=combine(results),
+        facts=RunFacts(began_ns=config.get("monotonic_ns")),
+        sentences=[*(result.sentence for result in results), "what clients saw was not checked"],
+        checkers={result.checker: result.as_json() for result in results},
+        monitor=counters or None,
+        config={
+            "attached": True,
+            "system": config.get("decode"),
+            "nodes": len(config.get("hosts", ())),
+            "rules": config.get("rules"),
+            "scripts": config.get("scripts"),
+        },
+        rule_windows=rule_windows(counters),
+        disturbed=[
+            disturbance.sentence
+            for disturbance in find_disturbances(counters, math.inf)
+            if disturbance.spoils is Spoils.TIMES
+        ],
+        interventions=describe_interventions(counters),
+        warnings=collect_warnings((), counters),
+    )
+
+
+def _explain_missing_messages(counters: Counters, system: str | None) -> str:
+    if not counters.get("packets"):
+        return NO_PACKETS
+    if is_encrypted(counters):
+        return f"Raft's invariants were not checked: {ENCRYPTED}"
+    if system is None or not counters.get("record"):
+        return "Raft's invariants were not checked: that needs --system and --record"
+    return unread_wire(counters, system) or "no Raft message was seen"
+
+
+def _check_fidelity(counters: Counters) -> Iterator[Result]:
+    gaps = [gap for gap in find_disturbances(counters, math.inf) if gap.spoils is Spoils.RECORD]
+    if gaps:
+        sentence = "; ".join(gap.sentence for gap in gaps)
+        yield Result(Valid.UNKNOWN, "fidelity", f"unknown: {sentence}")
