@@ -51,7 +51,11 @@ class AdapterHooks:
         the name of a codec (``raftmon list codecs``) that decodes the traffic between nodes; not needed if the codec's
         ``systems`` include the adapter
     ``use_folder(path)``
-        called in a client host with the run's folder
+        called in a client host with the run's folder; with ``peers_use_tls`` also in the driver, before any node starts
+    ``peers_use_tls``, ``clients_use_tls``
+        whether that traffic is encrypted; everything that needs to read it is refused before any node starts
+    ``environment_prefix``
+        how the names of the environment variables begin that configure the server (``raftmon.adapters.environment``)
     """
 
     nodes_needed: bool = True
@@ -67,6 +71,9 @@ class AdapterHooks:
     client_class: Any = lambda: None
     speaks: str = ""
     use_folder: Any = lambda _path: None
+    peers_use_tls: bool = False
+    clients_use_tls: bool = False
+    environment_prefix: str = ""
 
 
 def hooks(adapter: object) -> AdapterHooks:

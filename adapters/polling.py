@@ -16,6 +16,7 @@ import orjson
 
 from raftmon.adapters.base import Client, Definite, Indefinite
 from raftmon.adapters.capabilities import Members
+from raftmon.adapters.clients.tls_identity import TlsIdentity, open_http
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host
 from raftmon.setup.util.waiting import attempt
@@ -59,19 +60,26 @@ def ask_client(client: _C, ask: Callable[[_C], _T]) -> _T | None:
         client.close()
 
 
-def http_date(target: str, path: str, timeout_s: float) -> float | None:
+def http_date(target: str, path: str, timeout_s: float, *, tls: TlsIdentity | None = None) -> float | None:
     """Return a server's time (UNIX, s) from the ``Date`` of its response, or None. ``target`` is ``address:port``."""
 
     def date(answer: http.client.HTTPResponse) -> float | None:
         text = answer.getheader("Date")
         return None if text is None else parsedate_to_datetime(text).timestamp()
 
-    return _got(target, path, timeout_s, date)
+    return _got(target, path, timeout_s, date, tls=tls)
 
 
-def http_json(target: str, path: str, timeout_s: float, headers: Mapping[str, str] = MappingProxyType({})) -> Any:
+def http_json(
+    target: str,
+    path: str,
+    timeout_s: float,
+    headers: Mapping[str, str] = MappingProxyType({}),
+    *,
+    tls: TlsIdentity | None = None,
+) -> Any:
     """Return a server's response in JSON, or None without such a response. ``target`` is ``address:port``."""
-    return _got(target, path, timeout_s, lambda answer: orjson.loads(answer.read()), headers)
+    return _got(target, path, timeout_s, lambda answer: orjson.loads(answer.read()), headers, tls)
 
 
 def _got(
@@ -80,9 +88,10 @@ def _got(
     timeout_s: float,
     read: Callable[[http.client.HTTPResponse], _T],
     headers: Mapping[str, str] = MappingProxyType({}),
+    tls: TlsIdentity | None = None,
 ) -> _T | None:
     try:
-        with contextlib.closing(http.client.HTTPConnection(target, timeout=timeout_s)) as connection:
+        with contextlib.closing(open_http(target, timeout_s, tls)) as connection:
             connection.request("GET", path, headers=dict(headers))
             return read(connection.getresponse())
     except (OSError, http.client.HTTPException, ValueError):

@@ -16,10 +16,13 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
+from raftmon.adapters import environment
 from raftmon.adapters.base import Client, Definite, Indefinite, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.clients.command_line import CommandLine, program_beside
 from raftmon.adapters.etcd.http import EtcdLogin
+from raftmon.adapters.etcd.settings import ENVIRONMENT_PREFIX, check_conflicts, check_settings
+from raftmon.adapters.etcd.tls import MODES, EtcdTls
 from raftmon.adapters.options import Options, program
 from raftmon.adapters.polling import ask_until, http_date, http_json
 from raftmon.adapters.raft_traits import RaftTraits, timeouts_from
@@ -87,12 +90,15 @@ class EtcdAdapter:
     ``--experimental-…`` flags are renamed as each version requires), ``known_flags`` (true: leave out those that the
     version does not have), ``pre_vote`` (true, false, or null for the server's default), ``heartbeat_ms``,
     ``election_ms``, ``snapshot_count``, ``token``, ``log_level``, ``serializable`` (true: reads need no quorum),
-    ``user`` (``name:password``, the user of clients and of raftmon itself once authentication is enabled).
+    ``user`` (``name:password``, the user of clients and of raftmon itself once authentication is enabled),
+    ``tls`` (``peers`` or ``all``: mutual TLS with generated certificates), ``environment`` (list of
+    ``ETCD_NAME=VALUE``; default: the caller's variables).
     """
 
     name = "etcd"
     needs_majority = True
     client_port = CLIENT_PORT
+    environment_prefix = ENVIRONMENT_PREFIX
     login_option = "user=root:secret"
     client_class = clients_are("raftmon.adapters.etcd.client:EtcdClient")
 
@@ -112,7 +118,21 @@ class EtcdAdapter:
         self._user = given.text("user", None)
         self._logins: dict[str, EtcdLogin] = {}
         EtcdLogin("", self._user)  # refuses an invalid user before anything starts
+
+        self.tls = EtcdTls(given.choice("tls", *MODES))
+        self.peers_use_tls = self.tls.of_peers
+        self.clients_use_tls = self.tls.of_clients
+        given.words(environment.OPTION)
+        self._variables = environment.choose_variables(ENVIRONMENT_PREFIX, options or {})
         given.done()
+
+        if type(self).command is EtcdAdapter.command:  # a subclass may start its nodes with other URLs
+            check_settings(self._flags, self._variables, self.tls)
+
+    def use_folder(self, path: Path) -> None:
+        """See ``AdapterHooks``. The run's folder has the certificates."""
+        self.tls.use_folder(path)
+        self._logins.clear()
         self.raft_traits = RaftTraits(
             election_timeout_s=timeouts_from(self._election_ms),
             check_quorum=True,
@@ -125,15 +145,15 @@ class EtcdAdapter:
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. With a log in its data folder, etcd continues from it, and ignores the initial cluster."""
         data = folder / "data"
-        cluster = ",".join(f"{host.name}=http://{host.presented}:{PEER_PORT}" for host in topology.nodes)
+        cluster = ",".join(f"{host.name}={self._peer_url(host)}" for host in topology.nodes)
         argv = [
             program(self._server, "etcd", self.name),
             f"--name={node.name}",
             f"--data-dir={data}",
-            f"--listen-peer-urls=http://{node.address}:{PEER_PORT}",
-            f"--initial-advertise-peer-urls=http://{node.presented}:{PEER_PORT}",
-            f"--listen-client-urls=http://{node.address}:{CLIENT_PORT}",
-            f"--advertise-client-urls=http://{node.address}:{CLIENT_PORT}",
+            f"--listen-peer-urls={self.tls.peer_scheme}://{node.address}:{PEER_PORT}",
+            f"--initial-advertise-peer-urls={self._peer_url(node)}",
+            f"--listen-client-urls={self.tls.client_scheme}://{node.address}:{CLIENT_PORT}",
+            f"--advertise-client-urls={self.tls.client_scheme}://{node.address}:{CLIENT_PORT}",
             f"--initial-cluster={cluster}",
             f"--initial-cluster-token={self._token}",
             f"--initial-cluster-state={'existing' if topology.established else 'new'}",
@@ -145,8 +165,14 @@ class EtcdAdapter:
         ]
         if self._pre_vote is not None:
             argv.append(f"--pre-vote={'true' if self._pre_vote else 'false'}")
-        # ETCD_* in the caller's environment would change the cluster unnoticed, so only NodeCommand.env is used.
-        return NodeCommand((*argv, *self._flags_of(argv[0])), data)
+        argv += self.tls.prepare_node(node, folder)
+        argv += self._flags_of(argv[0])
+
+        check_conflicts(argv, self._variables)
+        return environment.apply_variables(NodeCommand(tuple(argv), data), ENVIRONMENT_PREFIX, self._variables)
+
+    def _peer_url(self, node: Host) -> str:
+        return f"{self.tls.peer_scheme}://{node.presented}:{PEER_PORT}"
 
     def _flags_of(self, binary: str) -> tuple[str, ...]:
         old = any(flag.startswith("--experimental-") for flag in self._flags)  # else the version is not needed
@@ -209,7 +235,10 @@ class EtcdAdapter:
             return None
 
     def _login(self, node: Host) -> EtcdLogin:
-        return self._logins.setdefault(node.name, EtcdLogin(f"{node.address}:{CLIENT_PORT}", self._user))
+        return self._logins.setdefault(node.name, self._make_login(node))
+
+    def _make_login(self, node: Host) -> EtcdLogin:
+        return EtcdLogin(f"{node.address}:{CLIENT_PORT}", self._user, self.tls.for_client_port)
 
     def _ask(self, node: Host) -> Callable[[str, Mapping[str, Any], float], dict[str, Any]]:
         return self._login(node).call
@@ -217,7 +246,7 @@ class EtcdAdapter:
     def _api(self, node: Host, timeout_s: float) -> AbstractContextManager[Any]:
         from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused  # gRPC's stubs take some time to import
 
-        api = EtcdApi(f"{node.address}:{CLIENT_PORT}", timeout_s)
+        api = EtcdApi(f"{node.address}:{CLIENT_PORT}", timeout_s, tls=self.tls.for_client_port)
         if (login := self._login(node)).name:
             with contextlib.suppress(EtcdRefused):  # authentication is disabled
                 api.log_in(login.name, login.password)
@@ -228,7 +257,8 @@ class EtcdAdapter:
         target = f"{node.address}:{CLIENT_PORT}"
 
         def healthy(left_s: float) -> bool:
-            return str((http_json(target, "/health", min(left_s, 2.0)) or {}).get("health")) == "true"
+            response = http_json(target, "/health", min(left_s, 2.0), tls=self.tls.for_client_port)
+            return str((response or {}).get("health")) == "true"
 
         return ask_until(healthy, timeout_s, _ASK_AGAIN_S)
 
@@ -239,18 +269,28 @@ class EtcdAdapter:
         not serve yet, it waits for the response for a whole second.
         """
         target = f"{node.address}:{PEER_PORT}"
-        return ask_until(lambda left_s: http_date(target, "/version", left_s) is not None, timeout_s, _LOOK_AGAIN_S)
+        return ask_until(
+            lambda left_s: http_date(target, "/version", left_s, tls=self.tls.for_peer_port) is not None,
+            timeout_s,
+            _LOOK_AGAIN_S,
+        )
 
     def connect(self, node: Host, timeout_s: float) -> Client:
         """See ``Adapter``. The client uses only this node."""
         from raftmon.adapters.etcd.client import EtcdClient  # gRPC's threads are needed only in client processes
 
-        user = None if self._user is None else EtcdLogin(f"{node.address}:{CLIENT_PORT}", self._user)
-        return EtcdClient(f"{node.address}:{CLIENT_PORT}", timeout_s, serializable=self._serializable, login=user)
+        user = None if self._user is None else self._make_login(node)
+        return EtcdClient(
+            f"{node.address}:{CLIENT_PORT}",
+            timeout_s,
+            serializable=self._serializable,
+            login=user,
+            tls=self.tls.for_client_port,
+        )
 
     def node_time(self, node: Host, timeout_s: float) -> float | None:
         """See ``NodeClock``. The time is the ``Date`` of the node's HTTP responses."""
-        return http_date(f"{node.address}:{CLIENT_PORT}", "/version", timeout_s)
+        return http_date(f"{node.address}:{CLIENT_PORT}", "/version", timeout_s, tls=self.tls.for_client_port)
 
     def log_files(self, data: Path) -> list[Path]:
         """See ``WriteAheadLog``. The names of the segments sort by age (sequence number, first index)."""
@@ -273,7 +313,7 @@ class EtcdAdapter:
         self._add(through, node, timeout_s, learner=False)
 
     def _add(self, through: Host, node: Host, timeout_s: float, *, learner: bool) -> None:
-        body = {"peerURLs": [_peer_url(node)], "isLearner": learner}
+        body = {"peerURLs": [self._peer_url(node)], "isLearner": learner}
         self._ask(through)("cluster/member/add", body, timeout_s)
 
     def learners(self, through: Host, timeout_s: float) -> list[str]:
@@ -288,7 +328,7 @@ class EtcdAdapter:
     def promote(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Learners``. etcd refuses while the learner is behind."""
         members = self.members(through, timeout_s)
-        identity = members.get(node.name) or members.get(_peer_url(node))
+        identity = members.get(node.name) or members.get(self._peer_url(node))
         if identity is None:
             raise Definite(f"{node.name} is no member of the cluster as {through.name} knows it")
         self._ask(through)("cluster/member/promote", {"ID": identity}, timeout_s)
@@ -297,6 +337,8 @@ class EtcdAdapter:
         """See ``Native``. This is ``etcdctl``, with responses in JSON."""
         found = program_beside(self._server, "etcd", "etcdctl", self.name)
         login = [] if self._user is None else [f"--user={self._user}"]
+        if (identity := self.tls.for_client_port) is not None:
+            login += [f"--cacert={identity.authority}", f"--cert={identity.certificate}", f"--key={identity.key}"]
         where = (f"--endpoints={node.address}:{CLIENT_PORT}", f"--command-timeout={timeout_s:g}s", "--write-out=json")
         return CommandLine((found, *where, *login), timeout_s + _ETCDCTL_S)
 
@@ -344,10 +386,6 @@ class EtcdAdapter:
             _plain(pair["key"]): [int(pair.get("mod_revision", 0)), _plain(pair.get("value", ""))]
             for pair in answer.get("kvs", [])
         }
-
-
-def _peer_url(node: Host) -> str:
-    return f"http://{node.presented}:{PEER_PORT}"
 
 
 def _plain(encoded: str) -> str:

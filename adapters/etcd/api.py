@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 import grpc
 from etcd3.etcdrpc import kv_pb2, rpc_pb2, rpc_pb2_grpc
 
+from raftmon.adapters.clients.tls_identity import NODE_NAME, TlsIdentity
 from raftmon.setup.errors import RaftmonError
 
 # gRPC's fork handlers would delay a process that starts others. Nothing here forks without exec.
@@ -34,6 +35,20 @@ CHANNEL_OPTIONS = (
     ("grpc.enable_http_proxy", 0),
     ("grpc.max_receive_message_length", -1),
 )
+
+
+def open_channel(target: str, tls: TlsIdentity | None, *more_options: tuple[str, Any]) -> grpc.Channel:
+    """Return a channel to ``address:port``, with mutual TLS if there is an identity."""
+    options = [*CHANNEL_OPTIONS, *more_options]
+    if tls is None:
+        return grpc.insecure_channel(target, options=options)
+
+    credentials = grpc.ssl_channel_credentials(
+        root_certificates=tls.authority.read_bytes(),
+        private_key=tls.key.read_bytes(),
+        certificate_chain=tls.certificate.read_bytes(),
+    )
+    return grpc.secure_channel(target, credentials, options=[*options, ("grpc.ssl_target_name_override", NODE_NAME)])
 
 
 def range_end(prefix: bytes) -> bytes:
@@ -115,9 +130,17 @@ class EtcdApi:
     ``channel`` opens another kind of channel to the target than that of ``grpcio``.
     """
 
-    def __init__(self, target: str, timeout_s: float = 5.0, channel: Callable[[str], Any] | None = None) -> None:
+    def __init__(
+        self,
+        target: str,
+        timeout_s: float = 5.0,
+        channel: Callable[[str], Any] | None = None,
+        *,
+        tls: TlsIdentity | None = None,
+    ) -> None:
         self.target = target
-        self._channel = channel(target) if channel else grpc.insecure_channel(target, options=CHANNEL_OPTIONS)
+        self._tls = tls
+        self._channel = channel(target) if channel else open_channel(target, tls)
         self._timeout_s = timeout_s
         self._token: tuple[tuple[str, str], ...] = ()
         self._kv = rpc_pb2_grpc.KVStub(self._channel)
@@ -294,7 +317,7 @@ class EtcdApi:
 
     def _unhurried(self) -> grpc.Channel:
         """Return a separate connection that buffers at most 64 kB. The rest stays on the server until it is read."""
-        return grpc.insecure_channel(self.target, options=[*CHANNEL_OPTIONS, ("grpc.http2.bdp_probe", 0)])
+        return open_channel(self.target, self._tls, ("grpc.http2.bdp_probe", 0))
 
     def move_leader(self, member: int) -> None:
         """Transfer the leadership to the member with this id. This node must be the leader."""

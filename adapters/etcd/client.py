@@ -22,7 +22,8 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Granted
-from raftmon.adapters.etcd.api import CHANNEL_OPTIONS, range_end, watch_requests
+from raftmon.adapters.clients.tls_identity import TlsIdentity
+from raftmon.adapters.etcd.api import open_channel, range_end, watch_requests
 from raftmon.adapters.etcd.http import EtcdLogin, wants_user
 from raftmon.adapters.etcd.outcomes import BROKEN, ETCD
 from raftmon.adapters.outcomes import judge, raise_outcome
@@ -127,7 +128,13 @@ class EtcdClient:
     revision = term = 0  # of the class, which is checked for them before there is a client
 
     def __init__(
-        self, target: str, timeout_s: float, *, serializable: bool = False, login: EtcdLogin | None = None
+        self,
+        target: str,
+        timeout_s: float,
+        *,
+        serializable: bool = False,
+        login: EtcdLogin | None = None,
+        tls: TlsIdentity | None = None,
     ) -> None:
         self._held: dict[tuple[str, int], tuple[str, int]] = {}  # the locks: (name, token) -> key, lease
         self._target = target
@@ -135,12 +142,13 @@ class EtcdClient:
         self._serializable = serializable
         self._stale = False
         self._login = login
+        self._tls = tls
         self._open()
 
     def _open(self) -> None:
         if self._login is not None:
             self._login.renew(self._timeout_s)
-        self._channel = grpc.insecure_channel(self._target, options=CHANNEL_OPTIONS)
+        self._channel = open_channel(self._target, self._tls)
         self._user = [("token", self._login.token)] if self._login is not None and self._login.token else []
         self._kv, self._lease = rpc_pb2_grpc.KVStub(self._channel), rpc_pb2_grpc.LeaseStub(self._channel)
 

@@ -13,6 +13,7 @@ from typing import Any
 import orjson
 
 from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.clients.tls_identity import TlsIdentity, open_http
 from raftmon.adapters.etcd.outcomes import ETCD, code_name
 from raftmon.adapters.outcomes import raise_outcome
 from raftmon.setup.errors import InputError
@@ -20,9 +21,11 @@ from raftmon.setup.errors import InputError
 _REFUSED = ("user name is empty", "invalid auth token", "revision of auth store is old")
 
 
-def call(target: str, method: str, body: Mapping[str, Any], timeout_s: float, token: str = "") -> dict[str, Any]:
+def call(
+    target: str, method: str, body: Mapping[str, Any], timeout_s: float, token: str = "", tls: TlsIdentity | None = None
+) -> dict[str, Any]:
     """POST to ``/v3/method`` once, with a user's ``token``. Raises Definite if it had no effect, else Indefinite."""
-    connection = http.client.HTTPConnection(target, timeout=timeout_s)
+    connection = open_http(target, timeout_s, tls)
     try:
         connection.request("POST", f"/v3/{method}", orjson.dumps(body), {"Authorization": token} if token else {})
         answer = connection.getresponse()
@@ -47,7 +50,8 @@ def wants_user(message: str) -> bool:
 class EtcdLogin:
     """One member's gateway, with the token of ``name:password`` there. Raises InputError without a password."""
 
-    def __init__(self, target: str, user: str | None) -> None:
+    def __init__(self, target: str, user: str | None, tls: TlsIdentity | None = None) -> None:
+        self._tls = tls
         self._target = target
         self.name, colon, self.password = (user or "").partition(":")
         if user is not None and not colon:
@@ -58,16 +62,16 @@ class EtcdLogin:
         """Log in. The token is empty if authentication is disabled, or the member does not answer."""
         body = {"name": self.name, "password": self.password}
         try:
-            self.token = str(call(self._target, "auth/authenticate", body, timeout_s).get("token", ""))
+            self.token = str(call(self._target, "auth/authenticate", body, timeout_s, tls=self._tls).get("token", ""))
         except (Definite, Indefinite):
             self.token = ""
 
     def call(self, method: str, body: Mapping[str, Any], timeout_s: float) -> dict[str, Any]:
         """Return ``call``. If etcd refuses because of the user, log in and send the request again."""
         try:
-            return call(self._target, method, body, timeout_s, self.token)
+            return call(self._target, method, body, timeout_s, self.token, self._tls)
         except (Definite, Indefinite) as error:
             if not self.name or not wants_user(str(error)):
                 raise
         self.renew(timeout_s)
-        return call(self._target, method, body, timeout_s, self.token)
+        return call(self._target, method, body, timeout_s, self.token, self._tls)

@@ -57,6 +57,8 @@ class CommandParser(argparse.ArgumentParser):
     """An ArgumentParser with examples and raftmon's exit status. If ``intermixed``, options may follow any argument."""
 
     intermixed = False
+    lists_given_options = False
+    """Whether the result has ``given_options``: the long name of each option, as often as the user wrote it."""
     wrong_call = EXIT_USAGE
     """The exit status if the arguments are invalid."""
 
@@ -68,6 +70,14 @@ class CommandParser(argparse.ArgumentParser):
             allow_abbrev=False,
         )
         self._into: argparse._ActionsContainer = self
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        """See ``ArgumentParser``, and ``lists_given_options``."""
+        arguments, rest = super().parse_known_args(args, namespace)
+        if self.lists_given_options:
+            actions = (self._option_string_actions.get(word.partition("=")[0]) for word in args or ())
+            arguments.given_options = [action.option_strings[-1] for action in actions if action is not None]
+        return arguments, rest
 
     def group(self, title: str) -> None:
         """List what is added from now on under this title."""
@@ -129,6 +139,8 @@ class CommandParser(argparse.ArgumentParser):
         words = message.partition("unrecognized arguments: ")[2].split()
         wrong = next((word.partition("=")[0] for word in words if word.startswith("--")), None)
         meant = suggestion(wrong, self._option_string_actions).strip() if wrong else ""
+        if message == "argument --server-flag: expected one argument":
+            meant = "write --server-flag=--FLAG, with an equals sign"
         print(f"{self.prog}: {message}{'; ' + meant if meant else ''}\nsee {self.prog} --help", file=sys.stderr)
         raise SystemExit(self.wrong_call)
 

@@ -20,11 +20,12 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
-from raftmon.adapters.hooks import nodes_needed
+from raftmon.adapters.hooks import hooks, nodes_needed
 from raftmon.adapters.options import system_option
 from raftmon.adapters.registry import node_servers, system, system_meant, system_names, with_server
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole
+from raftmon.driver.cli.ignored_options import describe_ignored_options
 from raftmon.driver.quantities import duration_s, latency_ms, loss_percent
 from raftmon.driver.run.config import DEFAULT_FAULTS, RunConfig
 from raftmon.driver.run.faults.schedule import with_whole_paths
@@ -49,6 +50,7 @@ LOG_WIDTH = 120
 @command(__doc__)
 def parser(made: CommandParser) -> None:
     made.usage = "raftmon run [options]"
+    made.lists_given_options = True
     made.share("json")
     add_run_options(made)
     made.group("output, and runs again")
@@ -246,8 +248,8 @@ def draw_seed(arguments: argparse.Namespace) -> None:
 
 def main(arguments: argparse.Namespace) -> int:
     """Run, and print the results."""
-    draw_seed(arguments)
     if arguments.replay is None:
+        draw_seed(arguments)
         config = config_of(arguments)
     else:
         from raftmon.driver.run.replay import replayed
@@ -260,8 +262,16 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.client is not None:
         from raftmon.driver.run.external_client import OwnProgram
 
+        if hooks(system(config.system, config.adapter_options())).clients_use_tls:
+            raise InputError("--client is checked by its traffic, which TLS would hide: give --system-option tls=peers")
         interact = OwnProgram(arguments.client)
+
+    ignored = describe_ignored_options(arguments, make_plan(config))
+    for warning in () if inside() else ignored:  # the command runs again inside the sandbox
+        print(f"raftmon run: warning: {warning}", file=sys.stderr)
+
     folder, results, console = carry_out(config, arguments.store, interact, quiet=arguments.json, serve=arguments.serve)
+    results = replace(results, warnings=[*ignored, *results.warnings])
     if arguments.json:
         found = {"path": str(folder.path), **results.to_json()}
         sys.stdout.write(orjson.dumps(found, default=str).decode() + "\n")

@@ -16,9 +16,10 @@ from typing import Any
 
 import orjson
 
+from raftmon.adapters import environment
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.hooks import hooks
-from raftmon.adapters.registry import system, with_server
+from raftmon.adapters.registry import SYSTEMS, system, with_server
 from raftmon.driver.run.cluster.options import ClusterOptions, first_rules, spoken_codec
 from raftmon.driver.run.config import DEFAULT_FAULTS, RunConfig
 from raftmon.driver.run.faults.base import FaultKind, PlannedCluster
@@ -102,6 +103,9 @@ def make_plan(config: RunConfig, adapter: Adapter | None = None) -> RunPlan:
     has_nodes = hooks(adapter).nodes_needed
     if hooks(adapter).transparent:  # its nodes can only listen on the address their peers know them by
         config = replace(config, transparent=True)
+    variables = environment.choose_variables(hooks(adapter).environment_prefix, config.options)
+    if variables and config.system in SYSTEMS:  # recorded as an option, so that a replay has them too
+        config = replace(config, options={**config.options, environment.OPTION: variables})
     check_needs(workload(config.workload, config.workload_parameters()), adapter)
     placement = _place(config)
     if not has_nodes:
@@ -207,7 +211,7 @@ def _check_rules(config: RunConfig, cluster: PlannedCluster) -> None:
     if config.rules:
         from raftmon.monitor.control.possible_rules import check_rules  # a run without rules is spared its import
 
-        check_rules(config.rules, cluster.topology, cluster.codec)
+        check_rules(config.rules, cluster.topology, cluster.codec, tls=hooks(cluster.adapter).peers_use_tls)
     for script in config.scripts:
         if not Path(script).is_file():
             raise InputError(f"--rules: there is no file {script}")

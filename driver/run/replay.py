@@ -16,6 +16,9 @@ from typing import Any, Union, get_args, get_origin, get_type_hints
 
 import orjson
 
+from raftmon.adapters import environment
+from raftmon.adapters.hooks import hooks
+from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.quantities import plain_number
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
@@ -54,6 +57,8 @@ def replayed(folder: RunFolder, *, trusted: bool) -> RunConfig:
     if isinstance(scenario := found.get("scenario"), str):
         command = f"raftmon reproduce {found.get('where', scenario)}"
         raise InputError(f"--replay: {folder.path} played a scenario: {command} plays it")
+    if value.get("attached"):
+        raise InputError(f"--replay: raftmon did not start the cluster of {folder.path}: use raftmon monitor again")
     where = f"--replay: {folder.path / CONFIG}"
     hints = get_type_hints(RunConfig)
     for field in fields(RunConfig):
@@ -62,9 +67,21 @@ def replayed(folder: RunFolder, *, trusted: bool) -> RunConfig:
             raise InputError(f"{where}: {field.name} is {given!r}, which no run of raftmon writes")
     config = RunConfig.from_json(value)
     check_code(code_of(config), where, trusted=trusted)
+    config = _without_callers_environment(config)
     plan = folder.load(PLAN)
     parameters = plan.get("workload") if isinstance(plan, dict) else found.get("workload")
     return _with_parameters(config, parameters) if isinstance(parameters, Mapping) else config
+
+
+def _without_callers_environment(config: RunConfig) -> RunConfig:
+    """Return a configuration whose nodes get no variables such as ``ETCD_*`` except the recorded ones."""
+    if config.system not in SYSTEMS or environment.OPTION in config.options:
+        return config
+
+    prefix = hooks(SYSTEMS[config.system].load()).environment_prefix
+    if not environment.choose_variables(prefix, {}):
+        return config
+    return replace(config, options={**config.options, environment.OPTION: []})
 
 
 def _with_parameters(config: RunConfig, recorded: Mapping[str, Any]) -> RunConfig:

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, Members, Native
+from raftmon.adapters.clients.tls_identity import TlsIdentity
+from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.results.statistics import newest_term, outages
 from raftmon.driver.analysis.results.verdict import check_history, judged
 from raftmon.driver.analysis.results.wire import new_violations
@@ -87,7 +89,8 @@ class Stage:
         if not self.inner.adapter.name.startswith("etcd"):
             raise RaftmonError(f"{self.inner.adapter.name} has no etcd API: use stage.client")
         api = by_name("raftmon.adapters.etcd.api:EtcdApi")
-        made: EtcdApi = api(f"{self.inner.topology.host(node).address}:{ETCD_CLIENT_PORT}", timeout_s)
+        tls = TlsIdentity.of_client(self.inner.folder.path) if hooks(self.inner.adapter).clients_use_tls else None
+        made: EtcdApi = api(f"{self.inner.topology.host(node).address}:{ETCD_CLIENT_PORT}", timeout_s, tls=tls)
         self._stack.callback(made.close)
         return made
 

@@ -22,6 +22,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
 from raftmon.adapters.base import Adapter, NodeCommand
+from raftmon.adapters.environment import choose_variables, list_withheld
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.readiness import Readiness, start_in_turn
 from raftmon.adapters.registry import system, with_server
@@ -39,6 +40,7 @@ from raftmon.setup.process.limits import start_limit_s
 from raftmon.setup.process.node import NodeProcess
 from raftmon.setup.topology import Host, Topology
 from raftmon.setup.util.eventlog import EventLog, open_event_log
+from raftmon.setup.util.notices import notify_once
 
 if TYPE_CHECKING:
     from raftmon.setup.network.namespaces import Network
@@ -124,10 +126,14 @@ class StartedCluster(LeaderFinder):
         if not self.topology.nodes:
             self.meanwhile()
             return
+
+        self._share_certificates(self.adapter)
+        self._report_environment()
         if self.options.monitored:
             codec = spoken_codec(self.adapter, self.options.codecs)
             read = self.adapter.name if codec is None else codec.name
-            self._monitor_process.launch(self.topology, read)  # its start takes as long as the network's
+            # The monitor's start takes as long as the network's.
+            self._monitor_process.launch(self.topology, read, tls=hooks(self.adapter).peers_use_tls)
         try:
             # pyroute2 takes a tenth of a second to import, in which the monitor starts
             from raftmon.setup.network.namespaces import Network
@@ -159,6 +165,21 @@ class StartedCluster(LeaderFinder):
         self.meanwhile()
         self.wait_ready()
 
+    def _share_certificates(self, adapter: Adapter) -> None:
+        """Give the adapter the run's folder, so that all nodes and clients trust the same authority."""
+        if hooks(adapter).peers_use_tls:
+            hooks(adapter).use_folder(self.folder.path)
+
+    def _report_environment(self) -> None:
+        """Show and log the environment variables that configure the servers."""
+        prefix = hooks(self.adapter).environment_prefix
+        variables = choose_variables(prefix, self.options.system_options)
+        if variables:
+            self.log.info("server environment", variables=variables)
+            notify_once(f"the nodes get the environment variables {' '.join(variables)}")
+        if withheld := list_withheld(prefix, variables):
+            notify_once(f"the nodes do not get the environment variables {' '.join(withheld)}")
+
     def _adapter_of(self, node: str) -> Adapter:
         """Return the adapter that starts a node: with its own server and flags if it has any."""
         spec, flags = self._servers.get(node), self._flags.get(node, ())
@@ -171,6 +192,7 @@ class StartedCluster(LeaderFinder):
             if flags:
                 options["server_flags"] = [*options.get("server_flags", ()), *flags]
             self._adapters[spec, flags] = system(self.system, options)
+            self._share_certificates(self._adapters[spec, flags])
         return self._adapters[spec, flags]
 
     def serves(self, node: str, timeout_s: float) -> bool:

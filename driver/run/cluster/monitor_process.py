@@ -7,6 +7,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 from raftmon.driver.run.cluster.options import ClusterOptions
@@ -56,10 +57,10 @@ class MonitorProcess:
         self._ended = threading.Event()
         self._beating = threading.Thread(target=self._beat, name="heartbeat", daemon=True)
 
-    def launch(self, topology: Topology, system: str) -> None:
+    def launch(self, topology: Topology, system: str, *, tls: bool = False) -> None:
         """Start the process, which needs no network yet. ``system`` is the system or codec that it decodes."""
         path = self._folder.path / "monitor-config.json"
-        path.write_bytes(self._config(topology, system).to_json())
+        path.write_bytes(replace(self._config(topology, system), tls=tls).to_json())
         self._beats = Heartbeats.new()
         shared = self._beats.descriptor
         with self._log_file.open("ab") as errors:

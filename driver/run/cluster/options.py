@@ -69,9 +69,10 @@ def first_rules(node: str, nodes: int, adapter: object) -> tuple[str, ...]:
 
 
 def spoken_codec(adapter: object, codecs: Iterable[str] = ()) -> Codec | None:
-    """Return the codec for messages between an adapter's nodes, or None if there is none.
+    """Return the codec for messages between an adapter's nodes, or None if there is none or they talk TLS.
 
     ``adapter`` may be its class. ``codecs`` are the names and paths from ``--codec``. Raises InputError if one of them
     does not exist or cannot be loaded.
     """
-    return codec_of(getattr(adapter, "name", None), all_codecs(codecs), hooks(adapter).speaks)
+    codec = codec_of(getattr(adapter, "name", None), all_codecs(codecs), hooks(adapter).speaks)
+    return None if hooks(adapter).peers_use_tls else codec

@@ -15,7 +15,9 @@ from typing import Any, Literal, NamedTuple, Protocol, cast
 
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.capabilities import Downgrade, Leader, Learners, Members, WriteAheadLog, capability
+from raftmon.adapters.hooks import hooks
 from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.monitor.packets.tls_share import ENCRYPTED
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import with_place
@@ -387,6 +389,8 @@ class FaultKind:
         codec = cluster.codec if cluster.followed else None
         if codec is None and (when or self.messages):
             what = "it acts on single messages" if self.messages else "@when waits for a message as it passes"
+            if hooks(cluster.adapter).peers_use_tls:
+                return f"{what}, and {ENCRYPTED}: run it without TLS"
             return f"{what}: use a system whose messages raftmon edits (docs/raft.md), without --no-record" + (
                 "" if self.messages else ", or give the fault a time such as @5s..8s"
             )

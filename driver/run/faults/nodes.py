@@ -118,7 +118,7 @@ class Restart(Kill):
         return Receipt("confirmed", f"{', '.join(self._again)} ended by SIGKILL and run again as new processes")
 
 
-_STOPS_WITHIN_S = 0.4
+_STOPS_WITHIN_S = 3.0
 
 
 class Pause(NodeFault):

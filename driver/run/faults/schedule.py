@@ -166,9 +166,13 @@ def _planned(
 
 
 def _from_toml(path: Path, kind_of: Callable[[str], FaultKind], run_s: float) -> list[PlannedFault]:
-    entries = toml_table(path, "--fault", "schedule").get("fault")
-    if not isinstance(entries, list):
+    tables = toml_table(path, "--fault", "schedule")
+    entries = tables.pop("fault", None)
+    if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
         raise InputError(f"--fault {path}: it has no [[fault]] entries")
+    if tables:
+        raise InputError(f"--fault {path}: {min(tables)!r} would be ignored: a schedule has only [[fault]] entries")
+
     planned = []
     for number, entry in enumerate(entries, 1):
         what = f"{path}, [[fault]] {number}"

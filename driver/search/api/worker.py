@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.api_spec import Api
+from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.search.api.executor import PlayedProgram, ProgramRun
@@ -27,6 +28,7 @@ from raftmon.driver.search.api.program import Program, program_of
 from raftmon.driver.search.api.spec_loader import declared_api
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.worker_process import worker
+from raftmon.setup.errors import InputError
 from raftmon.setup.network.namespaces import Network
 from raftmon.setup.process.python_child import wake_in_time
 from raftmon.setup.topology import Topology
@@ -40,6 +42,9 @@ class Bench:
     """Runs programs, each with its own objects. ``options`` are the adapter's, without a program's ``settings``."""
 
     def __init__(self, name: str, options: Mapping[str, Any], api: Api, folder: Path) -> None:
+        if "tls" in options and hooks(system(name, options)).clients_use_tls:
+            raise InputError("the clients of this search do not talk TLS: give --system-option tls=peers")
+
         self._name, self._options, self._api, self._folder = name, options, api, folder
         self._open, self._networks = contextlib.ExitStack(), contextlib.ExitStack()
         self._network: Network | None = None

@@ -83,7 +83,8 @@ def test_what_bad_links_did_is_said_in_words(name: str, words: str) -> None:
     assert shown(made(name), FakeTarget()).sentence == f"5 of 7 packets {words}"
 
 
-def test_processes_are_confirmed_by_their_state() -> None:
+def test_processes_are_confirmed_by_their_state(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftmon.driver.run.faults.nodes._STOPS_WITHIN_S", 0.01)
     target = FakeTarget()
     for name in ("kill-leader", "pause-leader", "restart-leader", "power-cut"):
         assert shown(made(name), target).verdict == "confirmed", name

@@ -1,0 +1,62 @@
+"""Finds the options of ``raftmon run`` that have no effect together with the others.
+
+They get a warning and are not refused, because scripts and sweeps pass one set of options to many kinds of runs.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from raftmon.driver.run.plan import RunPlan
+from raftmon.driver.workloads.registry import workload_kind
+
+_WITH_REPLAY = ("--replay", "--trust", "--store", "--json", "--verbose", "--serve", "--shell", "--client")
+_OF_CLIENTS = ("--clients", "--workload-option", "--keys", "--rate", "--arrival", "--op-timeout", "--pin")
+_OF_NODES = ("--nodes", "--codec", "--transparent", "--allow-crash", "--keep-data")
+
+
+def describe_ignored_options(arguments: argparse.Namespace, plan: RunPlan) -> list[str]:
+    """Return a warning for each option in ``arguments.given_options`` that has no effect on this run."""
+    counts = Counter(arguments.given_options)
+    warnings: dict[str, str] = {}
+    for options, condition in _find_inapplicable(arguments, plan):
+        for option in options:
+            if option in counts:
+                warnings.setdefault(option, f"{option} has no effect {condition}")
+
+    for option, count in counts.items():
+        value = getattr(arguments, option.removeprefix("--").replace("-", "_"), None)
+        if count > 1 and not isinstance(value, list | bool):
+            advice = ": separate several faults by commas" if option == "--fault" else ""
+            warnings.setdefault(option, f"{option} was given {count} times, and only the last one counts{advice}")
+    return list(warnings.values())
+
+
+def _find_inapplicable(arguments: argparse.Namespace, plan: RunPlan) -> Iterator[tuple[Sequence[str], str]]:
+    """Yield (options, the condition that makes them meaningless) for each condition that holds."""
+    config = plan.config
+    if arguments.replay is None:
+        yield ["--trust"], "without --replay"
+    else:
+        yield [option for option in arguments.given_options if option not in _WITH_REPLAY], "with --replay"
+
+    if arguments.client is not None:
+        yield [*_OF_CLIENTS, "--shell"], "with --client"
+        yield ["--client-hosts"], "on --client, which runs once, on the first client host"
+    if arguments.shell:
+        yield [*_OF_CLIENTS, "--fault", "--duration"], "with --shell"
+
+    if not plan.topology.nodes:
+        yield _OF_NODES, f"on {config.system}, which has no nodes"
+    if not config.record or not config.monitored:
+        yield ["--codec"], "with --no-record or --no-monitor"
+    if config.rate is None:
+        yield ["--arrival"], "without --rate"
+    if not config.scripts and not config.codecs:
+        yield ["--strict", "--rule-option"], "without --rules"
+    if config.faults != "random" and not any("mtbf" in fault.options for fault in plan.faults):
+        yield ["--mtbf"], "without random or intermittent faults"
+    if "keys" not in workload_kind(config.workload).parameters():
+        yield ["--keys"], f"on the workload {config.workload}"

@@ -1,0 +1,52 @@
+"""Input of ``raftmon run`` that would have no effect gets a warning, or is refused."""
+
+import json
+
+import pytest
+
+from raftmon.driver.cli import run
+from raftmon.driver.cli.ignored_options import describe_ignored_options
+from raftmon.driver.run.config import RunConfig
+from raftmon.driver.run.plan import make_plan
+from raftmon.setup.errors import InputError
+from tests.command_line import raftmon
+
+
+@pytest.mark.parametrize(
+    ("line", "config", "ignored"),
+    [
+        ("--arrival poisson", {}, ["--arrival"]),
+        ("--arrival poisson --rate 5", {"rate": 5}, []),
+        ("--mtbf=3", {}, ["--mtbf"]),
+        ("--mtbf 3 --fault random", {"faults": "random"}, []),
+        ("--mtbf 3 --fault intermittent-full", {"faults": "intermittent-full"}, []),
+        ("--strict --trust", {}, ["--trust", "--strict"]),
+        ("--fault halves --fault kill-one", {}, ["--fault"]),
+        ("--rule drop --rule accept -v -v", {}, []),
+        ("--client a --client b --rate 5", {"rate": 5}, ["--rate", "--client"]),
+        ("-d --fault halves", {}, ["--fault"]),
+        ("--replay latest --nodes 5 --json -v", {}, ["--nodes"]),
+    ],
+)
+def test_only_options_without_effect_are_named(line, config, ignored):
+    arguments = run.parser().parse_args(line.split())
+    warnings = describe_ignored_options(arguments, make_plan(RunConfig(**config)))
+    assert [warning.split()[0] for warning in warnings] == ignored
+
+
+@pytest.mark.servers
+def test_the_warning_comes_at_the_start_and_with_the_results(tmp_path):
+    options = ("--system", "memory", "--duration", "1", "--rate", "50", "--nodes", "5", "--json")
+    done = raftmon("run", "--store", tmp_path, *options)
+
+    warning = "--nodes has no effect on memory, which has no nodes"
+    assert warning in done.stderr
+    assert json.loads(done.stdout)["warnings"] == [warning]
+
+
+@pytest.mark.parametrize(("more", "named"), [('[[faults]]\nname = "halves"', "faults"), ('begin = "2s"', "begin")])
+def test_a_fault_file_has_nothing_that_is_ignored(more, named, tmp_path):
+    path = tmp_path / "faults.toml"
+    path.write_text(f'[[fault]]\nname = "kill-one"\n{more}\n')
+    with pytest.raises(InputError, match=f"'{named}'"):
+        make_plan(RunConfig(faults=str(path)))
