@@ -42,6 +42,9 @@ class Served:
     """A control server over a real engine, its loop and packet handler being this object."""
 
     def __init__(self, path, scripts=(), bench=None):
+        self.sees_tls = False
+        self.rules_waiting = {}
+        self.rules_refused = {}
         self.path = path
         self.failure = None
         self.scripts = Scripts(scripts, names=NAMES, links=LINKS, seed="seed", note=str, strict=False)
