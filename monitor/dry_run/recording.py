@@ -48,8 +48,11 @@ class RecordedTraffic:
         self.links = [Link(source, target) for source, target in itertools.permutations(self.names, 2)]
         self._hosts = self._map_addresses()
 
-        systems = [system for (system,) in database.execute("SELECT DISTINCT system FROM channels")]
-        self.codec = next((codec for codec in codecs if [codec.name] == systems), None)
+        # A recording can have several codecs: ZooKeeper has another one for its elections.
+        busiest = database.execute(
+            "SELECT system FROM messages m JOIN channels c ON c.id = m.channel GROUP BY 1 ORDER BY COUNT(*) DESC"
+        ).fetchone()
+        self.codec = next((codec for codec in codecs if busiest and codec.name == busiest["system"]), None)
 
         self._wall_offset_ns = self._meta.get("wall_offset_ns", 0) if self._meta.get("clock") == "monotonic" else 0
         self.start_ns = first_time(database)
