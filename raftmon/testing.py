@@ -12,9 +12,25 @@ from typing import TypeVar
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
+from raftmon.driver.testing.load import Load, under_load
+from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
 from raftmon.setup.util import waiting
 
-__all__ = ["Definite", "Indefinite", "TestClients", "TestCluster", "TestHistory", "TestMonitor", "eventually"]
+__all__ = [
+    "Definite",
+    "Indefinite",
+    "Load",
+    "NotSetUp",
+    "RuleBroken",
+    "TestClients",
+    "TestCluster",
+    "TestHistory",
+    "TestMonitor",
+    "eventually",
+    "not_applicable",
+    "note",
+    "under_load",
+]
 T = TypeVar("T")
 
 

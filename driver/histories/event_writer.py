@@ -128,4 +128,6 @@ class EventWriter:
     def close(self) -> None:
         """Flush and close."""
         self.flush()
-        os.close(self._descriptor)
+        with self._lock:
+            os.close(self._descriptor)
+            self._descriptor = -1  # a late thread must not write to the file that gets this number next

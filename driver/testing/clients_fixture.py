@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Iterator
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator
+from dataclasses import asdict, dataclass, field
 from typing import Any
 
 from raftmon.driver.analysis.results.recovery import last_reads_result
@@ -21,12 +21,20 @@ from raftmon.driver.workloads.registry import workload
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.waiting import eventually
 
+_FLUSH_S = 10.0
+"""How long the clients of a failed test may take to complete the history, after their last operation."""
+
 
 @dataclass(slots=True)
 class Work:
-    """The statistics of one ``working`` block. They are complete when the block has ended."""
+    """The statistics of one ``working`` block: ``so_far()`` during it, and ``stats`` after it.
+
+    ``refusals`` has the error of each node that refuses all clients, while other nodes serve them.
+    """
 
     stats: FleetStats = field(default_factory=FleetStats)
+    so_far: Callable[[], FleetStats] = FleetStats
+    refusals: dict[str, str] = field(default_factory=dict)
 
 
 class TestClients:
@@ -58,6 +66,8 @@ class TestClients:
         if self._cluster.worked:
             raise RaftmonError("clients.working was used twice on one cluster: values would no longer be unique")
         self._cluster.worked = True
+        activity = self._cluster.activity
+        activity.workload = name
         inner = self._cluster.inner
         plan = ClientPlan(
             system=inner.system,
@@ -71,20 +81,28 @@ class TestClients:
             connect_timeout_s=connect_timeout_s(inner.options.start_timeout_s),
             pin=pin,
         )
-        work = Work()
         fleet = ClientFleet(inner.topology, inner.folder.path, plan, inner.launch)
         try:
             fleet.start()
             fleet.wait_connected()
+            work = Work(so_far=fleet.stats, refusals=fleet.refusals())
             fleet.begin(time.monotonic_ns(), 24 * 3600.0)
             eventually(lambda: fleet.stats().ok >= at_least, f"{at_least} operations that were ok")
             yield work
             fleet.stop()
             work.stats = fleet.join()
+        except KeyboardInterrupt:
+            raise
+        except BaseException:
+            # Killed clients would leave their last writes out of the history, and reads of them would be anomalies.
+            fleet.end_within(op_timeout_s + _FLUSH_S)
+            raise
         finally:
             fleet.close()
         made = workload(name, parameters)
         self._cluster.final_reads = read_back(inner, made, op_timeout_s)
+        activity.ran_workload = True
+        activity.client_counts = asdict(work.stats)
 
     def work(self, seconds: float, name: str = "register", **options: Any) -> FleetStats:
         """Run a workload for ``seconds`` without any change to the cluster, and return its statistics."""
@@ -105,7 +123,12 @@ class TestHistory:
         """Return every checker's result for the history so far. It is *unknown* if the final data were not read."""
         folder = self._cluster.inner.folder
         looked = RunFacts(final_reads=self._cluster.final_reads)
-        return check_history(folder, workload_name) + last_reads_result(read_history(folder.path), looked, ())
+        results = check_history(folder, workload_name) + last_reads_result(read_history(folder.path), looked, ())
+
+        activity = self._cluster.activity
+        activity.workload = activity.workload or workload_name
+        activity.checked += results
+        return results
 
     def assert_valid(self, workload_name: str = "register") -> None:
         """Raise AssertionError with the checkers' messages unless the verdict is *valid*."""
@@ -122,6 +145,7 @@ class TestHistory:
         inner = self._cluster.inner
         ask_stores(inner, timeout_s)
         results = stores_result(inner.folder, inner.topology.node_names())
+        self._cluster.activity.checked += results
         if not results:
             raise RaftmonError(f"{inner.system} has no hash of its stores that could be compared")
         assert combine(results) is Valid.YES, "\n".join(result.sentence for result in results)

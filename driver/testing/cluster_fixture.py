@@ -10,19 +10,22 @@ import functools
 import itertools
 import time
 from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
 from random import Random
 from typing import Any
 
 from raftmon.adapters.base import Client, Definite, Indefinite
 from raftmon.adapters.capabilities import Lock
 from raftmon.driver.analysis.results.results import FinalReads
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.event_writer import EventWriter, why_not_recordable
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.health import nodes_answering
-from raftmon.driver.run.faults.base import Effect, started
+from raftmon.driver.run.faults.base import Effect, Fault, Receipt, receipt_of, started
 from raftmon.driver.run.faults.grudges import between, isolate
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
-from raftmon.driver.run.faults.schedule import fault_and_options
+from raftmon.driver.run.faults.schedule import PlannedFault, fault_and_options
+from raftmon.driver.run.faults.worker import FaultRecord
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.plugins.user_code import compatible_call
@@ -30,19 +33,45 @@ from raftmon.setup.topology import Link
 from raftmon.setup.util.waiting import eventually
 
 
+@dataclass(slots=True)
+class Activity:
+    """What tests did with a cluster, as far as the verdict depends on it.
+
+    ``workload`` names the checkers of the history. ``ran_workload`` is whether clients worked until their final reads.
+    ``checked`` are the results that ``history.check`` returned. ``failed`` is whether a test failed by itself.
+    """
+
+    began_ns: int
+    faults: list[FaultRecord] = field(default_factory=list)
+    workload: str = ""
+    ran_workload: bool = False
+    client_counts: dict[str, Any] = field(default_factory=dict)
+    used_plain_client: bool = False
+    checked: list[Result] = field(default_factory=list)
+    failed: bool = False
+
+    @property
+    def saw_anomaly(self) -> bool:
+        """Whether a test has had an invalid result. If it passes nevertheless, it expected the anomaly."""
+        return any(result.valid is Valid.NO for result in self.checked)
+
+
 class TestCluster:
-    """The fixture ``cluster``: a running cluster."""
+    """The fixture ``cluster``: a running cluster. If a test sets ``spent``, a shared cluster is replaced after it."""
 
     __test__ = False  # so that pytest does not collect it as a test class
 
     def __init__(self, cluster: Cluster, client_timeout_s: float = 5.0) -> None:
         self.inner = cluster
-        cluster.begin_clock(time.monotonic_ns())
+        self.activity = Activity(time.monotonic_ns())
+        cluster.begin_clock(self.activity.began_ns)
+        self.spent = False
         self.final_reads = FinalReads()
         self.worked = False  # whether clients have run a workload
         self._timeout_s = client_timeout_s
         self._clients: dict[str, Client] = {}
         self._faults = 0
+        self._faults_in_force: list[tuple[Fault, FaultRecord]] = []
         self._events: EventWriter | None = None
         self._processes = itertools.count(FIRST_PROCESS)
         self._recorded: list[RecordedClient] = []
@@ -62,19 +91,22 @@ class TestCluster:
 
         The history does not contain its operations, so a recorded client should not read what it wrote.
         """
+        self.activity.used_plain_client = True
         if node not in self._clients:
-            self._clients[node] = self._connected(node, self._timeout_s)
+            self._clients[node] = self.connect(node)
         return self._clients[node]
 
     def recorded(self, node: str, timeout_s: float | None = None) -> RecordedClient:
         """Return a new client of that node. All its operations are recorded in the history, and checked."""
         if self._events is None:
             self._events = EventWriter(self.inner.folder.history, FIRST_PROCESS)
-        inner = self._connected(node, self._timeout_s if timeout_s is None else timeout_s)
+        inner = self.connect(node, timeout_s)
         self._recorded.append(RecordedClient(inner, node, self._events, self._processes))
         return self._recorded[-1]
 
-    def _connected(self, node: str, timeout_s: float) -> Client:
+    def connect(self, node: str, timeout_s: float | None = None) -> Client:
+        """Return a new client of that node, which the caller closes. The history does not contain its operations."""
+        timeout_s = self._timeout_s if timeout_s is None else timeout_s
         topology = self.inner.topology
         return compatible_call(self.inner.adapter.connect, topology.host(node), timeout_s, topology=topology)
 
@@ -155,17 +187,33 @@ class TestCluster:
         ``name`` may include options, as in ``--fault``: ``upgrade(node=n1,to=etcd@3.6.4)``.
         """
         name, written = fault_and_options(name, functools.partial(fault_kind, nodes=self.nodes))
-        made = make_fault(name, {**written, **options}, self.nodes)
-        reason = fault_kind(name, self.nodes).unavailable(name, made, self.inner)
-        if reason:
+        options = {**written, **options}
+        fault = make_fault(name, options, self.nodes)
+        kind = fault_kind(name, self.nodes)
+        if reason := kind.unavailable(name, fault, self.inner):
             raise RaftmonError(f"the fault {name} cannot be done here: {reason}")
+
+        record = FaultRecord(PlannedFault(name, 0.0, 0.0, options), time.monotonic_ns(), hard=kind.hard)
+        self._faults_in_force.append((fault, record))
         try:
-            effect = started(made, self.inner, Random(seed))
+            effect = record.effect = started(fault, self.inner, Random(seed))
+            record.in_force_ns = time.monotonic_ns()
+            self.activity.faults.append(record)
             self.inner.log.info("fault started", fault=name, sentence=effect.sentence, effect=effect.sentence)
             yield effect
         finally:
-            made.stop(self.inner)
+            self._faults_in_force.remove((fault, record))
+            fault.stop(self.inner)
+            record.stop_ns = time.monotonic_ns()
             self.inner.log.info("fault healed", fault=name, sentence=f"{name} healed")
+
+    def receipt(self) -> Receipt:
+        """Return the evidence that the fault of the innermost ``fault`` block has acted, and save it with the run."""
+        if not self._faults_in_force:
+            raise RaftmonError("no fault is in force: call cluster.receipt() inside `with cluster.fault(...)`")
+        fault, record = self._faults_in_force[-1]
+        record.receipt = receipt_of(fault, self.inner)
+        return record.receipt
 
     def answering(self, timeout_s: float = 1.0) -> list[str]:
         """Return the nodes that serve requests now, in order."""

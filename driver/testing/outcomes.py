@@ -2,9 +2,34 @@
 
 from __future__ import annotations
 
+import enum
 from typing import NoReturn
 
 import pytest
+
+
+class Ending(enum.StrEnum):
+    """How a test ended. ``ERROR`` is a failure of raftmon, an adapter or the machine, and ``BAD_INPUT`` the user's."""
+
+    OK = "ok"
+    FAILED = "failed"
+    NOT_SET_UP = "not set up"
+    UNKNOWN = "unknown"
+    NOT_APPLICABLE = "not applicable"
+    ERROR = "error"
+    BAD_INPUT = "bad input"
+
+
+UNDECIDED = (Ending.NOT_SET_UP, Ending.UNKNOWN)
+"""The endings of a test that neither passed nor found a violation. Only such a test is attempted again."""
+
+
+class BadVerdict(AssertionError):
+    """The verdict on a test's run is invalid (``Ending.FAILED``) or unknown."""
+
+    def __init__(self, ending: Ending, message: str) -> None:
+        super().__init__(message)
+        self.ending = ending
 
 
 class NotSetUp(AssertionError):

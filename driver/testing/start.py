@@ -1,25 +1,25 @@
-"""Starts the cluster of one test from the plugin's options."""
+"""Creates the cluster of one test from the plugin's options."""
 
 from __future__ import annotations
 
 import functools
 import os
 import re
+import time
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
-from dataclasses import replace
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
+from raftmon.adapters.base import Adapter
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.raft_traits import traits_of, with_defaults
 from raftmon.adapters.registry import system, with_server
-from raftmon.driver.analysis.results.results import FinalReads, RunFacts
-from raftmon.driver.checkers.base import Valid
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.options import spoken_codec
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.steering.network import FOLLOW_STREAMS, why_not_steerable
 from raftmon.monitor.control.possible_rules import check_rules
@@ -27,6 +27,7 @@ from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.monitor.rules.scripts import script_code
 from raftmon.setup.disks import disk
 from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.plugins.registry import whole_path
 from raftmon.setup.process.limits import START_S, check_start_timeout
 from raftmon.setup.topology import Topology
 
@@ -49,6 +50,8 @@ _KNOWN = (
     "codecs",
     "unless",
     "judge",
+    "attempts",
+    "configure",
     "steered",
 )
 
@@ -63,42 +66,22 @@ def fetch_server(name: str, server: str | None) -> str:
     return ""
 
 
-def keep_failed(folder: RunFolder, test: str, final_reads: FinalReads) -> None:
-    """Complete the run of a failed test, so that it has results and a report like any other.
+class ClusterPlan(NamedTuple):
+    """All that defines a test's cluster, except its folder."""
 
-    It is *invalid* if a checker finds an anomaly, otherwise *unknown*.
-    """
-    from raftmon.driver.analysis.report.report import write_report
-    from raftmon.driver.analysis.results.verdict import judge_run
-    from raftmon.driver.checkers.availability.checker import Availability
-    from raftmon.driver.run.finish import tidy
-
-    failed = f"the test {test} failed"
-    results: dict[str, Any] = {"valid": Valid.UNKNOWN.value, "sentences": [failed]}
-    with suppress(RaftmonError):  # a test without recorded clients has no history
-        judged = judge_run(folder, RunFacts(final_reads=final_reads))
-        valid = Valid.NO if judged.valid is Valid.NO else Valid.UNKNOWN
-        # it compares times with and without faults, and a test's own faults are not recorded as such
-        without = judged.checkers.pop(Availability().name)["sentence"]
-        sentences = [one for one in judged.sentences if one != without]
-        results = replace(judged, valid=valid, sentences=sentences, reasons=[*judged.reasons, failed]).to_json()
-    folder.save(RESULTS, results)
-    with suppress(RaftmonError):
-        write_report(folder.path)
-    tidy(folder, valid=False, keep=True)
-    folder.hand_over()
+    topology: Topology
+    adapter: Adapter
+    options: ClusterOptions
 
 
-@contextmanager
-def start_cluster(options: Mapping[str, Any], test: str) -> Iterator[Cluster]:
-    """Yield a running cluster for the length of the block. Its folder is ``store/test-<test>``.
-
-    ``options`` are the plugin's options. Any other name is passed to the adapter. Raises InputError.
-    """
-    if not isinstance(options["nodes"], int):
-        raise InputError(f"the cluster of {test} has {options['nodes']!r} nodes: give a number")
+def plan_cluster(options: Mapping[str, Any], test: str) -> ClusterPlan:
+    """Check the plugin's options, and return the plan. Any other name is passed to the adapter. Raises InputError."""
+    for name in ("nodes", "spares"):
+        if not isinstance(options.get(name, 0), int):
+            raise InputError(f"the cluster of {test} has {options[name]!r} {name}: give a number")
     start_s = duration_s(str(options.get("start_timeout", START_S)), "--start-timeout")
     check_start_timeout(start_s)
+
     adapter_options = {name: value for name, value in options.items() if name not in _KNOWN}
     adapter_options = with_server(options["system"], options.get("server"), adapter_options)
     if flags := options.get("server_flags"):
@@ -110,27 +93,24 @@ def start_cluster(options: Mapping[str, Any], test: str) -> Iterator[Cluster]:
         adapter_options = with_defaults(adapter_options, traits_of(adapter).options)
         adapter = system(options["system"], adapter_options)
         options = {**options, "rule": (FOLLOW_STREAMS, *options.get("rule", ()))}
-    if (unless := options.get("unless")) and (reason := unless(adapter)):
-        not_applicable(reason)
-    if options.get("disks") and (reason := disk.why_not()):
-        not_applicable(reason)
-    codecs = tuple(options.get("codecs", ()))
+    if configure := options.get("configure"):
+        adapter_options = configure(adapter, adapter_options)
+        adapter = system(options["system"], adapter_options)
+
     scripts = tuple(os.path.abspath(path) for path in options["rules"])
     for script in scripts:
         script_code(script)
     rule_options = tuple(options.get("rule_option", ()))
     parse_rule_options(rule_options, scripts)
+
     transparent = bool(options.get("transparent", False)) or hooks(adapter).transparent
     topology = Topology.star(options["nodes"], options["client_hosts"], transparent=transparent)
     topology = topology.with_spares(options.get("spares", 0))
+    codecs = tuple(map(whole_path, options.get("codecs", ())))
+    codec = spoken_codec(adapter, codecs)
     if rules := tuple(options.get("rule", ())):
-        check_rules(rules, topology, spoken_codec(adapter, codecs))
-    name = "test-" + re.sub(r"[^\w.-]+", "-", test).strip("-")
-    folder = RunFolder.create(Path(options["store"]).absolute(), name)  # nodes run in their own folders
-    config: dict[str, Any] = {"workload": "register", **{k: options[k] for k in ("system", "nodes", "seed")}}
-    if server := adapter_options.get("server"):
-        config["server"] = str(server)
-    folder.save(CONFIG, {"config": config, "promises": dict(hooks(adapter).promises)})
+        check_rules(rules, topology, codec)
+
     cluster_options = ClusterOptions(
         seed=str(options["seed"]),
         rules=rules,
@@ -142,6 +122,59 @@ def start_cluster(options: Mapping[str, Any], test: str) -> Iterator[Cluster]:
         system_options=adapter_options,
         start_timeout_s=start_s,
     )
-    with Cluster(topology, adapter, folder, cluster_options) as cluster:
+    return ClusterPlan(topology, adapter, cluster_options)
+
+
+def _describe(plan: ClusterPlan) -> dict[str, Any]:
+    """Return the content of config.json, with the fields that the checkers read in the folder of a run."""
+    options = plan.options
+    config = {
+        "workload": "register",
+        "system": options.system,
+        "nodes": len(plan.topology.nodes),
+        "seed": options.seed,
+        "rules": options.rules,
+        "scripts": options.scripts,
+        "codecs": options.codecs,
+        "server_flags": options.system_options.get("server_flags", ()),
+        "start_timeout_s": options.start_timeout_s,
+    }
+    if server := options.system_options.get("server"):
+        config["server"] = str(server)
+
+    declared = hooks(plan.adapter)
+    return {
+        "config": config,
+        "nodes": {node.name: [node.address, node.presented] for node in plan.topology.nodes},
+        "promises": dict(declared.promises),
+        "survives": list(declared.survives),
+        "needs_majority": declared.needs_majority,
+        "peers_talk": declared.peers_talk,
+        "monotonic_ns": time.monotonic_ns(),
+        "wall_ns": time.time_ns(),
+    }
+
+
+def prepare_cluster(options: Mapping[str, Any], test: str) -> ObservedCluster:
+    """Return a cluster that is not started yet, with a new folder in ``store/test-<test>``.
+
+    Raises InputError. Ends the test as not applicable if the option ``unless`` or the machine rules it out.
+    """
+    plan = plan_cluster(options, test)
+    if (unless := options.get("unless")) and (reason := unless(plan.adapter)):
+        not_applicable(reason)
+    if plan.options.disks and (reason := disk.why_not()):
+        not_applicable(reason)
+
+    name = "test-" + re.sub(r"[^\w.-]+", "-", test).strip("-")
+    folder = RunFolder.create(Path(options["store"]).absolute(), name)  # nodes run in their own folders
+    folder.save(CONFIG, _describe(plan))
+    return ObservedCluster(plan.topology, plan.adapter, folder, plan.options)
+
+
+@contextmanager
+def start_cluster(options: Mapping[str, Any], test: str) -> Iterator[Cluster]:
+    """Yield a running cluster for the length of the block. Raises InputError."""
+    with prepare_cluster(options, test) as cluster:
         yield cluster
-    folder.hand_over()
+    cluster.folder.hand_over()

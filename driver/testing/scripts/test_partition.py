@@ -1,39 +1,113 @@
-"""Tests of partitions: no acknowledged write is lost, and only the majority side answers."""
+"""Tests of partitions, with clients on both sides. No acknowledged write may be lost."""
 
 from __future__ import annotations
 
+import time
+
 import pytest
 
-from raftmon.driver.run.faults.links import PARTITIONS
-from raftmon.driver.run.faults.registry import catalogue
-from raftmon.testing import eventually
+from raftmon.adapters.hooks import hooks
+from raftmon.driver.quantities import counted
+from raftmon.testing import NotSetUp, RuleBroken, not_applicable, note, under_load
 
-ANY_SIZE = [name for name in PARTITIONS if catalogue()[name].least_nodes <= 3 and name != "client-from-node"]
+title = pytest.mark.raftmon_title
+
+PARTITIONS = {
+    "full-partition": "isolate leader",
+    "full-partition-one": "isolate any node",
+    "partial-partition": "leader loses one follower",
+    "halves": "halves",
+    "bridge": "bridge",
+    "one-way": "one-way cut, with resets",
+    "mute": "leader is not heard",
+    "deaf": "leader hears nothing",
+    "star": "star",
+    "chain": "chain",
+}
+FAULT_OPTIONS = {"one-way": "(how=reject)"}  # without it, one-way is the same as mute
+PATIENT_CLIENTS = 3
+PATIENT_S = 15.0
+WAITING_NS = 200_000_000
+"""A write without a response for this time waits because of the cut."""
 
 
-@pytest.mark.parametrize("kind", ANY_SIZE)
-def test_nothing_acknowledged_is_gone(cluster, clients, history, kind):
-    with clients.working(at_least=50):
-        with cluster.fault(kind):
-            cluster.leader()
-        cluster.wait_healthy()
-    history.assert_valid()
+@pytest.mark.parametrize("kind", [pytest.param(kind, marks=title(text)) for kind, text in PARTITIONS.items()])
+def test_nothing_acknowledged_is_gone(cluster, clients, kind):
+    with under_load(cluster, clients) as load:
+        load.outlast(kind + FAULT_OPTIONS.get(kind, ""))
 
 
+@title("{kind}, 5 nodes")
 @pytest.mark.cluster(nodes=5)
 @pytest.mark.parametrize("kind", ["majority-ring", "bridge"])
-def test_nothing_acknowledged_is_gone_in_a_larger_cluster(cluster, clients, history, kind):
-    with clients.working(at_least=50):
-        with cluster.fault(kind):
-            cluster.leader()
-        cluster.wait_healthy()
-    history.assert_valid()
+def test_nothing_acknowledged_is_gone_in_a_larger_cluster(cluster, clients, kind):
+    with under_load(cluster, clients) as load:
+        load.outlast(kind)
 
 
-def test_the_majority_stays_available_and_the_minority_does_not(cluster):
-    alone = cluster.leader()
-    cluster.isolate(alone)
-    rest = set(cluster.others(alone))
-    eventually(lambda: set(cluster.answering()) == rest, f"only {sorted(rest)} answering")
-    cluster.heal()
-    cluster.wait_healthy()
+@title("leader's side has {side} of {size}")
+@pytest.mark.parametrize(
+    ("side", "size"), [pytest.param(size // 2, size, marks=pytest.mark.cluster(nodes=size)) for size in (4, 5, 7)]
+)
+def test_a_leader_with_one_node_too_few_loses_nothing(cluster, clients, side, size):
+    with under_load(cluster, clients) as load:
+        leader = load.await_leader().node
+        nodes = [leader, *cluster.others(leader)]
+        links = "+".join(f"{near}<->{far}" for near in nodes[:side] for far in nodes[side:size])
+        load.outlast(f"cut(links={links})")
+
+
+def without_majorities(adapter):
+    return "the system does not wait for a majority" if hooks(adapter).needs_majority is False else None
+
+
+@title("heal while clients wait")
+@pytest.mark.cluster(unless=without_majorities)
+def test_clients_that_still_wait_at_the_heal_get_true_results(cluster, clients):
+    """The old leader's entries are replaced. Their clients must not get the results of the new entries."""
+    waiting = []
+
+    def find_waiting():
+        called_before_ns = time.monotonic_ns() - WAITING_NS
+        writes = load.writers.begun_since(0, [leader])
+        waiting.extend(write for write in writes if write.outcome is None and write.call_ns < called_before_ns)
+
+    with under_load(cluster, clients) as load:
+        leader = load.await_leader().node
+        for _ in range(PATIENT_CLIENTS):
+            load.writers.add(leader, PATIENT_S)
+        load.await_writes([leader])
+        load.outlast("full-partition", before_heal=find_waiting)
+
+        if not waiting:
+            # This system's leader fails its clients' requests when it steps down, so the cut has to end before that.
+            load.await_recovery()
+            leader = load.await_leader().node
+            with load.fault("full-partition"):
+                time.sleep(2 * WAITING_NS / 1e9)
+                find_waiting()
+            note("then a short cut")
+
+        if not waiting:
+            raise NotSetUp(f"no client of {leader} was waiting at the heal")
+        note(f"{counted(len(waiting), 'client')} waiting")
+
+
+@title("only the majority serves")
+@pytest.mark.cluster(unless=without_majorities)
+def test_the_majority_stays_available_and_the_minority_does_not(cluster, clients):
+    if len(cluster.nodes) < 3:
+        not_applicable("no majority remains without the leader")
+
+    with under_load(cluster, clients) as load:
+        load.await_leader()
+        with load.fault("full-partition") as effect:
+            (isolated,) = set.intersection(*({link.source, link.target} for link in effect.links))
+            majority = cluster.others(isolated)
+            load.await_writes(majority, error=RuleBroken)
+
+            # An adapter that promises no majority may report a node as ready as long as it listens.
+            if hooks(cluster.inner.adapter).needs_majority:
+                load.wait(lambda: isolated not in cluster.answering(), f"{isolated} did not stop serving", RuleBroken)
+                note(f"{isolated} stopped serving")
+            note(f"{' '.join(majority)} acknowledged writes")

@@ -1,44 +1,102 @@
-"""Tests that kill, pause and restart nodes while clients work. No acknowledged write may be lost."""
+"""Tests that kill, pause, restart and replace nodes while clients work. No acknowledged write may be lost."""
 
 from __future__ import annotations
 
+import time
+
 import pytest
 
-WHO = ["one", "leader", "follower", "minority", "majority", "all"]
+from raftmon.adapters.capabilities import Members
+from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, POWER_CUT, hooks
+from raftmon.testing import note, under_load
+
+title = pytest.mark.raftmon_title
 
 
-@pytest.mark.parametrize("who", WHO)
-def test_killed_nodes_come_back_and_agree(cluster, clients, history, who):
-    with clients.working(at_least=50):
-        with cluster.fault(f"kill-{who}"):
-            if who in ("one", "follower", "minority"):
-                cluster.leader()
-        cluster.wait_healthy()
-    history.assert_valid()
+def if_it_survives(*faults, **options):
+    """Return the marker of a test that applies only to systems that promise to survive these faults."""
+
+    def find_missing_promise(adapter):
+        missing = [fault for fault in faults if fault not in hooks(adapter).survives]
+        return f"the system does not promise to survive {missing[0]}" if missing else None
+
+    return pytest.mark.cluster(unless=find_missing_promise, **options)
 
 
+@title("kill {who}")
+@pytest.mark.parametrize(
+    "who",
+    [
+        *(pytest.param(who, marks=if_it_survives(CRASH)) for who in ("one", "leader", "follower", "minority")),
+        *(pytest.param(who, marks=if_it_survives(CRASH_OF_MOST)) for who in ("majority", "all")),
+    ],
+)
+def test_killed_nodes_come_back_and_agree(cluster, clients, who):
+    with under_load(cluster, clients) as load:
+        load.outlast(f"kill-{who}")
+
+
+@title("pause {who}")
 @pytest.mark.parametrize("who", ["leader", "minority", "majority"])
-def test_paused_nodes_go_on_as_if_no_time_had_passed(cluster, clients, history, who):
-    with clients.working(at_least=50):
-        with cluster.fault(f"pause-{who}"):
-            if who == "leader":
-                cluster.inner.leader()
-        cluster.wait_healthy()
-    history.assert_valid()
+def test_paused_nodes_go_on_as_if_no_time_had_passed(cluster, clients, who):
+    with under_load(cluster, clients) as load:
+        load.outlast(f"pause-{who}")
 
 
-def test_one_after_the_other_each_node_is_restarted(cluster, clients, history):
-    with clients.working(at_least=50):
+@title("rolling restart")
+@if_it_survives(CRASH)
+def test_one_after_the_other_each_node_is_restarted(cluster, clients):
+    with under_load(cluster, clients) as load:
+        began_ns = time.monotonic_ns()
         for node in cluster.nodes:
             cluster.restart(node)
-            cluster.wait_healthy()
-    history.assert_valid()
+            load.await_recovery()
+        writes = load.writers.acknowledged_since(began_ns)
+        note(f"{' '.join(cluster.nodes)} restarted in turn, {len(writes)} writes acknowledged meanwhile")
 
 
-def test_what_was_acknowledged_survives_a_restart_of_all(cluster):
-    for number in range(20):
-        cluster.client(cluster.nodes[0]).write(f"key{number}", number)
-    cluster.restart(*cluster.nodes)
-    cluster.wait_healthy()
-    assert [cluster.client(node).read("key19") for node in cluster.nodes] == [19] * len(cluster.nodes)
-    assert [cluster.client(cluster.nodes[-1]).read(f"key{number}") for number in range(20)] == list(range(20))
+@title("restart all twice")
+@if_it_survives(CRASH_OF_MOST)
+def test_what_was_acknowledged_survives_a_restart_of_all(cluster, clients):
+    """The second start reads files that the first recovery has written."""
+    with under_load(cluster, clients) as load:
+        cluster.restart(*cluster.nodes)
+        load.await_recovery()
+        writes = load.writers.acknowledged_since(0)
+        cluster.restart(*cluster.nodes)
+        note(f"{len(writes)} writes acknowledged before the second restart")
+
+
+@title("power cut of {who}")
+@pytest.mark.parametrize(
+    "who",
+    [
+        pytest.param("leader", marks=if_it_survives(POWER_CUT, disks=True)),
+        pytest.param("all", marks=if_it_survives(POWER_CUT, CRASH_OF_MOST, disks=True)),
+    ],
+)
+def test_what_was_acknowledged_survives_a_power_cut(cluster, clients, who):
+    with under_load(cluster, clients) as load:
+        load.outlast(f"power-cut(node={who})")
+
+
+def without_members(adapter):
+    return None if isinstance(adapter, Members) else "the adapter cannot change members (capability Members)"
+
+
+@title("replace a member")
+@pytest.mark.cluster(unless=without_members)
+def test_a_member_with_an_empty_disk_replaces_a_follower(cluster, clients):
+    with under_load(cluster, clients) as load:
+        with load.fault("member-replace(node=follower)") as effect:
+            load.await_recovery()
+        (newcomer,) = effect.nodes
+        note(f"{newcomer} replaced")
+
+        # With a minority of the others down, no write is committed without the new member.
+        absent = cluster.others(newcomer)[: (len(cluster.nodes) - 1) // 2]
+        cluster.kill(*absent)
+        began_ns = time.monotonic_ns()
+        load.await_writes()
+        note(f"{len(load.writers.acknowledged_since(began_ns))} writes acknowledged that needed its copy")
+        cluster.start(*absent)

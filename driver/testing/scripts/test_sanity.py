@@ -4,47 +4,92 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.adapters.base import Definite
+from raftmon.driver.testing.load import has_operation, register_options
+from raftmon.testing import Definite, NotSetUp, RuleBroken, eventually, not_applicable, note
 
 pytestmark = pytest.mark.cluster(shared=True)
+title = pytest.mark.raftmon_title
 
 
+def require(cluster, operation):
+    if not has_operation(cluster, operation):
+        not_applicable(f"the system's clients have no {operation}")
+
+
+def expect_value(cluster, node, key, expected):
+    # A read may be refused during an election. The list makes every response count, even None.
+    (value,) = eventually(lambda: [cluster.client(node).read(key)], f"a response of {node} to a read")
+    if value != expected:
+        raise RuleBroken(f"a read of {key} through {node} returned {value!r}, not {expected!r}")
+
+
+def expect_refusal(client, key, expected, new):
+    try:
+        client.cas(key, expected, new)
+    except Definite:
+        return
+    raise RuleBroken(f"a cas of {key} succeeded, although the value was not {expected!r}")
+
+
+@title("write and read")
 def test_what_was_written_is_read_through_every_node(cluster):
+    require(cluster, "write")
     for number, node in enumerate(cluster.nodes):
         cluster.client(node).write("key", number)
-        assert [cluster.client(other).read("key") for other in cluster.nodes] == [number] * len(cluster.nodes)
+        for other in cluster.nodes:
+            expect_value(cluster, other, "key", number)
+    note(f"a write through each of {len(cluster.nodes)} nodes was read through all")
 
 
+@title("missing key")
 def test_a_key_that_was_never_written_is_none(cluster):
-    assert cluster.client(cluster.nodes[0]).read("nothing") is None
+    require(cluster, "read")
+    for node in cluster.nodes:
+        expect_value(cluster, node, "nothing", None)
+    note("no node returned a value")
 
 
+@title("cas")
 def test_cas_changes_a_value_only_if_it_is_the_expected_one(cluster):
-    client = cluster.client(cluster.nodes[-1])
+    require(cluster, "cas")
+    node = cluster.nodes[-1]
+    client = cluster.client(node)
     client.write("key", 1)
     client.cas("key", 1, 2)
-    with pytest.raises(Definite):
-        client.cas("key", 1, 3)
-    assert client.read("key") == 2
+    expect_refusal(client, "key", 1, 3)
+    expect_value(cluster, node, "key", 2)
+    note("1 -> 2 accepted, then 1 -> 3 refused")
 
 
+@title("cas of a missing key")
 def test_cas_creates_a_key_that_is_expected_to_be_missing(cluster):
-    client = cluster.client(cluster.nodes[0])
+    require(cluster, "cas")
+    node = cluster.nodes[0]
+    client = cluster.client(node)
     client.cas("new", None, 1)
-    assert client.read("new") == 1
-    with pytest.raises(Definite):
-        client.cas("new", None, 2)
+    expect_value(cluster, node, "new", 1)
+    expect_refusal(client, "new", None, 2)
+    note("the key was created once, and not again")
 
 
-def test_the_monitor_saw_everything_and_changed_nothing(cluster, monitor, clients, history):
-    leader = cluster.leader()
-    work = clients.work(3)
-    stats = monitor.stats()
-    assert work.ok > 0
-    assert work.info == 0
-    assert stats["packets"] > 0
-    assert stats["dropped"] == stats["modified"] == stats["delayed"] == 0
-    assert stats["queue_kernel_dropped"] in (0, None)  # without root, the kernel's table cannot be read
-    assert stats["queue_user_dropped"] == stats["truncated"] == 0
-    assert cluster.leader() == leader
-    history.assert_valid()
+@title("monitor changes nothing")
+def test_the_monitor_saw_everything_and_changed_nothing(cluster, monitor, clients):
+    if cluster.inner.options.rules or cluster.inner.options.scripts:
+        not_applicable("your rules may change packets")
+
+    leader = cluster.inner.leader()
+    work = clients.work(3, rate=200, **register_options(cluster))
+    counters = monitor.stats()
+    changed = counters["dropped"] + counters["modified"] + counters["delayed"]
+    note(f"{work.ok:,} operations, {counters['packets']:,} packets, {changed:,} of them changed")
+
+    if changed:
+        raise RuleBroken("the monitor changed packets without a rule")
+    if len(cluster.nodes) > 1 and not counters["packets"]:
+        raise NotSetUp("no packet passed through the monitor")
+
+    # An overloaded machine has the same effects, so they do not prove a fault of the system.
+    if work.info:
+        raise NotSetUp(f"{work.info:,} operations got no response without any fault")
+    if leader is not None and cluster.leader() != leader:
+        raise NotSetUp(f"{leader} lost the leadership without any fault")

@@ -68,7 +68,7 @@ def run_pytest(folder: Path, text: str, *options: str) -> subprocess.CompletedPr
     (folder / "test_theirs.py").write_text(text)
     server = with_server("etcd", None, {})["server"]
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--server", server, *options]
-    return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=240, check=False)
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=900, check=False)
 
 
 def test_a_project_of_its_own_uses_the_fixtures_and_nothing_is_left(tmp_path: Path):

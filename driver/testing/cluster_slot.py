@@ -1,0 +1,133 @@
+"""The life of a test's cluster: it is started, used by one or more tests, stopped and judged. Its run may be kept."""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import replace
+
+import pytest
+
+from raftmon.driver.analysis.report.report import write_report
+from raftmon.driver.analysis.results.results import Results
+from raftmon.driver.analysis.results.wire import new_violations
+from raftmon.driver.checkers.base import Valid
+from raftmon.driver.run.finish import tidy
+from raftmon.driver.storage.run_folder import RESULTS
+from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.judging import describe_verdict, judge_test, observe_end
+from raftmon.driver.testing.kept_runs import mark_replaceable
+from raftmon.driver.testing.observed_cluster import ObservedCluster
+from raftmon.driver.testing.options import cluster_options
+from raftmon.driver.testing.outcomes import UNDECIDED, BadVerdict, Ending
+from raftmon.driver.testing.reports import ENDING, RUN_FOLDER, gravest
+from raftmon.driver.testing.start import prepare_cluster
+from raftmon.setup.errors import InputError, RaftmonError
+
+_HARMLESS = (Ending.OK, Ending.NOT_APPLICABLE)
+
+
+class ClusterSlot:
+    """Holds the cluster of ``owner``, which is a test or a module. A module's spent cluster is replaced."""
+
+    def __init__(self, owner: pytest.Item | pytest.Module) -> None:
+        self._owner = owner
+        self._options = cluster_options(owner)
+        self._is_judged = bool(self._options.get("judge", True))
+        self._keeps_all = owner.config.getoption("raftmon_keep") == "all"
+        self._stack = contextlib.ExitStack()
+        self._cluster: TestCluster | None = None
+        self._inner: ObservedCluster
+        self._ending = Ending.OK
+
+    def acquire(self, test: pytest.Item | pytest.Module) -> TestCluster:
+        """Return the running cluster for a test. Raises InputError, RaftmonError or BadVerdict if it does not start."""
+        if self._cluster is None:
+            self._inner = prepare_cluster(self._options, self._owner.name)
+            self._ending = Ending.OK
+        test.stash[RUN_FOLDER] = self._inner.folder.path
+        self._cluster = self._cluster or self._start()
+        return self._cluster
+
+    def _start(self) -> TestCluster:
+        folder = self._inner.folder
+        try:
+            self._stack.enter_context(self._inner)
+        except RaftmonError as error:
+            folder.save(RESULTS, {"valid": Valid.UNKNOWN.value, "error": str(error)})
+            tidy(folder, valid=False, keep=True)
+            folder.hand_over()
+            if violation := self._first_violation():
+                raise BadVerdict(Ending.FAILED, f"invalid: {violation}\nthe cluster did not start: {error}") from error
+            raise
+        return self._stack.enter_context(contextlib.closing(TestCluster(self._inner)))
+
+    def _first_violation(self) -> str:
+        with contextlib.suppress(InputError):  # nothing was recorded
+            return str(next(iter(new_violations(self._inner.folder.path)()), ""))
+        return ""
+
+    def release(self, test: pytest.Item) -> None:
+        """End a test's use of the cluster, and ``close`` it unless it can serve the module's next test."""
+        self._ending = gravest([self._ending, test.stash.get(ENDING, Ending.OK)])
+        if test is self._owner or self._is_spent():
+            self.close()
+
+    def _is_spent(self) -> bool:
+        assert self._cluster is not None
+        # Tests that may be repeated on a new cluster cannot depend on what earlier tests wrote.
+        if self._cluster.spent or (self._ending not in _HARMLESS and self._options["attempts"] > 1):
+            return True
+
+        # The verdict belongs to the test in which the violation happened, not to the module's last test.
+        is_watched = self._is_judged and not self._cluster.activity.saw_anomaly
+        return is_watched and bool(self._first_violation() or self._inner.crashes())
+
+    def close(self) -> None:
+        """Stop the cluster if it runs, and judge its run. Raises BadVerdict."""
+        cluster = self._cluster
+        self._cluster = None
+        if cluster is None:
+            return
+
+        folder = self._inner.folder
+        activity = cluster.activity
+        activity.failed = self._ending not in _HARMLESS
+        verdict_counts = self._is_judged and (activity.failed or not activity.saw_anomaly)
+        if not (verdict_counts or activity.failed or self._keeps_all):
+            self._stack.close()
+            folder.remove()
+            folder.hand_over()
+            return
+
+        with self._stack:
+            facts = observe_end(cluster, self._inner, patient=verdict_counts and not activity.failed)
+        results = judge_test(folder, facts, activity)
+
+        verdict = Ending.OK
+        if verdict_counts and results.valid is Valid.NO:
+            verdict = Ending.FAILED
+        elif verdict_counts and results.valid is Valid.UNKNOWN:
+            verdict = Ending.UNKNOWN
+
+        self._keep_or_remove(results, gravest([self._ending, verdict]))
+        folder.hand_over()
+        if verdict is not Ending.OK:
+            raise BadVerdict(verdict, describe_verdict(results))
+
+    def _keep_or_remove(self, results: Results, ending: Ending) -> None:
+        folder = self._inner.folder
+        if ending in _HARMLESS and not self._keeps_all:
+            folder.remove()
+            return
+
+        if self._ending not in _HARMLESS:
+            valid = Valid.NO if results.valid is Valid.NO else Valid.UNKNOWN
+            results = replace(results, valid=valid, reasons=[*results.reasons, f"the test {self._owner.name} failed"])
+        folder.save(RESULTS, results.to_json())
+        with contextlib.suppress(RaftmonError):
+            write_report(folder.path)
+
+        is_replaceable = self._keeps_all and ending in (*_HARMLESS, *UNDECIDED)
+        tidy(folder, valid=is_replaceable, keep=False)
+        if is_replaceable:
+            mark_replaceable(folder)

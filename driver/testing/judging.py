@@ -1,0 +1,175 @@
+"""Judges the run of a test with the checkers of ``raftmon run``.
+
+A test is freer than a run: it may have no workload, write without recording, or leave nodes down. Checks that the test
+itself made impossible are left out. All others count.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import Any
+
+from raftmon.adapters.hooks import CRASH
+from raftmon.driver.analysis.diagnosis.evidence import RECOVERY
+from raftmon.driver.analysis.results.experiment import check_experiment
+from raftmon.driver.analysis.results.recovery import LAST_READS_NAME
+from raftmon.driver.analysis.results.results import Results, RunFacts
+from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
+from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.analysis.results.wire import Invariants
+from raftmon.driver.checkers.availability.checker import Availability
+from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, BY_GRAVITY, SAID, Valid
+from raftmon.driver.checkers.coverage import judged_words
+from raftmon.driver.checkers.selection import checkers_for
+from raftmon.driver.checkers.stores_agree import StoresAgree
+from raftmon.driver.checkers.wire.checker import Wire, same_text, written_value
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.run.cluster.health import await_quorum
+from raftmon.driver.run.final_reads import ask_stores
+from raftmon.driver.run.finish import note_session
+from raftmon.driver.storage.run_folder import CONFIG, STORES, RunFolder
+from raftmon.driver.testing.cluster_fixture import Activity, TestCluster
+from raftmon.driver.testing.observed_cluster import ObservedCluster
+from raftmon.monitor.fidelity import Spoils, find_disturbances
+from raftmon.setup.util.waiting import until
+
+_RESPONSE_S = 2.0
+_ALL_NODES_S = 15.0
+"""How long the last nodes may take to serve once a quorum does."""
+
+
+def observe_end(cluster: TestCluster, inner: ObservedCluster, *, patient: bool) -> RunFacts:
+    """Return the facts of a test whose cluster still runs, and record the hashes of the stores if all nodes serve.
+
+    If ``patient``, a cluster that the test left undisturbed is given time to recover, and is required to.
+    """
+    activity = cluster.activity
+    facts = RunFacts(
+        began_ns=activity.began_ns,
+        ended_ns=time.monotonic_ns(),
+        clients=activity.client_counts,
+        final_reads=cluster.final_reads,
+        faults=[record.to_json() for record in (*activity.faults, *inner.damages)],
+    )
+
+    if inner.is_undisturbed():
+        if patient:
+            facts.health_after = await_quorum(inner, inner.options.start_timeout_s, _RESPONSE_S, lambda _text: None)
+        wait_s = _ALL_NODES_S if facts.health_after else 0.0
+        if until(lambda: len(cluster.answering(_RESPONSE_S)) == len(cluster.nodes), wait_s):
+            (inner.folder.path / STORES).unlink(missing_ok=True)  # the test may have compared them earlier
+            ask_stores(inner, _RESPONSE_S)
+
+    facts.stayed_down = inner.crashes()
+    facts.deaths = [crash["sentence"] for crash in facts.stayed_down]
+    facts.running = list(inner.alive())
+    return facts
+
+
+def judge_test(folder: RunFolder, facts: RunFacts, activity: Activity) -> Results:
+    """Return the results of a test whose cluster has stopped."""
+    note_session(folder, facts)
+    for fault in facts.faults:
+        if fault["name"].startswith("kill-"):
+            fault["hard"] = CRASH  # so that the adapter's ``survives`` applies to ``cluster.kill``, too
+
+    history = read_history(folder.path)
+    workload = _save_workload(folder, history, activity)
+    results = judge_run(folder, facts)
+
+    left_out = set(_impossible_checks(results, history, workload, activity)) & results.checkers.keys()
+    checkers = {name: result for name, result in results.checkers.items() if name not in left_out}
+    dropped = {results.checkers[name]["sentence"] for name in left_out}
+    reasons = list(results.reasons) if activity.ran_workload else []
+    if ASSUMPTIONS_NAME in left_out:
+        reasons += _recording_gaps(results)
+
+    verdicts = [Valid(result["valid"]) for result in checkers.values()]
+    verdicts.append(Valid.UNKNOWN if reasons else Valid.YES)
+    return replace(
+        results,
+        valid=min(verdicts, key=BY_GRAVITY.index),
+        checkers=checkers,
+        reasons=reasons,
+        sentences=[sentence for sentence in results.sentences if sentence not in dropped],
+        explanations=[row for row in results.explanations if row["checker"] not in left_out],
+    )
+
+
+def _save_workload(folder: RunFolder, history: History, activity: Activity) -> str:
+    """Save and return the workload whose checkers apply. For the name ``test``, the history selects them."""
+    workload = activity.workload or ("register" if history.functions() <= Wire.functions else "test")
+    plan = folder.read(CONFIG)
+    plan["config"]["workload"] = workload
+    folder.save(CONFIG, plan)
+    return workload
+
+
+def _impossible_checks(results: Results, history: History, workload: str, activity: Activity) -> Iterator[str]:
+    """Yield the names of the checkers that cannot judge this test."""
+    # It compares times with and without faults, and a test's cuts are not recorded as faults.
+    yield Availability().name
+
+    on_history = {Wire.name, *(checker.name for checker in checkers_for(workload, history, trusted=True))}
+    is_incomplete = activity.used_plain_client and _has_unrecorded_writes(history, results.checkers)
+    if not len(history) or (is_incomplete and not activity.failed):
+        yield from on_history
+
+    undecided = {name for name, result in results.checkers.items() if result["valid"] == Valid.UNKNOWN}
+    if not (activity.ran_workload and results.facts.health_after):
+        yield from undecided & {*on_history, LAST_READS_NAME, StoresAgree.name}
+
+    # Without a workload, a test may expect all its writes to fail.
+    rules_and_faults = check_experiment(History(()), results.facts.faults, results.monitor)
+    if not activity.ran_workload and not rules_and_faults:
+        yield EXPERIMENT
+
+    # The test has had these results from ``history.check``, and has accepted them.
+    if not activity.failed:
+        yield from undecided & {result.checker for result in activity.checked if result.valid is Valid.UNKNOWN}
+
+
+def _has_unrecorded_writes(history: History, checkers: Mapping[str, Any]) -> bool:
+    """Whether a key of the history had a value that no recorded client wrote."""
+    if "phantom-commit" in checkers.get(Wire.name, {}).get("details", {}).get("anomalies", ()):
+        return True
+    if not history.functions() <= Wire.functions:
+        return False
+
+    written = set()
+    read = set()
+    for operation in history:
+        pair = (same_text(operation.key), same_text(written_value(operation)))
+        if operation.f != "read":
+            written.add(pair)
+        elif operation.ok and operation.value is not None:
+            read.add(pair)
+    return not read <= written
+
+
+def _recording_gaps(results: Results) -> list[str]:
+    """Return what the monitor or the recorder missed. A monitor that was only slow missed nothing."""
+    disturbances = find_disturbances(results.monitor or {}, float("inf"))
+    return [f"{gap.sentence}. {SAID}{gap.advice}" for gap in disturbances if gap.spoils is Spoils.RECORD]
+
+
+def describe_verdict(results: Results) -> str:
+    """Return the findings that decide a bad verdict and their causes, one per line. Raft's rules come first."""
+    decisive = [result for result in results.checkers.values() if result["valid"] == results.valid]
+    decisive.sort(key=lambda result: result["checker"] != Invariants.name)
+
+    lines = []
+    for result in decisive:
+        sentence = judged_words(result["sentence"])
+        if result["checker"] == RECOVERY:
+            sentence = sentence.partition(f". {SAID}")[0]  # its advice is an option of ``raftmon run``
+        lines.append(sentence)
+    if results.valid is Valid.UNKNOWN:
+        lines += [f"unknown: {reason}" for reason in results.reasons]
+
+    causes = [explanation["blame"] for explanation in results.explanations] + results.facts.deaths
+    lines += [f"cause: {cause}" for cause in dict.fromkeys(causes)]
+    return "\n".join(lines)

@@ -1,0 +1,252 @@
+"""Faults under load. Each lasts until its consequence is seen, and no acknowledged write may be lost."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Collection, Iterator
+from functools import partial
+from random import Random
+from typing import Any, TypeVar
+
+from raftmon.adapters.hooks import hooks
+from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.quantities import counted
+from raftmon.driver.run.cluster.leadership import LeaderSeen, log_statuses
+from raftmon.driver.run.cluster.options import spoken_codec
+from raftmon.driver.run.faults.base import Effect, PlannedCluster, Unavailable
+from raftmon.driver.run.faults.links import PARTITIONS
+from raftmon.driver.run.faults.registry import fault_kind
+from raftmon.driver.run.faults.schedule import fault_and_options
+from raftmon.driver.testing.clients_fixture import TestClients
+from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.consequences import possible_leaders, undisturbed_majority
+from raftmon.driver.testing.observed_cluster import ObservedCluster
+from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
+from raftmon.driver.testing.writers import Writers
+from raftmon.setup.process.limits import start_limit_s
+from raftmon.setup.util.waiting import until
+
+T = TypeVar("T")
+
+_OPERATION_S = 2.0
+_CLIENTS_PER_NODE = 2
+_RATE = 50.0
+"""Operations per second of the workload. It is low, so that several tests can share a CPU."""
+_ENOUGH_WRITES = 10
+_HELD_TIMEOUTS = 2
+"""If no election is due, a fault lasts this many of the system's longest election timeouts."""
+_SHORTEST_HOLD_S = 2.0
+_SIGNAL_NS = 500_000_000
+"""On a busy machine, a node may work for this time after it was sent SIGSTOP."""
+_POLL_S = 0.2
+
+
+def has_operation(cluster: TestCluster, name: str) -> bool:
+    """Whether the system's clients have a method, such as ``cas``."""
+    client_class = hooks(cluster.inner.adapter).client_class()
+    if client_class is not None:
+        return hasattr(client_class, name)
+    with contextlib.closing(cluster.connect(cluster.nodes[0])) as client:
+        return hasattr(client, name)
+
+
+def register_options(cluster: TestCluster) -> dict[str, Any]:
+    """Return this system's options of the workload ``register``. Without registers, the test is not applicable."""
+    if not has_operation(cluster, "write"):
+        not_applicable("the system's clients have no write")
+    return {} if has_operation(cluster, "cas") else {"cas": 0}
+
+
+@contextlib.contextmanager
+def under_load(cluster: TestCluster, clients: TestClients) -> Iterator[Load]:
+    """Let clients work through every node during a block.
+
+    After the block, all nodes must serve again, and every acknowledged write must be there. Raises RuleBroken if not.
+    """
+    inner = cluster.inner
+    client_count = _CLIENTS_PER_NODE * len(cluster.nodes)
+    with (
+        clients.working(clients=client_count, rate=_RATE, op_timeout_s=_OPERATION_S, **register_options(cluster)),
+        log_statuses(inner.statuses, inner.log),
+        contextlib.closing(Writers(inner, _OPERATION_S)) as writers,
+    ):
+        load = Load(cluster, writers)
+        for node in cluster.nodes:
+            writers.add(node)
+        load.await_writes()
+
+        yield load
+
+        load.await_recovery()
+        writers.stop()
+        if lost := writers.find_lost(load.patience_s):
+            total = len(writers.acknowledged_since(0))
+            first = lost[0]
+            raise RuleBroken(
+                f"{len(lost):,} of {total:,} acknowledged writes are lost; "
+                f"the first is {first.key}, written through {first.node}"
+            )
+
+
+class Load:
+    """Injects faults while clients work. ``writers`` are the clients whose writes are counted and read back."""
+
+    def __init__(self, cluster: TestCluster, writers: Writers) -> None:
+        inner = cluster.inner
+        self.writers = writers
+        self.patience_s = start_limit_s(inner.options.start_timeout_s)
+        self._cluster = cluster
+        self._random = Random(inner.options.seed)
+        self._planned = PlannedCluster(inner.topology, inner.adapter, spoken_codec(inner.adapter, inner.options.codecs))
+        self._needs_majority = hooks(inner.adapter).needs_majority
+        self._hold_s = max(_SHORTEST_HOLD_S, _HELD_TIMEOUTS * traits_of(inner.adapter).election_timeout_s[1])
+
+    def wait(self, condition: Callable[[], T | None], missing: str, error: type[Exception] = NotSetUp) -> T:
+        """Return the first true result of ``condition``, or raise ``error`` with ``missing`` after ``patience_s``."""
+        inner = self._cluster.inner
+
+        def check() -> T | None:
+            inner.check_alive()
+            if isinstance(inner, ObservedCluster) and (crashes := inner.crashes()):
+                raise error(f"{missing}, because {crashes[0]['node']} crashed")
+            return condition()
+
+        if result := until(check, self.patience_s, _POLL_S):
+            return result
+        raise error(f"{missing} within {self.patience_s:.0f} s")
+
+    def await_writes(
+        self, nodes: Collection[str] | None = None, count: int = _ENOUGH_WRITES, error: type[Exception] = NotSetUp
+    ) -> None:
+        """Wait until ``count`` new writes were acknowledged, through ``nodes`` or through any node."""
+        since_ns = time.monotonic_ns()
+        through = "" if nodes is None else f" through {', '.join(nodes)}"
+        missing = f"fewer than {count:,} writes were acknowledged{through}"
+        self.wait(lambda: len(self.writers.acknowledged_since(since_ns, nodes)) >= count, missing, error)
+
+    def await_recovery(self) -> None:
+        """Wait until all nodes serve and writes are acknowledged. Raises RuleBroken if that does not happen."""
+        nodes = list(self._cluster.nodes)
+        self.wait(lambda: self._cluster.answering(_OPERATION_S) == nodes, "not every node served again", RuleBroken)
+        self.await_writes(error=RuleBroken)
+
+    def await_leader(self, among: Collection[str] | None = None) -> LeaderSeen:
+        """Wait for a leader among these nodes, or among all. If none can be determined, the test is not applicable."""
+        if self._planned.leaderless:
+            not_applicable("neither the adapter nor a codec reports a leader")
+        candidates = among or self._cluster.nodes
+
+        def find() -> LeaderSeen | None:
+            leader = self._cluster.inner.find_leader()
+            return leader if leader is not None and leader.node in candidates else None
+
+        return self.wait(find, f"none of {', '.join(candidates)} became the leader")
+
+    @contextlib.contextmanager
+    def fault(self, text: str) -> Iterator[Effect]:
+        """Keep a fault in force during a block. Raises NotSetUp unless its receipt confirms that it acted.
+
+        The test is not applicable if the fault is impossible on this system.
+        """
+        kind_of = partial(fault_kind, nodes=self._cluster.nodes)
+        name, options = fault_and_options(text, kind_of)
+        if reason := kind_of(name).check(name, options, self._planned, None):
+            not_applicable(reason)
+
+        try:
+            with self._cluster.fault(text, self._random.getrandbits(32)) as effect:
+                yield effect
+                receipt = self._cluster.receipt()
+        except Unavailable as error:
+            raise NotSetUp(f"the fault {name} could not be injected: {error}") from None
+        if receipt.verdict != "confirmed":
+            raise NotSetUp(f"the fault {name} had no effect: {receipt.sentence}")
+
+    def outlast(self, text: str, before_heal: Callable[[], None] = lambda: None) -> Effect:
+        """Inject a fault, wait for its consequence, note what happened, and heal the fault.
+
+        If a majority has lost its leader, the consequence is a new leader that acknowledges writes. Otherwise the fault
+        lasts for several election timeouts. Raises NotSetUp if the consequence does not occur.
+        """
+        inner = self._cluster.inner
+        nodes = self._cluster.nodes
+        old_leader = None if self._planned.leaderless else self.await_leader()
+
+        with self.fault(text) as effect:
+            began_ns = time.monotonic_ns()
+            time.sleep(_SIGNAL_NS / 1e9)
+            dead = [node for node in nodes if node not in inner.alive()]
+            paused = [node for node in nodes if inner.stopped(node)]
+            # Other faults on links, such as delays, let messages through.
+            is_partition = text.partition("(")[0] in (*PARTITIONS, "cut")
+            cut = effect.links if is_partition else frozenset()
+
+            down = [*dead, *paused]
+            self._await_consequence(
+                old_leader, undisturbed_majority(nodes, down, cut), possible_leaders(nodes, down, cut), began_ns
+            )
+
+            terms = _describe_terms(old_leader, inner.find_leader())
+            writes = counted(len(self.writers.acknowledged_since(began_ns)), "write")
+            seconds = (time.monotonic_ns() - began_ns) / 1e9
+            state = _describe_state(dead, paused, is_partition=is_partition)
+            note(", ".join(filter(None, (f"{state} {seconds:.1f} s", terms, f"{writes} acknowledged meanwhile"))))
+
+            if 2 * len(down) >= len(nodes):
+                self._require_no_writes(began_ns + _SIGNAL_NS, down)
+            before_heal()
+        return effect
+
+    def _await_consequence(
+        self, old_leader: LeaderSeen | None, majority: Collection[str], electable: Collection[str], began_ns: int
+    ) -> None:
+        if old_leader is not None and majority and old_leader.node not in majority:
+            self.await_leader(majority)
+            since_ns = time.monotonic_ns()
+            self.await_writes(majority)
+        else:
+            since_ns = began_ns
+            time.sleep(max(0.0, self._hold_s - (time.monotonic_ns() - began_ns) / 1e9))
+            if majority and (old_leader is not None or self._needs_majority):
+                self.await_writes(majority)
+            elif old_leader is not None and electable and old_leader.node not in electable:
+                # An election is possible, but Raft does not guarantee it.
+                until(lambda: len(self.writers.acknowledged_since(began_ns)) >= _ENOUGH_WRITES, self._hold_s, _POLL_S)
+
+        # A deposed leader can mislead its clients only if they still call it.
+        inner = self._cluster.inner
+        running = {node for node in self._cluster.nodes if node in inner.alive() and not inner.stopped(node)}
+        self.wait(
+            lambda: running <= {write.node for write in self.writers.begun_since(since_ns)},
+            "not every running node received a write",
+        )
+
+    def _require_no_writes(self, since_ns: int, down: Collection[str]) -> None:
+        if self._needs_majority and (writes := self.writers.acknowledged_since(since_ns)):
+            raise RuleBroken(
+                f"a commit needs a majority, but {writes[0].node} acknowledged {counted(len(writes), 'write')} "
+                f"while {', '.join(down)} did not run"
+            )
+
+
+def _describe_state(dead: Collection[str], paused: Collection[str], *, is_partition: bool) -> str:
+    if is_partition:
+        return "cut"
+    if dead:
+        return f"{' '.join(dead)} down"
+    if paused:
+        return f"{' '.join(paused)} paused"
+    return "in force"
+
+
+def _describe_terms(before: LeaderSeen | None, after: LeaderSeen | None) -> str:
+    if before is None:
+        return ""
+    if after is None:
+        return "no leader"
+    if after.term != before.term:
+        return f"term {before.term} -> {after.term}"
+    if after.node != before.node:
+        return f"leader {before.node} -> {after.node}"
+    return f"{after.node} stays leader"

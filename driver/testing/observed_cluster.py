@@ -1,0 +1,107 @@
+"""The cluster of a test. It distinguishes crashes from what the test did to its nodes on purpose."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import time
+from pathlib import Path
+from typing import Any
+
+from raftmon.adapters.hooks import DAMAGE
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.faults.base import Effect
+from raftmon.driver.run.faults.schedule import PlannedFault
+from raftmon.driver.run.faults.worker import FaultRecord
+
+_DELIBERATE_EXITS = (0, -signal.SIGKILL, -signal.SIGTERM)
+"""Exit codes of a node that a rule or the test ended, or that was removed from the members."""
+
+
+def _list_files(folder: Path) -> dict[Path, tuple[int, int]]:
+    """Return the size and the time of the last change of each file in a folder."""
+    files = {}
+    with contextlib.suppress(OSError):
+        for path in folder.rglob("*"):
+            status = path.lstat()
+            files[path] = (status.st_size, status.st_mtime_ns)
+    return files
+
+
+class ObservedCluster(Cluster):
+    """Records what a run's driver would know, although the test acts on the nodes directly.
+
+    ``damages`` has a record for each time that the test changed the files of a stopped node.
+    """
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.damages: list[FaultRecord] = []
+        self._crashes: list[dict[str, Any]] = []
+        self._files_at_stop: dict[str, dict[Path, tuple[int, int]]] = {}
+
+    def kill(self, node: str, *, host: bool = True) -> None:
+        self._note_crash(node)
+        super().kill(node, host=host)
+        self._note_files(node)
+
+    def stop(self, node: str, grace_s: float = 5.0) -> None:
+        self._note_crash(node)
+        super().stop(node, grace_s)
+        self._note_files(node)
+
+    def start(self, node: str) -> None:
+        self._note_crash(node)
+        files_at_stop = self._files_at_stop.pop(node, None)
+        if files_at_stop is not None and files_at_stop != _list_files(self.log_folder(node)):
+            now_ns = time.monotonic_ns()
+            effect = Effect(f"the test changed the files of {node}", (node,))
+            planned = PlannedFault(f"damage-{node}", 0.0, 0.0)
+            self.damages.append(FaultRecord(planned, now_ns, now_ns, now_ns, effect, hard=DAMAGE))
+            self.has_other_data(node)
+        super().start(node)
+
+    def has_other_data(self, node: str) -> None:
+        self._files_at_stop.pop(node, None)  # the change is a fault's, which has its own record
+        super().has_other_data(node)
+
+    def _note_files(self, node: str) -> None:
+        # A power cut changes the files of a simulated disk, and a node has to survive that.
+        if not self.options.disks:
+            self._files_at_stop.setdefault(node, _list_files(self.log_folder(node)))
+
+    def _note_crash(self, node: str) -> None:
+        process = self._nodes[node]
+        if node in self._down or process.alive or not process.exit_codes:
+            return
+        exit_code = process.exit_codes[-1]
+        if exit_code in _DELIBERATE_EXITS:
+            return
+
+        self._down.add(node)
+        self.log.error("node died", node=node, exit_code=exit_code, tail=process.tail())
+        sentence = f"{node} ended with exit code {exit_code}: {process.last_word()[:300]}"
+        self._crashes.append({"node": node, "program": node, "at_ns": time.monotonic_ns(), "sentence": sentence})
+
+    def crashes(self) -> list[dict[str, Any]]:
+        """Return the crashes so far, as rows of ``stayed_down`` with a ``sentence``.
+
+        A crash that the test has fetched with ``deaths`` is left out, because the test expected it.
+        """
+        for node in list(self._nodes):
+            self._note_crash(node)
+        return list(self._crashes)
+
+    def is_undisturbed(self) -> bool:
+        """Whether all nodes run, and no rule that the test added is in force."""
+        alive = self.alive()
+        if any(node not in alive or self.stopped(node) for node in self.topology.node_names()):
+            return False
+        return self._rule_names() <= self._initial_rules
+
+    def _up(self) -> None:
+        super()._up()
+        self._initial_rules = self._rule_names()
+
+    def _rule_names(self) -> set[str]:
+        return set() if self.monitor is None else {rule["name"] for rule in self.monitor.rules()}

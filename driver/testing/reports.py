@@ -1,0 +1,146 @@
+"""Adds to pytest's reports how a test with a cluster ended, and makes the verdict on its run part of its result."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftmon.driver.testing.outcomes import BadVerdict, Ending, NotSetUp, RuleBroken, take_notes
+from raftmon.setup.errors import InputError, RaftmonError
+
+RUN_FOLDER = pytest.StashKey[Path]()
+"""The folder of a test's run."""
+ENDING = pytest.StashKey[Ending]()
+"""How a test's setup or body ended."""
+
+
+@dataclass(slots=True)
+class Summary:
+    """What happened in one test. ``messages`` state why it did not pass, and ``run`` is the path of its run."""
+
+    ending: Ending = Ending.OK
+    messages: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    run: str = ""
+    earlier_attempts: list[str] = field(default_factory=list)
+
+
+def _classify(error: BaseException) -> tuple[Ending, str]:
+    """Return the ending of a test that raised ``error``, and a message without a traceback."""
+    from raftmon.adapters.base import Definite, Indefinite
+    from raftmon.setup.plugins.user_code import with_place
+
+    if isinstance(error, BadVerdict):
+        return error.ending, str(error)
+    if isinstance(error, Indefinite):
+        return Ending.UNKNOWN, f"an operation got no response: {error}"
+    if isinstance(error, Definite):
+        return Ending.FAILED, f"an operation was refused: {error}"
+
+    endings = (
+        (pytest.skip.Exception, Ending.NOT_APPLICABLE),
+        (NotSetUp, Ending.NOT_SET_UP),
+        (AssertionError, Ending.FAILED),
+        (pytest.fail.Exception, Ending.FAILED),
+        (InputError, Ending.BAD_INPUT),
+        (RaftmonError, Ending.ERROR),
+    )
+    for kind, ending in endings:
+        if isinstance(error, kind):
+            return ending, str(error)
+    return Ending.ERROR, with_place(error)
+
+
+def _relative(path: Path) -> str:
+    return str(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path)
+
+
+def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> None:
+    """Add the attribute ``raftmon`` to the report of one phase. It has plain values, because reports are serialized."""
+    ending, message = (Ending.OK, "") if error is None else _classify(error)
+    run = _relative(item.stash[RUN_FOLDER]) if RUN_FOLDER in item.stash else ""
+    notes = take_notes()
+    report.raftmon = {
+        "ending": ending.value,
+        "message": message,
+        "notes": notes,
+        "run": run,
+        "is_verdict": isinstance(error, BadVerdict),
+    }
+    item.user_properties.extend(("raftmon", text) for text in notes)
+    report.user_properties = list(item.user_properties)
+
+    is_expected_failure = hasattr(report, "wasxfail")
+    item.stash[ENDING] = Ending.OK if is_expected_failure else ending
+    if not report.failed:
+        return
+
+    # These messages are complete, and a traceback would only lead through raftmon.
+    if isinstance(error, NotSetUp):
+        report.longrepr = f"not set up: {message}"
+    elif isinstance(error, BadVerdict | RuleBroken) or (report.when == "setup" and isinstance(error, RaftmonError)):
+        report.longrepr = message
+    if run:
+        report.sections.append(("raftmon", f"the run is kept in {run}"))
+
+
+def fold_verdict(reports: Sequence[Any]) -> None:
+    """Move a bad verdict from the teardown's report to that of the test, so that pytest counts one failed test.
+
+    A run can be judged only after its cluster has stopped, which happens in the teardown.
+    """
+    test, teardown = reports[-2:]
+    if not getattr(teardown, "raftmon", {}).get("is_verdict"):
+        return
+
+    if test.raftmon["ending"] in (Ending.OK, Ending.NOT_APPLICABLE):
+        test.outcome = teardown.outcome
+        test.longrepr = teardown.longrepr
+        test.sections = teardown.sections
+        if hasattr(teardown, "wasxfail"):
+            test.wasxfail = teardown.wasxfail
+    elif test.failed and test.raftmon["ending"] == Ending.NOT_SET_UP and teardown.raftmon["ending"] == Ending.FAILED:
+        test.longrepr = f"{teardown.longrepr}\n{test.longrepr}"
+    else:
+        test.sections.append(("raftmon's verdict", teardown.raftmon["message"]))
+
+    teardown.outcome = "passed"
+    teardown.longrepr = None
+    teardown.sections = []
+    vars(teardown).pop("wasxfail", None)
+
+
+_GRAVEST_FIRST = (
+    Ending.FAILED,
+    Ending.BAD_INPUT,
+    Ending.ERROR,
+    Ending.NOT_SET_UP,
+    Ending.UNKNOWN,
+    Ending.NOT_APPLICABLE,
+    Ending.OK,
+)
+
+
+def gravest(endings: Sequence[Ending]) -> Ending:
+    """Return the ending that decides. A violation outweighs everything else."""
+    return min(endings, key=_GRAVEST_FIRST.index, default=Ending.OK)
+
+
+def summarize(reports: Sequence[Any]) -> Summary:
+    """Return what the reports of one test's phases state together."""
+    summary = Summary()
+    for report in reports:
+        phase = getattr(report, "raftmon", None)
+        if phase is None:
+            return Summary(Ending.ERROR, [str(report.longrepr)])
+
+        summary.ending = gravest([summary.ending, Ending(phase["ending"])])
+        summary.notes += phase["notes"]
+        summary.run = phase["run"] or summary.run
+        if phase["message"]:
+            summary.messages.append(phase["message"])
+    return summary

@@ -1,0 +1,74 @@
+"""Formats the output of ``raftmon test``: one line per test, the reasons for a failure, and the totals."""
+
+from __future__ import annotations
+
+import inspect
+import shlex
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import pytest
+
+from raftmon.driver.storage.run_folder import RESULTS, json_object
+from raftmon.driver.testing.outcomes import Ending
+from raftmon.driver.testing.reports import Summary
+
+_RAFT = "raft"
+_RAFT_WORDS = {Ending.OK: "kept", Ending.FAILED: "broken"}
+_INDENT = " " * 6
+
+
+def script_of(test: pytest.Item) -> str:
+    """Return the name of a test's script, as ``raftmon test`` takes it."""
+    if test.path.parent.name == _RAFT:
+        return _RAFT
+    return test.path.stem.removeprefix("test_").replace("_", "-")
+
+
+def title_of(test: pytest.Item) -> str:
+    """Return the text of the marker ``raftmon_title`` with the test's parameters filled in, or else the test's name."""
+    marker = test.get_closest_marker("raftmon_title")
+    if marker is None:
+        return test.name.removeprefix("test_")
+    parameters = test.callspec.params if hasattr(test, "callspec") else {}
+    return str(marker.args[0]).format(**parameters)
+
+
+def format_test(test: pytest.Item, summary: Summary, title_width: int) -> Iterator[str]:
+    """Yield the line of a test, and the indented lines below it."""
+    is_rule = script_of(test) == _RAFT
+    word = _RAFT_WORDS.get(summary.ending, summary.ending.value) if is_rule else summary.ending.value
+    notes = [text.splitlines() for text in summary.notes if text]
+    details = [line for lines in notes for line in lines[1:]]
+    observations = [lines[0] for lines in notes]
+    messages = [line for message in summary.messages for line in message.splitlines()]
+    if messages and (summary.ending is Ending.NOT_APPLICABLE or not observations):
+        observations = [messages.pop(0)]
+    yield f"  {title_of(test):<{title_width}}   {word}   {', '.join(observations)}".rstrip()
+
+    details += messages
+    details += [f"attempt {number} was repeated: {why}" for number, why in enumerate(summary.earlier_attempts, 1)]
+    if is_rule and summary.ending is Ending.FAILED and isinstance(test, pytest.Function):
+        statement = (inspect.getdoc(test.function) or "").partition("\n\n")[0]
+        details.append(f"rule: {' '.join(statement.split())}")
+    if summary.run and summary.ending not in (Ending.OK, Ending.NOT_APPLICABLE):
+        details.append(_suggest_command(summary))
+    yield from (_INDENT + line for line in details)
+
+
+def _suggest_command(summary: Summary) -> str:
+    if summary.ending in (Ending.ERROR, Ending.BAD_INPUT):
+        return f"the run is kept in {summary.run}"
+    has_explanation = json_object(Path(summary.run) / RESULTS).get("explanations")
+    command = "explain" if has_explanation else "timeline"
+    return f"next: raftmon {command} {shlex.quote(summary.run)}"
+
+
+def format_totals(endings: Sequence[Ending], not_run: int, seconds: float) -> str:
+    """Return a line such as ``40 passed, 1 failed in 95 s``."""
+    counts = Counter(endings)
+    parts = [f"{counts[ending]} {'passed' if ending is Ending.OK else ending}" for ending in Ending if counts[ending]]
+    if not_run:
+        parts.append(f"{not_run} not run")
+    return f"{', '.join(parts)} in {seconds:.0f} s"

@@ -1,0 +1,137 @@
+"""A user's test is judged as a run is, except for what the test did on purpose."""
+
+from __future__ import annotations
+
+from xml.etree import ElementTree
+
+import pytest
+
+from tests.driver.testing.test_plugin import run_pytest
+
+pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
+
+PROJECT = """
+import os
+import signal
+from pathlib import Path
+
+import psutil
+import pytest
+
+from raftmon.testing import NotSetUp, eventually, under_load
+
+one_node = pytest.mark.cluster(nodes=1)
+local_reads = pytest.mark.cluster(serializable=True)
+
+def read_stale(cluster):
+    follower = cluster.followers()[0]
+    cluster.isolate(follower)
+    eventually(lambda: cluster.recorded(cluster.leader()).write("x", 1) or True, "a write")
+    eventually(lambda: [cluster.recorded(follower).read("x")], "a read")
+
+def crash(cluster):
+    os.kill(cluster.inner.processes("n1")[0], signal.SIGABRT)
+    eventually(lambda: not cluster.inner.alive(), "the end of n1")
+
+@local_reads
+def test_stale_read(cluster):
+    read_stale(cluster)
+
+@local_reads
+def test_expected_stale_read(cluster, history):
+    read_stale(cluster)
+    assert "invalid" in [result.valid for result in history.check()]
+
+@one_node
+def test_crash(cluster):
+    crash(cluster)
+    cluster.restart("n1")
+
+@pytest.mark.cluster(nodes=1, attempts=2)
+def test_crash_in_the_first_attempt(cluster):
+    if not Path("crashed").exists():
+        Path("crashed").touch()
+        crash(cluster)
+        raise NotSetUp("the node is gone")
+
+@pytest.mark.cluster(nodes=1, attempts=2)
+def test_second_attempt(cluster):
+    if not Path("attempted").exists():
+        Path("attempted").touch()
+        raise NotSetUp("bad luck")
+
+@pytest.mark.cluster(nodes=1, judge=False)
+def test_unjudged_crash(cluster):
+    crash(cluster)
+
+@one_node
+@pytest.mark.xfail(strict=True, reason="a known crash")
+def test_known_crash(cluster):
+    crash(cluster)
+
+@one_node
+def test_damaged_files(cluster):
+    cluster.kill("n1")
+    for log in Path(cluster.folder).glob("nodes/n1/**/*.wal"):
+        log.write_bytes(b"damage" * 100)
+    cluster.start("n1")
+    eventually(lambda: not cluster.inner.alive(), "the end of n1")
+
+@one_node
+def test_unrecorded_write_and_dead_node(cluster):
+    cluster.recorded("n1").write("x", 1)
+    cluster.client("n1").write("x", 2)
+    assert cluster.recorded("n1").read("x") == 2
+    cluster.kill("n1")
+
+def test_different_stores(cluster):
+    # Each node reports a hash of its own, as if it had applied other entries.
+    cluster.inner.adapter.hash_at = lambda node, revision, timeout_s: (node.index, 1)
+
+def test_dead_recorder(cluster):
+    for recorder in psutil.Process(cluster.inner.monitor_pid).children():
+        recorder.kill()
+
+@one_node
+def test_fault_without_effect(cluster, clients):
+    with under_load(cluster, clients) as load, load.fault("pause-all"):
+        cluster.resume("n1")
+        load.await_writes()
+"""
+
+
+@pytest.fixture(scope="module")
+def cases(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
+    """Return the result of each test of the project in its JUnit file. It is empty if the test passed."""
+    folder = tmp_path_factory.mktemp("project")
+    run_pytest(folder, PROJECT, "--junit-xml=results.xml")
+    return {
+        case.attrib["name"].removeprefix("test_"): "".join(f"{child.tag}: {child.text}" for child in case)
+        for case in ElementTree.parse(folder / "results.xml").iter("testcase")
+    }
+
+
+@pytest.mark.parametrize(
+    ("name", "beginning", "detail"),
+    [
+        ("stale_read", "failure: invalid", "cause: "),
+        ("crash", "failure: invalid: n1 ended by itself", "exit code"),
+        ("crash_in_the_first_attempt", "failure: invalid: n1 ended by itself", "the node is gone"),
+        ("different_stores", "failure: invalid", "hash-differs"),
+        ("dead_recorder", "failure: unknown", "recorder"),
+        ("fault_without_effect", "failure: not set up", "pause-all had no effect"),
+        ("known_crash", "skipped", ""),
+    ],
+)
+def test_a_test_without_an_assertion_gets_the_verdict_on_its_run(cases, name: str, beginning: str, detail: str):
+    assert cases[name].startswith(beginning), cases[name]
+    assert detail in cases[name]
+    assert ".py" not in cases[name], "a verdict has no traceback"
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["expected_stale_read", "unjudged_crash", "damaged_files", "unrecorded_write_and_dead_node", "second_attempt"],
+)
+def test_what_a_test_does_on_purpose_does_not_fail_it(cases, name: str):
+    assert cases[name] == ""
