@@ -20,6 +20,7 @@ from raftmon.driver.testing.steering.conditions import (
     replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.pending import Proposal
 
 pytestmark = pytest.mark.cluster(nodes=3)
 
@@ -79,18 +80,30 @@ def test_ack_covers_only_its_entries(raft: TestRaft) -> None:
 
 
 def test_rejection_is_no_ack(raft: TestRaft) -> None:
-    """A leader does not count a follower that refused an append (figure 2, matchIndex)."""
+    """A leader does not count a follower that refused an append, and commits nothing by being elected (figure 2)."""
     leader, follower, _ = raft.nodes
-    orphans = leave_orphans(raft)
-
     refusals = f"{follower}->{leader} MsgAppResp"
-    term = raft.elect(leader, follower, also=[f"{leader}->{follower} MsgApp index >= {orphans.first}", refusals])
+    raft.only(raft.heartbeats(leader))
+    write = raft.propose(leader)
+
+    # A leader that does not wait for responses sends an append after the lost one. All others do when elected again.
+    beyond_log = f"{leader}->{follower} MsgApp index >= {write.index}"
+    raft.only(raft.heartbeats(leader), beyond_log, refusals)
+    raft.begin_write(leader)
+    _check_uncommitted(raft, write, follower)
+
+    raft.stand(*raft.nodes)
+    term = raft.elect(leader, follower, also=[beyond_log, refusals])
     refusal = raft.expect(refusals, lambda response: response.reject and response.delivered)
     need_in_office(raft, leader, term, refusal)
 
-    if commit := find_commit(raft, leader, orphans.writes[0]):
-        raft.broken(f"{commit}, which no follower has", refusal)
+    _check_uncommitted(raft, write, follower)
     raft.kept(f"{leader} committed nothing after the refusal of {follower}", refusal)
+
+
+def _check_uncommitted(raft: TestRaft, write: Proposal, follower: str) -> None:
+    if commit := find_commit(raft, raft.leader, write):
+        raft.broken(f"{commit}, which no follower has", write.append, raft.sent(f"source {follower} MsgAppResp"))
 
 
 def test_old_entry_not_committed_by_counting(raft: TestRaft) -> None:

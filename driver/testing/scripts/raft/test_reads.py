@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.situations import (
     need_in_office,
     require_all_vote,
@@ -151,6 +152,42 @@ def test_new_leader_reads_after_commit(raft: TestRaft) -> None:
         read = reader.begin()
         need_in_office(raft, new, term, raft.now())
         reader.check(read, f"before its first commit in term {term}", raft.sent(f"source {new} {LEADS}"))
+
+
+def test_new_leader_serves_reads(raft: TestRaft) -> None:
+    """A new leader commits an entry of its term by itself, so that reads need not wait for a write (6.4)."""
+    old, new, third = raft.nodes
+    key = raft.write(old, value=_OLD)
+    client = raft.cluster.recorded(new, 2 * raft.quiet_s)
+    _equalize_logs(raft)
+
+    term = raft.elect(new, also=[replication(new, old, third)])
+    entries = f"source {new} MsgApp entries > 0"
+    if not raft.within(lambda: [client.read(key)], raft.patience_s):
+        need_in_office(raft, new, term, raft.now())
+        raft.need(not raft.sent(entries), f"{new} answered no read")
+        raft.broken(f"{new} appended no entry in term {term}, and answered no read for {raft.patience_s:g} s")
+    raft.kept(f"{new} answered a read in term {term} before any write", raft.sent(entries))
+
+
+def test_old_read_index_not_used(raft: TestRaft) -> None:
+    """A follower uses a read index only for the read for which it was requested (6.4)."""
+    if not raft.codec.variant.reads_asked:
+        not_applicable("followers do not ask the leader for a read index")
+    leader, follower, _ = raft.nodes
+    key = raft.write(leader, value=_OLD)
+    indexes = f"{leader}->{follower} MsgReadIndexResp"
+    late = raft.hold(indexes, 1)
+    reader = Reader(raft, follower, key)  # its first read succeeds when the request is repeated
+    old_index = raft.expect(indexes)
+
+    raft.only(f"not ({leader}->{follower} MsgApp or {indexes} or {ASKS})")
+    raft.write(leader, key, _NEW)
+    began_ns = raft.now()
+    read = reader.begin()
+    request = raft.expect(f"source {follower} MsgReadIndex", after=began_ns)
+    raft.release(late)
+    reader.check(read, "when the index for an earlier read arrived", old_index, request)
 
 
 def test_read_waits_for_apply(raft: TestRaft) -> None:

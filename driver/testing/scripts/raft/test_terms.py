@@ -26,6 +26,7 @@ from raftmon.driver.testing.steering.messages import Message
 pytestmark = pytest.mark.cluster(nodes=3)
 
 _MANY_MESSAGES = 10
+_IGNORED_MESSAGES = 6
 
 
 def test_leader_steps_down_at_later_term(raft: TestRaft) -> None:
@@ -62,27 +63,35 @@ def test_candidate_follows_leader(raft: TestRaft) -> None:
     """A candidate that hears from the leader of its term, or of a later one, becomes a follower (3.4)."""
     third, candidate, winner = raft.nodes
     raft.stand(*raft.nodes)
-    raft.only(f"{pre_votes(candidate, third)} term <= {raft.term + 1}")
+    raft.intercept(f"source {candidate} MsgVote", f"pause {candidate}")  # or its next timeout ends its candidacy
+    raft.only(pre_votes(candidate, third))
     raft.expect(f"source {candidate} MsgVote")
-
-    term = raft.elect(winner, third, also=[replication(winner, candidate, third)])
+    with raft.paused(candidate):
+        term = raft.elect(winner, third, also=[replication(winner, candidate, third)])
     _check_follows(raft, candidate, winner, term)
 
 
 def _check_follows(raft: TestRaft, node: str, leader: str, term: int) -> None:
-    """Check that a node acknowledges a new entry of the leader of a term."""
-    write = raft.propose(leader)
-    acks = f"{node}->{leader} MsgAppResp index >= {write.index}"
-    ack = raft.sent(acks, accepted, within_s=raft.patience_s)
-    if ack is not None:
-        raft.kept(f"{node} followed {leader} in term {write.append.term}", write.append, ack)
-        return
+    """Check that a node responds to the leader of a term at once, and acknowledges a new entry."""
+    requests = f"{leader}->{node} {LEADS}"
+    responses = f"{node}->{leader} {FOLLOWS}"
+    first = raft.expect(requests, delivered)
+    raft.sent(responses, within_s=raft.patience_s)
 
-    heard = raft.messages(f"{leader}->{node} {LEADS} term = {term}", delivered)
-    raft.need(len(heard) >= _MANY_MESSAGES and raft.newest_term() == term, f"the term of {leader} ended too early")
-    own = raft.messages(f"{node}->{leader} ({ASKS} or {LEADS})", after=heard[len(heard) // 2])
-    raft.need(len(own) > 1, f"{node} is silent")
-    raft.broken(f"{node} does not follow {leader} after {len(heard)} messages of term {term}", heard[0], own[-1])
+    # A node that was only slow responds to all messages in the end.
+    def count_ignored() -> int:
+        return len(raft.messages(requests, delivered)) - len(raft.messages(responses))
+
+    own = raft.messages(f"source {node} ({ASKS} or {LEADS})", after=first)
+    if own and not raft.within(lambda: count_ignored() < _IGNORED_MESSAGES, raft.patience_s):
+        raft.need(raft.newest_term() == term, f"the term of {leader} ended too early")
+        heard_before = [request for request in raft.messages(requests, delivered) if request.id < own[-1].id]
+        if len(heard_before) >= _IGNORED_MESSAGES:
+            raft.broken(f"{node} ignored {count_ignored()} messages from the leader of term {term}", first, own[-1])
+
+    write = raft.propose(leader)
+    ack = raft.expect(f"{node}->{leader} MsgAppResp index >= {write.index}", accepted)
+    raft.kept(f"{node} followed {leader} in term {write.append.term}", first, ack)
 
 
 def test_old_leader_refused(raft: TestRaft) -> None:

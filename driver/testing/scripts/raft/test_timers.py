@@ -28,12 +28,29 @@ from raftmon.driver.testing.steering.fixture import TestRaft
 
 pytestmark = pytest.mark.cluster(nodes=3)
 
+_SILENT_TERMS = 3
 _TIMEOUTS_PER_NODE = 5
 _SAME_TIMEOUT = 0.02  # the relative difference up to which two measured timeouts count as equal
 
 
+def test_idle_leader_sends_heartbeats(raft: TestRaft) -> None:
+    """A leader repeats empty appends while it is idle, before its followers time out (3.4)."""
+    for _ in range(_SILENT_TERMS):
+        leader, follower, _ = raft.nodes
+        # The first empty appends may only announce the last commit.
+        idle_ns = raft.now() + int(raft.traits.election_timeout_s[0] * NS_PER_S / 2)
+        message = raft.expect(f"{leader}->{follower} {LEADS} term = {raft.term} or {ASKS}", after=idle_ns)
+        if message.kind in ("MsgApp", "MsgHeartbeat"):
+            raft.kept(f"{leader} sent a heartbeat without a write", message)
+            return
+        raft.settle()
+
+    raft.need(not raft.messages("MsgHeartbeat", after=0), "the heartbeats were late")
+    raft.broken(f"{_SILENT_TERMS} times, an idle leader was silent until a node started an election", message)
+
+
 def test_heartbeats_keep_peace(raft: TestRaft) -> None:
-    """An idle leader sends heartbeats, and a follower that receives them starts no election (3.4)."""
+    """A follower that receives heartbeats starts no election (3.4)."""
     shortest_s, longest_s = raft.traits.election_timeout_s
     leader, *followers = raft.nodes
     raft.only(replication(leader, *followers))
@@ -51,11 +68,17 @@ def test_heartbeats_keep_peace(raft: TestRaft) -> None:
     raft.kept(f"no election in {watched_s:.1f} s with {len(heartbeats)} heartbeats", heartbeats[-1])
 
 
-def test_candidate_stands_again(raft: TestRaft) -> None:
+def test_timeout_starts_election(raft: TestRaft) -> None:
     """A follower without a leader starts an election in a new term, and another one if it has no result (3.4)."""
     _, candidate, third = raft.nodes
     raft.only(pre_votes(candidate, third))
     began_ns = raft.now()
+    if not raft.sent(f"source {candidate} {ASKS}", within_s=raft.patience_s):
+        raft.only(f"target {candidate}")
+        alive = raft.expect(f"source {candidate} not {ASKS}")
+        raft.need(not raft.sent(f"source {candidate} {ASKS}"), f"{candidate} was slow")
+        raft.broken(f"{candidate} started no election in {raft.patience_s:g} s without a leader", alive)
+
     first = raft.expect(f"source {candidate} MsgVote")
     if first.term <= raft.term:
         raft.broken(f"{candidate} started an election without a new term", first)

@@ -7,6 +7,7 @@ import pytest
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.ballots import Rivals, ask_free_voter, await_response
 from raftmon.driver.testing.scripts.raft.situations import (
+    NS_PER_S,
     leave_orphans,
     require_all_vote,
     require_late_delivery,
@@ -176,6 +177,25 @@ def test_refusal_is_no_vote(raft: TestRaft) -> None:
     if leads:
         raft.broken(f"{candidate} won term {leads.term} by a refusal", ballot.response, leads)
     raft.kept(f"{candidate} did not win by the refusal of {voter}", ballot.request, ballot.response)
+
+
+def test_pre_vote_is_no_vote(raft: TestRaft) -> None:
+    """A candidate does not count a pre-vote that arrives during its election (9.6)."""
+    require_pre_vote(raft)
+    third, candidate, voter = raft.nodes
+    raft.stand(*raft.nodes)
+
+    delay_s = raft.traits.election_timeout_s[0] / 2
+    late = f"{voter}->{candidate} MsgPreVoteResp"
+    raft.intercept(late, f"delay {1000 * delay_s:.0f}ms")
+    raft.only(pre_votes(candidate, voter, third))
+    grant = raft.expect(late, accepted)
+    request = raft.expect(f"source {candidate} MsgVote")
+    raft.need(request.time_ns < grant.time_ns + delay_s * NS_PER_S, "the pre-vote arrived before the election")
+
+    if leads := raft.sent(f"source {candidate} {LEADS}", within_s=delay_s + raft.quiet_s):
+        raft.broken(f"{candidate} won term {leads.term} by a pre-vote", request, grant, leads)
+    raft.kept(f"{candidate} did not win term {request.term} by a late pre-vote", request, grant)
 
 
 @pytest.mark.cluster(nodes=4)
