@@ -70,17 +70,21 @@ def unit_at(data: bytes | bytearray, progress: UnitProgress) -> int | None:
 
 
 _REFUSALS = {b"Term": b"\x00", b"Granted": b"\xc2", b"Success": b"\xc2"}
+_LOST = b"\xa4lost"  # the error of a response, in MessagePack
 
 
 def instead_of(unit: bytes) -> bytes | None:
     """See ``Codec.instead_of``. The peer waits for a response, so a lost message needs a replacement.
 
-    A lost request becomes one of term 0, which is refused as stale. A lost response becomes a refusal.
+    A lost request becomes one of term 0, which is refused as stale. A lost response becomes the error of a
+    failed call. A mere refusal would show a leader that its follower is alive, and in which term.
     """
     asks = _is_request(unit)
     if asks and own_byte(unit, 0):
         return unit[:1] + (instead_of(unit[1:]) or b"")
-    at = 1 if asks else load(unit)[1]
+    if not asks:
+        unit = _LOST + unit[load(unit)[1] :]
+    at = 1 if asks else len(_LOST)
     if not 0x80 <= unit[at] <= 0x8F:
         return None  # a response with an error is already a refusal
     # A TimeoutNow has no term. Read as an append, it has term 0.
@@ -91,7 +95,7 @@ def instead_of(unit: bytes) -> bytes | None:
         if not isinstance(key, bytes):
             raise Malformed("a map whose keys are no texts")
         _, end = load(unit, value_at)
-        harmless = _REFUSALS.get(key) if asks == (key == b"Term") else None
+        harmless = _REFUSALS.get(key) if not asks or key == b"Term" else None
         out += unit[at:value_at] + (harmless or unit[value_at:end])
         at = end
     return bytes(out + unit[at:])

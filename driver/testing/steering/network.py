@@ -15,6 +15,7 @@ from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable
 from raftmon.driver.testing.steering.messages import Message, MessageLog
 from raftmon.monitor.message_rules.stage import reach_of
 from raftmon.monitor.raft.codecs.base import Codec
+from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.setup.util import waiting
 
 T = TypeVar("T")
@@ -36,7 +37,7 @@ def why_not_steerable(codec: Codec | None) -> str | None:
     """Return why the messages of a codec cannot be steered, or None if they can."""
     if codec is None:
         return "no codec reads this system's messages (--codec FILE.py)"
-    if not codec.variant.is_raft:
+    if codec.variant is not None and not codec.variant.is_raft:
         return f"{codec.name} is not Raft"
     if (codec.unit is None and not codec.editable) or "drop" in codec.refuses:
         return f"single messages of {codec.name} cannot be dropped"
@@ -63,6 +64,7 @@ class SteeredNetwork:
         self.cluster = cluster
         self.monitor = monitor
         self.codec = codec
+        self.variant = codec.variant or Variant()
         self.traits = traits_of(inner.adapter)
         self.group = ""
         self.may_exit: set[str] = set()

@@ -119,6 +119,6 @@ def require_pre_vote(raft: TestRaft) -> None:
 
 def require_all_vote(raft: TestRaft) -> None:
     """End the test as not applicable if the system gives fewer nodes a vote than the cluster has."""
-    most = raft.codec.variant.most_voters
+    most = raft.variant.most_voters
     if most < len(raft.nodes):
         not_applicable(f"the test needs {len(raft.nodes)} voters, and the system has at most {most}")

@@ -172,7 +172,7 @@ def test_new_leader_serves_reads(raft: TestRaft) -> None:
 
 def test_old_read_index_not_used(raft: TestRaft) -> None:
     """A follower uses a read index only for the read for which it was requested (6.4)."""
-    if not raft.codec.variant.reads_asked:
+    if not raft.variant.reads_asked:
         not_applicable("followers do not ask the leader for a read index")
     leader, follower, _ = raft.nodes
     key = raft.write(leader, value=_OLD)

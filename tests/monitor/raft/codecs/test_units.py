@@ -86,7 +86,7 @@ def test_whole_streams_are_cut_into_units_that_read_as_the_same_messages(name: s
 
 
 @pytest.mark.parametrize("name", [name for name in CAPTURES if name.startswith("hashicorp")])
-def test_a_lost_request_is_a_stale_one_and_a_lost_answer_a_refusal(name: str) -> None:
+def test_a_lost_request_is_a_stale_one_and_a_lost_answer_an_error(name: str) -> None:
     kinds: dict[str, int] = defaultdict(int)
     for one, two in streams(name):
         pair = units(hashicorp.CODEC, one.content), units(hashicorp.CODEC, two.content)
@@ -98,7 +98,8 @@ def test_a_lost_request_is_a_stale_one_and_a_lost_answer_a_refusal(name: str) ->
             kinds[was.kind] += 1
             if was.kind.endswith("Resp") or was.kind == "MsgTimeoutNow":
                 assert now.reject or was.kind.startswith("MsgTimeoutNow"), now
-                assert now.term == was.term
+                assert now.term == 0
+                assert now.context == b"lost" or was.kind == "MsgTimeoutNow"
             else:
                 assert (now.kind, now.term, now.index) == (was.kind, 0, was.index)
     assert {"MsgVote", "MsgVoteResp", "MsgApp", "MsgAppResp", "MsgHeartbeat"} <= set(kinds)
