@@ -1,7 +1,7 @@
 """What a test with raftmon's fixtures imports: ``from raftmon.testing import eventually`` (docs/testing.md).
 
-The fixtures ``cluster``, ``monitor``, ``clients`` and ``history`` come with the pytest plugin and need no import; the
-classes are here for type annotations.
+The fixtures ``cluster``, ``monitor``, ``clients``, ``history`` and ``raft`` come with the pytest plugin and need no
+import; the classes are here for type annotations.
 """
 
 from __future__ import annotations
@@ -14,22 +14,49 @@ from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 from raftmon.driver.testing.load import Load, under_load
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
+from raftmon.driver.testing.steering.conditions import (
+    ASKS,
+    FOLLOWS,
+    LEADS,
+    accepted,
+    delivered,
+    pre_votes,
+    rejected,
+    replication,
+    votes,
+)
+from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.steering.pending import Pending, Proposal
 from raftmon.setup.util import waiting
 
 __all__ = [
+    "ASKS",
+    "FOLLOWS",
+    "LEADS",
     "Definite",
     "Indefinite",
     "Load",
+    "Message",
     "NotSetUp",
+    "Pending",
+    "Proposal",
     "RuleBroken",
     "TestClients",
     "TestCluster",
     "TestHistory",
     "TestMonitor",
+    "TestRaft",
+    "accepted",
+    "delivered",
     "eventually",
     "not_applicable",
     "note",
+    "pre_votes",
+    "rejected",
+    "replication",
     "under_load",
+    "votes",
 ]
 T = TypeVar("T")
 
