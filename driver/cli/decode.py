@@ -57,6 +57,8 @@ def main(arguments: argparse.Namespace) -> int:
             f"unparsed {result['unparsed_bytes']:,} B, skipped before synchronising {result['skipped_bytes']:,} B, "
             f"holes {result['hole_bytes']:,} B, not Raft {result['foreign_bytes']:,} B"
         )
+        if result["tls_bytes"]:
+            print(f"{result['tls_bytes']:,} B are TLS, whose messages raftmon cannot read")
         if arguments.port is not None:
             print(f"ignored (other ports): {result['left_out_bytes']:,} B")
         conformance = result["conformance"]

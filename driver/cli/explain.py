@@ -46,6 +46,9 @@ def parser(made: CommandParser) -> None:
 def main(arguments: argparse.Namespace) -> int:
     """Print an explanation for each anomaly. Of an attempt of ``raftmon reproduce``, print its result first."""
     folder = find_run(arguments.run, arguments.store)
+    if folder.config.get("attached"):
+        raise InputError(f"{folder.path} has Raft messages and no clients: use raftmon check or raftmon timeline")
+
     results = folder.read(RESULTS)
     scenario = results.get("scenario")
     found: list[Explanation] = []

@@ -47,6 +47,8 @@ class MessageSource:
         self.began_ns = None if began_ns is None else began_ns + self.run_offset_ns
         self.zero_ns = first_time(connection) if self.began_ns is None else self.began_ns
         self.zero = "the first message" if self.began_ns is None else "the clients' first operation"
+        if folder is not None and RunFolder(folder).config.get("attached"):
+            self.zero = "the monitor's start"
 
 
 def timed_lines(path: Path) -> Iterator[dict[str, Any]]:

@@ -109,7 +109,7 @@ def plan_cluster(options: Mapping[str, Any], test: str) -> ClusterPlan:
     codecs = tuple(map(whole_path, options.get("codecs", ())))
     codec = spoken_codec(adapter, codecs)
     if rules := tuple(options.get("rule", ())):
-        check_rules(rules, topology, codec)
+        check_rules(rules, topology, codec, tls=hooks(adapter).peers_use_tls)
 
     cluster_options = ClusterOptions(
         seed=str(options["seed"]),
