@@ -20,7 +20,7 @@ from raftmon.driver.analysis.results.verdict import explain_run
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.disk_full import until_full
-from raftmon.driver.cli.findings import SearchReport, headline, print_finding, verdict_of
+from raftmon.driver.cli.findings import SearchReport, headline, print_finding, print_incidents, verdict_of
 from raftmon.driver.cli.run import add_run_options, config_of
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import PlannedFault, schedule_text
@@ -39,7 +39,7 @@ from raftmon.driver.search.faults.search import (
 from raftmon.driver.storage.run_folder import RunFolder, check_store
 from raftmon.driver.trials.matrix import split_list
 from raftmon.driver.trials.pools import dask_workers
-from raftmon.setup.errors import EXIT_INVALID, EXIT_VALID, InputError
+from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
 
 
 @command(__doc__)
@@ -124,6 +124,7 @@ def _report(result: Explored, corpus: Corpus[Schedule], folder: Path, config: Ru
         "new": result.new,
         "schedules": result.kept,
         "found": found,
+        "incidents": result.incidents,
         "curve": corpus.curve,
     }
     played_s = corpus.curve[-1][0] if corpus.curve else 0.0  # without the time in which violations were tried again
@@ -134,8 +135,13 @@ def _report(result: Explored, corpus: Corpus[Schedule], folder: Path, config: Ru
             again = [("again", f"{one['again']} of {one['of']} runs of its own")] if one["of"] else []
             after = f"{one['seconds']:.0f} s, in trial {one['trial']}"
             rows = [("schedule", one["schedule"]), ("after", after), *again, ("run", one["path"])]
+            if one["cluster"] is not None:
+                rows.append(("cluster", one["cluster"]))
             print_finding(one["verdict"], one["sentence"], [*rows, ("next", f"raftmon shrink {one['path']}")])
-        if not found:
+        print_incidents(result.incidents)
+        if not found and not result.incidents:
             print("no violation was found")
 
-    return SearchReport(value, EXIT_INVALID if found else EXIT_VALID, show)
+    if found:
+        return SearchReport(value, EXIT_INVALID, show)
+    return SearchReport(value, EXIT_UNKNOWN if result.incidents else EXIT_VALID, show)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from raftmon.driver.quantities import counted
+from raftmon.driver.search.incidents import Incident
 
 NOT_REPEATABLE = "not repeatable"
 
@@ -43,3 +44,13 @@ def print_finding(verdict: str, sentence: str, lines: Iterable[tuple[str, str]])
     print(f"{verdict}: {sentence}")
     for name, text in lines:
         print(f"  {name:<9} {text}")
+
+
+def print_incidents(incidents: Iterable[Incident]) -> None:
+    """Print each incident with its run, and the command that shows more."""
+    for incident in incidents:
+        run = incident["run"]
+        lines = [("next", "the run was on a Dask worker: search without --dask to keep it")]
+        if run is not None:
+            lines = [("run", run), ("next", f"raftmon messages {run} --stats")]
+        print_finding(incident["kind"], incident["sentence"], lines)

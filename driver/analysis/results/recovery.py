@@ -25,7 +25,7 @@ from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.monitor.fidelity import Spoils, find_disturbances
 
-__all__ = ["ABOUT_NODES", "kept_of_nodes", "recovery_result"]
+__all__ = ["ABOUT_NODES", "exceeds_promises", "kept_of_nodes", "recovery_result"]
 
 ABOUT_NODES = (RECOVERY, MAJORITY)
 
@@ -92,6 +92,11 @@ def read_kept_results(folder: RunFolder, names: Sequence[str]) -> list[Result]:
         found = [kept[name] for name in names if name in kept]
         return [Result(one["valid"], one["checker"], one["sentence"], one.get("details") or {}) for one in found]
     return []
+
+
+def exceeds_promises(faults: Iterable[Mapping[str, Any]], size: int, survives: Collection[str]) -> bool:
+    """Whether one of these faults is certainly more than a cluster of ``size`` nodes promises to survive."""
+    return any(fault.what != UNCLEAR for fault in _hard(faults, size, survives))
 
 
 def _hard(faults: Iterable[Mapping[str, Any]], size: int, survives: Collection[str]) -> Iterator[_Hard]:

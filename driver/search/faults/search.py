@@ -23,6 +23,7 @@ from raftmon.driver.run.faults.schedule import PlannedFault, fault_and_options, 
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.search.corpus import Corpus, Guide
 from raftmon.driver.search.faults.generator import POOL, TRIGGERS, FaultDrawer, Schedule
+from raftmon.driver.search.incidents import NOT_RECOVERED, Incident, read_broken_rules
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.trials.oracle import Oracle
 from raftmon.driver.trials.pools import DaskWorkers, run_once, worker_folder
@@ -40,11 +41,13 @@ Trials = Generator[tuple[Schedule, dict[str, Any]], None, None]
 class WarmCluster:
     """A cluster in its own process and sandbox, which runs one schedule after another (``arena``).
 
-    ``close`` removes its folder in the store. If the cluster cannot start, the folder stays, with the logs.
+    ``close`` removes its folder in the store. The folder stays, with the messages and the nodes' logs, if the cluster
+    cannot start, if a trial failed, or if the cluster has not recovered.
     """
 
     def __init__(self, config: RunConfig, store: Path, name: str) -> None:
         self._folder = RunFolder.create(store, name)
+        self._keeps_folder = False
         self._folder.save("config.json", {"config": config.to_json()})
         self._process = Apart("raftmon.driver.search.faults.worker", self._folder.path / "arena.log")
         try:
@@ -54,21 +57,38 @@ class WarmCluster:
             raise
 
     def play(self, number: int, faults: Sequence[PlannedFault]) -> dict[str, Any]:
-        """Return the result of ``Arena.trial``, with ``history`` (bytes) if it failed. Raises RaftmonError."""
-        answer = self._process.ask({"number": number, "faults": [fault.to_json() for fault in faults]})
-        if answer["failing"]:
-            answer["history"] = RunFolder(Path(answer["folder"])).history.read_bytes()
+        """Return the result of ``Arena.trial``, with ``history`` (bytes) if it failed.
+
+        ``cluster`` is the cluster's folder, if that is kept.
+        """
+        try:
+            answer = self._process.ask({"number": number, "faults": [fault.to_json() for fault in faults]})
+        except RaftmonError as error:
+            answer = _aborted_trial(error)
+            for incident in read_broken_rules(self._folder.path)[:1]:
+                answer["failing"]["invariants"] = f"invalid: {incident['sentence']}"
+        else:
+            if answer["failing"]:
+                answer["history"] = RunFolder(Path(answer["folder"])).history.read_bytes()
+
+        if answer["failing"] or answer["unrecovered"]:
+            self._keeps_folder = True
+            answer["cluster"] = str(self._folder.path)
         return answer
 
     def close(self) -> None:
-        """End the cluster, and remove its folder."""
+        """End the cluster, and remove its folder unless that is evidence."""
         self._process.close()
-        self._folder.remove()
+        if not self._keeps_folder:
+            self._folder.remove()
 
 
 @dataclass(slots=True)
 class FoundViolation:
-    """A violation. ``path`` is a run that shows it. It failed again in ``again`` of ``of`` separate runs."""
+    """A violation. ``path`` is a run that shows it. It failed again in ``again`` of ``of`` separate runs.
+
+    ``cluster`` is the folder of the warm cluster on which it was first seen, or None if that was on a Dask worker.
+    """
 
     path: str
     schedule: str
@@ -78,6 +98,7 @@ class FoundViolation:
     of: int
     trial: int
     seconds: float
+    cluster: str | None = None
 
 
 @dataclass(slots=True)
@@ -92,6 +113,7 @@ class Explored:
     kept: int = 0
     found: list[FoundViolation] = field(default_factory=list)
     unavailable: int = 0
+    incidents: list[Incident] = field(default_factory=list)
 
 
 @dataclass(slots=True)
@@ -150,7 +172,15 @@ class Explorer:
         failing = tuple(sorted(answer["failing"]))
         new = self._guide.learn(schedule, set(answer["states"]), seconds, "+".join(failing))
         self._tell(result.trials, schedule, answer, new)
-        if not failing or list(failing) in [one.checkers for one in result.found]:
+        if not failing:
+            if answer.get("unrecovered"):
+                sentence = f"after {schedule.text}: {answer['odd']}"
+                incident = Incident(kind=NOT_RECOVERED, rule="", sentence=sentence, run=answer.get("cluster"))
+                result.incidents.append(incident)
+            return False
+        if list(failing) in [one.checkers for one in result.found]:
+            if answer.get("cluster"):
+                RunFolder(Path(answer["cluster"])).remove()  # the first one of this kind is kept
             return False
         result.found.append(self._confirmed(schedule, answer, result.trials, seconds))
         return not self.go_on
@@ -178,7 +208,15 @@ class Explorer:
         if self.confirm:
             self.say(f"      it failed again in {again} of {self.confirm} runs of its own: {best}")
         return FoundViolation(
-            str(best), schedule.text, sorted(sentences), sentence, again, self.confirm, trial, round(seconds, 1)
+            str(best),
+            schedule.text,
+            sorted(sentences),
+            sentence,
+            again,
+            self.confirm,
+            trial,
+            round(seconds, 1),
+            cluster=answer.get("cluster"),
         )
 
     def _kept(self, config: RunConfig, answer: dict[str, Any]) -> Path:
@@ -239,7 +277,12 @@ def _played(cluster: WarmCluster, number: int, faults: Sequence[PlannedFault]) -
     try:
         return cluster.play(number, faults)
     except RaftmonError as error:
-        return {"failing": {}, "states": [], "odd": str(error), "faults": []}
+        return _aborted_trial(error)
+
+
+def _aborted_trial(error: RaftmonError) -> dict[str, Any]:
+    """Return the result of a trial that could not be completed, as when no node answers the clients any more."""
+    return {"failing": {}, "states": [], "odd": str(error), "unrecovered": True, "faults": []}
 
 
 def _is_over(answer: Mapping[str, Any]) -> bool:
@@ -261,7 +304,7 @@ def played_far_away(
     answers: list[dict[str, Any]] = []
     with worker_folder("explore") as folder, contextlib.closing(WarmCluster(arena, folder, name)) as cluster:
         for number, faults in enumerate(schedules, first):
-            answers.append(_played(cluster, number, faults))
+            answers.append({**_played(cluster, number, faults), "cluster": None})  # the worker's folder is removed
             if _is_over(answers[-1]):
                 break
     return answers

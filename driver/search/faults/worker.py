@@ -2,7 +2,7 @@
 
 The cluster keeps running. After each trial all faults are healed. Each trial has its own keys (the workload's
 ``prefix``). The result's ``odd`` is the reason if the cluster cannot be used any more, for example because a node died.
-``WarmCluster``'s caller then starts a new one.
+``WarmCluster``'s caller then starts a new one. ``unrecovered`` is whether the system promises to survive those faults.
 """
 
 from __future__ import annotations
@@ -14,14 +14,18 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
+from raftmon.driver.analysis.diagnosis.explain import tampered
+from raftmon.driver.analysis.results.recovery import exceeds_promises, recovery_result
+from raftmon.driver.analysis.results.results import FinalReads, RunFacts
 from raftmon.driver.analysis.results.verdict import judged
 from raftmon.driver.analysis.results.wire import new_violations
-from raftmon.driver.checkers.base import Valid
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.clients.fleet import ClientFleet
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.run.cluster.health import nodes_answering
+from raftmon.driver.run.cluster.health import nodes_answering, quorum_answers
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultWorkers
@@ -36,7 +40,8 @@ from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.util.waiting import until
 
 _LEAD_S = 0.15
-_RECOVER_S = 10.0
+_HEAL_S = 60.0
+_RECOVER_S = 10.0  # for a cluster that need not recover
 
 
 class Arena:
@@ -47,6 +52,8 @@ class Arena:
         self._plan = plan
         self._folder = folder
         self._wire = new_violations(cluster.folder.path)
+        self._survives = tuple(hooks(cluster.adapter).survives)
+        self._faults: list[dict[str, Any]] = []  # of all trials, because damage may show in a later one
 
     def trial(self, number: int, faults: list[PlannedFault]) -> dict[str, Any]:
         """Run clients under faults, heal the cluster, and check the history. Return the result as JSON."""
@@ -57,12 +64,14 @@ class Arena:
         with contextlib.closing(open_store(cluster.folder.path / "messages.sqlite")) as record:
             since = mark(record)
             began_ns, rows = self._work(folder, prefixed, faults, number)
-            odd = self._odd(rows)
+            self._faults += rows
+            must_recover = self._must_recover()
+            trouble = self._await_recovery(config.start_timeout_s if must_recover else _RECOVER_S)
             parameters = prefixed.workload_parameters()
             work = workload(config.workload, parameters)
-            read_back(cluster, work, config.op_timeout_s, folder, most_s=3.0)
+            final_reads = read_back(cluster, work, config.op_timeout_s, folder, most_s=3.0)
             ask_stores(cluster, 1.0, folder)
-            broken = [one for one in self._wire() if one.time_ns >= began_ns]
+            broken = self._wire()
             windows = [
                 ActiveFault(row["name"], row["start_ns"], row["stop_ns"] or time.monotonic_ns())
                 for row in rows
@@ -71,13 +80,17 @@ class Arena:
             states = states_since(record, since, windows)
         names = cluster.topology.node_names()
         results = judged(folder, read_history(folder.path), config.workload, names, trusted=True)
+        if trouble is not None:
+            results += self._check_recovery(began_ns, final_reads)
+        errors = (str(row["error"]) for row in rows if row["error"])
         failing = {one.checker: one.sentence for one in results if one.valid is Valid.NO}
         if broken:
             failing["invariants"] = f"invalid: {broken[0]}"
         return {
             "failing": failing,
             "states": sorted(states),
-            "odd": odd,
+            "odd": trouble or next(errors, None),
+            "unrecovered": trouble is not None and must_recover,
             "faults": rows,
             "began_ns": began_ns,
             "folder": str(folder.path),
@@ -99,21 +112,47 @@ class Arena:
             while time.monotonic_ns() < end_ns:
                 cluster.check_alive()
                 time.sleep(min(0.2, max(0.0, (end_ns - time.monotonic_ns()) / 1e9)))
-            workers.end(20.0)
+            workers.end(_HEAL_S)
             fleet.join()
         finally:
             fleet.close()
         return began_ns, [record.to_json() for record in workers.records]
 
-    def _odd(self, rows: list[dict[str, Any]]) -> str | None:
-        """Return why this cluster cannot be used any more, or None if it is as good as new."""
-        if deaths := self._cluster.deaths():
-            return deaths[0]
-        if errors := [row["error"] for row in rows if row["error"]]:
-            return str(errors[0])
-        if until(self._all_serve, _RECOVER_S):
-            return None
-        return f"not every node serves {_RECOVER_S:g} s after the heal"
+    def _must_recover(self) -> bool:
+        """Whether all nodes have to serve again after the faults so far."""
+        config = self._plan.config
+        has_lasting_rules = any("@" not in rule for rule in config.rules)
+        return not (
+            config.allow_crash or has_lasting_rules or exceeds_promises(self._faults, config.nodes, self._survives)
+        )
+
+    def _await_recovery(self, patience_s: float) -> str | None:
+        """Wait until every node serves, and return None. Otherwise return what is wrong with the cluster."""
+        deaths: list[str] = []
+
+        def is_decided() -> bool:
+            deaths.extend(self._cluster.deaths())
+            return bool(deaths) or self._all_serve()
+
+        if not until(is_decided, patience_s):
+            return f"not every node serves {patience_s:g} s after the heal"
+        return deaths[0] if deaths else None
+
+    def _check_recovery(self, began_ns: int, final_reads: FinalReads) -> list[Result]:
+        """Judge a cluster that has not recovered, as a run is judged."""
+        cluster = self._cluster
+        facts = RunFacts(
+            began_ns=began_ns,
+            ended_ns=time.monotonic_ns(),
+            stayed_down=cluster.stayed_down(),
+            running=list(cluster.alive()),
+            final_reads=final_reads,
+            faults=self._faults,
+        )
+        if not facts.stayed_down and self._must_recover():  # only then did the cluster get the full time
+            facts.health_after = quorum_answers(cluster, self._plan.config.op_timeout_s)
+        plan = {**self._plan.to_json(), "survives": self._survives}
+        return recovery_result(facts, plan, None, tampered(cluster.folder.path))
 
     def _all_serve(self) -> bool:
         self._cluster.check_alive()

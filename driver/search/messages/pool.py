@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
+from raftmon.driver.search.incidents import NOT_RECOVERED, Incident, drop_repeats, read_broken_rules
 from raftmon.driver.search.messages.search import Enough, Searched
 from raftmon.driver.search.messages.systems import Subject
 from raftmon.driver.storage.run_folder import RunFolder
@@ -80,7 +81,12 @@ def _joined(results: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
     """Return the sums and findings of several searches, without ``seconds``."""
     sums = {what: sum(one[what] for one in results) for what in _SUMS}
     stopped = [one["stopped"] for one in results if one["stopped"] is not None]
-    return {**sums, "found": [finding for one in results for finding in one["found"]], "stopped": _first(stopped)}
+    return {
+        **sums,
+        "found": [finding for one in results for finding in one["found"]],
+        "incidents": drop_repeats(incident for result in results for incident in result.get("incidents", ())),
+        "stopped": _first(stopped),
+    }
 
 
 def _repeatable(result: Mapping[str, Any]) -> bool:
@@ -94,7 +100,8 @@ def _first(reasons: Sequence[object]) -> str | None:
 def searched_far_away(subject: Subject, order: Mapping[str, Any], name: str) -> dict[str, Any]:
     """Run ``search_on`` on this Dask worker, in a folder that is removed with the worker."""
     with worker_folder("search") as folder:
-        return search_on({**order, **subject.order()}, folder, name, lambda _text: None)
+        result = search_on({**order, **subject.order()}, folder, name, lambda _text: None)
+    return {**result, "incidents": [{**incident, "run": None} for incident in result["incidents"]]}
 
 
 def search_far(
@@ -141,8 +148,8 @@ def search_on(
     while True:
         try:
             result = search_apart({**order, "seed": seed, "seconds": left_s}, store, name, say)
-        except OSError as error:
-            if not results or not is_full(error):
+        except (RaftmonError, OSError) as error:  # what the earlier clusters showed must not be lost
+            if not results or not (isinstance(error, RaftmonError) or is_full(error)):
                 raise
             results[-1]["stopped"] = str(error)
             break
@@ -171,7 +178,8 @@ def search_apart(order: Mapping[str, Any], store: Path, name: str, say: Callable
     """Run an order in the process ``arena``, and return its result.
 
     The run's folder is removed if all went well. It is kept if a rule of Raft was broken or the cluster could not be
-    used any more. It then has the messages, the nodes' logs and the last schedule (``steps.json``).
+    used any more. It then has the messages, the nodes' logs and the last schedule (``steps.json``), and the
+    result's ``incidents`` describe what happened.
     """
     enough, started = Enough.of(order), threading.Event()
 
@@ -186,14 +194,21 @@ def search_apart(order: Mapping[str, Any], store: Path, name: str, say: Callable
             threading.Thread(target=_end_if_enough, args=(process, enough, started), daemon=True).start()
             try:
                 result = process.ask({**order, "folder": str(folder.path)}, say=heard)
-            except RaftmonError:
-                if started.is_set() or not enough.found:
+            except RaftmonError as error:
+                if enough.found and not started.is_set():
+                    result = asdict(Searched())
+                elif "steps" not in order and read_broken_rules(folder.path):
+                    result = asdict(Searched(stopped=str(error)))
+                else:
                     raise
-                result = asdict(Searched())
             finally:
                 started.set()
-        if result.get("stopped") is None and not result.get("broke"):
+
+        incidents = read_broken_rules(folder.path)
+        if result.get("stopped") is not None:
+            incidents.append(Incident(kind=NOT_RECOVERED, rule="", sentence=result["stopped"], run=str(folder.path)))
+        if not incidents and not result.get("broke"):
             folder.remove()
         else:
             say(f"what its nodes did is kept in {folder.path}")
-    return result
+    return {**result, "incidents": incidents}

@@ -139,10 +139,15 @@ class Searcher:
     def search(self, seconds: float) -> Searched:
         """Run schedules for ``seconds``, or until a finding is repeatable or the cluster cannot be used any more."""
         result = Searched()
+        began = self.clock()
         try:
             self._search(seconds, result)
         except RaftmonError as error:
             result.stopped = str(error)
+            result.seconds = self.clock() - began
+            for violation in self.broken()[:1]:  # it may be the cause
+                self.say(str(violation))
+                result.broke = True
         return result
 
     def _search(self, seconds: float, result: Searched) -> None:

@@ -155,3 +155,15 @@ def test_the_pool_is_what_the_cluster_can_do() -> None:
         possible_pool(config, ("bridge",))
     with pytest.raises(InputError, match="unknown fault"):
         possible_pool(replace(config, nodes=3), ("no-such-fault",))
+
+
+def test_a_cluster_that_is_lost_in_a_trial_is_reported(tmp_path: Path) -> None:
+    search, _, _ = explorer(tmp_path, gone_at=1)
+    (incident,) = search.explore(0.005).incidents
+    assert incident["kind"] == "not recovered"
+    assert "it is gone" in incident["sentence"]
+
+
+def test_a_cluster_that_need_not_recover_is_only_replaced(tmp_path: Path) -> None:
+    search, _, _ = explorer(tmp_path, odd_every=1)
+    assert search.explore(0.005).incidents == []

@@ -1,0 +1,44 @@
+"""Findings of a search that have a kept run instead of a repeatable schedule."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TypedDict
+
+from raftmon.driver.analysis.results.wire import new_violations
+from raftmon.setup.errors import InputError
+
+BROKEN_RULE = "broken rule"
+NOT_RECOVERED = "not recovered"
+
+
+class Incident(TypedDict):
+    """A BROKEN_RULE of Raft, or a cluster that has NOT_RECOVERED from a schedule.
+
+    ``rule`` is empty for the latter. ``run`` is the folder with the messages and the nodes' logs, or None if it was on
+    a Dask worker.
+    """
+
+    kind: str
+    rule: str
+    sentence: str
+    run: str | None
+
+
+def read_broken_rules(folder: Path) -> list[Incident]:
+    """Return the first violation of each rule of Raft in a run's recording."""
+    incidents: list[Incident] = []
+    with contextlib.suppress(InputError):  # the cluster ended before anything was recorded
+        for violation in new_violations(folder)():
+            incidents.append(Incident(kind=BROKEN_RULE, rule=violation.rule, sentence=str(violation), run=str(folder)))
+    return drop_repeats(incidents)
+
+
+def drop_repeats(incidents: Iterable[Incident]) -> list[Incident]:
+    """Return the first incident of each rule, and each cluster that has not recovered."""
+    first: dict[object, Incident] = {}
+    for number, incident in enumerate(incidents):
+        first.setdefault(incident["rule"] or number, incident)
+    return list(first.values())
