@@ -29,6 +29,7 @@ from raftmon.monitor.queue.handler import PacketHandler
 from raftmon.monitor.queue.kernel_path import ClientLinks, KernelPath
 from raftmon.monitor.queue.loop import QueueCounters, QueueLoop
 from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
+from raftmon.monitor.raft.conformance.tampering import FORGED
 from raftmon.monitor.raft.database.reading import find_recorded
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.recorder.leader_board import LeaderView
@@ -42,7 +43,7 @@ from raftmon.monitor.rules.verdict import Task
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.speedups import loader
 from raftmon.setup.topology import CLIENT_NET
-from raftmon.setup.util.eventlog import open_event_log
+from raftmon.setup.util.eventlog import UNRECORDED, open_event_log
 
 _MOST_ACTS = 50  # that monitor.json names
 
@@ -87,6 +88,7 @@ class Monitor:
         }
         ours: dict[str, Any] = {"present": self._book.present, "nodes": self.nodes}
         self.messages = self._make_message_stage(clients)
+        self.messages.on_first_forge = lambda kind: self._log.info(UNRECORDED, how=FORGED, kind=kind)
         self.nodes.keeper = self.messages.table
         self._watchdog = Watchdog()
         self.engine = Engine(

@@ -75,6 +75,17 @@ def _print_lag(followers: list[dict[str, Any]]) -> None:
         print(f"  {name:<8} {spread} at {follower['max_at_s']:.3f} s; {behind}; {end}")
 
 
+def _describe_state(rule: dict[str, Any]) -> str:
+    """Return whether a rule held, from its row in a recording. Older recordings lack ``at_stake``."""
+    if rule["broken"]:
+        return f"BROKEN {rule['broken']} times"
+    if rule.get("at_stake") == 0:
+        return "never at stake"
+    if "at_stake" in rule and rule["at_stake"] is None and not rule["checked"]:
+        return "not applicable"
+    return "holds"
+
+
 def _print_invariants(found: dict[str, Any]) -> None:
     conformance = found["conformance"]
     for title, rows in (("invariants", found["invariants"]), ("conformance of nodes", conformance.get("rules", {}))):
@@ -82,7 +93,7 @@ def _print_invariants(found: dict[str, Any]) -> None:
         for name, result in rows.items():
             if name in _KAFKA_INVARIANTS and "kafka" not in found["systems"]:
                 continue
-            state = f"BROKEN {result['broken']} times" if result["broken"] else "holds"
+            state = _describe_state(result)
             print(f"  {name:<22} {state}, checked {result['checked']:,} times; not visible: {result['not_visible']}")
     if conformance.get("complete") is False:
         why = (conformance.get("not_asked") or {}).get("why", "bytes of the record are missing")

@@ -19,6 +19,7 @@ import orjson
 from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.message_rules.triggers import Armed, parse_trigger, split_waiting
 from raftmon.monitor.packets.tls_share import ENCRYPTED
+from raftmon.monitor.raft.conformance.tampering import FORGED, REDELIVERED
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.rules.actions.kinds import Kill, Pause
 from raftmon.monitor.rules.conditions import Always
@@ -26,7 +27,7 @@ from raftmon.monitor.rules.language import rule_from_item, ruleset_to_items, wit
 from raftmon.monitor.rules.rule import Rule, RuleSet, named_roles, with_roles
 from raftmon.monitor.rules.scripts import Scripts
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.util.eventlog import EventLog
+from raftmon.setup.util.eventlog import UNRECORDED, EventLog
 
 if TYPE_CHECKING:
     from raftmon.monitor.process import Monitor
@@ -370,6 +371,7 @@ class Control:
                     + ", ".join(self._monitor.names)
                 )
         assert target is not None
+        self._log.info(UNRECORDED, how=REDELIVERED if target == message.target else FORGED, kind=message.kind)
         again = functools.partial(self._monitor.messages.deliver_again, message, target, time.monotonic_ns())
         self._on_loop(again)
         text = message.sentence()

@@ -197,6 +197,8 @@ class MessageRules:
         self._acting: RuleGate | None = None  # the rule whose action is being carried out
         self._hosts: tuple[str, ...] = ()
         self._led = NewestLeader()
+        self.on_first_forge: Callable[[str], None] = lambda _kind: None
+        self._forged_kinds: set[str] = set()
         self._to_forge: list[tuple[Link, BoundRule]] = []  # until it is possible, and their rules' windows are open
 
     # These methods depend on how messages are edited. Without a rule on messages, none but the first three is called.
@@ -396,6 +398,13 @@ class MessageRules:
         self._when_whole(link, head, self.table.take)
         return None, Drop()
 
+    def _announce_and_forge(self, link: Link, action: Forge) -> None:
+        """Forge a message. It is not recorded, so the checks of Raft's rules must learn of it before its receiver."""
+        if action.kind not in self._forged_kinds:
+            self._forged_kinds.add(action.kind)
+            self.on_first_forge(action.kind)
+        self._forge(link, action)
+
     def _forge_what_waits(self, now_ns: int, possible: Callable[[Link, Forge], bool]) -> None:
         for link, bound in list(self._to_forge):
             gate, action = bound.gate, bound.gate.rule.action
@@ -457,7 +466,7 @@ class MessageRules:
 
     def _send_forged(self, link: Link, gate: RuleGate, action: Forge) -> None:
         self._acting = gate
-        self._forge(link, action)
+        self._announce_and_forge(link, action)
         if action.kind != "MsgTimeoutNow":  # that one equals a timer that fires early, which Raft tolerates
             gate.changed_data()
 

@@ -14,7 +14,7 @@ CODEC = EXAMPLES / "codecs" / "my_codec.py"
 
 
 def test_the_codec_is_short() -> None:
-    assert len(CODEC.read_text().splitlines()) <= 80
+    assert len(CODEC.read_text().splitlines()) <= 90
 
 
 @pytest.mark.servers

@@ -26,7 +26,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.workloads.base import hooks
 from raftmon.driver.workloads.registry import workload as make_workload
 from raftmon.monitor.fidelity import Spoils, find_disturbances
-from raftmon.monitor.raft.checks import said_of_rules_not_asked
+from raftmon.monitor.raft.checks import describe_coverage, list_never_at_stake, said_of_rules_not_asked
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD
 from raftmon.monitor.raft.database.query import read_meta
@@ -235,6 +235,7 @@ class Invariants:
         rows = [row for row in found if not (self._lossy and row["invariant"] in WHOLE_RECORD)]
         (messages,) = self._connection.execute("SELECT count(*) FROM messages").fetchone()
         not_asked = rules_not_asked(self._connection)
+        meta = read_meta(self._connection)
         first = [
             {name: row[name] for name in ("invariant", "sentence")} | {"witnesses": orjson.loads(row["witnesses"])}
             for row in rows[:_SHOWN]
@@ -245,6 +246,7 @@ class Invariants:
             "broken": len(rows),
             "deviations": _deviations(self._connection),
             "not_asked": not_asked,
+            "never_at_stake": list_never_at_stake(meta),
         }
         silent, valid = f"; {not_asked}" if not_asked else "", Valid.UNKNOWN
         if rows:
@@ -262,7 +264,10 @@ class Invariants:
                 f"{SAID}fix the codec, with raftmon decode and raftmon test codec"
             )
         else:
-            valid, sentence = Valid.YES, f"no Raft invariant violated in {messages:,} messages{silent}"
+            valid = Valid.YES
+            sentence = "; ".join(
+                [f"no Raft invariant violated in {messages:,} messages{silent}", *describe_coverage(meta)]
+            )
         result = Result(valid, self.name, f"{valid.value}: {sentence}", details)
         return with_extent(result, Extent(messages, 0, self._unread_bytes), "messages", "bytes")
 

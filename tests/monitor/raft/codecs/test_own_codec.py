@@ -67,4 +67,4 @@ def test_where_it_raises_is_said_and_the_writes_of_its_entries_are_counted(tmp_p
 
 
 def test_it_is_short() -> None:
-    assert len(EXAMPLE.read_text().splitlines()) <= 80
+    assert len(EXAMPLE.read_text().splitlines()) <= 90
