@@ -21,6 +21,7 @@ from raftmon.monitor.raft.codecs.grpc_calls import GRPC_ROW, GrpcCalls, GrpcMess
 from raftmon.monitor.raft.codecs.http import HttpCalls, Request, Response, http_taps_of
 from raftmon.monitor.raft.codecs.net_rpc import NetRpcCall, NetRpcTap
 from raftmon.monitor.raft.codecs.own_entries import with_entries
+from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import KINDS, Channel, Entry, LoggedOperation, RaftMessage
 from raftmon.setup.old_names import renamed
@@ -53,6 +54,7 @@ __all__ = [
     "Request",
     "Response",
     "TapCounters",
+    "UnitRewriter",
     "Variant",
     "grpc_taps_of",
     "http_taps_of",

@@ -18,6 +18,7 @@ from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed, pairs
 from raftmon.monitor.raft.codecs.framings import made_message
+from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import Entry, LoggedOperation, RaftMessage
 
@@ -274,6 +275,27 @@ def _taps(output: Output) -> PairTaps:
     return pairs(output, lambda flow, dials, joined: DqliteTap(output, flow, dials=dials, joined=joined, terms=terms))
 
 
+_APPEND_WORDS = {"term": 0, "index": 1, "log_term": 2, "commit": 3}
+_VOTE_WORDS = {"term": 0, "index": 2, "log_term": 3}
+_VOTE_RESULT_WORDS = {"term": 0, "reject": 1}
+_WRITABLE = {
+    **dict.fromkeys(("MsgApp", "MsgHeartbeat"), _APPEND_WORDS),
+    **dict.fromkeys(("MsgVote", "MsgPreVote"), _VOTE_WORDS),
+    **dict.fromkeys(("MsgVoteResp", "MsgPreVoteResp"), _VOTE_RESULT_WORDS),
+    "MsgAppResp": {"term": 0},
+    "MsgSnap": {"term": 0},
+    "MsgTimeoutNow": {"term": 0, "index": 1, "log_term": 2},
+}
+
+
+def _write_fields(unit: bytes, values: Mapping[int, int]) -> bytes:
+    """See ``UnitRewriter.write``. A location is the number of a word in the header, after its type and size."""
+    rewritten = bytearray(unit)
+    for word, value in values.items():
+        struct.pack_into("<Q", rewritten, 16 + 8 * word, value)
+    return bytes(rewritten)
+
+
 CODEC = Codec(
     name="dqlite",
     summary="dqlite (libraft)",
@@ -283,6 +305,7 @@ CODEC = Codec(
     systems=("dqlite",),
     why_not="its messages are cut out of their streams, not changed in place",
     unit=_unit,
+    rewriter=UnitRewriter(_WRITABLE, _write_fields),
     unit_begins=_begins_message,
     forge=_forge,
     forges=frozenset(_FORGED),

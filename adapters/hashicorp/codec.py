@@ -13,7 +13,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import orjson
@@ -22,6 +22,7 @@ from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.base import Codec, Output
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed, pairs
 from raftmon.monitor.raft.codecs.framings import MsgpackEnd, ResumableUnit, UnitProgress, load, made_message
+from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import CONDITIONAL, Entry, LoggedOperation
 
@@ -293,6 +294,48 @@ _REQUESTS: tuple[Callable[[dict[bytes, Any]], dict[str, Any]], ...] = (
 _IN_ORDER = "answers come in the order of the requests"
 
 
+_TERM_KEY = {"term": b"Term"}
+_APPEND_KEYS = {**_TERM_KEY, "index": b"PrevLogEntry", "log_term": b"PrevLogTerm", "commit": b"LeaderCommitIndex"}
+_APPEND_RESPONSE_KEYS = {**_TERM_KEY, "reject": b"Success", "reject_hint": b"LastLog"}
+_VOTE_KEYS = {**_TERM_KEY, "index": b"LastLogIndex", "log_term": b"LastLogTerm"}
+_VOTE_RESPONSE_KEYS = {**_TERM_KEY, "reject": b"Granted"}
+_WRITABLE = {
+    **dict.fromkeys(("MsgApp", "MsgHeartbeat"), _APPEND_KEYS),
+    **dict.fromkeys(("MsgAppResp", "MsgHeartbeatResp"), _APPEND_RESPONSE_KEYS),
+    **dict.fromkeys(("MsgVote", "MsgPreVote"), _VOTE_KEYS),
+    **dict.fromkeys(("MsgVoteResp", "MsgPreVoteResp"), _VOTE_RESPONSE_KEYS),
+    "MsgSnap": _TERM_KEY,
+}
+_SMALL_MAP = range(0x80, 0x90)  # MessagePack's first byte of a map with up to 15 keys
+
+
+def _pack_scalar(value: int) -> bytes:
+    if isinstance(value, bool):
+        return b"\xc3" if value else b"\xc2"
+    return b"\xcf" + value.to_bytes(8, "big")
+
+
+def _write_fields(unit: bytes, values: Mapping[bytes, int]) -> bytes:
+    """See ``UnitRewriter.write``. The other values of the map keep their bytes."""
+    start = 1 + (own_byte(unit, 0) or 0) if _is_request(unit) else load(unit)[1]
+    if unit[start] not in _SMALL_MAP:
+        raise Malformed("it is an error without fields")
+
+    remaining = dict(values)
+    offset = start + 1
+    parts = [unit[:offset]]
+    for _ in range(unit[start] - _SMALL_MAP.start):
+        key, value_start = load(unit, offset)
+        _, end = load(unit, value_start)
+        parts.append(unit[offset:value_start])
+        parts.append(_pack_scalar(remaining.pop(key)) if key in remaining else unit[value_start:end])
+        offset = end
+
+    if remaining:
+        raise Malformed(f"it has no field {next(iter(remaining)).decode()}")
+    return b"".join([*parts, unit[offset:]])
+
+
 CODEC = Codec(
     name="hashicorp-raft",
     summary="hashicorp/raft: Consul, Nomad, rqlite (not over TLS)",
@@ -302,6 +345,7 @@ CODEC = Codec(
     systems=("hashicorp-raft",),
     why_not="its messages are cut out of their streams, not changed in place",
     unit=unit_at,
+    rewriter=UnitRewriter(_WRITABLE, _write_fields),
     unit_begins=lambda segment: _START.match(segment) is not None or _ANSWER.match(segment) is not None,
     in_order=True,
     instead_of=instead_of,

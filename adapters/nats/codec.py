@@ -20,6 +20,7 @@ from typing import Any
 from raftmon.monitor.packets.tcp_table import Consumer, Flow
 from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed
+from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import CONDITIONAL, Entry, LoggedOperation, RaftMessage
 
@@ -378,6 +379,28 @@ def _taps(out: Output) -> PairTaps:
     return pair
 
 
+_APPEND_OFFSETS = {"term": 8, "commit": 16, "log_term": 24, "index": 32}
+_WRITABLE = {
+    "MsgApp": _APPEND_OFFSETS,
+    "MsgHeartbeat": _APPEND_OFFSETS,
+    "MsgAppResp": {"term": 0, "index": 8, "reject": 24},
+    "MsgVote": {"term": 0, "log_term": 8, "index": 16},
+    "MsgVoteResp": {"term": 0, "reject": 16},
+}
+
+
+def _write_fields(line: bytes, values: Mapping[int, int]) -> bytes:
+    """See ``UnitRewriter.write``. A location is an offset in the payload. Success is the lowest bit of a byte."""
+    rewritten = bytearray(line)
+    payload = line.index(b"\r\n") + 2
+    for offset, value in values.items():
+        if isinstance(value, bool):
+            rewritten[payload + offset] = line[payload + offset] & ~1 | value
+        else:
+            struct.pack_into("<Q", rewritten, payload + offset, value)
+    return bytes(rewritten)
+
+
 CODEC = Codec(
     _CODEC,
     "nats-server 2.9 to 2.15: the Raft groups of JetStream on route connections",
@@ -386,6 +409,7 @@ CODEC = Codec(
     systems=("nats",),
     why_not="nats-server's messages are cut out of their streams, not changed in place",
     unit=unit,
+    rewriter=UnitRewriter(_WRITABLE, _write_fields),
     forge=forge,
     forges=frozenset(FORGED),
     forged_after=forged_after,

@@ -17,6 +17,7 @@ from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
 from raftmon.monitor.raft.codecs.framing import Malformed, pairs
 from raftmon.monitor.raft.codecs.framings import JsonStreamTap, made_message, unit_of
+from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import Entry, LoggedOperation
 
@@ -295,6 +296,23 @@ def _taps(output: Output) -> PairTaps:
     return pairs(output, lambda flow, _dials, joined: OvsdbTap(output, flow, servers, joined=joined), listens)
 
 
+_TERM_KEY = {"term": "term"}
+_APPEND_KEYS = {**_TERM_KEY, "index": "prev_log_index", "log_term": "prev_log_term", "commit": "leader_commit"}
+_VOTE_KEYS = {**_TERM_KEY, "index": "last_log_index", "log_term": "last_log_term"}
+_WRITABLE = {
+    **dict.fromkeys(("MsgApp", "MsgHeartbeat"), _APPEND_KEYS),
+    **dict.fromkeys(("MsgVote", "MsgPreVote"), _VOTE_KEYS),
+    **dict.fromkeys(("MsgAppResp", "MsgVoteResp", "MsgPreVoteResp", "MsgSnap", "MsgTimeoutNow"), _TERM_KEY),
+}
+
+
+def _write_fields(unit: bytes, values: Mapping[str, int]) -> bytes:
+    """See ``UnitRewriter.write``."""
+    call = orjson.loads(unit)
+    call["params"][0].update(values)
+    return orjson.dumps(call)
+
+
 CODEC = Codec(
     name="ovsdb",
     summary="Open vSwitch's clustered databases",
@@ -305,6 +323,7 @@ CODEC = Codec(
     why_not="its messages are read from the record only, not in the packets' path",
     ordered=frozenset({"peer"}),
     unit=unit_of(OvsdbTap),
+    rewriter=UnitRewriter(_WRITABLE, _write_fields),
     forge=forge,
     forges=frozenset((*FORGED, "MsgVoteResp")),
     deviations=("no pre-vote before Open vSwitch 3.2",),

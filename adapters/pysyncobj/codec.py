@@ -11,6 +11,7 @@ from typing import Any
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.framing import Malformed
 from raftmon.monitor.raft.codecs.framings import LengthPrefixedTap, taps_of, unit_of
+from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import Entry, LoggedOperation
 
@@ -211,7 +212,29 @@ def _forge(kind: str, fields: Mapping[str, int], _like: bytes) -> bytes:
     """See ``Codec.forge``. A vote of PySyncObj is always granted."""
     if kind not in _FORGED or (kind == "MsgVoteResp" and fields["reject"]):
         raise Malformed(f"of PySyncObj {', '.join(_FORGED)} can be forged")
-    body = zlib.compress(pickle.dumps({**_FORGED[kind](fields), "term": fields["term"]}, 2))
+    return _write_frame({**_FORGED[kind](fields), "term": fields["term"]})
+
+
+_APPEND_KEYS = {"term": "term", "commit": "commit_index", "index": "prevLogIdx", "log_term": "prevLogTerm"}
+_WRITABLE = {
+    "MsgApp": _APPEND_KEYS,
+    "MsgHeartbeat": _APPEND_KEYS,
+    "MsgAppResp": {"index": "next_node_idx", "reject": "success"},
+    "MsgVote": {"term": "term", "index": "last_log_index", "log_term": "last_log_term"},
+    "MsgVoteResp": {"term": "term"},
+}
+
+
+def _write_fields(unit: bytes, values: Mapping[str, int]) -> bytes:
+    """See ``UnitRewriter.write``."""
+    content = {**read_frame(unit[4:]), **values}
+    if "next_node_idx" in values:
+        content["next_node_idx"] += 1
+    return _write_frame(content)
+
+
+def _write_frame(content: dict[str, Any]) -> bytes:
+    body = zlib.compress(pickle.dumps(content, 2))
     return len(body).to_bytes(4, "little") + body
 
 
@@ -224,6 +247,7 @@ CODEC = Codec(
     why_not="pysyncobj's messages are compressed (zlib), so none can be changed in place",
     ordered=frozenset({"peer"}),
     unit=unit_of(PySyncObjTap),
+    rewriter=UnitRewriter(_WRITABLE, _write_fields),
     forge=_forge,
     forges=frozenset(_FORGED),
     variant=Variant(

@@ -39,11 +39,13 @@ class RuleInterest:
     - ``matched``: a rule may match them
     - ``detailed``: a rule needs more of them than term, log term and index
     - ``complete``: none of their bytes may pass before the last one has arrived
+    - ``rewritten``: a rule may change their length
     """
 
     matched: frozenset[str] = frozenset()
     detailed: frozenset[str] = frozenset()
     complete: frozenset[str] = frozenset()
+    rewritten: frozenset[str] = frozenset()
 
     @classmethod
     def of(cls, rules: Iterable[Rule]) -> RuleInterest:
@@ -51,14 +53,17 @@ class RuleInterest:
         matched: set[str] = set()
         detailed: set[str] = set()
         complete: set[str] = set()
+        rewritten: set[str] = set()
         for rule in rules:
             if rule.stage != "message" or isinstance(rule.action, Forge):
                 continue
             kinds = kinds_matched(rule.match)
             matched |= kinds
             if isinstance(rule.action, MessageCall | RewriteMessage):
-                complete |= kinds
+                rewritten |= kinds
             elif fields_read(rule.match) - _FIRST_FIELDS:
                 detailed |= kinds
                 complete |= kinds & KINDS_WITH_WRITES  # the others are small
-        return cls(frozenset(matched), frozenset(detailed | complete), frozenset(complete))
+        return cls(
+            frozenset(matched), frozenset(detailed | rewritten), frozenset(complete | rewritten), frozenset(rewritten)
+        )

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from raftmon.monitor.message_rules.bound_rule import HOLDS_TOO_MANY, BoundRule, KeptMessage
-from raftmon.monitor.message_rules.comments import HELD
+from raftmon.monitor.message_rules.comments import HELD, FieldChange
 from raftmon.monitor.message_rules.interest import KINDS_WITH_WRITES, kinds_matched
 from raftmon.monitor.message_rules.spliced_connection import (
     MAX_WAITING,
@@ -70,7 +70,22 @@ class SplicedRules(MessageRules):
             raise InputError(f"{whose}: a {action.kind} of {codec.name} cannot be forged (possible: {possible})")
 
     def refuse_rewrite(self, action: RewriteMessage, kinds: Collection[str], whose: str) -> None:
-        raise InputError(f"{whose}: rewrite is impossible with {self.codec.name}: this codec cannot encode messages")
+        codec = self.codec
+        if codec.rewriter is None:
+            raise InputError(
+                f"{whose}: rewrite is impossible with {codec.name}, since this codec cannot encode messages; "
+                'to replace bytes of equal length, use the packet rule rewrite "old" to "new"'
+            )
+
+        for name, _ in action.changes:
+            able = [kind for kind, locations in codec.rewriter.locations.items() if name in locations]
+            if not able:
+                writable = sorted({field for locations in codec.rewriter.locations.values() for field in locations})
+                raise InputError(f"{whose}: {codec.name} cannot rewrite {name} (possible: {', '.join(writable)})")
+            if not set(kinds) <= set(able):
+                raise InputError(
+                    f"{whose}: {codec.name} can rewrite {name} only in {', '.join(able)}; name one of these kinds"
+                )
 
     def check_taking(self, *, in_order: bool) -> None:
         if self.codec.in_order and not in_order:
@@ -238,6 +253,8 @@ class SplicedRules(MessageRules):
         now_ns = self._packet.now_ns
         if isinstance(action, Accept):
             return UnitFate()
+        if isinstance(action, RewriteMessage):
+            return self._rewrite(bound, action, message.head, unit)
         if isinstance(action, Delay | Duplicate) and len(self._back) >= MAX_WAITING:
             return self._pass_instead(bound, "too many messages were waiting for their delivery")
         if isinstance(action, Delay):
@@ -265,6 +282,21 @@ class SplicedRules(MessageRules):
         else:
             return self._drop(bound, message.head, unit)
         return UnitFate(lost=True)
+
+    def _rewrite(self, bound: BoundRule, action: RewriteMessage, head: MessageHead, unit: bytes) -> UnitFate:
+        assert self.codec.rewriter is not None
+        changes = [FieldChange(name, getattr(head, name, None) or type(new)(), new) for name, new in action.changes]
+        changes = [change for change in changes if change.old != change.new]
+        if not changes:
+            return UnitFate()
+
+        try:
+            rewritten = self.codec.rewriter.rewrite(unit, head.kind, dict(action.changes))
+        except Exception as error:  # a user's codec may raise anything, and the stream must stay complete
+            bound.gate.could_not_act(f"the codec could not encode the message ({error})")
+            return UnitFate()
+        self._note_rewrite(bound.gate, head, changes)
+        return UnitFate(lost=True, instead=rewritten)
 
     def _drop(self, bound: BoundRule, head: MessageHead, unit: bytes) -> UnitFate:
         if self.codec.instead_of is None:

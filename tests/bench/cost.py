@@ -22,7 +22,7 @@ def _judged() -> int:
     return sum(int(row.split()[_LAST_ID]) for row in rows if row)
 
 
-def _spent_ns(pid: int) -> int:
+def spent_ns(pid: int) -> int:
     """Processor time of all threads (proc(5), schedstat), the forwarding done inside the verdict's system call too."""
     return sum(int((task / "schedstat").read_text().split()[0]) for task in Path(f"/proc/{pid}/task").iterdir())
 
@@ -37,8 +37,8 @@ def processes(parent: int) -> dict[str, int]:
 @contextlib.contextmanager
 def per_packet(pids: Mapping[str, int], found: dict[str, Any]) -> Iterator[None]:
     """After the block ``found["cost"]`` has microseconds a packet for each of ``pids``, if any packet was queued."""
-    judged, spent = _judged(), {key: _spent_ns(pid) for key, pid in pids.items()}
+    judged, spent = _judged(), {key: spent_ns(pid) for key, pid in pids.items()}
     yield
     packets = _judged() - judged
     if pids and packets > 0:
-        found["cost"] = {key: round((_spent_ns(pid) - spent[key]) / 1e3 / packets, 2) for key, pid in pids.items()}
+        found["cost"] = {key: round((spent_ns(pid) - spent[key]) / 1e3 / packets, 2) for key, pid in pids.items()}

@@ -134,7 +134,7 @@ def etcd_puts(
     """Puts to the leader of three fresh members, whose data lie under ``place``, by 1 and by 8 clients: puts/s, and
     p50, p99 in ms. ``own_disks``: see ``etcd_members``."""
     with etcd_members(network, topology, place, own_disks) as (adapter, cluster):
-        leader = _leader(adapter, cluster)
+        leader = find_leader(adapter, cluster)
         found = {}
         for clients in (1, 8):
             put = [str(programs / "traffic"), "put", leader.address, str(CLIENT_PORT), str(clients)]
@@ -159,7 +159,7 @@ def sync_ms(place: Path) -> float:
     return _quantiles(taken, 1e6)["p50"]
 
 
-def _leader(adapter: EtcdAdapter, cluster: Topology) -> Host:
+def find_leader(adapter: EtcdAdapter, cluster: Topology) -> Host:
     for host in cluster.nodes:
         leadership = adapter.leadership(host, 5.0)
         if leadership is not None and leadership.leads:

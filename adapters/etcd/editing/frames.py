@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import struct
 
 from raftmon.adapters.etcd.codec.raftpb import read_message
@@ -12,6 +13,7 @@ LINK_HEARTBEAT, APP_ENTRIES, FULL_MESSAGE = range(3)
 """The first byte of a frame of the msgapp stream."""
 MAX_FRAME = 64 << 20
 
+_CHUNK = re.compile(rb"([0-9a-f]{1,4})\r\n").match
 _U64 = struct.Struct(">Q")
 _TYPE, _TERM, _INDEX, _ENTRIES = 1, 4, 6, 7  # fields of raftpb.Message
 
@@ -45,6 +47,27 @@ def find_frame_end(carrier: str, data: bytes | bytearray, start: int) -> int:
     if end - start > MAX_FRAME:
         raise Malformed(f"a frame of {end - start} bytes")
     return end
+
+
+def split_chunk(carrier: str, data: bytes, start: int = 0) -> list[tuple[int, int]]:
+    """Return (start, end) of each frame, if the data from ``start`` on are one chunk of complete frames. Else none."""
+    chunk = _CHUNK(data, start)
+    if chunk is None or not carrier:
+        return []
+    offset = chunk.end()
+    chunk_end = offset + int(chunk[1], 16)
+    if data[chunk_end:] != b"\r\n":
+        return []
+
+    frames = []
+    try:
+        while offset < chunk_end:
+            end = find_frame_end(carrier, data, offset)
+            frames.append((offset, end))
+            offset = end
+    except Malformed:
+        return []
+    return frames if offset == chunk_end else []
 
 
 def write_frame(raw: bytes) -> bytes:

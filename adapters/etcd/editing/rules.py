@@ -9,6 +9,7 @@ Elsewhere, as in a POST, the message is taken out, decided when it is complete, 
 
 from __future__ import annotations
 
+import struct
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
@@ -16,6 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from raftmon.adapters.etcd.editing.agent import ETCD_PEER_PORT, PostAgent, forged_message, recorded_again
+from raftmon.adapters.etcd.editing.frames import split_chunk
 from raftmon.adapters.etcd.editing.redelivery import Redelivery
 from raftmon.adapters.etcd.editing.rewriting import MessageRewriter
 from raftmon.adapters.etcd.editing.scanner import peek, report_complete
@@ -51,6 +53,7 @@ if TYPE_CHECKING:
 
 _MAX_STREAMS = 1024
 _MAX_SPLICED_PER_LINK = 16
+_PORTS = struct.Struct(">HH")
 _MAX_HELD = 10_000
 _LOOK_NS = 10_000_000  # time between checks whether a rule's window for a forged message is open
 
@@ -86,6 +89,7 @@ class EditedRules(MessageRules):
         self._stream: StreamEditor | None = None  # of the packet at hand
         self._splicing: SplicedStream | None = None  # of the packet at hand
         self._spliced: dict[Connection, SplicedStream] = {}
+        self._spliced_ports: set[bytes] = set()  # as in the TCP headers of both directions
         self._ruleset = RuleSet()
         self._interests: dict[Link, RuleInterest] = {}
         self._streams: defaultdict[Link, dict[bytes, StreamEditor]] = defaultdict(dict)
@@ -124,15 +128,15 @@ class EditedRules(MessageRules):
 
     def skimmer(self, link: Link) -> Callable[[bytes], bool] | None:
         """See ``MessageRules.skimmer``."""
-        if self._may_splice(link):
-            return None
-
         interest = self._interest(link)
         may_arm = any(isinstance(rule.action, MessageCall) for rule in self._ruleset)  # by returning ``replay``
         if self.watch.waiting or self.table.open or may_arm:
             interest = RuleInterest(matched=frozenset(KINDS), detailed=frozenset(KINDS))
         tests = [bound.test for bound in self._rules[link]]
-        return Skimmer(self._streams[link], interest, tests, self.reach[link], self._bypass).passes
+        skimmer = Skimmer(self._streams[link], interest, tests, self.reach[link], self._bypass)
+        if self._may_splice(link):
+            skimmer.spliced_ports = self._spliced_ports
+        return skimmer.passes
 
     def _bypass(self, addresses: bytes, ports: bytes | None) -> None:
         if self.bypass is not None:
@@ -250,13 +254,14 @@ class EditedRules(MessageRules):
 
     def _needs_splicer(self, link: Link, stream: StreamEditor, seq: int, payload: bytes) -> bool:
         """Whether rules need complete messages of this stream, and a splicer can begin with this segment."""
-        kinds = self._interest(link).complete
-        if not kinds or not stream.can_hand_over(seq):
+        interest = self._interest(link)
+        if not interest.complete or not stream.can_hand_over(seq):
             return False
 
         carrier = "" if stream.scanner is None else stream.scanner.carrier
         if not carrier and not payload.startswith(HTTP_STARTS):
             _, carrier = next(iter(find_frames(payload)), (0, ""))
+        kinds = interest.rewritten if split_chunk(carrier, payload) else interest.complete
         if carrier == "msgapp":
             return "MsgApp" in kinds
         return carrier == "message" and bool(kinds - {"MsgApp", "MsgSnap"})
@@ -271,6 +276,10 @@ class EditedRules(MessageRules):
         if len(earlier) >= _MAX_SPLICED_PER_LINK:
             del self._spliced[min(earlier, key=lambda connection: self._spliced[connection].last_packet_ns)]
         self._spliced[view.connection] = stream
+
+        self._spliced_ports.clear()
+        for (_, port), (_, other_port) in self._spliced:
+            self._spliced_ports.update((_PORTS.pack(port, other_port), _PORTS.pack(other_port, port)))
         return stream
 
     def _splice(self, link: Link, stream: SplicedStream, decision: Decision) -> bool:

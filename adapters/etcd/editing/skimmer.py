@@ -8,15 +8,15 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 
-from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, find_frame_end
+from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, split_chunk
 from raftmon.adapters.etcd.editing.scanner import MessageScanner
 from raftmon.adapters.etcd.editing.stream_editor import StreamEditor
 from raftmon.monitor.message_rules.interest import RuleInterest
 from raftmon.monitor.message_rules.stage import Reach
 from raftmon.monitor.packets.view import RST, SYN, TCP
-from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints
+from raftmon.monitor.raft.codecs.protobuf import VARINT, Varints
 from raftmon.monitor.raft.message import KINDS, MessageHead
 from raftmon.monitor.rules.conditions.messages import HeadTest
 from raftmon.setup.network.nftables import HTTP_STARTS
@@ -29,7 +29,6 @@ _IPV4_WITHOUT_OPTIONS = 0x45
 _IP_HEADER_BYTES = 20
 _FRAGMENT_BITS = 0x3FFF
 _PROTOCOL = bytes([TCP])  # as in ``PacketView.flow``
-_CHUNK = re.compile(rb"([0-9a-f]{1,4})\r\n").match
 _ID = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
 _FIRST_FIELDS = re.compile(
     rb"\x08.\x10%b\x18%b(?:\x20%b)?(?:\x28%b)?(?:\x30%b)?" % (_ID, _ID, VARINT, VARINT, VARINT), re.DOTALL
@@ -42,7 +41,8 @@ class Skimmer:
     """Skims the packets of one link, until its rules change.
 
     ``streams`` are the link's editors by flow, ``tests`` the conditions of its rules. ``bypass`` is that of
-    ``MessageRules``.
+    ``MessageRules``. If the link's connections may be spliced, the caller sets ``spliced_ports`` to the port pairs of
+    those that are. Their splicers need every packet.
     """
 
     def __init__(
@@ -53,6 +53,7 @@ class Skimmer:
         reach: Reach,
         bypass: Callable[[bytes, bytes | None], None],
     ) -> None:
+        self.spliced_ports: Container[bytes] | None = None
         self._streams = streams
         self._matched = interest.matched
         self._tests = tests
@@ -72,10 +73,13 @@ class Skimmer:
         if version != _IPV4_WITHOUT_OPTIONS or protocol != TCP or fragment & _FRAGMENT_BITS or flags & (SYN | RST):
             return False
 
+        if self.spliced_ports and ports in self.spliced_ports:
+            return False
+
         start = _IP_HEADER_BYTES + (words >> 4) * 4
         if start == len(packet):
             self._acknowledgements += 1
-            if not self._acknowledgements % PACKETS_BEFORE_BYPASS:
+            if self.spliced_ports is None and not self._acknowledgements % PACKETS_BEFORE_BYPASS:
                 self._bypass(addresses, None)
             return True
 
@@ -96,33 +100,20 @@ class Skimmer:
 
     def _skim_chunk(self, scanner: MessageScanner, packet: bytes, start: int) -> bool:
         """Whether the payload is one chunk of complete messages that match no rule. If so, they count as read."""
-        chunk = _CHUNK(packet, start)
-        if chunk is None or not scanner.carrier:
-            return False
-        offset = chunk.end()
-        chunk_end = offset + int(chunk[1], 16)
-        if offset == chunk_end or packet[chunk_end:] != b"\r\n":
+        frames = split_chunk(scanner.carrier, packet, start)
+        if not frames:
             return False
 
         state = scanner.state
-        messages = 0
-        while offset < chunk_end:
-            try:
-                end = find_frame_end(scanner.carrier, packet, offset)
-            except Malformed:
-                return False
-            if end > chunk_end:
-                return False
+        for offset, end in frames:
             if scanner.carrier == "message":
                 if not self._skim_message(packet, offset + _SIZE_BYTES, end):
                     return False
             elif (state := self._skim_append(packet, offset, state)) is None:
                 return False
-            messages += 1
-            offset = end
 
         scanner.state = state
-        self._reach.read += messages
+        self._reach.read += len(frames)
         return True
 
     def _skim_message(self, packet: bytes, start: int, end: int) -> bool:

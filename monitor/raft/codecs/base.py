@@ -12,6 +12,7 @@ from fnmatch import fnmatchcase
 from typing import Literal, Protocol
 
 from raftmon.monitor.packets.tcp_table import Budget, Consumer, Flow
+from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.directory import Directory
 from raftmon.monitor.raft.message import Channel, RaftMessage
@@ -135,6 +136,7 @@ class Codec:
     - ``forge(kind, fields, like)``: returns a forged unit, for the kinds in ``forges``. ``fields`` are term, index,
       log_term, commit and reject, ``like`` is the last unit of the stream. Raises Malformed if that is impossible
     - ``forged_after(kind, unit)``: whether ``forge`` can create this kind after this unit (default: always)
+    - ``rewriter``: writes fields of a unit. Without it, ``rewrite`` is refused
     """
 
     name: str
@@ -163,6 +165,7 @@ class Codec:
     editor: str = "raftmon.adapters.etcd.editing.rules:edited_rules"
     packets: str = ""
     heads: str = ""
+    rewriter: UnitRewriter | None = None
 
     def can_forge(self, kind: str, unit: bytes) -> bool:
         """Whether a message of this kind can be forged after this unit. False before the stream's first unit."""
