@@ -18,6 +18,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from typing import Any, NamedTuple
 
+from raftmon.setup.util import syscalls
+
 MONITOR, RECORDER, DRIVER = 0, 1, 2
 PROCESSES = ("monitor", "recorder", "driver")
 """The names of the processes, in the order of their numbers."""
@@ -47,7 +49,7 @@ class Heartbeats:
     @classmethod
     def new(cls) -> Heartbeats:
         """Return heartbeats in new anonymous memory (memfd_create(2))."""
-        descriptor = os.memfd_create("raftmon-heartbeats", os.MFD_CLOEXEC)
+        descriptor = syscalls.memfd_create("raftmon-heartbeats")
         os.ftruncate(descriptor, _BYTES)
         return cls(descriptor)
 

@@ -30,6 +30,7 @@ from raftmon.setup.network.nftables import PassingLinks, kernel_can
 from raftmon.setup.process import sandbox_init
 from raftmon.setup.process.sandbox_init import CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWUSER
 from raftmon.setup.topology import Topology
+from raftmon.setup.util import syscalls
 
 _LONGEST_PROBE_S = 30.0
 
@@ -315,12 +316,23 @@ def _disk() -> str:
     return f"{free_mb / 1000:.0f} GB free, {sync_ms:.1f} ms an fdatasync"
 
 
+def _system_calls() -> str:
+    os.close(syscalls.memfd_create("raftmon-doctor"))
+    pidfd = syscalls.pidfd_open(os.getpid())
+    try:
+        syscalls.pidfd_send_signal(pidfd, 0)
+    finally:
+        os.close(pidfd)
+    return "memfd_create, pidfd_open and pidfd_send_signal work"
+
+
 OUTSIDE: tuple[Probe, ...] = (
     Probe("user namespace", _user_namespace),
     Probe("network namespace", _namespace(CLONE_NEWNET, "net")),
     Probe("mount namespace", _namespace(CLONE_NEWNS, "mnt")),
     Probe("pid namespace", _namespace(CLONE_NEWPID, "pid")),
     Probe("private mounts", _private_mounts),
+    Probe("system calls", _system_calls, essential=False),
     Probe("server binary", _server, essential=False),
     Probe("disk", _disk, essential=False),
 )
@@ -397,6 +409,8 @@ class ProbeReport:
 
 def advice(name: str, answer: ProbeResult, facts: Facts) -> str:
     """Return what to change on this machine so that the probe ``name`` works."""
+    if name == "system calls":
+        return "use Linux 5.3 or newer, and allow these calls in the container's seccomp profile"
     if name in _NAMESPACES:
         return _namespace_advice(name, answer, facts)
     if name in _MODULES:

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 from raftmon.monitor.rules.actions.kinds import Freeze, Kill, Pause
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.setup.errors import InputError
+from raftmon.setup.util import syscalls
 
 if TYPE_CHECKING:
     from raftmon.monitor.message_rules.bound_rule import MessageTable
@@ -80,7 +81,7 @@ class NodeSignals:
     def know(self, node: str, pid: int, started: int) -> None:
         """Set the current process of a node. Raises InputError if there is no such process."""
         try:
-            pidfd = os.pidfd_open(pid)
+            pidfd = syscalls.pidfd_open(pid)
             if start_ticks(pid) != started:
                 os.close(pidfd)
                 raise ProcessLookupError(f"pid {pid} is another process")
@@ -138,12 +139,12 @@ class NodeSignals:
         if pidfd is None:
             return False
         try:
-            signal.pidfd_send_signal(pidfd, number, None, _GROUP)
+            syscalls.pidfd_send_signal(pidfd, number, _GROUP)
         except ProcessLookupError:
             return False
         except OSError:  # an older kernel: the group's leader is alive, so the group still belongs to it
             with contextlib.suppress(ProcessLookupError):
-                signal.pidfd_send_signal(pidfd, 0)
+                syscalls.pidfd_send_signal(pidfd, 0)
                 os.killpg(self._pids[node], number)
                 return True
             return False

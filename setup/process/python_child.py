@@ -10,6 +10,8 @@ import subprocess
 import sys
 from typing import Any
 
+from raftmon.setup.util import syscalls
+
 _PR_SET_PDEATHSIG, _PR_SET_TIMERSLACK = 1, 29
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
@@ -49,7 +51,7 @@ def wait_until_ended(process: subprocess.Popen[Any], timeout_s: float) -> int:
     """``process.wait(timeout_s)``, without its delay of up to 50 ms. Raises subprocess.TimeoutExpired."""
     if process.poll() is None:
         try:
-            descriptor = os.pidfd_open(process.pid)
+            descriptor = syscalls.pidfd_open(process.pid)
         except OSError:  # a kernel before 5.3, or no descriptor left
             return process.wait(timeout_s)
         try:

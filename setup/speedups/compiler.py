@@ -30,6 +30,7 @@ from raftmon.setup.process import sandbox
 from raftmon.setup.process.commands import step
 from raftmon.setup.process.python_child import module_command
 from raftmon.setup.speedups import loader
+from raftmon.setup.util import syscalls
 from raftmon.setup.util.cache import CHECKOUT, cache_home, file_lock, filled
 from raftmon.setup.util.notices import announce
 from raftmon.setup.util.temporary_folder import temporary_folder
@@ -156,7 +157,7 @@ cdef extern from *:
 
 def _wait_for(pid: int) -> None:
     try:
-        descriptor = os.pidfd_open(pid)
+        descriptor = syscalls.pidfd_open(pid)
     except OSError:  # it has ended
         return
     select.select([descriptor], [], [])

@@ -41,6 +41,7 @@ from typing import Final, NamedTuple
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.clocks import ClockError, ProcessMemory, ShiftedClocks, mapping
 from raftmon.setup.process.node import of_threads, stands_still
+from raftmon.setup.util import syscalls
 from raftmon.setup.util.waiting import until
 
 _SEIZE, _INTERRUPT, _GET_REGISTERS, _SET_REGISTERS, _DETACH = 0x4206, 0x4207, 12, 13, 17
@@ -107,7 +108,7 @@ def hold_timers(pid: int) -> list[HeldTimer]:
     """Disarm the timers of a stopped process, and return them with the time left."""
     held = []
     with contextlib.suppress(OSError):  # it has ended
-        process = os.pidfd_open(pid)
+        process = syscalls.pidfd_open(pid)
         try:
             for name in os.listdir(f"/proc/{pid}/fd"):
                 if os.readlink(f"/proc/{pid}/fd/{name}") != "anon_inode:[timerfd]":

@@ -22,7 +22,7 @@ def test_where_the_kernel_has_no_descriptors_of_processes_the_end_is_awaited_all
     def refuse(_pid):
         raise OSError("not here")
 
-    monkeypatch.setattr("os.pidfd_open", refuse)
+    monkeypatch.setattr("raftmon.setup.util.syscalls.pidfd_open", refuse)
     with subprocess.Popen([sys.executable, "-c", ""]) as process:
         assert wait_until_ended(process, 30) == 0
 

@@ -1,0 +1,38 @@
+"""Linux's calls that some builds of Python lack, such as conda-forge's, which is compiled against old headers.
+
+They are made through the C library on every build, so that all builds run the same code. Each raises OSError.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+
+# Calls since Linux 5.1 have the same number on x86-64 and arm64. glibc wraps these two only from 2.36 on.
+_PIDFD_SEND_SIGNAL = 424
+_PIDFD_OPEN = 434
+_MFD_CLOEXEC = 1
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def _check(result: int) -> int:
+    if result < 0:
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code))
+    return result
+
+
+def memfd_create(name: str) -> int:
+    """Return the descriptor of a new anonymous file in memory. It is closed on exec."""
+    return _check(_libc.memfd_create(name.encode(), _MFD_CLOEXEC))
+
+
+def pidfd_open(pid: int) -> int:
+    """Return a descriptor that refers to a process, and becomes readable when the process ends."""
+    return _check(_libc.syscall(_PIDFD_OPEN, pid, 0))
+
+
+def pidfd_send_signal(pidfd: int, signal_number: int, flags: int = 0) -> None:
+    """Send a signal to the process that ``pidfd`` refers to."""
+    _check(_libc.syscall(_PIDFD_SEND_SIGNAL, pidfd, int(signal_number), None, flags))
