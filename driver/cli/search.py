@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import argparse
 import secrets
+import shutil
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -202,6 +203,8 @@ def main(arguments: argparse.Namespace) -> int:
     reports: dict[str, SearchReport] = {}
     with StoreRoom(arguments.store) as room:
         _search_in(ways, arguments, reports)
+        if arguments.output is not None:
+            _fill_output(arguments.output, reports)
     if arguments.json and reports:
         print_json(_joined(reports))
     statuses = [report.status for report in reports.values()]
@@ -269,11 +272,25 @@ def _ways(arguments: argparse.Namespace) -> list[str]:
 
 
 def _joined(reports: Mapping[str, SearchReport]) -> dict[str, Any]:
-    """Return what ``--json`` prints: the fields of one way, and the others under names of their own."""
+    """Return what ``--json`` prints: the fields of one way, the others under their names, and all findings."""
     if len(reports) == 1:
         return next(iter(reports.values())).value
     values = {way: report.value for way, report in reports.items()}
-    return {**values.pop(_ORDERS, {}), **values}
+    return {**values.pop(_ORDERS, {}), **values, "found": _list_findings(reports)}
+
+
+def _list_findings(reports: Mapping[str, SearchReport]) -> list[dict[str, Any]]:
+    """Return the findings of all ways, each with its ``way``. Those of orders come first."""
+    ways = [way for way in (_ORDERS, _API, _FAULTS) if way in reports]
+    return [{**finding, "way": way} for way in ways for finding in reports[way].value.get("found", ())]
+
+
+def _fill_output(output: Path, reports: Mapping[str, SearchReport]) -> None:
+    """Copy the first scenario file to ``output``, unless a way has written that file itself."""
+    files = [finding["file"] for finding in _list_findings(reports) if "file" in finding]
+    if files and not output.exists():
+        with written_if_room(output):
+            shutil.copyfile(files[0], output)
 
 
 _OF_MESSAGES = ("copies", "losses", "late", "never", "jobs", "shrink", "output")

@@ -135,7 +135,9 @@ class ProgramSearch:
         if (library := scenarios().get(found.known or "")) is not None:
             fields |= {name: getattr(library.scenario, name) for name in ("sources", "promise", "promise_source")}
         verdict = verdict_of(True, found.known)
-        self.found.append({**found.to_json(), "verdict": verdict})
+        # Scripts read these fields of every finding, whichever way found it.
+        common = {"sentence": found.text, "steps": list(map(str, found.program.steps)), "again": found.shown}
+        self.found.append({**common, **found.to_json(), "verdict": verdict})
         with written_if_room(target):
             write_scenario(found, of, fields, target)
             self.found[-1]["file"] = str(target)

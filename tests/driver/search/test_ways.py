@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -60,13 +62,31 @@ def test_json_has_the_fields_of_orders_and_the_others_by_name(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     status = {"api": EXIT_UNKNOWN, "orders": EXIT_INVALID, "faults": EXIT_VALID}
-    reports = {way: SearchReport({"found": [way]}, one, lambda: None) for way, one in status.items()}
+    reports = {way: SearchReport({"found": [{"sentence": way}]}, one, lambda: None) for way, one in status.items()}
     monkeypatch.setattr(search, "_SEARCHES", {way: lambda _, one=one: one for way, one in reports.items()})
     assert main(["search", "--json"]) == EXIT_INVALID
-    assert (
-        "".join(capsys.readouterr().out.split())
-        == '{"found":["orders"],"api":{"found":["api"]},"faults":{"found":["faults"]}}'
-    )
+    assert json.loads(capsys.readouterr().out) == {
+        "found": [{"sentence": way, "way": way} for way in ("orders", "api", "faults")],
+        "api": {"found": [{"sentence": "api"}]},
+        "faults": {"found": [{"sentence": "faults"}]},
+    }
+
+
+@pytest.mark.parametrize("finders", [["api"], ["api", "orders"], []])
+def test_the_output_file_is_written_whichever_way_finds_something(finders, tmp_path, monkeypatch):
+    output = tmp_path / "bug.py"
+    files = {"api": tmp_path / "bug-api.py", "orders": output}
+
+    def search_by(way, _arguments):
+        if way not in finders:
+            return SearchReport({"found": []}, EXIT_VALID, lambda: None)
+        files[way].write_text(way)
+        return SearchReport({"found": [{"file": str(files[way])}]}, EXIT_INVALID, lambda: None)
+
+    monkeypatch.setattr(search, "_SEARCHES", {way: partial(search_by, way) for way in ("api", "orders", "faults")})
+    main(["search", "-o", str(output)])
+    expected = {"bug.py": finders[-1], "bug-api.py": "api"} if finders else {}
+    assert {file.name: file.read_text() for file in tmp_path.glob("*.py")} == expected
 
 
 def test_a_hidden_bug_must_be_known(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
