@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
-from raftmon.driver.run.faults.base import Effect, Fault, FaultKind, FaultOption, Receipt, Target, Unavailable
+from raftmon.driver.run.faults.base import Effect, Fault, FaultKind, FaultOption, Receipt, Unavailable
+from raftmon.driver.run.faults.target import Target
 
 __all__ = ["Effect", "Fault", "FaultKind", "FaultOption", "Receipt", "Target", "Unavailable"]

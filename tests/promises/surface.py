@@ -69,6 +69,8 @@ def _signature(thing: Any) -> list[str]:
 
 def _class(thing: type) -> dict[str, Any]:
     found: dict[str, Any] = {"()": _signature(thing)}
+    if issubclass(thing, enum.Enum):  # its signature is Python's, and differs between versions
+        found = {"()": ["*arguments", "**named"]}
     if getattr(thing, "_is_protocol", False) and thing.__name__ not in _GIVEN:
         found = {"implemented by users": True}
     own = [one for one in thing.__mro__ if one.__module__ not in ("builtins", "typing", "enum")]

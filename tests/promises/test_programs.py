@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import csv
 import json
+import runpy
 import sqlite3
 import subprocess
 import sys
@@ -18,6 +19,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli import main
+from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.setup.process import sandbox
 from tests.promises import fields
 from tests.promises.kept import RELEASES, reasons_missing, unpacked
@@ -225,3 +227,12 @@ def test_a_scenario_of_ones_own_is_shown(old_python: Callable[..., str], tmp_pat
     said = old_python(RAFTMON, "reproduce", "./etcd_one.py", "--repeat", "1", "--json", "--store", tmp_path, cwd=OLDER)
     affected = json.loads(said)["affected"]
     assert (affected["shown"], affected["sentences"]) == (1, ["x is there, term more than 1: True"])
+
+
+def test_a_stand_in_for_the_cluster_subclasses_target(capsys):
+    program = runpy.run_path(str(Path(__file__).with_name("programs") / "0340026" / "fake_target.py"))
+    assert capsys.readouterr().out == "n1\n"
+
+    real_cluster = object.__new__(Cluster)
+    assert isinstance(real_cluster, program["Target"])
+    assert not isinstance(real_cluster, program["Fake"])
