@@ -13,6 +13,8 @@ import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
+LOCK_FILE = "setup/constraints.txt"
+"""The exact versions to install, which ``make lock`` writes. Commands run in the checkout, so the path is relative."""
 COMPILED = ("netfilterqueue", "python-iptables")
 """Packages that need a C compiler. Raftmon works without them, a little slower."""
 _WHEEL_OF_PIP = """
@@ -98,7 +100,8 @@ class Installer:
         if self._uv is not None:
             without = self._folder / "without.txt"
             without.write_text("".join(f"{name} ; python_version < '3'\n" for name in COMPILED))
-            done = self._by_uv("pip", "-e", ".", quiet=quiet, environment={"UV_OVERRIDE": str(without)})
+            override = without.relative_to(self._folder.parent)  # uv would split an absolute path at its spaces
+            done = self._by_uv("pip", "-e", ".", quiet=quiet, environment={"UV_OVERRIDE": str(override)})
             if done[0] == 0:
                 return done
         done = self._by_pip(*requirements(self._folder.parent / "setup.cfg", compiled=False), quiet=quiet)
@@ -116,7 +119,7 @@ class Installer:
         there = next(folder for folder in (cache, *cache.parents) if folder.exists())
         if "UV_CACHE_DIR" not in os.environ and not os.access(there, os.W_OK):  # a home that cannot be written
             settings["UV_CACHE_DIR"] = str(self._folder.parent / ".cache" / "uv")
-        command = [str(self._uv), "pip", "install", "--python", self._inner, *words]
+        command = [str(self._uv), "pip", "install", "-c", LOCK_FILE, "--python", self._inner, *words]
         status, output = self._run(command, quiet=quiet, environment=settings)
         if status != 0:
             self._say("uv could not; trying pip")
@@ -125,5 +128,5 @@ class Installer:
     def _by_pip(self, *words: str, quiet: bool) -> tuple[int, str]:
         if self._run([self._inner, "-m", "pip", "--version"])[0] != 0:
             self._run([self._inner, "-m", "ensurepip"])
-        command = [self._inner, "-m", "pip", "install", "--disable-pip-version-check", *words]
+        command = [self._inner, "-m", "pip", "install", "--disable-pip-version-check", "-c", LOCK_FILE, *words]
         return self._run(command, quiet=quiet)

@@ -39,8 +39,8 @@ jobs:
       - name: Install raftmon
         run: |
           sudo apt-get update -q
-          # libfuse3-3 is for faults of disks
-          sudo apt-get install -q -y gcc iptables libc6-dev libfuse3-3 libnetfilter-queue-dev python3-dev python3-venv
+          # fuse3 is for faults of disks
+          sudo apt-get install -q -y gcc iptables libc6-dev fuse3 libnetfilter-queue-dev python3-dev python3-venv
           python3 -m venv "$VENV"
           "$VENV/bin/python" -m pip install -q "$RAFTMON" $PACKAGES
 

@@ -106,7 +106,7 @@ def why_not() -> str | None:
     except ImportError:
         return "the Python package mfusepy is missing"
     except OSError as error:
-        return f"libfuse 3 is missing (Debian: apt-get install libfuse3-3): {error}"
+        return f"libfuse 3 is missing (install the package fuse3): {error}"
     return None
 
 

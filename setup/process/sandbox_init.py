@@ -170,7 +170,8 @@ def _name_home() -> None:
 def _complain(error: OSError) -> None:
     print(
         f"raftmon: this machine did not let the sandbox be made ({error.strerror}); "
-        "raftmon doctor says what is missing and what to change",
+        "raftmon doctor says what is missing and what to change. "
+        "`raftmon check FILE`, `raftmon decode CAPTURE` and `raftmon run --system memory` need no sandbox",
         file=sys.stderr,
         flush=True,
     )
