@@ -114,7 +114,7 @@ class Stage:
         return next((str(one) for one in found if invariant in (None, one.rule)), None)
 
     def ask_wire(self, query: str, *values: object) -> Any:
-        """Return the first column of the first row of an SQL query on the messages (docs/messages.md), or None."""
+        """Return the first value of an SQL query on the messages (docs/messages-reference.md), or None."""
         caught_up(self.inner.folder.path)
         with contextlib.closing(open_store(self.inner.folder.path / "messages.sqlite")) as record:
             row = record.execute(query, values).fetchone()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from typing import NamedTuple
+from dataclasses import dataclass
 
 from raftmon.driver.analysis.diagnosis.collect import RecordedGroup
 from raftmon.driver.histories.operation import Operation
@@ -12,7 +12,8 @@ from raftmon.monitor.raft.database.store import KEPT_VALUE, text_of
 _READS = ("range", "txn_range", "read", "get")
 
 
-class LoggedWrite(NamedTuple):
+@dataclass(frozen=True, slots=True, order=True)
+class LoggedWrite:
     """An entry, and the ``position`` that it has in the first ``message`` that carried it.
 
     ``index`` is 0 if the write was proposed to a leader and never replicated.
