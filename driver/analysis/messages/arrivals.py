@@ -49,6 +49,40 @@ class _Gap:
     acknowledged_ns: int | None = None
 
 
+class _Direction:
+    """One direction of a TCP connection: its open ``gaps``, and whether a splicer has shifted its sequence numbers.
+
+    A receiver acknowledges the ends of the sender's segments, unless bytes were inserted or removed on the way.
+    """
+
+    def __init__(self) -> None:
+        self.gaps: deque[_Gap] = deque()
+        self.is_shifted = False
+        self._segment_ends: set[int] = set()
+        self._acknowledged: int | None = None
+
+    def add_segment(self, end: int) -> None:
+        """Take the sequence number after a segment that the sender sent."""
+        if not self.is_shifted:
+            self._segment_ends.add(end % _SEQUENCE_SPACE)
+
+    def acknowledge(self, ack: int, time_ns: int) -> None:
+        """Take an acknowledgement of the receiver, and close the gaps that it covers."""
+        if ack in self._segment_ends:
+            self._acknowledged = ack
+            self._segment_ends = {end for end in self._segment_ends if not _covers(ack, end)}
+        elif self._acknowledged is not None and not _covers(self._acknowledged, ack):
+            self.is_shifted = True
+
+        while self.gaps and not self.is_shifted and _covers(ack, self.gaps[0].end):
+            self.gaps.popleft().acknowledged_ns = time_ns
+
+
+def _covers(ack: int, end: int) -> bool:
+    """Whether ``ack`` is at or after ``end``. Sequence numbers wrap around."""
+    return (ack - end) % _SEQUENCE_SPACE < _SEQUENCE_SPACE // 2
+
+
 class Arrivals:
     """Looks up the fate of a run's messages. The capture is read once, when the first answer needs it."""
 
@@ -72,7 +106,7 @@ class Arrivals:
 
     @cached_property
     def _dropped(self) -> frozenset[int]:
-        """The numbers of the dropped packets that completed a message, on connections that were not spliced."""
+        """The numbers of the dropped packets that completed a message, except on connections known to be spliced."""
         rows = self._connection.execute(
             "SELECT m.last_packet, m.verdict, m.delivered, m.channel, c.system FROM messages m "
             "JOIN channels c ON c.id = m.channel WHERE m.delivered = 0 OR m.verdict LIKE '% Msg%'"
@@ -112,8 +146,8 @@ def follow_dropped(
 
     Bytes count as lost only if the packets reach the number ``last_packet``. It is None if the run has not finished.
     """
-    open_gaps: dict[tuple[_Endpoint, _Endpoint], deque[_Gap]] = defaultdict(deque)
-    waiting: list[tuple[int, int, _Gap]] = []
+    directions: dict[tuple[_Endpoint, _Endpoint], _Direction] = defaultdict(_Direction)
+    waiting: list[tuple[int, int, _Direction, _Gap]] = []
     is_complete = False
 
     for packet in packets:
@@ -124,22 +158,26 @@ def follow_dropped(
 
         sender = (view.source_address, view.source_port)
         receiver = (view.target_address, view.target_port)
-        sent = open_gaps[sender, receiver]
-        received = open_gaps[receiver, sender]
-        if view.syn and not view.is_ack:  # a new connection uses the same ports
-            sent.clear()
-            received.clear()
+        if view.is_ack:
+            directions[receiver, sender].acknowledge(view.ack, packet.time_ns)
+        elif view.syn:  # a new connection may use the same ports
+            directions.pop((sender, receiver), None)
+            directions.pop((receiver, sender), None)
 
-        while view.is_ack and received and (view.ack - received[0].end) % _SEQUENCE_SPACE < _SEQUENCE_SPACE // 2:
-            received.popleft().acknowledged_ns = packet.time_ns
-
+        direction = directions[sender, receiver]
+        end = view.seq + view.payload_size
+        direction.add_segment(end + 1 if view.syn or view.fin else end)
         if packet.number in dropped:
-            sent.append(_Gap(view.seq + view.payload_size))
-        if sent and view.payload_size:
-            waiting.append((packet.number, packet.time_ns, sent[-1]))
+            direction.gaps.append(_Gap(end))
+        if direction.gaps and view.payload_size:
+            waiting.append((packet.number, packet.time_ns, direction, direction.gaps[-1]))
 
-    unacknowledged = Arrival(Fate.LOST if is_complete else Fate.UNKNOWN)
-    return {
-        number: unacknowledged if gap.acknowledged_ns is None else Arrival(Fate.LATE, gap.acknowledged_ns - sent_ns)
-        for number, sent_ns, gap in waiting
-    }
+    fates = {}
+    for number, sent_ns, direction, gap in waiting:
+        if gap.acknowledged_ns is not None:
+            fates[number] = Arrival(Fate.LATE, gap.acknowledged_ns - sent_ns)
+        elif not direction.is_shifted:
+            fates[number] = Arrival(Fate.LOST if is_complete else Fate.UNKNOWN)
+        elif number in dropped:
+            fates[number] = Arrival(Fate.UNKNOWN)
+    return fates

@@ -54,6 +54,19 @@ def test_incomplete_packets_prove_no_loss(last_packet):
     assert follow(last_packet=last_packet)[1] == Arrival(Fate.UNKNOWN)
 
 
+@pytest.mark.parametrize(("shift", "fate"), [(0, Fate.LOST), (-3, Fate.UNKNOWN), (30, Fate.UNKNOWN)])
+def test_the_acknowledgements_of_a_spliced_stream_prove_nothing(shift, fate):
+    segments = [
+        segment(1, 2, seq=0, size=10),
+        segment(2, 1, ack=10),
+        segment(1, 2, seq=10, size=10),
+        segment(1, 2, seq=20, size=10),
+        segment(2, 1, ack=20 + shift),
+    ]
+    packets = [CapturedPacket(number, number, data) for number, data in enumerate(segments, start=1)]
+    assert follow_dropped(packets, {4}, 4) == {4: Arrival(fate)}
+
+
 SCENARIO = """
 from raftmon.scenario import Scenario
 
