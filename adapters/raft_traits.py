@@ -31,6 +31,15 @@ class RaftTraits:
         ``linearizable``, or ``local`` if reads may be stale
     ``append_entries``, ``append_bytes``
         the most entries, or bytes of entries, in one append; None if there is no such limit
+    ``timeout_now``
+        whether ``move_leader`` works as in 3.10: the leader stops writes, updates the target, and sends it TimeoutNow
+    ``changes_voters``
+        whether ``add_member`` and ``remove_member`` change the voters by an entry that the codec calls ``conf_change``
+    ``promotes_caught_up``
+        whether ``promote`` refuses a learner that is far behind (4.2.1)
+    ``snapshot_options``, ``snapshot_writes``
+        options of the adapter for early snapshots, and how many writes a follower must then miss to need one; None if
+        the system has no snapshots
     ``options``
         options of the adapter for steered clusters, such as short timeouts; the user's own take precedence
     """
@@ -43,6 +52,11 @@ class RaftTraits:
     reads: str = "linearizable"
     append_entries: int | None = None
     append_bytes: int | None = None
+    timeout_now: bool = False
+    changes_voters: bool = False
+    promotes_caught_up: bool = False
+    snapshot_options: Mapping[str, Any] = field(default_factory=dict)
+    snapshot_writes: int | None = None
     options: Mapping[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -58,7 +72,7 @@ class RaftTraits:
         if self.reads not in READS:
             raise InputError(f"RaftTraits: reads is {self.reads!r}: give {' or '.join(READS)}")
 
-        for name in ("append_entries", "append_bytes"):
+        for name in ("append_entries", "append_bytes", "snapshot_writes"):
             limit = getattr(self, name)
             if limit is not None and (not isinstance(limit, int) or limit < 1):
                 raise InputError(f"RaftTraits: {name} is {limit!r}: give a positive integer, or None")

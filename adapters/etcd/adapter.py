@@ -10,6 +10,7 @@ import base64
 import contextlib
 import functools
 import re
+import shutil
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -80,7 +81,12 @@ _ASK_AGAIN_S = 0.05
 _ETCDCTL_S = 2.0  # in addition to its own timeout, for its start
 _LOOK_AGAIN_S = 0.01
 # Without the flag, a restarted node skips most of its first election timeout.
-_STEERED = {"election_ms": 500, "heartbeat_ms": 50, "server_flags": ["--initial-election-tick-advance=false"]}
+_STEERED = {
+    "election_ms": 500,
+    "heartbeat_ms": 50,
+    "server_flags": ["--initial-election-tick-advance=false", "--strict-reconfig-check=false"],
+}
+_SHORT_LOG = "--experimental-snapshot-catchup-entries=2"
 
 
 class EtcdAdapter:
@@ -133,12 +139,23 @@ class EtcdAdapter:
         """See ``AdapterHooks``. The run's folder has the certificates."""
         self.tls.use_folder(path)
         self._logins.clear()
-        self.raft_traits = RaftTraits(
+
+    @property
+    def raft_traits(self) -> RaftTraits:
+        """See ``RaftTraits``. Older versions always keep 5,000 entries for slow followers, too many for a test."""
+        binary = shutil.which(self._server or "etcd")
+        compacts_early = binary is not None and _knows(binary, *renamed([_SHORT_LOG], version_numbers(binary)))
+        return RaftTraits(
             election_timeout_s=timeouts_from(self._election_ms),
             check_quorum=True,
             leader_stickiness=True,
             reads="local" if self._serializable else "linearizable",
             append_bytes=1 << 20,
+            timeout_now=True,
+            changes_voters=True,
+            promotes_caught_up=True,
+            snapshot_options={"snapshot_count": 10, "server_flags": [_SHORT_LOG]} if compacts_early else {},
+            snapshot_writes=16 if compacts_early else None,
             options=_STEERED,
         )
 

@@ -61,6 +61,10 @@ class HashicorpRaftAdapter(LineAdapter):
             check_quorum=True,
             leader_stickiness=True,
             append_entries=64,
+            timeout_now=True,
+            changes_voters=True,
+            snapshot_options={"snapshot_threshold": 10, "snapshot_interval_ms": 100, "trailing_logs": 2},
+            snapshot_writes=16,
         )
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:

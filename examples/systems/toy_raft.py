@@ -185,7 +185,9 @@ class Node:
     async def operate(self, request):
         """What becomes of a client's operation."""
         if request["op"] == "status":
-            return {"leads": self.role == "leader", "term": self.journal.term}
+            return {"leads": self.role == "leader", "term": self.journal.term, "applied": self.applied}
+        if request["op"] == "contents":
+            return {"values": self.values}
         if self.role == "leader":
             command = {name: value for name, value in request.items() if name != "id"}
             future = asyncio.get_running_loop().create_future()

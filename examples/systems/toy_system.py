@@ -43,9 +43,25 @@ class ToySystem:
 
     def leadership(self, node, timeout_s):
         """A capability: faults that look for the leader find it, and its term."""
-        client = LineClient((node.address, PORT), timeout_s, OUTCOMES)
+        status = self._ask(node, "status", timeout_s)
+        return Leadership(leads=status["leads"], term=status["term"])
+
+    def applied_index(self, node, timeout_s):
+        """With ``contents``, the capability Inspect: raftmon can compare the nodes' stores."""
         try:
-            said = client.ask({"op": "status"}, read=True)
+            return self._ask(node, "status", timeout_s)["applied"]
+        except Definite:
+            return None
+
+    def contents(self, node, limit, timeout_s, after=""):
+        """Return a page of the node's own store. Keys have no revisions."""
+        values = self._ask(node, "contents", timeout_s)["values"]
+        keys = sorted(key for key in values if key > after)
+        return {key: [0, values[key]] for key in keys[:limit]}
+
+    def _ask(self, node, operation, timeout_s):
+        client = self.connect(node, timeout_s)
+        try:
+            return client.ask({"op": operation}, read=True)
         finally:
             client.close()
-        return Leadership(leads=said["leads"], term=said["term"])

@@ -1,0 +1,56 @@
+"""Compares the stores of two nodes in a directed test."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Any
+
+from raftmon.adapters.capabilities import Inspect
+from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.messages import Message
+from raftmon.setup.errors import RaftmonError
+
+_REQUEST_S = 3.0
+_MOST_KEYS = 10_000
+_APPLY_S = 5.0
+"""How long a store may lag behind the index that its node reports as applied."""
+
+
+def lacks_stores(adapter: object) -> str | None:
+    """Return why the stores of a system's nodes cannot be read, or None."""
+    return None if isinstance(adapter, Inspect) else "the adapter cannot read a node's own store (capability Inspect)"
+
+
+def check_same_store(raft: TestRaft, node: str, occasion: str, *evidence: Message) -> None:
+    """Wait until a node has applied what the leader has. The rule is broken if their stores differ then."""
+    inner = raft.cluster.inner
+    system = inner.capability(Inspect)
+
+    def applied_index(name: str) -> int:
+        return system.applied_index(inner.topology.host(name), _REQUEST_S) or 0
+
+    def read_store(name: str) -> dict[str, list[Any]]:
+        with contextlib.suppress(RaftmonError):
+            return dict(system.contents(inner.topology.host(name), _MOST_KEYS, _REQUEST_S))
+        return {}
+
+    def find_difference() -> str | None:
+        expected = raft.until(lambda: read_store(raft.leader), f"the store of {raft.leader}")
+        actual = raft.until(lambda: read_store(node), f"the store of {node}")
+        for key in sorted(expected.keys() | actual.keys()):
+            if actual.get(key) != expected.get(key):
+                return f"{key} is {_describe(actual.get(key))} on {node}, and {_describe(expected.get(key))} on {raft.leader}"
+        return None
+
+    index = raft.until(lambda: applied_index(raft.leader), f"the applied index of {raft.leader}")
+    raft.until(lambda: applied_index(node) >= index, f"{node} to apply entry {index}")
+    raft.within(lambda: find_difference() is None, _APPLY_S)
+    if difference := find_difference():
+        raft.broken(f"{occasion}, {difference}", *evidence)
+
+
+def _describe(stored: list[Any] | None) -> str:
+    if stored is None:
+        return "missing"
+    revision, value = stored
+    return f"{value} (revision {revision})" if revision else str(value)

@@ -1,0 +1,95 @@
+"""Applying (figure 2, All Servers): a node applies the committed entries, only those, in order, and once."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+
+import pytest
+
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.driver.testing.load import has_operation
+from raftmon.driver.testing.scripts.raft.situations import (
+    leave_orphans,
+    require_all_vote,
+)
+from raftmon.driver.testing.scripts.raft.stores import check_same_store, lacks_stores
+from raftmon.driver.testing.steering.conditions import (
+    accepted,
+    replication,
+)
+from raftmon.driver.testing.steering.fixture import TestRaft
+
+pytestmark = pytest.mark.cluster(nodes=3)
+
+_BATCH = 4
+
+
+@pytest.mark.cluster(nodes=4, unless=lacks_stores)
+def test_uncommitted_not_applied(raft: TestRaft) -> None:
+    """Neither a leader nor a follower applies an entry before it is committed (3.5)."""
+    require_all_vote(raft)
+    leader, follower, *_ = raft.nodes
+    raft.only(raft.heartbeats(leader), replication(leader, follower))
+    write = raft.propose(leader)
+    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {write.index}", accepted)
+
+    what = f"entry {write.index}, which 2 of 4 nodes have"
+    if early := raft.within(
+        lambda: [node for node in (leader, follower) if raft.has_applied(node, write.key)], raft.quiet_s
+    ):
+        raft.broken(f"{' and '.join(early)} applied {what}", write.append, ack)
+    raft.kept(f"neither {leader} nor {follower} applied {what}", write.append, ack)
+
+
+def test_own_log_is_not_committed(raft: TestRaft) -> None:
+    """Neither a restart nor an election commits the entries in a node's log (figure 2, commitIndex; 3.8)."""
+    leader, voter, _ = raft.nodes
+    orphans = leave_orphans(raft)
+    raft.crash(leader)
+    term = raft.elect(leader, voter)
+    raft.begin_write(leader)  # a heartbeat need not carry the commit index
+    append = raft.expect(f"source {leader} MsgApp term >= {term}")
+
+    what = f"entry {orphans.first}, which no follower has"
+    if append.commit >= orphans.first:
+        raft.broken(f"after a restart and an election, {leader} committed {what}", append)
+    raft.kept(f"after a restart and an election, {leader} did not commit {what}", append)
+
+
+@pytest.mark.cluster(unless=lacks_stores)
+def test_applied_in_order(raft: TestRaft) -> None:
+    """A node that learns of several committed entries at once applies all of them, in the order of the log (3.5)."""
+    leader, follower, third = raft.nodes
+    raft.only(raft.heartbeats(leader), replication(leader, third))
+    keys = [raft.write(leader) for _ in range(_BATCH)]
+    for value in range(2, 2 + _BATCH):
+        raft.write(leader, keys[-1], value)
+
+    raft.allow_all()
+    ack = raft.expect(f"source {follower} MsgAppResp index >= {raft.index + 2 * _BATCH}", accepted)
+    check_same_store(raft, follower, f"after {follower} caught up", ack)
+    raft.kept(f"{follower} applied {2 * _BATCH} missed writes with the same result as {leader}", ack)
+
+
+@pytest.mark.cluster(unless=lacks_stores)
+def test_applied_once(raft: TestRaft) -> None:
+    """After a restart, a node does not apply an entry to a store that has it already (3.8)."""
+    leader, follower, _ = raft.nodes
+    key = raft.new_key()
+    client = raft.cluster.recorded(leader)
+    # The first compare-and-set fails, but would succeed if both were applied again. Revisions show a repetition, too.
+    changes = ((1, 2), (None, 1)) if has_operation(raft.cluster, "cas") else ()
+    for expected, new in changes:
+        with contextlib.suppress(Definite, Indefinite):
+            client.cas(key, expected, new)
+    raft.write(leader)
+    check_same_store(raft, follower, "before the restart")
+
+    time.sleep(raft.quiet_s)  # a store may reach the disk later than the log
+    raft.crash(follower)
+    restarted_ns = raft.now()
+    raft.write(leader)
+    ack = raft.expect(f"source {follower} MsgAppResp", accepted, after=restarted_ns)
+    check_same_store(raft, follower, f"after a restart of {follower}", ack)
+    raft.kept(f"after a restart, {follower} has the same store as {leader}", ack)

@@ -1,0 +1,139 @@
+"""Changes of members (chapter 4): one at a time, and the majority is that of the current members."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+
+from raftmon.driver.testing.scripts.raft.members import (
+    add_spare,
+    begin_removal,
+    check_half_elects_nobody,
+    lacks_members,
+)
+from raftmon.driver.testing.scripts.raft.situations import (
+    commit_in_new_term,
+    find_commit,
+    need_in_office,
+)
+from raftmon.driver.testing.steering.conditions import (
+    LEADS,
+    accepted,
+    replication,
+)
+from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.messages import Message
+
+pytestmark = pytest.mark.cluster(nodes=3, unless=lacks_members)
+
+_CHANGE = "conf_change"
+
+
+def _leave_change_open(raft: TestRaft) -> Message:
+    """Have the leader append the removal of the last node, which reaches no follower. Return that append."""
+    raft.only(raft.heartbeats(raft.leader))
+    begin_removal(raft, raft.leader, raft.nodes[-1])
+    return raft.expect(f"source {raft.leader} MsgApp op = {_CHANGE}")
+
+
+def _check_no_second_change(raft: TestRaft, first: Message, term: int) -> None:
+    leader, follower, _ = raft.nodes
+
+    def has_second_change(append: Message) -> bool:
+        repeats_first = append.index < first.last_index
+        return append.head.operations.count(_CHANGE) > repeats_first
+
+    begin_removal(raft, leader, follower)
+    what = f"while the change in entry {first.last_index} was not committed"
+    if second := raft.sent(f"source {leader} MsgApp", has_second_change, within_s=2 * raft.quiet_s):
+        raft.broken(f"{leader}, in term {second.term}, began another change of members {what}", first, second)
+    need_in_office(raft, leader, term, raft.now())
+    raft.kept(f"{leader}, in term {term}, did not begin a requested change of members {what}", first)
+
+
+def test_one_change_at_a_time(raft: TestRaft) -> None:
+    """A leader begins a change of members only when the previous one is committed (4.1)."""
+    _check_no_second_change(raft, _leave_change_open(raft), raft.term)
+
+
+def test_inherited_change_blocks_next(raft: TestRaft) -> None:
+    """A new leader begins no change of members while one of an earlier term is not committed (4.1)."""
+    leader, follower, _ = raft.nodes
+    first = _leave_change_open(raft)
+    raft.stand(*raft.nodes)
+    _check_no_second_change(raft, first, raft.elect(leader, follower))
+
+
+@pytest.mark.cluster(nodes=4)
+def test_replaced_change_is_undone(raft: TestRaft) -> None:
+    """A node whose uncommitted change of members is replaced goes back to the previous members (4.1)."""
+    old, leader, *others = raft.nodes
+    _leave_change_open(raft)
+    raft.stand(*raft.nodes)
+    commit_in_new_term(raft, leader, *others)
+    raft.settle()
+    check_half_elects_nobody(raft, old, leader, "after its removal of a member was replaced")
+
+
+@pytest.mark.cluster(spares=1)
+def test_added_member_counts(raft: TestRaft) -> None:
+    """After a member was added, a commit needs a majority of the new members (4.1)."""
+    added = add_spare(raft)
+    raft.settle()
+    leader, follower, *_ = raft.nodes
+    raft.only(raft.heartbeats(leader), replication(leader, follower))
+    write = raft.propose(leader)
+    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {write.index}", accepted)
+
+    if commit := find_commit(raft, leader, write):
+        raft.broken(f"after {added} was added, {commit}, which 2 of 4 members have", write.append, ack)
+    need_in_office(raft, leader, raft.term, ack)
+    raft.kept(f"after {added} was added, {leader} did not commit an entry that 2 of 4 members have", write.append, ack)
+
+
+@pytest.mark.cluster(spares=1)
+def test_members_are_durable(raft: TestRaft) -> None:
+    """After a restart, a node uses the latest members in its log, not those that it first started with (4.1)."""
+    voter, node, _ = raft.nodes
+    add_spare(raft)
+    raft.settle()
+    time.sleep(raft.quiet_s)  # the node applies the change, and stores that it has
+    raft.crash(node)
+    raft.settle()
+    check_half_elects_nobody(raft, node, voter, "after a member was added and it restarted")
+
+
+@pytest.mark.cluster(nodes=4)
+def test_removed_member_does_not_count(raft: TestRaft) -> None:
+    """After a member was removed, a majority of the remaining members commits an entry (4.1)."""
+    removed = raft.nodes[-1]
+    raft.until(begin_removal(raft, raft.leader, removed).succeeded, f"the removal of {removed}")
+    raft.cluster.kill(removed)
+    raft.settle()
+
+    leader, follower, _ = raft.nodes
+    raft.only(raft.heartbeats(leader), replication(leader, follower))
+    write = raft.propose(leader)
+    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {write.index}", accepted)
+
+    what = f"entry {write.index}, which 2 of 3 members have"
+    if not write.succeeded(raft.patience_s) and not find_commit(raft, leader, write):
+        need_in_office(raft, leader, raft.term, raft.now())
+        raft.broken(f"after {removed} was removed, {leader} did not commit {what}", write.append, ack)
+    raft.kept(f"after {removed} was removed, {leader} committed {what}", write.append, ack)
+
+
+def test_removed_leader_steps_down(raft: TestRaft) -> None:
+    """A leader steps down when its own removal is committed, and the other members elect a leader (4.2.2)."""
+    leader = raft.leader
+    begin_removal(raft, leader, leader)
+    change = raft.expect(f"MsgApp op = {_CHANGE}")
+
+    successor = raft.sent(f"not source {leader} and {LEADS} term > {raft.term}", within_s=raft.patience_s)
+    if successor is None:
+        commit = raft.expect(f"source {leader} {LEADS} commit >= {change.last_index}")
+        need_in_office(raft, leader, raft.term, raft.now())
+        raft.broken(f"{leader} still leads {raft.patience_s:g} s after it committed its own removal", change, commit)
+    raft.cluster.kill(leader)
+    raft.kept(f"{leader} was removed, and {successor.source} leads term {successor.term}", change, successor)

@@ -1,0 +1,108 @@
+"""Leadership transfer (3.10)."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+
+import pytest
+
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.capabilities import MoveLeader
+from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.testing.scripts.raft.situations import (
+    NS_PER_S,
+    need_in_office,
+)
+from raftmon.driver.testing.steering.conditions import (
+    ASKS,
+    delivered,
+    replication,
+)
+from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.steering.pending import Pending
+
+_RETRY_S = 0.02
+_SURE_SHARE = 0.7
+"""The part of an election timeout in which no transfer is aborted. A timer that counts ticks may fire a tick early."""
+
+
+def _lacks_transfer(adapter: object) -> str | None:
+    if not isinstance(adapter, MoveLeader):
+        return "the adapter cannot transfer the leadership (capability MoveLeader)"
+    if not traits_of(adapter).timeout_now:
+        return "the adapter does not declare that a transfer uses TimeoutNow (trait timeout_now)"
+    return None
+
+
+pytestmark = pytest.mark.cluster(nodes=3, unless=_lacks_transfer)
+
+
+def _begin_transfer(raft: TestRaft, target: str) -> Pending:
+    inner = raft.cluster.inner
+    host = inner.topology.host
+    return raft.begin(
+        lambda: inner.capability(MoveLeader).move_leader(host(raft.leader), host(target), raft.patience_s)
+    )
+
+
+def test_transfer_elects_updated_target(raft: TestRaft) -> None:
+    """A leader sends TimeoutNow only to a node that has its whole log, and that node starts an election (3.10)."""
+    leader, target, third = raft.nodes
+    orders = f"{leader}->{target} MsgTimeoutNow"
+    raft.only(raft.heartbeats(leader), replication(leader, third))
+    write = raft.propose(leader)
+    raft.until(write.succeeded, "the commit of a write")
+    _begin_transfer(raft, target)
+    if early := raft.sent(orders, within_s=raft.quiet_s):
+        raft.broken(f"{leader} sent TimeoutNow to {target}, which lacks entry {write.index}", write.append, early)
+
+    def transfer_again() -> Message | None:
+        _begin_transfer(raft, target)  # the first transfer may have been aborted
+        return raft.sent(orders, delivered, within_s=raft.quiet_s)
+
+    raft.allow_all()
+    order = raft.until(transfer_again, f"a message {orders}")
+    request = raft.sent(f"source {target} {ASKS}", after=order, within_s=raft.patience_s)
+    if request is None:
+        need_in_office(raft, leader, raft.term, raft.now())
+        raft.broken(f"{target} started no election after TimeoutNow", order)
+    raft.kept(
+        f"{leader} waited until {target} had entry {write.index}, and {target} started an election", order, request
+    )
+
+
+def test_transfer_pauses_writes(raft: TestRaft) -> None:
+    """A leader accepts no write during a transfer, and aborts a transfer that does not complete (3.10)."""
+    leader, target, _ = raft.nodes
+    raft.hold("MsgTimeoutNow")
+    client = raft.cluster.recorded(leader)
+    client.write(raft.new_key(), 1)
+
+    def write() -> bool:
+        with contextlib.suppress(Definite, Indefinite):
+            client.write(raft.new_key(), 1)
+            return True
+        return False
+
+    # The messages are recorded with a delay, so the writes cannot wait until the transfer shows.
+    deadline_ns = raft.now() + _SURE_SHARE * raft.traits.election_timeout_s[0] * NS_PER_S
+    _begin_transfer(raft, target)
+    attempts = []
+    while (began_ns := raft.now()) < deadline_ns:
+        is_accepted = write()
+        if not is_accepted or raft.now() < deadline_ns:
+            attempts.append((began_ns, is_accepted))
+        time.sleep(_RETRY_S)
+
+    order = raft.expect(f"{leader}->{target} MsgTimeoutNow")
+    during = [is_accepted for began_ns, is_accepted in attempts if began_ns > order.time_ns]
+    raft.need(during, "the transfer began too late")
+    if any(during):
+        raft.broken(f"{leader} acknowledged {sum(during)} writes during its transfer to {target}", order)
+
+    if not raft.within(write, raft.patience_s):
+        need_in_office(raft, leader, raft.term, raft.now())
+        raft.broken(f"{leader} still leads and refuses writes, {raft.patience_s:g} s after a lost TimeoutNow", order)
+    raft.kept(f"{leader} refused {len(during)} writes during a transfer, and accepted one after it", order)
