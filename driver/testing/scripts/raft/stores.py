@@ -39,7 +39,8 @@ def check_same_store(raft: TestRaft, node: str, occasion: str, *evidence: Messag
         actual = raft.until(lambda: read_store(node), f"the store of {node}")
         for key in sorted(expected.keys() | actual.keys()):
             if actual.get(key) != expected.get(key):
-                return f"{key} is {_describe(actual.get(key))} on {node}, and {_describe(expected.get(key))} on {raft.leader}"
+                own = _describe(actual.get(key))
+                return f"{key} is {own} on {node}, and {_describe(expected.get(key))} on {raft.leader}"
         return None
 
     index = raft.until(lambda: applied_index(raft.leader), f"the applied index of {raft.leader}")

@@ -1,0 +1,194 @@
+"""Snapshots (chapter 5): a snapshot replaces a prefix of the log, and nothing else."""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+import pytest
+
+from raftmon.adapters.raft_traits import traits_of, with_defaults
+from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.scripts.raft.members import (
+    add_spare,
+    check_half_elects_nobody,
+    lacks_members,
+)
+from raftmon.driver.testing.scripts.raft.situations import (
+    need_in_office,
+    require_late_delivery,
+)
+from raftmon.driver.testing.scripts.raft.stores import check_same_store, lacks_stores
+from raftmon.driver.testing.steering.conditions import (
+    ASKS,
+    LEADS,
+    accepted,
+    delivered,
+)
+from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.messages import Message
+
+
+def _lacks_snapshots(adapter: object) -> str | None:
+    if traits_of(adapter).snapshot_writes is None:
+        return "the adapter does not declare when a log is compacted (trait snapshot_writes)"
+    return None
+
+
+def _compact_early(adapter: object, options: dict[str, Any]) -> dict[str, Any]:
+    return with_defaults(options, traits_of(adapter).snapshot_options)
+
+
+pytestmark = pytest.mark.cluster(nodes=3, unless=_lacks_snapshots, configure=_compact_early)
+
+
+def _fall_behind(raft: TestRaft, follower: str) -> None:
+    """Have the leader compact entries that a follower lacks. Afterwards a snapshot can reach it, but no entry."""
+    leader = raft.leader
+    without_follower = (f"not (source {follower} or target {follower})", raft.heartbeats(leader, follower))
+    raft.only(*without_follower)
+    for _ in range(raft.traits.snapshot_writes or 0):
+        raft.write(leader)
+
+    # The follower refuses these appends, which shows the leader where its log ends.
+    probes = f"{leader}->{follower} MsgApp index > {raft.index}"
+    raft.only(*without_follower, probes, f"{leader}->{follower} MsgSnap", f"source {follower} and not {ASKS}")
+
+
+def _install_snapshot(raft: TestRaft, follower: str) -> tuple[Message, Message]:
+    """Let a follower fall behind and catch up by a snapshot. Return the snapshot and its acknowledgement."""
+    leader = raft.leader
+    _fall_behind(raft, follower)
+    snapshot = raft.sent(f"{leader}->{follower} MsgSnap", delivered, within_s=raft.patience_s)
+    if snapshot is None:
+        refusal = raft.expect(
+            f"{follower}->{leader} MsgAppResp", lambda response: response.reject and response.delivered
+        )
+        resent = raft.sent(f"{leader}->{follower} MsgApp index <= {raft.index}", after=refusal)
+        raft.need(not resent, f"{leader} has not compacted its log")
+        need_in_office(raft, leader, raft.term, raft.now())
+        raft.broken(f"{leader} sends {follower} neither entry {raft.index + 1} nor a snapshot", refusal)
+
+    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {snapshot.snapshot_index}", accepted, after=snapshot)
+    return snapshot, ack
+
+
+def test_snapshot_brings_state(raft: TestRaft) -> None:
+    """A follower that lacks compacted entries gets a snapshot, and replaces its store by it (5.1; figure 5.3)."""
+    if reason := lacks_stores(raft.cluster.inner.adapter):
+        not_applicable(reason)
+    leader, follower, _ = raft.nodes
+    snapshot, ack = _install_snapshot(raft, follower)
+
+    raft.allow_all()
+    raft.write(leader)  # the applied index that a node reports may move only with entries
+    check_same_store(raft, follower, f"after {follower} installed a snapshot", snapshot, ack)
+    raft.kept(f"{follower} installed a snapshot, and has the same store as {leader}", snapshot, ack)
+
+
+def test_snapshot_keeps_last_entry(raft: TestRaft) -> None:
+    """A node keeps the index and the term of the last entry of its snapshot, also over a restart (5.1)."""
+    follower = raft.nodes[1]
+    snapshot, ack = _install_snapshot(raft, follower)
+    what = f"a snapshot up to entry {snapshot.snapshot_index} of term {raft.term}"
+
+    def check_end(occasion: str) -> Message:
+        (end,) = raft.stand(follower)
+        raft.need(not raft.sent(f"{LEADS} term > {raft.term}", after=0), "the leader changed too early")
+        if end.index < snapshot.snapshot_index or end.log_term != raft.term:
+            raft.broken(f"after {occasion}, the log of {follower} ends at {end.index} of term {end.log_term}", ack, end)
+        return end
+
+    check_end(what)
+    fault = raft.crash(follower)
+    end = check_end(f"{what} and a {fault}")
+    raft.kept(f"{follower} kept {what} over a {fault}", snapshot, ack, end)
+
+
+def test_old_snapshot_ignored(raft: TestRaft) -> None:
+    """A follower does not go back to a snapshot that is older than what it has committed (figure 5.3)."""
+    require_late_delivery(raft)
+    leader, follower, _ = raft.nodes
+    snapshots = f"{leader}->{follower} MsgSnap"
+    late = raft.hold(snapshots, 1)
+    _fall_behind(raft, follower)
+    old = raft.expect(snapshots)
+
+    raft.allow_all()
+    write = raft.propose(leader)
+    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {write.index}", accepted)
+    raft.expect(f"{leader}->{follower} {LEADS} commit >= {write.index}", after=ack)
+    raft.only(raft.heartbeats(leader))
+    raft.release(late)
+    time.sleep(raft.quiet_s)
+    raft.need(raft.newest_term() == old.term, f"{leader} lost its leadership too early")
+
+    (end,) = raft.stand(follower)
+    if end.index < write.index:
+        raft.broken(
+            f"{follower} went back from entry {write.index} to a snapshot at {old.snapshot_index}", old, ack, end
+        )
+    raft.kept(f"{follower} kept entry {write.index} after a late snapshot at {old.snapshot_index}", old, ack, end)
+
+
+def test_old_leaders_snapshot_refused(raft: TestRaft) -> None:
+    """A node installs no snapshot from the leader of an earlier term (figure 5.3, step 1)."""
+    old, follower, leader = raft.nodes
+    snapshots = f"{old}->{follower} MsgSnap"
+    late = raft.hold(snapshots)
+    _fall_behind(raft, follower)
+    snapshot = raft.expect(snapshots)
+
+    term = raft.elect(leader, follower)
+    raft.release(late)
+    time.sleep(raft.quiet_s)
+    (end,) = raft.stand(follower)
+    if end.index >= snapshot.snapshot_index:
+        raft.broken(f"{follower}, in term {term}, installed a snapshot of term {snapshot.term}", snapshot, end)
+    raft.kept(f"{follower}, in term {term}, refused a snapshot of term {snapshot.term}", snapshot, end)
+
+
+def test_snapshot_keeps_later_entries(raft: TestRaft) -> None:
+    """A follower whose log has the last entry of a snapshot keeps the entries after it (figure 5.3, step 6)."""
+    require_late_delivery(raft)
+    if not raft.traits.concurrent_writes:
+        not_applicable("a leader has at most one uncommitted write")
+    leader, follower, third = raft.nodes
+    heartbeats = raft.heartbeats(leader)
+    responses = f"{follower}->{leader} MsgAppResp"
+
+    # The follower gets all entries and one more. It does not learn of their commit, nor the leader of its copies.
+    late = raft.hold(f"{third}->{leader} MsgAppResp index > {raft.index}")
+    raft.only(heartbeats, "MsgApp")
+    writes = [raft.begin_write(leader) for _ in range(raft.traits.snapshot_writes or 0)]
+    raft.expect(f"{third}->{leader} MsgAppResp index >= {raft.index + len(writes)}", accepted)
+    raft.only(heartbeats, f"{leader}->{follower} MsgApp")
+    later = raft.propose(leader)
+    ack = raft.expect(f"{responses} index >= {later.index}", accepted)
+
+    # A lost entry makes the follower refuse an append. The leader then goes back to entries that it has compacted.
+    raft.only(heartbeats)
+    lost = raft.propose(leader)
+    raft.release(late)
+    raft.until(lambda: all(write.succeeded() for write in writes), "the commit of the writes")
+    snapshots = f"{leader}->{follower} MsgSnap"
+    raft.only(heartbeats, f"{leader}->{follower} MsgApp index >= {lost.index}", f"{responses} reject", snapshots)
+    snapshot = raft.expect(snapshots, delivered)
+    raft.expect(responses, accepted, after=snapshot)
+
+    (end,) = raft.stand(follower)
+    what = f"its entry {later.index} at a snapshot up to entry {snapshot.snapshot_index}"
+    if end.index < later.index:
+        raft.broken(f"{follower} deleted {what}", ack, snapshot, end)
+    raft.kept(f"{follower} kept {what}", ack, snapshot, end)
+
+
+@pytest.mark.cluster(spares=1, unless=lambda adapter: _lacks_snapshots(adapter) or lacks_members(adapter))
+def test_snapshot_brings_members(raft: TestRaft) -> None:
+    """A follower takes the members from a snapshot, because the entries that changed them are gone (5.1)."""
+    leader, follower, _ = raft.nodes
+    raft.only(f"not (source {follower} or target {follower})", raft.heartbeats(leader))
+    add_spare(raft)
+    _install_snapshot(raft, follower)
+    raft.settle()
+    check_half_elects_nobody(raft, follower, leader, "after a snapshot with an added member")
