@@ -28,12 +28,20 @@ from raftmon.driver.cli import explore
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.disk_full import StoreRoom, written_if_room
-from raftmon.driver.cli.findings import NOT_REPEATABLE, SearchReport, headline, print_finding, verdict_of
+from raftmon.driver.cli.findings import (
+    NOT_REPEATABLE,
+    SearchReport,
+    headline,
+    print_finding,
+    print_incidents,
+    verdict_of,
+)
 from raftmon.driver.cli.search_programs import search_programs
 from raftmon.driver.run.interruption import end_as_by_ctrl_c
 from raftmon.driver.scenarios.scenario import BEYOND_TCP
 from raftmon.driver.search.api.spec_loader import plays_programs
 from raftmon.driver.search.corpus import Corpus
+from raftmon.driver.search.incidents import BROKEN_RULE
 from raftmon.driver.search.messages.generator import Drawn
 from raftmon.driver.search.messages.pool import INTERRUPTED, search_beside, search_far
 from raftmon.driver.search.messages.scenario_file import check_scenario_file, keep_schedule, known_as
@@ -74,12 +82,20 @@ def search_orders(arguments: argparse.Namespace) -> SearchReport:
                 one["file"] = str(file)
     corpus.hear_others()
     played = headline(result["schedules"], result["seconds"], len(corpus.states), result["new"], folder)
-    status = EXIT_UNKNOWN if result["found"] or result["stopped"] is not None else EXIT_VALID
-    if any(one["verdict"] != NOT_REPEATABLE for one in result["found"]):
-        status = EXIT_INVALID
     what = {"server": arguments.server or arguments.system, "seed": seed, "corpus": str(folder)}
     value, interrupted = {**what, **result}, result["stopped"] == INTERRUPTED
-    return SearchReport(value, status, partial(_print, result, played), interrupted)
+    return SearchReport(value, _exit_status(result), partial(_print, result, played), interrupted)
+
+
+def _exit_status(result: dict[str, Any]) -> int:
+    """Return the exit status of a search of orders. Recorded messages prove a broken rule without a repetition."""
+    if any(incident["kind"] == BROKEN_RULE for incident in result["incidents"]):
+        return EXIT_INVALID
+    if any(finding["verdict"] != NOT_REPEATABLE for finding in result["found"]):
+        return EXIT_INVALID
+    if result["found"] or result["incidents"] or result["stopped"] is not None:
+        return EXIT_UNKNOWN
+    return EXIT_VALID
 
 
 def _drawn(arguments: argparse.Namespace) -> dict[str, Any]:
@@ -112,6 +128,7 @@ def _searched(arguments: argparse.Namespace, subject: Subject, order: dict[str, 
 
 def _print(result: dict[str, Any], played: str) -> None:
     print(played)
+    print_incidents(result["incidents"])
     for one in result["found"]:
         needs = [("needs", f"{BEYOND_TCP}: {one['beyond_tcp']}")] if one["beyond_tcp"] else []
         print_finding(one["verdict"], one["sentence"], [("again", f"{one['again']} of {one['of']} times"), *needs])
@@ -123,7 +140,7 @@ def _print(result: dict[str, Any], played: str) -> None:
             print(f"  next      raftmon reproduce {one['file']}")
     if result["stopped"] is not None:
         print(f"ended before its time: {result['stopped']}")
-    elif not result["found"]:
+    elif not result["found"] and not result["incidents"]:
         print("nothing was found")
 
 
@@ -303,7 +320,10 @@ def _given(arguments: argparse.Namespace, names: tuple[str, ...]) -> list[str]:
 
 def _as_exploration(arguments: argparse.Namespace) -> argparse.Namespace:
     if (arguments.faults or arguments.only) and (given := _given(arguments, _OF_MESSAGES)):
-        raise InputError(f"--{given[0]} is about orders of messages, and --faults about faults in time: leave one out")
+        chosen_by = "--faults" if arguments.faults else "--only faults"
+        raise InputError(
+            f"--{given[0]} is about orders of messages, and {chosen_by} about faults in time: leave one out"
+        )
     made = explore.parser().parse_args([])
     for name in ("system", "server", "minutes", "store", "dask", "codec", "blind", "fresh", "json"):
         setattr(made, name, getattr(arguments, name))

@@ -3,7 +3,7 @@
 cimport cython
 from libc.stdint cimport int64_t
 
-from raftmon.monitor.raft.conformance.voters cimport Candidacy, Voters
+from raftmon.monitor.raft.voters cimport Candidacy, Voters
 from raftmon.monitor.raft.group cimport AnsweredAppend, Group, Known
 from raftmon.monitor.raft.message cimport Channel, Entry, RaftMessage
 from raftmon.monitor.raft.tracker cimport GroupState, NewestLeader, NodeState

@@ -164,6 +164,10 @@ class Decoder:
             "codec_failure": self.codec_failure,
         }
 
+    def lacks_packets(self) -> bool:
+        """Whether packets of a connection were not captured, at its beginning or later."""
+        return bool(self.streams.hole_bytes) or self._joined
+
     def what_is_missing(self) -> str:
         """Describe which bytes between nodes are missing or were not read. Empty if there are none."""
         if self.taps.unparsed:

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from raftmon.monitor.raft.conformance.voters import Voters
 from raftmon.monitor.raft.message import LEADER_KINDS, Entry, RaftMessage
 from raftmon.monitor.raft.violations import Fact
+from raftmon.monitor.raft.voters import Voters
 
 if TYPE_CHECKING:
     from raftmon.monitor.raft.conformance.rules import Variant
@@ -137,13 +137,23 @@ class Group:
         self.told_to_stand = set(map(name_of, self.told_to_stand))
 
         counters = (*self.acks.values(), *self.dropped_acks.values(), *self.heartbeat_answers.values())
-        for highest in (self.reached, self.leading, self.overwritten, self.sent, *counters):
+        for highest in (self.reached, self.leading, self.overwritten, *counters):
             _rename_keys(highest, name_of, max)
+        _rename_keys(self.sent, name_of, max)
         for collections in (self.pre_asked, self.pre_voted, self.heartbeat_answers):
             _rename_keys(collections, name_of, lambda by_id, by_name: by_id | by_name)
 
-        evidence = (self.votes, self.terms, self.answered, self.known, self.log_ends, self.conflicts)
-        for table in (*evidence, self.heartbeats, self.streams, *self.followed.values()):
+        evidence: tuple[dict[Any, Any], ...] = (
+            self.votes,
+            self.terms,
+            self.answered,
+            self.known,
+            self.log_ends,
+            self.conflicts,
+            self.heartbeats,
+            self.streams,
+        )
+        for table in (*evidence, *self.followed.values()):
             _rename_keys(table, name_of, lambda _by_id, by_name: by_name)
 
     def leader_of(self, term: int) -> str | None:

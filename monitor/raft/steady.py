@@ -16,11 +16,11 @@ from raftmon.monitor.raft.invariants import MAX_INDEXES
 
 if TYPE_CHECKING:  # the compiled version has C types of these names
     from raftmon.monitor.raft.conformance.checker import ConformanceChecker
-    from raftmon.monitor.raft.conformance.voters import Voters
     from raftmon.monitor.raft.group import Group
     from raftmon.monitor.raft.message import Entry, RaftMessage
     from raftmon.monitor.raft.tracker import GroupState, NodeState, Tracker
     from raftmon.monitor.raft.violations import Fact
+    from raftmon.monitor.raft.voters import Voters
 
 _KINDS = frozenset(("MsgProp", "MsgApp", "MsgAppResp", "MsgHeartbeat", "MsgHeartbeatResp"))
 _MOST_NEWLY_COMMITTED = 64

@@ -165,6 +165,7 @@ class MessageRecord:
                 self._check(message, verdict, arrived)
         if time_ns >= self._state_due_ns:
             self._state_due_ns = time_ns + _STATE_EVERY_NS
+            self._await_missing()
             self.store.add_states(time_ns, self.checks.tracker)
         return len(messages)
 
@@ -220,6 +221,9 @@ class MessageRecord:
             if not self._steady(message, verdict, arrived):
                 self._check(message, verdict, arrived)
         self._await_missing()
+        if self.decoder.lacks_packets():
+            for violation in self.checks.conformance.withdraw_before_gap():
+                self.store.remove_violation(violation)
         self.store.add_states(self.decoder.now_ns, self.checks.tracker)
         self._ask_of_the_whole()
         result = self.summary()

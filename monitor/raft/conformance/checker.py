@@ -12,18 +12,19 @@ from collections.abc import Mapping
 from types import MappingProxyType
 
 from raftmon.monitor.raft.conformance import majorities, node_logs
-from raftmon.monitor.raft.conformance.rules import RULES, Variant
+from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD, Variant
 from raftmon.monitor.raft.conformance.stakes import Stakes
 from raftmon.monitor.raft.conformance.tampering import Tampering
-from raftmon.monitor.raft.conformance.voters import ADD_LEARNER
 from raftmon.monitor.raft.directory import Incarnations
 from raftmon.monitor.raft.group import Group, Known
 from raftmon.monitor.raft.invariants import InvariantChecker
 from raftmon.monitor.raft.message import LEADER_KINDS, RaftMessage
 from raftmon.monitor.raft.violations import Fact, Violation, Witness, fact_witness, sent_together, witness_of
+from raftmon.monitor.raft.voters import ADD_LEARNER
 
 _TERMLESS = frozenset({"MsgPreVote", "MsgProp", "MsgReadIndex", "MsgReadIndexResp"})
 _QUEUED_NS = 200_000_000  # how long a message may have been queued before its connection was opened
+_GAP_NOTICED_NS = 10_000_000_000  # how long a connection may be silent after a packet that was not captured
 GENERIC = Variant()
 
 
@@ -65,6 +66,25 @@ class ConformanceChecker(InvariantChecker):
         self.complete = False
         since_ns, known = self.missing or (time_ns, "")
         self.missing = (since_ns, known or why)
+
+    def withdraw_before_gap(self) -> list[Violation]:
+        """Remove and return the violations that a packet may explain which was not captured.
+
+        A gap is noticed only with a later packet of its connection. Other connections go on in the meantime.
+        """
+        if self.missing is None:
+            return []
+
+        noticed_ns, why = self.missing
+        doubtful = [
+            violation
+            for violation in self.violations
+            if violation.invariant in WHOLE_RECORD and violation.witnesses[-1].time_ns >= noticed_ns - _GAP_NOTICED_NS
+        ]
+        if doubtful:
+            self.violations = [violation for violation in self.violations if violation not in doubtful]
+            self.missing = (doubtful[0].witnesses[-1].time_ns, why)
+        return doubtful
 
     def feed(self, message: RaftMessage, comment: str | None = None) -> list[Violation]:
         if message.source is None or message.target is None:

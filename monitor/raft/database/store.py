@@ -244,6 +244,11 @@ class MessageStore:
         place = violation.witnesses[-1].time_ns, violation.group
         self._queue("violations", None, *place, violation.invariant, violation.sentence, witnesses)
 
+    def remove_violation(self, violation: Violation) -> None:
+        """Queue the removal of a violation that was added."""
+        row = (violation.witnesses[-1].time_ns, violation.invariant, violation.sentence)
+        self._others.append(("DELETE FROM violations WHERE time_ns = ? AND invariant = ? AND sentence = ?", row))
+
     def set_meta(self, values: Mapping[str, Any]) -> None:
         """Queue facts about the recording. Values are stored as JSON."""
         for key, value in values.items():

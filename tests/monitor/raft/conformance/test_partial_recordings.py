@@ -13,12 +13,13 @@ from random import Random
 
 import pytest
 
+from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.checks import MessageChecks, describe_coverage
 from raftmon.monitor.raft.codecs.table import variants_of
 from raftmon.monitor.raft.conformance import tampering
 from raftmon.monitor.raft.decoder import Decoder
-from raftmon.monitor.recorder.message_sink import decode_capture
+from raftmon.monitor.recorder.message_sink import MessageRecord, decode_capture
 from tests.monitor.raft.conformance.raft_model import NAMES, Model
 from tests.monitor.raft.conformance.test_checker import FORGED, broken
 from tests.monitor.raft.wire import DATA
@@ -53,6 +54,21 @@ def test_random_runs_of_a_correct_raft_break_no_rule_as_one_host_sees_them() -> 
     for seed in range(60):
         messages = list(Model(Random(seed)).run(800))
         assert broken(*(sent for sent in messages if "n1" in (sent.source, sent.target))) == [], seed
+
+
+@pytest.mark.parametrize(("name", "first", "count"), [("etcd-3.6.17", 1408, 30), ("hashicorp-raft-1.8.0", 236, 2)])
+def test_a_violation_is_withdrawn_when_a_lost_packet_is_noticed(
+    name: str, first: int, count: int, tmp_path: Path
+) -> None:
+    packets = list(read_capture(DATA / f"{name}.pcap.gz"))
+    del packets[first : first + count]  # they have the acknowledgements of an entry
+    record = MessageRecord(tmp_path / "messages.sqlite", live=False)
+    for packet in packets:
+        record.packet(packet.number, packet.time_ns, packet.data, None, None)
+    assert record.checks.conformance.violations[0].invariant == "commit_majority"
+
+    assert record.finish()["violations"] == 0
+    assert new_violations(tmp_path)() == []
 
 
 def feed_violation(checks: MessageChecks, rule: str) -> list[str]:
