@@ -19,6 +19,8 @@ def print_statistics(found: dict[str, Any]) -> None:
         f"unparsed {found['unparsed_bytes']:,} B, skipped before a join {counters.get('skipped_bytes', 0):,} B, "
         f"holes {counters.get('hole_bytes', 0):,} B"
     )
+    if counters.get("tls_bytes"):
+        print(f"{counters['tls_bytes']:,} B are TLS, whose messages raftmon cannot read")
     if not found["finished"]:
         print("the record is still being written, or its run broke off")
     print("\nby link and kind")

@@ -87,7 +87,7 @@ def test_the_driver_gets_no_grpc_threads_by_asking_for_the_adapter():
 def test_a_nodes_own_keys_and_applied_index_come_from_its_json_gateway(monkeypatch):
     asked = []
 
-    def call(target, method, body, timeout_s, _token):
+    def call(target, method, body, timeout_s, _token, _tls):
         asked.append((method, body.get("serializable")))
         if method == "maintenance/status":
             return {"raftAppliedIndex": "829"}
