@@ -20,6 +20,7 @@ from raftmon.monitor.raft.database.query import Filter, first_time, read_meta, s
 from raftmon.monitor.raft.database.reading import open_store
 from raftmon.monitor.raft.database.store import KEPT_VALUE, text_of
 from raftmon.monitor.raft.decoder import Decoder
+from raftmon.monitor.raft.filters.fields import CONTEXT_BYTES
 from raftmon.monitor.raft.message import Entry, LoggedOperation, MessageHead
 from raftmon.monitor.recorder.message_sink import decode_capture
 from raftmon.setup.errors import InputError
@@ -138,6 +139,8 @@ class RecordedTraffic:
         )
         if head.entries:
             add_operations(head, self._read_operations(row))
+        if head.operations == ["read_id"]:  # a live rule sees the id of a read as its context, too
+            head.context = head.logged[0].request_id.to_bytes(CONTEXT_BYTES, "big")
 
         if row["source"] is None or row["target"] is None:
             self.gaps["messages that were skipped, because their sender or receiver is unknown"] += 1

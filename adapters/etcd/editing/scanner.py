@@ -24,7 +24,7 @@ from raftmon.adapters.etcd.editing.frames import MAX_FRAME
 from raftmon.adapters.etcd.editing.rewriting import NESTED_REQUESTS
 from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, read_varint, write_fields, write_varint
-from raftmon.monitor.raft.message import KINDS, MessageHead
+from raftmon.monitor.raft.message import KINDS, LoggedOperation, MessageHead
 
 PEEK = 160
 """The number of bytes of a message that are needed to decide it (fewer if it is shorter)."""
@@ -326,10 +326,14 @@ def peek(data: bytes, carrier: str, *, whole: bool) -> MessageHead:
 
 
 def _add_entry(head: MessageHead, entry: bytes) -> None:
+    if head.kind != "MsgApp":  # the entry is not in a log, which a recording shows as index 0
+        head.first_index = head.last_index = 0
     if head.kind not in ("MsgReadIndex", "MsgReadIndexResp"):
         add_key(head, entry)
     elif (match := _ENTRY_DATA(entry)) is not None:
         head.context = entry[match.end() :]
+        head.operations.append("read_id")
+        head.logged.append(LoggedOperation("read_id", request_id=int.from_bytes(head.context[:8], "big")))
 
 
 def _scalar(head: MessageHead, number: int, value: int) -> None:
