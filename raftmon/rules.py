@@ -1,4 +1,4 @@
-"""What a rules file imports: ``from raftmon.rules import drop, delay`` (docs/rules.md)."""
+"""What a rules file imports: ``from raftmon.rules import drop, delay`` (docs/custom-rules.md)."""
 
 from __future__ import annotations
 

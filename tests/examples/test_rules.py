@@ -98,6 +98,12 @@ def test_appends_are_released_in_batches_of_three() -> None:
     assert [len(result.released) for result in results] == [0, 0, 0, 3, 0, 0, 3]
 
 
+def test_only_the_first_attempt_to_replicate_k1_is_dropped() -> None:
+    appends = ['n1->n2 MsgApp index 8 put "k1"'] * 2 + ['n1->n2 MsgApp index 9 put "k2"']
+    results = replay(FOLDER.joinpath("drop_k1").with_suffix(".py"), appends)
+    assert [result.dropped for result in results] == [True, False, False]
+
+
 def test_every_example_has_its_test() -> None:
     here = Path(__file__).read_text()
     assert [path.stem for path in FOLDER.glob("*.py") if f'"{path.stem}"' not in here] == []

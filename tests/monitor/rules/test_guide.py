@@ -1,4 +1,4 @@
-"""What docs/rules.md shows is true: its lines, objects and Python are run."""
+"""What the pages on rules show is true: their lines, objects and Python are run."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS
+from raftmon.monitor.rules import api
 from raftmon.monitor.rules.actions import kinds
 from raftmon.monitor.rules.language import ACTIONS, CONDITIONS, ruleset_from_items, vocabulary_help
 from raftmon.monitor.rules.language.action_words import PACKET_ACTIONS
@@ -20,13 +21,14 @@ from raftmon.monitor.rules.replay import replay
 
 DOCS = Path(__file__).parents[3] / "docs"
 GUIDE = (DOCS / "rules.md").read_text()
+PYTHON_GUIDE = (DOCS / "custom-rules.md").read_text()
 FILTERS = (DOCS / "filters.md").read_text()
 NAMES = ("n1", "n2", "n3")
 BIG, SMALL = "n1->n2 tcp 40000->2380 bytes 1400", "n1->n2 tcp 40000->2380 bytes 10"
 
 
 def blocks(language: str) -> list[str]:
-    return re.findall(rf"^```{language}\n(.*?)^```", GUIDE, re.MULTILINE | re.DOTALL)
+    return re.findall(rf"^```{language}\n(.*?)^```", GUIDE + PYTHON_GUIDE, re.MULTILINE | re.DOTALL)
 
 
 SCRIPTS = [block for block in blocks("python") if "def packet" in block]
@@ -48,16 +50,16 @@ def test_objects_are_rules() -> None:
 def test_python_is_a_rules_file_that_does_what_is_said(number: int, tmp_path: Path) -> None:
     path = tmp_path / "guide.py"
     path.write_text(SCRIPTS[number])
-    outcomes = replay(path, [BIG, *[SMALL] * 101, "n2->n1"])
+    outcomes = replay(path, [BIG, SMALL, "n2->n1"])
     gone = [index for index, outcome in enumerate(outcomes) if outcome.dropped]
     delayed = [outcome.delays_ms[0] for outcome in outcomes if outcome.delays_ms]
-    expected = [([0], 0.0), ([], 14.4)]
+    expected = [([0], 0.0), ([], 14.4), ([0], 0.0)]
     assert (gone, max(delayed)) == expected[number]
 
 
 def test_the_example_on_messages_is_the_one_that_is_tested() -> None:
     (block,) = (block for block in blocks("python") if "def message" in block)
-    example = (Path(__file__).parents[3] / "examples" / "rules" / "lose_every_fifth_append.py").read_text()
+    example = (Path(__file__).parents[3] / "examples" / "rules" / "drop_k1.py").read_text()
     shown, kept = ast.parse(block).body, ast.parse(example).body[1:]  # there its first line says what it does
     assert [ast.dump(one) for one in shown] == [ast.dump(one) for one in kept]
 
@@ -71,7 +73,7 @@ def test_the_replay_prints_what_the_guide_shows(capsys: pytest.CaptureFixture[st
     exec(block, {})
     printed = capsys.readouterr().out
     assert len(printed.splitlines()) == 3
-    assert "\n".join(f"    {line}" for line in printed.splitlines()) in GUIDE
+    assert "\n".join(f"    {line}" for line in printed.splitlines()) in PYTHON_GUIDE
 
 
 @pytest.mark.parametrize("word", [*ACTIONS, *CONDITIONS])
@@ -124,3 +126,9 @@ def test_every_action_that_can_be_a_line_has_a_row_that_writes_it() -> None:
     ours = [kind for kind in all_kinds if kind.__module__.startswith("raftmon.")]
     written = {kind.__name__ for row in (*PACKET_ACTIONS, *MESSAGE_ACTIONS) for kind in row.writes}
     assert written == {kind.__name__ for kind in ours if kind.parsable}
+
+
+def test_the_guide_has_every_field_of_the_views_and_every_action() -> None:
+    fields = {*dir(api.MessageView), *dir(api.PacketView)} - {"of"}
+    names = [name for name in (*fields, *api.__all__) if name[0].islower()]
+    assert [name for name in names if not re.search(rf"`{name}[`(]", PYTHON_GUIDE)] == []
