@@ -24,7 +24,7 @@ class RaftTraits:
     ``leader_stickiness``
         whether a node grants no vote while it hears a leader (4.2.3)
     ``refuses_silently``
-        whether a node that refuses a vote sends no response
+        whether a node may refuse a vote, or a message of an earlier term, without a response
     ``concurrent_writes``
         whether a leader appends a write while an earlier one is not committed
     ``reads``

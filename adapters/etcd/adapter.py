@@ -81,11 +81,8 @@ _ASK_AGAIN_S = 0.05
 _ETCDCTL_S = 2.0  # in addition to its own timeout, for its start
 _LOOK_AGAIN_S = 0.01
 # Without the flag, a restarted node skips most of its first election timeout.
-_STEERED = {
-    "election_ms": 500,
-    "heartbeat_ms": 50,
-    "server_flags": ["--initial-election-tick-advance=false", "--strict-reconfig-check=false"],
-}
+_STEERED = {"server_flags": ["--initial-election-tick-advance=false", "--strict-reconfig-check=false"]}
+_SHORT_TIMERS = {"election_ms": 500, "heartbeat_ms": 50}
 _SHORT_LOG = "--experimental-snapshot-catchup-entries=2"
 
 
@@ -145,8 +142,13 @@ class EtcdAdapter:
         """See ``RaftTraits``. Older versions always keep 5,000 entries for slow followers, too many for a test."""
         binary = shutil.which(self._server or "etcd")
         compacts_early = binary is not None and _knows(binary, *renamed([_SHORT_LOG], version_numbers(binary)))
+
+        # etcd refuses timers that do not fit each other, so both stay if the user has set one.
+        flags = " ".join(self._flags)
+        election_ms = [self._election_ms, *map(int, re.findall(r"-election-timeout[= ](\d+)", flags))][-1]
+        has_default_timers = (election_ms, self._heartbeat_ms) == (1000, 100) and "-heartbeat-interval" not in flags
         return RaftTraits(
-            election_timeout_s=timeouts_from(self._election_ms),
+            election_timeout_s=timeouts_from(election_ms),
             check_quorum=True,
             leader_stickiness=True,
             reads="local" if self._serializable else "linearizable",
@@ -156,7 +158,7 @@ class EtcdAdapter:
             promotes_caught_up=True,
             snapshot_options={"snapshot_count": 10, "server_flags": [_SHORT_LOG]} if compacts_early else {},
             snapshot_writes=16 if compacts_early else None,
-            options=_STEERED,
+            options={**_STEERED, **_SHORT_TIMERS} if has_default_timers else _STEERED,
         )
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:

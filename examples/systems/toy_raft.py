@@ -106,7 +106,7 @@ class Node:
             previous=previous,
             commit=self.commit,
             previous_term=self.term_of(previous),
-            entries=self.journal.log[previous : previous + 100],
+            entries=self.journal.log[previous : previous + 32],
         )
 
     def answer(self, m):

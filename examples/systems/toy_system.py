@@ -17,7 +17,7 @@ OUTCOMES = (Row("NO_LEADER", "", True, "the node had not passed the request on")
 class ToySystem:
     name = "my-raft"
     client_port = PORT
-    raft_traits = RaftTraits(election_timeout_s=(0.4, 0.8), append_entries=100)  # for `raftmon test raft`
+    raft_traits = RaftTraits(election_timeout_s=(0.4, 0.8), append_entries=32)  # for `raftmon test raft`
 
     def command(self, node, topology, folder):
         """How to start one node: its peers are known under their presented addresses."""

@@ -241,6 +241,7 @@ def head_of(message: RaftMessage) -> MessageHead:
 
 MAX_WAITING = 10_000
 _AGAIN_NS = 10_000_000
+_REDIAL_NS = 500_000_000
 _HOMELESS_NS = 10_000_000_000  # how long a message waits for its link's next connection
 
 
@@ -345,7 +346,7 @@ class PutBack:
                 self._sent.append((direction, unit, place))
         for _ in range(len(self._homeless)):
             until_ns, direction, unit = self._homeless.popleft()
-            stream = self._successor(direction)
+            stream = self._successor(direction, now_ns - (until_ns - _HOMELESS_NS))
             if stream is not None and stream.between_messages:
                 self.put(stream, unit, now_ns)
             elif now_ns < until_ns:
@@ -377,7 +378,7 @@ class PutBack:
                 return
             direction.queue.popleft()
 
-    def _successor(self, ended: EditedDirection) -> EditedDirection | None:
+    def _successor(self, ended: EditedDirection, waited_ns: int = 0) -> EditedDirection | None:
         """Return the stream for the messages of one that ended: preferably one that the same node dialled.
 
         Many nodes read requests only from the connections that they accepted, and responses from those they dialled.
@@ -388,7 +389,12 @@ class PutBack:
             for direction in connection.directions
             if direction.link == ended.link and direction.forth == ended.forth and not connection.splicer.closed
         ]
-        return alike[0] if len(alike) == 1 else self.open_stream(ended.link)
+        if len(alike) == 1:
+            return alike[0]
+
+        # A silent stream that the other node dialled may never be read, so the message waits for a better one.
+        stream = self.open_stream(ended.link)
+        return stream if stream is not None and (alike or stream.carries or waited_ns > _REDIAL_NS) else None
 
     def open_stream(self, link: Link) -> EditedDirection | None:
         """Return the newest open stream of a link, preferably one on which messages arrived. None if there is none.

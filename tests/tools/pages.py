@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.driver.checkers.scenarios import document
-from tests.tools import bug_tables, faults_table
+from tests.tools import bug_tables, faults_table, raft_rules_table
 
 ROOT = Path(__file__).parents[2]
 
@@ -24,6 +24,7 @@ def faults(page: str) -> str:
 MADE: dict[str, Callable[[str], str]] = {
     "checkers.md": document.written,
     "faults.md": faults,
+    "raft-tests.md": raft_rules_table.write_rules,
     "atlas.md": bug_tables.atlas,
     "atlas-bugs.md": bug_tables.reproduced,
     "atlas-releases.md": bug_tables.releases,

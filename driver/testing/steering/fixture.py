@@ -123,14 +123,17 @@ class TestRaft(SteeredNetwork):
 
     def stand(self, *nodes: str) -> list[Message]:
         """Drop all messages until these nodes start elections. Return their requests, which show their last entries."""
+        self._silence(*nodes)
+        closed_ns = self.now()
+        return [self.expect(f"source {node} {ASKS}", after=closed_ns) for node in nodes]
+
+    def _silence(self, *nodes: str) -> None:
+        """Drop all messages, and see to it that these nodes start elections, even one that leads."""
         self.only()
         if not self.traits.check_quorum:
             self.catch_up()
             for node in nodes:
                 self._depose(node)
-
-        closed_ns = self.now()
-        return [self.expect(f"source {node} {ASKS}", after=closed_ns) for node in nodes]
 
     def _depose(self, node: str) -> None:
         """End the term of a node if it leads: it gets a request of a later term, and its response is dropped."""
@@ -157,7 +160,7 @@ class TestRaft(SteeredNetwork):
         if self.has_pre_vote:
             return
 
-        self.stand(node)
+        self._silence(node)
         with self.paused(*others):
             self.expect(f"source {node} MsgVote term >= {self.newest_term(*others) + terms}")
 
@@ -208,7 +211,16 @@ class TestRaft(SteeredNetwork):
         appends = f"source {leader} MsgApp"
         if self._keys_are_decoded:
             appends += f' key has "{proposal.key}"'
-        proposal.append = self.expect(appends, lambda append: append.last_index > end, after=began_ns)
+
+        def is_new(append: Message) -> bool:
+            return append.last_index > end
+
+        self.until(lambda: proposal.error or self.messages(appends, is_new, after=began_ns), f"an append of {leader}")
+        append = self.sent(appends, is_new, after=began_ns)
+        if append is None:
+            raise NotSetUp(f"{leader} did not append a write: {proposal.error}")
+
+        proposal.append = append
         proposal.index = self._log.entry_index(proposal.append, proposal.key) or proposal.append.last_index
         return proposal
 

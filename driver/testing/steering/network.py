@@ -88,8 +88,7 @@ class SteeredNetwork:
     def only(self, *allowed: str) -> None:
         """Drop every message that matches none of these conditions, until the next call."""
         self._step_ns = self.now()
-        self._allowed = allowed
-        self._replace_gate()
+        self._replace_gate(allowed)
 
     def allow_all(self) -> None:
         """Let all messages arrive, except those that are held."""
@@ -102,7 +101,7 @@ class SteeredNetwork:
             not_applicable(f"{verb} is impossible with {self.codec.name}: {reason}")
 
         name = self.monitor.add(f"{self._in_group(condition)} {action}")
-        self._replace_gate()  # rules are evaluated in order, so the gate must be the last
+        self._replace_gate(self._allowed)  # rules are evaluated in order, so the gate must be the last
         return name
 
     def hold(self, condition: str, count: int | None = None) -> str:
@@ -193,11 +192,12 @@ class SteeredNetwork:
         group = f' and group has "{self.group}"' if self.group else ""
         return f"{ANY} and ({condition}){group}"
 
-    def _replace_gate(self) -> None:
+    def _replace_gate(self, allowed: tuple[str, ...]) -> None:
         # While both gates exist, only what both allow passes.
         previous = self._gate
-        forbidden = " and ".join(f"not ({condition})" for condition in self._allowed)
+        forbidden = " and ".join(f"not ({condition})" for condition in allowed)
         self._gate = self.monitor.add(f"{self._in_group(forbidden or ANY)} drop")
+        self._allowed = allowed
         if previous is not None:
             self.monitor.remove(previous)
 

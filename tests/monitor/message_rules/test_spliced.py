@@ -274,6 +274,20 @@ def test_a_released_message_goes_into_the_next_connection_where_its_own_breaks(b
     assert bench.stage.stats()["undeliverable"] == 0
 
 
+def test_a_released_message_waits_for_a_connection_that_the_same_node_dialled():
+    bench = Bench("n1->n2 MsgVoteResp hold")
+    bench.say(VOTE)
+    bench.packet(1, 501, 0, flags=RST)
+    for link, seq, ack, flags in ((1, 900, 0, SYN), (0, 300, 901, SYN | ACK), (1, 901, 301, ACK)):
+        bench.packet(link, seq, ack, flags=flags, ports=(4000, 11))
+    bench.stage.release("r1", 1)
+    assert bench >> 20 * MS << b""
+
+    for link, seq, ack, flags in ((0, 900, 0, SYN), (1, 300, 901, SYN | ACK), (0, 901, 301, ACK)):
+        bench.packet(link, seq, ack, flags=flags, ports=(10, 4000))
+    assert bench >> 20 * MS << VOTE
+
+
 def test_the_same_ports_again_are_a_new_connection():
     """Nobody reset the old one: it was closed, or its end died without a word."""
     bench = Bench("n1->n2 MsgVoteResp drop")

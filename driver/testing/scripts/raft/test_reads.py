@@ -100,8 +100,8 @@ def test_minority_reads_nothing(raft: TestRaft) -> None:
             raft.intercept(f"{follower}->{old} {FOLLOWS}", "duplicate 2 count 20")
         raft.only(f"{old}<->{follower}", replication(new, *others))
         reads = [reader.begin() for reader in readers]
-    readers[0].check(reads[0], "as the leader of 2 of 5 nodes")
-    readers[1].check(reads[1], "as its follower", append)
+    readers[0].check(reads[0], "as the leader of 2 of 5 nodes", append)
+    readers[1].check(reads[1], f"as a follower of {old}", append)
 
 
 def test_old_heartbeat_confirms_no_read(raft: TestRaft) -> None:
@@ -166,7 +166,8 @@ def test_new_leader_serves_reads(raft: TestRaft) -> None:
     if not raft.within(lambda: [client.read(key)], raft.patience_s):
         need_in_office(raft, new, term, raft.now())
         raft.need(not raft.sent(entries), f"{new} answered no read")
-        raft.broken(f"{new} appended no entry in term {term}, and answered no read for {raft.patience_s:g} s")
+        leads = raft.sent(f"source {new} {LEADS}")
+        raft.broken(f"{new} appended no entry in term {term}, and answered no read for {raft.patience_s:g} s", leads)
     raft.kept(f"{new} answered a read in term {term} before any write", raft.sent(entries))
 
 

@@ -100,15 +100,16 @@ def test_late_append_cuts_nothing(raft: TestRaft) -> None:
     ack = raft.expect(f"{acks} index >= {second.index}", accepted, after=first.append)
 
     raft.only()
+    released_ns = raft.now()
     raft.release(late)
-    response = raft.sent(acks, within_s=raft.quiet_s)
-    raft.need(response is None or response.term <= raft.term, f"{follower} had left the term")
+    response = raft.sent(f"{acks} index = {first.index}", within_s=raft.quiet_s) or raft.sent(acks)
 
     (end,) = raft.stand(follower)
     last_sent = max(append.last_index for append in raft.messages(f"target {follower} MsgApp", after=0))
     what = f"a late append of entry {first.index}"
     if not second.index <= end.index <= last_sent:
         raft.broken(f"{follower} acknowledged {second.index}, and its log ends at {end.index} after {what}", ack, end)
+    raft.need(not raft.sent(f"{acks} term > {raft.term}", after=released_ns), f"{follower} had left the term")
     raft.kept(f"{follower} kept entry {second.index} after {what}", ack, response, end)
 
 

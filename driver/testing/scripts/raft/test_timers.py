@@ -100,11 +100,12 @@ def test_timeouts_are_random(raft: TestRaft) -> None:
     )
 
     timeouts_s = [timeout_s for node in raft.nodes for timeout_s in _measure_timeouts(raft, node)]
+    evidence = raft.messages(f"{raft.leader}->{raft.nodes[1]} {ASKS}")[:2]
     median_s = statistics.median(timeouts_s)
     equal = [timeout_s for timeout_s in timeouts_s if abs(timeout_s - median_s) < _SAME_TIMEOUT * median_s]
     if len(equal) >= 0.8 * len(timeouts_s):  # a busy machine distorts some measurements
-        raft.broken(f"{len(equal)} of {len(timeouts_s)} election timeouts were {median_s:.2f} s")
-    raft.kept(f"{len(timeouts_s)} election timeouts from {min(timeouts_s):.2f} to {max(timeouts_s):.2f} s")
+        raft.broken(f"{len(equal)} of {len(timeouts_s)} election timeouts were {median_s:.2f} s", *evidence)
+    raft.kept(f"{len(timeouts_s)} election timeouts from {min(timeouts_s):.2f} to {max(timeouts_s):.2f} s", *evidence)
 
 
 def _measure_timeouts(raft: TestRaft, node: str) -> list[float]:

@@ -1,0 +1,91 @@
+"""The fixture ``raft`` on etcd, judged by its effect on the servers. tests/mutants shows that its tests catch bugs."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftmon.adapters.kafka.codec import CODEC as KAFKA
+from raftmon.adapters.nats.codec import CODEC as NATS
+from raftmon.adapters.zookeeper.codec import QUORUM
+from raftmon.driver.testing.steering.network import why_not_steerable
+from raftmon.setup.errors import InputError
+from raftmon.testing import Definite, NotSetUp, Pending, RuleBroken, TestRaft
+
+pytestmark = pytest.mark.cluster(attempts=5)
+
+_WAIT_S = 60.0
+
+
+def _run_example(raft: TestRaft) -> None:
+    page = (Path(__file__).parents[3] / "docs" / "raft-tests.md").read_text()
+    example: dict[str, Any] = {}
+    exec(re.findall(r"```python\n(.*?)```", page, re.DOTALL)[0], example)
+    example["test_an_entry_survives_its_leader"](raft)
+
+
+def test_the_example_of_the_manual_passes(raft: TestRaft) -> None:
+    _run_example(raft)
+
+    assert raft.has_applied(raft.nodes[1], "color")
+
+
+@pytest.mark.cluster(pre_vote=False)
+def test_the_example_passes_without_pre_vote(raft: TestRaft) -> None:
+    _run_example(raft)
+
+    assert not raft.has_pre_vote
+    assert raft.has_applied(raft.nodes[1], "color")
+
+
+def test_a_held_acknowledgement_commits_a_write_when_it_is_released(raft: TestRaft) -> None:
+    leader, follower, third = raft.nodes
+    late = raft.hold(f"{follower}->{leader} MsgAppResp index > {raft.index}")
+    raft.only(raft.heartbeats(leader), f"{leader}->{follower}")
+
+    write = raft.propose(leader)
+    raft.wait_held(late)
+    assert not write.succeeded()
+    assert not raft.has_applied(leader, write.key)
+
+    raft.release(late)
+    raft.until(write.succeeded, "the write")
+    assert raft.has_applied(leader, write.key)
+    assert not raft.has_applied(third, write.key)
+
+
+def test_failures_name_their_cause(raft: TestRaft) -> None:
+    append = raft.expect("MsgApp entries > 0", after=0)
+    raft.patience_s = 0.1
+
+    with pytest.raises(NotSetUp, match="in vain for a message n1->n2 MsgSnap"):
+        raft.expect("n1->n2 MsgSnap")
+    with pytest.raises(InputError, match="MsgVot"):
+        raft.only("MsgVot")
+    with pytest.raises(InputError, match="n9"):
+        raft.expect("n9->n1 MsgVote")
+    with pytest.raises(RuleBroken, match=f"wrong\n#{append.id} "):
+        raft.broken("wrong", append)
+    raft.hold("MsgSnap")  # the refused condition has left nothing behind
+
+
+def test_only_a_raft_whose_messages_can_be_dropped_is_steered() -> None:
+    assert why_not_steerable(NATS) is None
+    assert "--codec" in str(why_not_steerable(None))
+    assert "not Raft" in str(why_not_steerable(QUORUM))
+    assert "cannot be dropped" in str(why_not_steerable(KAFKA))
+
+
+def test_a_pending_call_keeps_a_refusal_and_raises_a_mistake() -> None:
+    def refuse() -> None:
+        raise Definite("no leader")
+
+    refused = Pending(refuse)
+    assert not refused.succeeded(_WAIT_S)
+    assert isinstance(refused.error, Definite)
+
+    with pytest.raises(AttributeError):
+        Pending(lambda: refused.misspelt).succeeded(_WAIT_S)
