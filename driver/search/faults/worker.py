@@ -37,10 +37,12 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.worker_process import worker
 from raftmon.driver.workloads.registry import workload
 from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.util.waiting import until
 
 _LEAD_S = 0.15
-_HEAL_S = 60.0
+_DECODE_S = 60.0  # on a busy machine, the recorder decodes nothing until it is asked to
+_HEAL_S = 20.0
 _RECOVER_S = 10.0  # for a cluster that need not recover
 
 
@@ -71,6 +73,7 @@ class Arena:
             work = workload(config.workload, parameters)
             final_reads = read_back(cluster, work, config.op_timeout_s, folder, most_s=3.0)
             ask_stores(cluster, 1.0, folder)
+            caught_up(cluster.folder.path, _DECODE_S)
             broken = self._wire()
             windows = [
                 ActiveFault(row["name"], row["start_ns"], row["stop_ns"] or time.monotonic_ns())
@@ -147,7 +150,7 @@ class Arena:
             stayed_down=cluster.stayed_down(),
             running=list(cluster.alive()),
             final_reads=final_reads,
-            faults=self._faults,
+            faults=[_without_heal_timeout(fault) for fault in self._faults],
         )
         if not facts.stayed_down and self._must_recover():  # only then did the cluster get the full time
             facts.health_after = quorum_answers(cluster, self._plan.config.op_timeout_s)
@@ -158,6 +161,12 @@ class Arena:
         self._cluster.check_alive()
         topology = self._cluster.topology
         return len(nodes_answering(self._cluster, 0.5)) == len(topology.nodes)
+
+
+def _without_heal_timeout(fault: dict[str, Any]) -> dict[str, Any]:
+    """Return a fault's record without the error that its restarted nodes were late. That is the system's failure."""
+    is_late = fault.get("hard") and "not healed within" in (fault["error"] or "")
+    return {**fault, "error": None} if is_late else fault
 
 
 def _prefixed(config: RunConfig, number: int) -> RunConfig:

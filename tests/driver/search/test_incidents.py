@@ -1,0 +1,102 @@
+"""A broken rule and a cluster that does not recover are findings of a search, and their runs are kept."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftmon.driver.cli import search
+from raftmon.driver.search.messages import pool
+from raftmon.driver.search.messages.search import Searched
+from raftmon.monitor.raft.database.store import MessageStore
+from raftmon.monitor.raft.violations import Violation, Witness
+from raftmon.setup.errors import RaftmonError
+
+EXAMPLES = Path(__file__).parents[3] / "examples"
+CODEC = str(EXAMPLES / "codecs" / "my_codec.py")
+HEALTHY = Searched(schedules=9, seconds=60.0)
+LOST = Searched(schedules=1, seconds=1.0, stopped="n2 answered no read within 10 s")
+
+
+def fake_workers(clusters: list[tuple[list[str], Searched | None]]) -> type:
+    """Return a class like ``Apart``. Each cluster records violations of rules, and fails if it has no result."""
+
+    class Worker:
+        def __init__(self, *_arguments: object, **_options: object) -> None:
+            self.rules, self.result = clusters.pop(0)
+
+        def __enter__(self) -> Worker:
+            return self
+
+        def __exit__(self, *_error: object) -> None:
+            return None
+
+        def ask(self, order: dict[str, Any], say: Callable[[str], None]) -> dict[str, Any]:
+            say("three nodes")
+            store = MessageStore(Path(order["folder"]) / "messages.sqlite")
+            for rule in self.rules:
+                store.add_violation(Violation(rule, "by n1", (Witness(1, 1, 1, "a message"),)))
+            store.finish([], {}, [])
+            if self.result is None:
+                raise RaftmonError("no node leads")
+            return asdict(self.result)
+
+    return Worker
+
+
+@pytest.mark.parametrize(
+    ("clusters", "kinds", "status"),
+    [
+        ([([], HEALTHY)], [], 0),
+        ([(["one_vote", "one_vote"], HEALTHY)], ["broken rule"], 1),
+        ([([], LOST), ([], HEALTHY)], ["not recovered"], 2),
+        ([(["vote_log"], LOST), ([], None)], ["broken rule", "not recovered"], 1),
+        ([(["vote_log"], None), ([], HEALTHY)], ["broken rule", "not recovered"], 1),
+    ],
+)
+def test_a_search_of_orders_reports_what_each_cluster_showed(
+    clusters: list[Any],
+    kinds: list[str],
+    status: int,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    monkeypatch.setattr(pool, "Apart", fake_workers(list(clusters)))
+    monkeypatch.setattr(search, "end_as_by_ctrl_c", lambda: None)
+    monkeypatch.chdir(tmp_path)
+    options = ["--system", str(EXAMPLES / "systems" / "toy_system.py"), "--codec", CODEC, "--store", str(tmp_path)]
+    report = search.search_orders(search.parser().parse_args([*options, "--seed", "1", "--minutes", "1"]))
+    report.show()
+
+    output = capsys.readouterr().out
+    assert report.status == status
+    assert [incident["kind"] for incident in report.value["incidents"]] == kinds
+    assert ("nothing was found" in output) == (not kinds)
+    for incident in report.value["incidents"]:
+        assert f"{incident['kind']}: {incident['sentence']}" in output
+        assert Path(incident["run"], "messages.sqlite").exists()
+
+
+@pytest.mark.servers
+def test_a_node_that_cannot_restart_is_a_finding_of_an_exploration(tmp_path: Path) -> None:
+    system = shutil.copy(EXAMPLES / "systems" / "toy_system.py", tmp_path)
+    bug = 'import os, sys\nif os.path.exists(sys.argv[2] + "/journal"): sys.exit("cannot read my journal")\n'
+    (tmp_path / "toy_raft.py").write_text(bug + (EXAMPLES / "systems" / "toy_raft.py").read_text())
+
+    options = ["--system", system, "--codec", CODEC, "--faults", "restart-one", "--rate", "10", "--seed", "1"]
+    command = [sys.executable, "-m", "raftmon", "explore", *options, "--confirm", "0", "--minutes", "3", "--json"]
+    process = subprocess.run([*command, "--store", tmp_path / "store"], capture_output=True, check=False, timeout=400)
+
+    assert process.returncode == 1, process.stderr
+    (finding,) = json.loads(process.stdout)["found"]
+    assert finding["checkers"] == ["recovery"]
+    assert any("cannot read my journal" in log.read_text() for log in Path(finding["cluster"]).glob("nodes/*/*.log"))
