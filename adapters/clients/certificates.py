@@ -55,9 +55,7 @@ def _create_authority(authority: TlsIdentity) -> None:
 
 
 def _create_leaf(identity: TlsIdentity, authority: TlsIdentity, addresses: Sequence[str]) -> None:
-    # etcd takes a client's common name for a user's name, so only nodes get one.
-    subject = _make_name(identity.name if addresses else None)
-    builder = _begin_certificate(subject, _create_key(identity.key))
+    builder = _begin_certificate(_make_name(identity.name), _create_key(identity.key))
 
     usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
     if addresses:
@@ -80,11 +78,14 @@ def _create_key(path: Path) -> ec.EllipticCurvePrivateKey:
     return key
 
 
-def _make_name(common_name: str | None) -> x509.Name:
-    attributes = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, "raftmon test cluster")]
-    if common_name is not None:
-        attributes.append(x509.NameAttribute(NameOID.COMMON_NAME, common_name))
-    return x509.Name(attributes)
+def _make_name(holder: str) -> x509.Name:
+    # There is no common name, because etcd would take it for the user of requests that have no token.
+    return x509.Name(
+        [
+            x509.NameAttribute(NameOID.ORGANIZATION_NAME, "raftmon test cluster"),
+            x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, holder),
+        ]
+    )
 
 
 def _begin_certificate(subject: x509.Name, key: ec.EllipticCurvePrivateKey) -> x509.CertificateBuilder:

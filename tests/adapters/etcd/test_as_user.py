@@ -46,7 +46,7 @@ def test_members_tell_their_state_and_clients_go_on_once_authentication_is_on(cl
 def test_a_refused_request_is_made_again_with_a_new_token(monkeypatch):
     tokens, asked = iter(("first", "second")), []
 
-    def call(_target, method, _body, _timeout_s, token=""):
+    def call(_target, method, _body, _timeout_s, token="", tls=None):
         if method == "auth/authenticate":
             return {"token": next(tokens)}
         asked.append(token)

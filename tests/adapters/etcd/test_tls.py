@@ -53,6 +53,16 @@ def test_ports_demand_a_certificate_and_values_are_not_on_the_wire(mode, tls_por
     assert (folder.read("monitor.json")["recorder"]["sinks"]["messages"]["tls_bytes"] > 0) is (mode != "off")
 
 
+@pytest.mark.net
+def test_the_leader_is_found_after_authentication_was_enabled(tmp_path):
+    system_options = with_server("etcd", None, {"tls": "all", "user": "root:secret"})
+    options = ClusterOptions(system="etcd", system_options=system_options)
+    with Cluster.star(RunFolder.create(tmp_path, "tls"), options, 1) as cluster:
+        node = cluster.topology.host("n1")
+        cluster.adapter.enable_authentication(node, 30.0)
+        assert cluster.adapter.leadership(node, 30.0).leads
+
+
 def test_a_run_with_faults_is_checked_and_names_tls(tmp_path):
     done = raftmon(
         *("run", "--store", tmp_path, "--system-option", "tls=all", "--duration", "6", "--rate", "20", "--json"),
@@ -61,6 +71,6 @@ def test_a_run_with_faults_is_checked_and_names_tls(tmp_path):
     results = json.loads(done.stdout)
 
     assert results["checkers"]["register"]["valid"] == "valid"
-    assert "experiment" not in results["checkers"]
+    assert "experiment" not in results["checkers"], results["sentences"]
     assert results["monitor"]["rules"]["slow"]["hits"] > 0
     assert "does not terminate TLS" in Path(results["path"], "report.html").read_text()
