@@ -130,7 +130,7 @@ class TestRaft(SteeredNetwork):
     def _silence(self, *nodes: str) -> None:
         """Drop all messages, and see to it that these nodes start elections, even one that leads."""
         self.only()
-        if not self.traits.check_quorum:
+        if not (self.traits.check_quorum and self.traits.leader_stickiness):
             self.catch_up()
             for node in nodes:
                 self._depose(node)

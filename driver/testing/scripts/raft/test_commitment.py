@@ -115,9 +115,11 @@ def test_old_entry_not_committed_by_counting(raft: TestRaft) -> None:
     term = raft.elect(leader, follower, also=[f"{leader}->{follower} MsgApp {appends}", acks])
     old_acks = f"{acks} index >= {first} index <= {last}"
     has_limit = raft.traits.append_entries or raft.traits.append_bytes
-    if not has_limit and not raft.sent(old_acks, accepted, within_s=raft.traits.election_timeout_s[1]):
+    ack = raft.sent(old_acks, accepted, within_s=raft.traits.election_timeout_s[1])
+    if ack is None and not has_limit:
         not_applicable("a new leader's entry travels with the old ones (declare append_entries if appends are limited)")
-    ack = raft.expect(old_acks, accepted)
+    if ack is None:  # some followers acknowledge nothing until they have caught up, but their refusals show their logs
+        ack = raft.expect(f"{acks} index >= {first} index < {last} term <= {term}")
 
     what = f"entry {ack.index} of term {raft.term}, which 2 of 3 nodes have"
     commit = raft.sent(f"source {leader} {LEADS} commit >= {first}", within_s=raft.quiet_s)

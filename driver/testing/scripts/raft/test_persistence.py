@@ -6,8 +6,6 @@ does not promise to survive power cuts, or if the machine has no FUSE.
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
 from raftmon.adapters.hooks import CRASH, hooks
@@ -40,6 +38,7 @@ def _why_not_restartable(adapter: object) -> str | None:
 pytestmark = pytest.mark.cluster(nodes=3, disks=not disk.why_not(), unless=_why_not_restartable)
 
 _SLOW_WRITE_MS = 60
+_RELEASE_S = 0.5  # from the decision to release a message to its arrival, on a busy machine
 
 
 def _stop_at(raft: TestRaft, node: str, message: str) -> None:
@@ -131,7 +130,10 @@ def _check_vote(raft: TestRaft, rivals: Rivals) -> None:
         _first_request(raft, voter, fault)
     else:  # the request must arrive after the voter has its connections, and before its timer starts the next term
         raft.wait_started(voter)
-        time.sleep(raft.traits.election_timeout_s[0] / 3)
+        started_ns = raft.now()
+        shortest_s = raft.traits.election_timeout_s[0]
+        wait_s = max(shortest_s / 4, shortest_s - _RELEASE_S)
+        raft.within(lambda: raft.messages(f"{second}->{voter} MsgVote", after=started_ns), wait_s)
 
     ballot = rivals.ask(second)
     what = f"{voter} voted for {first} in term {rivals.term}, and after a {fault}"

@@ -22,6 +22,7 @@ from raftmon.driver.testing.steering.conditions import (
     votes,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.messages import Message
 
 pytestmark = pytest.mark.cluster(nodes=3)
 
@@ -98,19 +99,36 @@ def test_late_append_cuts_nothing(raft: TestRaft) -> None:
     acks = f"{follower}->{leader} MsgAppResp"
     raft.only(uncommitted, raft.heartbeats(leader, raft.nodes[2]), f"{follower}->{leader} {FOLLOWS}")
     ack = raft.expect(f"{acks} index >= {second.index}", accepted, after=first.append)
+    _check_log_stays(raft, late, ack, f"a late append of entry {first.index}")
 
+
+def test_late_heartbeat_cuts_nothing(raft: TestRaft) -> None:
+    """An append without entries conflicts with none, so it deletes none (figure 2, AppendEntries 3)."""
+    require_late_delivery(raft)
+    leader, follower, third = raft.nodes
+    late = raft.hold(f"{leader}->{follower} (MsgHeartbeat or MsgApp entries = 0)", 1)
+    raft.wait_held(late)
+    raft.only(raft.heartbeats(leader, third), f"{leader}->{follower} {LEADS}")
+    write = raft.propose(leader)
+    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {write.index}", accepted)
+    _check_log_stays(raft, late, ack, "a late heartbeat")
+
+
+def _check_log_stays(raft: TestRaft, late: str, ack: Message, what: str) -> None:
+    """Deliver a held message to the sender of an acknowledgement, and check the end of its log."""
+    follower = ack.source
+    responses = f"{follower}->{ack.target} {FOLLOWS}"
     raft.only()
     released_ns = raft.now()
     raft.release(late)
-    response = raft.sent(f"{acks} index = {first.index}", within_s=raft.quiet_s) or raft.sent(acks)
+    response = raft.sent(f"{responses} index < {ack.index}", within_s=raft.quiet_s) or raft.sent(responses)
 
     (end,) = raft.stand(follower)
     last_sent = max(append.last_index for append in raft.messages(f"target {follower} MsgApp", after=0))
-    what = f"a late append of entry {first.index}"
-    if not second.index <= end.index <= last_sent:
-        raft.broken(f"{follower} acknowledged {second.index}, and its log ends at {end.index} after {what}", ack, end)
-    raft.need(not raft.sent(f"{acks} term > {raft.term}", after=released_ns), f"{follower} had left the term")
-    raft.kept(f"{follower} kept entry {second.index} after {what}", ack, response, end)
+    if not ack.index <= end.index <= last_sent:
+        raft.broken(f"{follower} acknowledged {ack.index}, and its log ends at {end.index} after {what}", ack, end)
+    raft.need(not raft.sent(f"{responses} term > {raft.term}", after=released_ns), f"{follower} had left the term")
+    raft.kept(f"{follower} kept entry {ack.index} after {what}", ack, response, end)
 
 
 def test_leader_keeps_its_entries(raft: TestRaft) -> None:
