@@ -83,6 +83,11 @@ class EditedDirection:
         self.unread = 0  # bytes that passed without being decoded
 
     @property
+    def ended(self) -> bool:
+        """Whether the connection was reset, or the sender has closed it."""
+        return self.connection.splicer.has_ended(self.forth)
+
+    @property
     def between_messages(self) -> bool:
         """Whether data can be inserted now."""
         return self._synchronised and not self._blind
@@ -300,7 +305,7 @@ class PutBack:
                 item.held = False
                 self.drain(direction, now_ns)
             else:
-                ended = direction.connection.splicer.closed  # then the message goes into the link's newest open stream
+                ended = direction.ended  # then the message goes into the link's newest open stream
                 self.put(self._successor(direction) or direction if ended else direction, item, now_ns)
         while self._later and self._later[0][0] <= now_ns:
             _, _, direction, unit = heapq.heappop(self._later)
@@ -318,10 +323,10 @@ class PutBack:
         ``again`` is the data for the later attempt. By default it is the unit.
         """
         splicer = direction.connection.splicer
-        if not direction.between_messages and not splicer.closed:
+        if not direction.between_messages and not direction.ended:
             self.postpone(now_ns + _AGAIN_NS, direction, unit if again is None else again)
             return False
-        if splicer.closed and self._moves:
+        if direction.ended and self._moves:
             self._homeless.append((now_ns + _HOMELESS_NS, direction, unit))
             return True
         packets = splicer.insert(direction.forth, unit, now_ns)
@@ -387,7 +392,7 @@ class PutBack:
             direction
             for connection in reversed(self._connections.values())
             for direction in connection.directions
-            if direction.link == ended.link and direction.forth == ended.forth and not connection.splicer.closed
+            if direction.link == ended.link and direction.forth == ended.forth and not direction.ended
         ]
         if len(alike) == 1:
             return alike[0]
@@ -405,7 +410,7 @@ class PutBack:
         silent = None
         for one in reversed(self._connections.values()):
             for direction in one.directions:
-                if direction.link == link and not direction.connection.splicer.closed:
+                if direction.link == link and not direction.ended:
                     if direction.carries:
                         return direction
                     silent = silent or direction

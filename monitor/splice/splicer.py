@@ -75,6 +75,10 @@ class Splicer:
         """Whether a SYN with this sequence number opens a new connection. ``forth``: the first end sent it."""
         return self.closed or self._ways[forth].first != (seq + 1) & MASK
 
+    def has_ended(self, forth: bool) -> bool:
+        """Whether nothing can be inserted into a direction any more, after a reset or its FIN."""
+        return self.closed or self._ways[forth].finished
+
     def insert(self, forth: bool, data: bytes, now_ns: int) -> list[bytes] | None:
         """Insert bytes at the frontier, between two calls of the policy. Returns the packets to send, or None."""
         direction = self._ways[forth]

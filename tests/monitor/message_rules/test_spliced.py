@@ -11,7 +11,7 @@ from raftmon.adapters.nats.codec import CODEC as NATS
 from raftmon.adapters.pysyncobj.codec import CODEC
 from raftmon.adapters.zookeeper.codec import QUORUM
 from raftmon.monitor.message_rules.spliced import SplicedRules
-from raftmon.monitor.packets.view import ACK, RST, SYN
+from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.splice.direction import OutgoingSegment, build, parse
@@ -274,10 +274,11 @@ def test_a_released_message_goes_into_the_next_connection_where_its_own_breaks(b
     assert bench.stage.stats()["undeliverable"] == 0
 
 
-def test_a_released_message_waits_for_a_connection_that_the_same_node_dialled():
+@pytest.mark.parametrize("ending", [RST, FIN | ACK])
+def test_a_released_message_waits_for_a_connection_that_the_same_node_dialled(ending):
     bench = Bench("n1->n2 MsgVoteResp hold")
     bench.say(VOTE)
-    bench.packet(1, 501, 0, flags=RST)
+    bench.packet(0, bench.seq, 501, flags=ending)
     for link, seq, ack, flags in ((1, 900, 0, SYN), (0, 300, 901, SYN | ACK), (1, 901, 301, ACK)):
         bench.packet(link, seq, ack, flags=flags, ports=(4000, 11))
     bench.stage.release("r1", 1)
