@@ -124,8 +124,9 @@ class ClusterSlot:
             valid = Valid.NO if results.valid is Valid.NO else Valid.UNKNOWN
             results = replace(results, valid=valid, reasons=[*results.reasons, f"the test {self._owner.name} failed"])
         folder.save(RESULTS, results.to_json())
-        with contextlib.suppress(RaftmonError):
-            write_report(folder.path)
+        if ending not in _HARMLESS:  # a report would take a tenth of each test's CPU time
+            with contextlib.suppress(RaftmonError):
+                write_report(folder.path)
 
         is_replaceable = self._keeps_all and ending in (*_HARMLESS, *UNDECIDED)
         tidy(folder, valid=is_replaceable, keep=False)

@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 _OPERATION_S = 2.0
 _CLIENTS_PER_NODE = 2
-_RATE = 50.0
+_RATE = 30.0
 """Operations per second of the workload. It is low, so that several tests can share a CPU."""
 _ENOUGH_WRITES = 10
 _HELD_TIMEOUTS = 2

@@ -26,6 +26,7 @@ from raftmon.setup.process.python_child import end_with_parent
 NO_SERVER = pytest.StashKey[str]()
 """The reason why a test's server is not available."""
 _PRELOADED = (
+    "structlog",
     "raftmon.setup.network.namespaces",
     "raftmon.driver.testing.cluster_slot",
     "raftmon.driver.testing.clients_fixture",

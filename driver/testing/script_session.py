@@ -5,6 +5,7 @@ Usage: ``python -m raftmon.driver.testing.script_session JOBS PYTEST-ARGUMENT...
 
 from __future__ import annotations
 
+import contextlib
 import io
 import select
 import sys
@@ -16,6 +17,7 @@ from pathlib import Path
 import pytest
 from _pytest._io import TerminalWriter
 
+from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.escaping import neutral
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.kept_runs import remove_replaceable
@@ -24,7 +26,7 @@ from raftmon.driver.testing.reports import Summary, gravest, summarize
 from raftmon.driver.testing.sandboxed import SandboxRunner, publish
 from raftmon.driver.testing.script_output import format_test, format_totals, script_of, title_of
 from raftmon.driver.testing.selection import share_sandbox
-from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID
+from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, RaftmonError
 from raftmon.setup.process.sandbox_init import EXIT_INTERRUPTED
 
 _EXIT_STATUS = {
@@ -158,7 +160,11 @@ class ScriptSession:
         worst = gravest([summary.ending for summary in summaries])
         runs = [summary.run for summary in summaries if summary.ending is worst]
         run = runs[-1] if worst is Ending.OK else runs[0]
-        RunFolder(Path(run)).make_latest()
+        folder = RunFolder(Path(run))
+        with contextlib.suppress(RaftmonError):
+            write_report(folder.path)
+        folder.make_latest()
+        folder.hand_over()
         _say(f"latest run, for raftmon messages and timeline: {run}")
 
 
