@@ -202,7 +202,7 @@ class Load:
         self, old_leader: LeaderSeen | None, majority: Collection[str], electable: Collection[str], began_ns: int
     ) -> None:
         if old_leader is not None and majority and old_leader.node not in majority:
-            self.await_leader(majority)
+            self._await_failover(majority)
             since_ns = time.monotonic_ns()
             self.await_writes(majority)
         else:
@@ -221,6 +221,14 @@ class Load:
             lambda: running <= {write.node for write in self.writers.begun_since(since_ns)},
             "not every running node received a write",
         )
+
+    def _await_failover(self, majority: Collection[str]) -> None:
+        try:
+            self.await_leader(majority)
+        except NotSetUp as error:
+            if self._needs_majority is False:
+                not_applicable(f"{error}, and a system without majorities need not fail over")
+            raise
 
     def _require_no_writes(self, since_ns: int, down: Collection[str]) -> None:
         if self._needs_majority and (writes := self.writers.acknowledged_since(since_ns)):

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 
 import pytest
 
 from raftmon.adapters.capabilities import Members
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, POWER_CUT, hooks
-from raftmon.testing import note, under_load
+from raftmon.adapters.raft_traits import traits_of, with_defaults
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.recorder.leader_board import caught_up
+from raftmon.testing import not_applicable, note, under_load
 
 title = pytest.mark.raftmon_title
 
@@ -80,6 +84,54 @@ def test_what_was_acknowledged_survives_a_power_cut(cluster, clients, who):
         load.outlast(f"power-cut(node={who})")
 
 
+def with_early_snapshots(adapter, options):
+    return with_defaults(options, traits_of(adapter).snapshot_options)
+
+
+def without_snapshots(adapter):
+    if CRASH not in hooks(adapter).survives:
+        return f"the system does not promise to survive {CRASH}"
+    if traits_of(adapter).snapshot_writes is None:
+        return "the adapter cannot make this server send a snapshot early (trait snapshot_writes)"
+    return None
+
+
+def query_recording(cluster, query, *values):
+    """Return the first row of a query on all messages so far, or None."""
+    folder = cluster.inner.folder.path
+    caught_up(folder)
+    with contextlib.closing(open_store(folder / "messages.sqlite")) as recording:
+        return recording.execute(query, values).fetchone()
+
+
+def require_three_nodes(cluster):
+    if len(cluster.nodes) < 3:
+        not_applicable("no majority remains without a follower")
+
+
+@title("catch up by snapshot")
+@pytest.mark.cluster(configure=with_early_snapshots, unless=without_snapshots)
+def test_a_follower_catches_up_by_a_snapshot_and_restarts_from_it(cluster, clients):
+    require_three_nodes(cluster)
+    with under_load(cluster, clients) as load:
+        if query_recording(cluster, "SELECT 1 FROM messages") is None:
+            not_applicable("no message is decoded, so a snapshot cannot be seen")
+
+        with load.fault("kill-follower") as effect:
+            killed_ns = time.monotonic_ns()
+            load.await_writes(count=2 * traits_of(cluster.inner.adapter).snapshot_writes)
+            missed = load.writers.acknowledged_since(killed_ns)
+        (follower,) = effect.nodes
+        load.await_recovery()
+
+        query = "SELECT id FROM messages WHERE kind = 'MsgSnap' AND target = ? AND time_ns > ?"
+        (snapshot,) = load.wait(
+            lambda: query_recording(cluster, query, follower, killed_ns), f"{follower} received no snapshot"
+        )
+        cluster.restart(follower)
+        note(f"{follower} missed {len(missed)} writes, received a snapshot (message #{snapshot}), and restarted")
+
+
 def without_members(adapter):
     return None if isinstance(adapter, Members) else "the adapter cannot change members (capability Members)"
 
@@ -87,6 +139,7 @@ def without_members(adapter):
 @title("replace a member")
 @pytest.mark.cluster(unless=without_members)
 def test_a_member_with_an_empty_disk_replaces_a_follower(cluster, clients):
+    require_three_nodes(cluster)
     with under_load(cluster, clients) as load:
         with load.fault("member-replace(node=follower)") as effect:
             load.await_recovery()
