@@ -30,6 +30,7 @@ _PRELOADED = (
     "raftmon.setup.network.namespaces",
     "raftmon.driver.testing.cluster_slot",
     "raftmon.driver.testing.clients_fixture",
+    "raftmon.driver.testing.steering.fixture",
 )
 """Modules for tests with a cluster. They are imported once, instead of in the process of each test."""
 _END = b"\n"

@@ -17,10 +17,13 @@ from pathlib import Path
 import pytest
 from _pytest._io import TerminalWriter
 
+from raftmon.adapters.hooks import hooks
+from raftmon.adapters.registry import SYSTEMS, system, with_server
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.escaping import neutral
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.kept_runs import remove_replaceable
+from raftmon.driver.testing.options import cluster_options
 from raftmon.driver.testing.outcomes import Ending
 from raftmon.driver.testing.reports import Summary, gravest, summarize
 from raftmon.driver.testing.sandboxed import SandboxRunner, publish
@@ -49,6 +52,15 @@ def _group_by_sandbox(tests: Sequence[pytest.Item]) -> deque[deque[pytest.Item]]
             groups.append(deque())
         groups[-1].append(test)
     return groups
+
+
+def _import_client(test: pytest.Item) -> None:
+    """Import a built-in system's client library once, instead of in the process of each test."""
+    options = cluster_options(test)
+    name = options["system"]
+    if name in SYSTEMS:
+        with contextlib.suppress(RaftmonError, ImportError):  # the tests report it
+            hooks(system(name, with_server(name, options["server"], {}))).client_class()
 
 
 def _say(line: str) -> None:
@@ -90,10 +102,13 @@ class ScriptSession:
         began_s = time.monotonic()
         remove_replaceable(Path(session.config.getoption("raftmon_store")))
         self._unprinted.extend(session.items)
-        self._run_all(session)
-        for test in self._unprinted:
-            if test in self._summaries:
-                self._print_test(test)
+        _import_client(session.items[0])
+        try:
+            self._run_all(session)
+        finally:
+            for test in self._unprinted:
+                if test in self._summaries:
+                    self._print_test(test)
 
         endings = [summary.ending for summary in self._summaries.values()]
         _say("\n" + format_totals(endings, len(session.items) - len(endings), time.monotonic() - began_s))

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.adapters.registry import with_server
 from raftmon.driver.cli import main
 from raftmon.driver.storage.run_folder import list_runs
 from tests.command_line import command_line
@@ -94,7 +95,8 @@ def test_a_partition_of_etcd_lasts_until_a_later_term_and_its_run_can_be_read(tm
 
 def test_what_a_system_lacks_is_not_applicable_and_what_stays_open_has_status_2(tmp_path: Path):
     (tmp_path / "modest.py").write_text(ADAPTER)
-    system = "--system ./modest.py --server etcd --nodes 1"
+    server = shlex.quote(str(with_server("etcd", None, {})["server"]))
+    system = f"--system ./modest.py --server {server} --nodes 1"
     selected = "cas_changes or write-and-read or kill-all or replace-a-member"
     output = raftmon(tmp_path, f"test all {system} --attempts 2 -k '{selected}'", 2)
 
