@@ -28,7 +28,12 @@ _ELECTIONS = (
     _begin(") becomeFollower(", 'if term == r.Term && r.Vote == r.id && bug("step_down_clears_vote") { r.Vote = 0 }'),
     Edit("r.pastElectionTimeout()", "@ && !r.seededSleeps()"),
     Edit("if canVote", "if (canVote || r.seededMayVoteAgain())"),
-    Edit("r.raftLog.isUpToDate(candLastID)", "r.seededUpToDate(candLastID, @)"),
+    Edit("r.raftLog.isUpToDate(candLastID)", "r.seededUpToDate(m.Type, candLastID, @)"),
+    Edit(
+        "lastEntryID()",
+        '@\nif last.term < r.Term && bug("request_has_current_term") { last.term = r.Term }',
+        after=") campaign(",
+    ),
     Edit("switch res", "switch r.seededElectionResult(m, gr, res)"),
     Edit("&& inLease", '@ && !bug("votes_despite_leader")'),
     Edit("!r.trk.QuorumActive()", '@ && !bug("leads_without_quorum")'),
@@ -65,6 +70,7 @@ _REPLICATION = (
 
 _MEMBERS = (
     Edit("if alreadyPending", "@ && !r.seededAllowsChange()"),
+    Edit("traceChangeConfEvent(cc, r)", "@\nr.seededBeginChange(cc.AsV2())"),
     Edit("!pr.IsLearner", '(@ || r.pastElectionTimeout() && bug("learner_campaigns"))', after=") promotable("),
 )
 
@@ -79,7 +85,7 @@ _CLIENTS = (
     _begin("func sendMsgReadIndexResponse(", "if r.seededRead(m) { return }"),
     Edit("case pb.MsgReadIndex:", "@\nif r.seededRead(m) { return nil }", after="func stepFollower("),
     Edit("!r.committedEntryInCurrentTerm()", '@ && !bug("reads_before_commit")', after="func stepLeader("),
-    Edit("!= quorum.VoteWon", '@ && !(pr.IsLearner && bug("learner_confirms_read"))'),
+    Edit("!= quorum.VoteWon", "@ && !r.seededConfirmsRead(m)"),
     Edit("r.send(m)", '@\nif bug("forwards_twice") { @ }', after="func stepFollower("),
 )
 
@@ -87,11 +93,12 @@ EDITS: dict[str, tuple[Edit, ...]] = {
     f"{_RAFT}/raft.go": (*_ELECTIONS, *_TRANSFER, *_REPLICATION, *_MEMBERS, *_SNAPSHOTS, *_CLIENTS),
     f"{_SERVER}/storage/wal/wal.go": (
         Edit("if w.unsafeNoSync", '@ || bug("never_syncs")', after=") sync("),
-        Edit("if mustSync {", '@\nif len(ents) == 0 && bug("vote_not_synced") { return w.encoder.flush() }'),
+        Edit("mustSync :=", "previous := w.state\n@"),
+        Edit("if mustSync {", "@\nif seededSkipsSync(previous, st, len(ents)) { return w.encoder.flush() }"),
     ),
     f"{_SERVER}/etcdserver/bootstrap.go": (Edit("Append(wal.ents)", "Append(seededLog(wal.ents, wal.st))"),),
     f"{_SERVER}/etcdserver/raft.go": (
-        Edit("updateCommittedIndex(&ap, rh)", "@\nif !islead { r.seededSendEarly(&rd) }"),
+        Edit("updateCommittedIndex(&ap, rh)", "@\nr.seededBeforeWrite(&rd, islead)"),
         Edit("r.storage.SaveSnap(rd.Snapshot)", 'unless(bug("snapshot_not_saved"), func() error { return @ })'),
     ),
     f"{_SERVER}/etcdserver/snapshot_merge.go": (
@@ -109,11 +116,8 @@ EDITS: dict[str, tuple[Edit, ...]] = {
     f"{_SERVER}/etcdserver/v3_server.go": (
         Edit("appliedIndex < confirmedIndex", '@ && !bug("reads_before_apply")'),
         Edit("[responseID]; !ok", '@ && !bug("uses_old_read_index")'),
-        Edit(
-            "proposalsPending.Inc()",
-            'if r.Put != nil && bug("answers_before_commit") {\n'
-            "return &apply2.Result{Resp: &pb.PutResponse{Header: &pb.ResponseHeader{}}}, nil }\n@",
-        ),
+        Edit("nr.notify(nil)", "@\ns.seededAnswerLaterReads()"),
+        Edit("proposalsPending.Inc()", "@\nif r.Put != nil { s.seededAnswerWrite(cctx, id) }"),
     ),
 }
 """The edits of each file."""

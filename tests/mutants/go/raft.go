@@ -89,6 +89,10 @@ func (r *raft) seededSameTerm(m *pb.Message) bool {
 			m.Reject = !bug("counts_refused_append")
 			return bug("never_goes_back")
 		}
+		follower := r.trk.Progress[m.From]
+		if r.state == StateLeader && follower != nil && m.Index+1 < follower.Next && bug("ack_counts_for_all_sent") {
+			m.Index = follower.Next - 1
+		}
 	case pb.MsgHeartbeatResp:
 		pending := r.readOnly.lastPendingRequestCtx()
 		if pending != "" && len(m.Context) == 0 && bug("old_heartbeat_confirms_read") {
@@ -113,12 +117,16 @@ func (r *raft) seededMayVoteAgain() bool {
 	return r.Vote != None && bug("votes_twice")
 }
 
-func (r *raft) seededUpToDate(candidate entryID, correct bool) bool {
+func (r *raft) seededUpToDate(kind pb.MessageType, candidate entryID, correct bool) bool {
 	own := r.raftLog.lastEntryID()
 	longEnough := candidate.index >= own.index
 	switch {
 	case !correct && bug("vote_ignores_log"):
 		return true
+	case !correct && kind == pb.MsgPreVote && bug("pre_vote_ignores_log"):
+		return true
+	case correct && !longEnough && bug("vote_needs_long_log"):
+		return false
 	case correct != longEnough && bug("vote_compares_length"):
 		return longEnough
 	case !correct && candidate.term == own.term && bug("vote_compares_term"):
@@ -263,6 +271,13 @@ func (r *raft) seededAllowsChange() bool {
 	return bug("changes_members_before_commit")
 }
 
+// seededBeginChange makes a removal effective at once, as the thesis does, but without a way back.
+func (r *raft) seededBeginChange(change pb.ConfChangeV2) {
+	if len(change.Changes) == 1 && change.Changes[0].Type == pb.ConfChangeRemoveNode && bug("keeps_replaced_change") {
+		r.applyConfChange(change)
+	}
+}
+
 func (r *raft) seededSnapshotMembers(correct pb.ConfState) pb.ConfState {
 	own := r.trk.ConfState()
 	if r.trk.Progress[r.id] != nil && own.Equivalent(correct) != nil && bug("ignores_snapshot_members") {
@@ -276,6 +291,15 @@ func (r *raft) seededDiscardsLog(snapshotIndex uint64) bool {
 		return bug("installs_old_snapshot")
 	}
 	return snapshotIndex < r.raftLog.lastIndex() && bug("snapshot_cuts_log")
+}
+
+// seededConfirmsRead returns whether the response to a heartbeat confirms a read that has no majority yet.
+func (r *raft) seededConfirmsRead(response pb.Message) bool {
+	if r.trk.Progress[response.From].IsLearner {
+		return bug("learner_confirms_read")
+	}
+	confirmations := len(r.readOnly.recvAck(response.From, response.Context))
+	return confirmations > 0 && confirmations == len(r.trk.Voters[0])/2 && bug("minority_confirms_read")
 }
 
 // seededRead returns whether the node has answered a read with its own commit index, without asking a quorum.

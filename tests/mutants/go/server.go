@@ -2,10 +2,13 @@
 package etcdserver
 
 import (
+	"context"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/apply"
 	"go.etcd.io/etcd/server/v3/storage/backend"
+	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"raftmon-build/seeded"
@@ -21,8 +24,12 @@ func unless(skip bool, step func() error) error {
 	return step()
 }
 
-// seededSendEarly sends a follower's responses before its state is written.
-func (r *raftNode) seededSendEarly(ready *raft.Ready) {
+// seededBeforeWrite may send a follower's responses before its state is written.
+func (r *raftNode) seededBeforeWrite(ready *raft.Ready, isLeader bool) {
+	wal.SeededIsLeader.Store(isLeader)
+	if isLeader {
+		return
+	}
 	var later []raftpb.Message
 	for _, m := range ready.Messages {
 		switch {
@@ -86,4 +93,31 @@ func (s *EtcdServer) seededKeepsLeader(change raftpb.ConfChange) bool {
 
 func (s *EtcdServer) seededRestore(snapshot backend.Backend) error {
 	return unless(bug("ignores_snapshot_state"), func() error { return s.kv.Restore(snapshot) })
+}
+
+// seededAnswerWrite may acknowledge a proposed write whose entry is not applied.
+func (s *EtcdServer) seededAnswerWrite(request context.Context, id uint64) {
+	success := &apply.Result{Resp: &etcdserverpb.PutResponse{Header: &etcdserverpb.ResponseHeader{}}}
+	if bug("answers_before_commit") {
+		s.w.Trigger(id, success)
+	}
+	go func() {
+		select {
+		case <-request.Done():
+		case <-s.firstCommitInTerm.Receive():
+			if s.w.IsRegistered(id) && bug("acks_replaced_write") {
+				s.w.Trigger(id, success)
+			}
+		}
+	}()
+}
+
+// seededAnswerLaterReads may release the reads that arrived while an earlier read was being confirmed.
+func (s *EtcdServer) seededAnswerLaterReads() {
+	if len(s.readwaitc) > 0 && bug("read_joins_earlier_round") {
+		s.readMu.Lock()
+		defer s.readMu.Unlock()
+		s.readNotifier.notify(nil)
+		s.readNotifier = newNotifier()
+	}
 }

@@ -1,6 +1,24 @@
-// Makes the switches available to the edits of the write-ahead log.
+// The seeded bugs of the write-ahead log. etcd_edits.py inserts the calls.
 package wal
 
-import "raftmon-build/seeded"
+import (
+	"sync/atomic"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"raftmon-build/seeded"
+)
 
 var bug = seeded.Bug
+
+// SeededIsLeader is set by the server before each write.
+var SeededIsLeader atomic.Bool
+
+// seededSkipsSync returns whether a write that must be synced is not.
+func seededSkipsSync(previous, state raftpb.HardState, entries int) bool {
+	if entries > 0 {
+		return SeededIsLeader.Load() && bug("leader_does_not_sync")
+	}
+	return bug("vote_not_synced") ||
+		state.Vote == 0 && bug("term_alone_not_synced") ||
+		state.Term == previous.Term && bug("vote_alone_not_synced")
+}

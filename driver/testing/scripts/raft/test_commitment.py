@@ -180,6 +180,10 @@ def test_old_ack_not_counted(raft: TestRaft) -> None:
     ack = raft.expect(f"{second}->{leader} MsgAppResp index > {append.last_index}", accepted)
     raft.need(ack.index <= remembered.index, "the new entry is behind the acknowledged ones")
     if late is not None:
+        # A leader may ignore the late acknowledgement merely because it is beyond the end of the log.
+        for _ in range(_STALE_ENTRIES):
+            raft.begin_write(leader)
+        raft.sent(f"{second}->{leader} MsgAppResp index > {remembered.index}", accepted, within_s=3 * raft.quiet_s)
         raft.release(late)
     need_in_office(raft, leader, term, raft.now())
 

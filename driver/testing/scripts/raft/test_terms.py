@@ -104,11 +104,11 @@ def test_old_leader_refused(raft: TestRaft) -> None:
     append = raft.expect(
         f"{leader}->{ahead} MsgApp", lambda append: append.delivered and append.last_index >= write.index
     )
-    raft.need(append.index <= stood.index, "the append does not follow the node's last entry")
 
     acceptances = f"{ahead}->{leader} (MsgHeartbeatResp or MsgAppResp index >= {write.index})"
     if ack := raft.sent(acceptances, accepted, after=append, within_s=raft.quiet_s):
         raft.broken(f"{ahead}, in term {stood.term}, followed the leader of term {raft.term}", stood, append, ack)
+    raft.need(append.index <= stood.index, "the append does not follow the node's last entry")
 
     (end,) = raft.stand(ahead)
     if end.index >= write.index:
