@@ -59,7 +59,7 @@ def _replay(cursor: Cursor, _word: str) -> Action:
     options = {"last": cursor.whole("a number of messages", 1, 10_000)} if cursor.accept("last") else {}
     cursor.expect_text("when")
     start = cursor.here.column
-    while cursor.here.kind != "end" and not cursor.at(*MODIFIERS) and not cursor.at_number("%"):
+    while cursor.here.kind != "end" and not cursor.at("@", *MODIFIERS) and not cursor.at_number("%"):
         cursor.take()
     return Replay(cursor.line[start : cursor.here.column].strip(), **options)
 

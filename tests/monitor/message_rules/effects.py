@@ -16,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
+from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.options import ClusterOptions
@@ -27,7 +28,8 @@ from raftmon.testing import Definite, Indefinite, eventually
 from tests.command_line import command_line
 
 PATIENCE_S = 60
-WRITE_TIMEOUT_S = 3
+WRITE_TIMEOUT_S = 15
+BLOCKED_S = 3  # how long a write must remain without an acknowledgement
 DELAY_MS = 400
 COPIES = 8
 LATER_TERM = 1000
@@ -58,8 +60,11 @@ class Experiment:
     recording: Path
     value_bytes: int
 
-    def write(self) -> float | None:
-        return write(self.cluster, self.value_bytes)
+    def write(self, timeout_s: float = WRITE_TIMEOUT_S) -> float | None:
+        """Write a value. Only the first is large, so that retries on a busy machine build no backlog."""
+        value_bytes = self.value_bytes
+        self.value_bytes = VALUE_BYTES["small"]
+        return write(self.cluster, value_bytes, timeout_s)
 
     def query(self, sql: str) -> int:
         """Return the single number that a query of the recording yields, or 0."""
@@ -68,12 +73,12 @@ class Experiment:
         return 0
 
 
-def write(cluster: Cluster, value_bytes: int) -> float | None:
+def write(cluster: Cluster, value_bytes: int, timeout_s: float = WRITE_TIMEOUT_S) -> float | None:
     """Write a value that no codec can compress much. Return the seconds until its acknowledgement, or None."""
     value = random.randbytes(value_bytes // 2).hex()
     node = cluster.topology.host(cluster.leader() or "n1")
     try:
-        with contextlib.closing(cluster.adapter.connect(node, WRITE_TIMEOUT_S)) as client:
+        with contextlib.closing(cluster.adapter.connect(node, timeout_s)) as client:
             began = time.monotonic()
             client.write("x", value)
             return time.monotonic() - began
@@ -86,7 +91,7 @@ def check_passes(experiment: Experiment) -> None:
 
 
 def check_drop(experiment: Experiment) -> None:
-    assert experiment.write() is None
+    assert experiment.write(BLOCKED_S) is None
     experiment.monitor.remove(RULE)
     check_passes(experiment)
 
@@ -96,7 +101,7 @@ def check_delay(experiment: Experiment) -> None:
 
 
 def check_hold(experiment: Experiment) -> None:
-    assert experiment.write() is None
+    assert experiment.write(BLOCKED_S) is None
 
     # The rule stays, so only released appends reach a follower.
     with ThreadPoolExecutor(1) as pool:
@@ -129,7 +134,7 @@ def check_later_term(experiment: Experiment) -> None:
     """Wait until a node uses the term. The recording has messages as their senders wrote them."""
 
     def is_adopted() -> bool:
-        experiment.write()
+        experiment.write(BLOCKED_S)
         return experiment.query("SELECT MAX(term) FROM messages") >= LATER_TERM
 
     eventually(is_adopted, "a message of the later term", PATIENCE_S)
@@ -173,7 +178,7 @@ def check_case(case: Case, folder: Path) -> None:
         monitored=in_run, rules=tuple(f"{rule} @0s.." for rule in initial if in_run), system=case.system
     )
     adapter = system(case.system, with_server(case.system, None, {}))
-    topology = Topology.star(3, 1, transparent=not in_run)
+    topology = Topology.star(3, 1, transparent=not in_run or hooks(adapter).transparent)
 
     with contextlib.ExitStack() as stack:
         cluster = stack.enter_context(Cluster(topology, adapter, RunFolder.create(folder, "run"), options))

@@ -210,6 +210,11 @@ def test_only_the_newest_are_replayed_and_a_later_rule_still_decides() -> None:
     assert [body for _, body, _ in bench.agent.posted] == messages[1:]
 
 
+def test_a_time_ends_the_trigger_of_a_replay() -> None:
+    rule = parse_rule("MsgVote replay when MsgApp @2s..", NAMES)
+    assert (rule.action.when, rule.from_ms) == ("MsgApp", 2000)
+
+
 def test_a_replay_whose_trigger_cannot_be_read_is_refused_when_the_rule_is_added() -> None:
     with pytest.raises(InputError, match="cannot be read"):
         Bench("MsgVote replay when the moon is full")
