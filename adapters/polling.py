@@ -16,7 +16,7 @@ import orjson
 
 from raftmon.adapters.base import Client, Definite, Indefinite
 from raftmon.adapters.capabilities import Members
-from raftmon.adapters.clients.tls_identity import TlsIdentity, open_http
+from raftmon.adapters.tls_identity import TlsIdentity, open_http
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host
 from raftmon.setup.util.waiting import attempt

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 import grpc
 from etcd3.etcdrpc import kv_pb2, rpc_pb2, rpc_pb2_grpc
 
-from raftmon.adapters.clients.tls_identity import NODE_NAME, TlsIdentity
+from raftmon.adapters.tls_identity import NODE_NAME, TlsIdentity
 from raftmon.setup.errors import RaftmonError
 
 # gRPC's fork handlers would delay a process that starts others. Nothing here forks without exec.

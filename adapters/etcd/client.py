@@ -22,11 +22,11 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Granted
-from raftmon.adapters.clients.tls_identity import TlsIdentity
 from raftmon.adapters.etcd.api import open_channel, range_end, watch_requests
 from raftmon.adapters.etcd.http import EtcdLogin, wants_user
 from raftmon.adapters.etcd.outcomes import BROKEN, ETCD
 from raftmon.adapters.outcomes import judge, raise_outcome
+from raftmon.adapters.tls_identity import TlsIdentity
 
 _MAX_WAITING = 10_000
 """The number of a watch's responses that are buffered for a slow reader. If there are more, the watch ends."""

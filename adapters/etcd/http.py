@@ -13,9 +13,9 @@ from typing import Any
 import orjson
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.adapters.clients.tls_identity import TlsIdentity, open_http
 from raftmon.adapters.etcd.outcomes import ETCD, code_name
 from raftmon.adapters.outcomes import raise_outcome
+from raftmon.adapters.tls_identity import TlsIdentity, open_http
 from raftmon.setup.errors import InputError
 
 _REFUSED = ("user name is empty", "invalid auth token", "revision of auth store is old")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from raftmon.adapters.clients.tls_identity import TlsIdentity
+from raftmon.adapters.tls_identity import TlsIdentity
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host
 
@@ -45,7 +45,7 @@ class EtcdTls:
         if not self.of_peers:
             return []
 
-        from raftmon.adapters.clients.certificates import issue_certificate  # cryptography is slow to import
+        from raftmon.adapters.certificates import issue_certificate  # cryptography is slow to import
 
         if self._client is None:  # a cluster that is not part of a run
             self.use_folder(node_folder.parent)

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, Members, Native
-from raftmon.adapters.clients.tls_identity import TlsIdentity
 from raftmon.adapters.hooks import hooks
+from raftmon.adapters.tls_identity import TlsIdentity
 from raftmon.driver.analysis.results.statistics import newest_term, outages
 from raftmon.driver.analysis.results.verdict import check_history, judged
 from raftmon.driver.analysis.results.wire import new_violations

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.adapters.clients.tls_identity import TlsIdentity
 from raftmon.adapters.registry import with_server
+from raftmon.adapters.tls_identity import TlsIdentity
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.errors import InputError

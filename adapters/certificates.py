@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from raftmon.adapters.clients.tls_identity import AUTHORITY, NODE_NAME, TlsIdentity
+from raftmon.adapters.tls_identity import AUTHORITY, NODE_NAME, TlsIdentity
 
 _VALIDITY = datetime.timedelta(days=3650)
 """Certificates are valid for this long before and after their creation, because faults shift the nodes' clocks."""
