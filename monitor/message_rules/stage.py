@@ -187,6 +187,7 @@ class MessageRules:
         self.table = MessageTable(self.deliver_kept)
         self.reach: defaultdict[Link, Reach] = defaultdict(Reach)
         self.undeliverable = 0
+        self.paused = False  # whether the messages of the packet at hand pass, whatever the rules say
         self._why_not = why_not
         self._present = present or (lambda packet: packet)
         self._clients = frozenset(clients)
@@ -371,6 +372,8 @@ class MessageRules:
         """
         packet = self._packet
         self.reach[link].read += 1
+        if self.paused:
+            return None
         if head.kind in LEADER_KINDS and head.term:
             self._led.heard(link.source, head.term)
         if self.watch.waiting:

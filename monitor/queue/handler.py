@@ -180,7 +180,8 @@ class PacketHandler(FastPath):
     def refresh(self) -> None:
         """Use the engine's current rules. Must be called after every ``engine.load`` and change of ``paused``."""
         links = range(len(self._book.links))
-        self._chains = [None if self.paused else self._engine.chain(link_id) for link_id in links]
+        chain_of = self._engine.paused_chain if self.paused else self._engine.chain
+        self._chains = [chain_of(link_id) for link_id in links]
         routes = [(pair, self._book.by_pair[pair]) for pair in self._neutral]
         free = {
             pair: (route.delivery if route.moves else None, route.link_id)

@@ -122,6 +122,7 @@ class LinkState:
         self.rules: tuple[Rule, ...] = ()
         self.bound: dict[str, PacketRule] = {}
         self.gates: dict[str, RuleGate] = {}
+        self.message_effect: ActionEffect | None = None
         self.chain: Chain | None = None
         self.only_orders = False  # the chain has no rule, and only prevents packets from overtaking held ones
 
@@ -222,6 +223,27 @@ class Engine:
         """
         return self._lines[link_id].chain
 
+    def paused_chain(self, link_id: int) -> Chain | None:
+        """Return the replacement for ``chain`` while rules are paused. It applies none, but follows edited streams.
+
+        Their sequence numbers must still be translated, and an editor that missed bytes would wait for them.
+        """
+        link = self._lines[link_id].link
+        effect = self._lines[link_id].message_effect
+        stage = self._message_stage
+        if stage is None or effect is None:
+            return None
+
+        def follow(data: bytes, now_ns: int) -> Verdict:
+            stage.paused = True
+            try:
+                decision = self._ask(effect, PacketView(data, link, now_ns), None)
+            finally:
+                stage.paused = False
+            return ACCEPT if decision is None else decision.finish(Order())
+
+        return follow
+
     def settle(self, now_ns: int) -> bool:
         """Remove the chains that only kept packets in order, if their last held packet has left.
 
@@ -277,6 +299,7 @@ class Engine:
                 kept = old is not None and old.counters is counters
                 line.bound[name] = old if old and kept else PacketRule(rule, counters, line, self.clock)
         effect = None if stage is None else stage.bind(line.link, list(line.gates.values()))
+        line.message_effect = effect
         line.only_orders = not line.bound and effect is None
         if not line.only_orders or line.order.horizon_ns > now_ns:  # else later packets would overtake held ones
             tracks = any(isinstance(leaf, Dialled | Age) for rule in rules for leaf in leaves(rule.match))

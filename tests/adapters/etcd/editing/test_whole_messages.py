@@ -164,6 +164,19 @@ def test_a_rewrite_that_changes_nothing_uses_up_no_count() -> None:
     assert [message.commit for message in connection.decode("message")] == [0, 0, 301]
 
 
+def test_a_shortened_stream_survives_a_pause_of_the_rules(monkeypatch: pytest.MonkeyPatch) -> None:
+    connection = OpenConnection("MsgHeartbeat rewrite commit 0")
+    heartbeat = chunk(frame(raftpb(8, commit=300)))
+
+    connection.transmit(heartbeat)
+    with monkeypatch.context() as paused:
+        paused.setattr(connection.engine, "chain", connection.engine.paused_chain)
+        connection.transmit(heartbeat)
+    connection.transmit(heartbeat)
+
+    assert [message.commit for message in connection.decode("message")] == [0, 300, 0]
+
+
 def test_a_retransmission_gets_the_same_rewrite() -> None:
     bench = Bench("MsgHeartbeat rewrite commit 1 count 1").stream()
     segment = chunk(frame(raftpb(8, commit=5)))
