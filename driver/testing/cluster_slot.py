@@ -9,7 +9,6 @@ import pytest
 
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.results.results import Results
-from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.finish import tidy
 from raftmon.driver.storage.run_folder import RESULTS
@@ -21,7 +20,7 @@ from raftmon.driver.testing.options import cluster_options
 from raftmon.driver.testing.outcomes import UNDECIDED, BadVerdict, Ending
 from raftmon.driver.testing.reports import ENDING, RUN_FOLDER, gravest
 from raftmon.driver.testing.start import prepare_cluster
-from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.errors import RaftmonError
 
 _HARMLESS = (Ending.OK, Ending.NOT_APPLICABLE)
 
@@ -56,15 +55,10 @@ class ClusterSlot:
             folder.save(RESULTS, {"valid": Valid.UNKNOWN.value, "error": str(error)})
             tidy(folder, valid=False, keep=True)
             folder.hand_over()
-            if violation := self._first_violation():
+            if violation := self._inner.first_violation():
                 raise BadVerdict(Ending.FAILED, f"invalid: {violation}\nthe cluster did not start: {error}") from error
             raise
         return self._stack.enter_context(contextlib.closing(TestCluster(self._inner)))
-
-    def _first_violation(self) -> str:
-        with contextlib.suppress(InputError):  # nothing was recorded
-            return str(next(iter(new_violations(self._inner.folder.path)()), ""))
-        return ""
 
     def release(self, test: pytest.Item) -> None:
         """End a test's use of the cluster, and ``close`` it unless it can serve the module's next test."""
@@ -80,7 +74,7 @@ class ClusterSlot:
 
         # The verdict belongs to the test in which the violation happened, not to the module's last test.
         is_watched = self._is_judged and not self._cluster.activity.saw_anomaly
-        return is_watched and bool(self._first_violation() or self._inner.crashes())
+        return is_watched and bool(self._inner.first_violation() or self._inner.crashes())
 
     def close(self) -> None:
         """Stop the cluster if it runs, and judge its run. Raises BadVerdict."""

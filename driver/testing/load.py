@@ -40,6 +40,8 @@ _SHORTEST_HOLD_S = 2.0
 _SIGNAL_NS = 500_000_000
 """On a busy machine, a node may work for this time after it was sent SIGSTOP."""
 _POLL_S = 0.2
+_OVERDUE_S = 10.0
+"""A cluster that has broken a rule of Raft may never recover, so a wait for it ends after this time."""
 
 
 def has_operation(cluster: TestCluster, name: str) -> bool:
@@ -105,11 +107,15 @@ class Load:
     def wait(self, condition: Callable[[], T | None], missing: str, error: type[Exception] = NotSetUp) -> T:
         """Return the first true result of ``condition``, or raise ``error`` with ``missing`` after ``patience_s``."""
         inner = self._cluster.inner
+        overdue_s = time.monotonic() + _OVERDUE_S
 
         def check() -> T | None:
             inner.check_alive()
             if isinstance(inner, ObservedCluster) and (crashes := inner.crashes()):
                 raise error(f"{missing}, because {crashes[0]['node']} crashed")
+            if isinstance(inner, ObservedCluster) and time.monotonic() > overdue_s and inner.first_violation():
+                # The verdict on the run decides whether the violation counts.
+                raise NotSetUp(f"{missing} within {_OVERDUE_S:.0f} s, and a rule of Raft is broken")
             return condition()
 
         if result := until(check, self.patience_s, _POLL_S):
@@ -163,7 +169,7 @@ class Load:
         if receipt.verdict != "confirmed":
             raise NotSetUp(f"the fault {name} had no effect: {receipt.sentence}")
 
-    def outlast(self, text: str, before_heal: Callable[[], None] = lambda: None) -> Effect:
+    def outlast(self, text: str, before_heal: Callable[[], object] = lambda: None) -> Effect:
         """Inject a fault, wait for its consequence, note what happened, and heal the fault.
 
         If a majority has lost its leader, the consequence is a new leader that acknowledges writes. Otherwise the fault

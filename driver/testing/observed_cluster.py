@@ -9,10 +9,12 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.hooks import DAMAGE
+from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.faults.base import Effect
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord
+from raftmon.setup.errors import InputError
 
 _DELIBERATE_EXITS = (0, -signal.SIGKILL, -signal.SIGTERM)
 """Exit codes of a node that a rule or the test ended, or that was removed from the members."""
@@ -91,6 +93,12 @@ class ObservedCluster(Cluster):
         for node in list(self._nodes):
             self._note_crash(node)
         return list(self._crashes)
+
+    def first_violation(self) -> str:
+        """Describe the first violation of Raft's rules in the messages so far. Empty if there is none."""
+        with contextlib.suppress(InputError):  # nothing was recorded
+            return str(next(iter(new_violations(self.folder.path)()), ""))
+        return ""
 
     def is_undisturbed(self) -> bool:
         """Whether all nodes run, and no rule that the test added is in force."""

@@ -8,6 +8,7 @@ import pytest
 
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.quantities import counted
+from raftmon.setup.util.waiting import until
 from raftmon.testing import NotSetUp, RuleBroken, not_applicable, note, under_load
 
 title = pytest.mark.raftmon_title
@@ -27,6 +28,8 @@ PARTITIONS = {
 FAULT_OPTIONS = {"one-way": "(how=reject)"}  # without it, one-way is the same as mute
 PATIENT_CLIENTS = 3
 PATIENT_S = 15.0
+SHORT_CUTS = 3
+SHORT_CUT_S = 1.0
 WAITING_NS = 200_000_000
 """A write without a response for this time waits because of the cut."""
 
@@ -71,6 +74,7 @@ def test_clients_that_still_wait_at_the_heal_get_true_results(cluster, clients):
         called_before_ns = time.monotonic_ns() - WAITING_NS
         writes = load.writers.begun_since(0, [leader])
         waiting.extend(write for write in writes if write.outcome is None and write.call_ns < called_before_ns)
+        return waiting
 
     with under_load(cluster, clients) as load:
         leader = load.await_leader().node
@@ -79,13 +83,16 @@ def test_clients_that_still_wait_at_the_heal_get_true_results(cluster, clients):
         load.await_writes([leader])
         load.outlast("full-partition", before_heal=find_waiting)
 
-        if not waiting:
-            # This system's leader fails its clients' requests when it steps down, so the cut has to end before that.
+        # Some leaders fail their clients' requests when they step down. The cut then has to end before that.
+        for _ in range(SHORT_CUTS):
+            if waiting:
+                break
             load.await_recovery()
             leader = load.await_leader().node
+            load.await_writes([leader])
             with load.fault("full-partition"):
-                time.sleep(2 * WAITING_NS / 1e9)
-                find_waiting()
+                time.sleep(WAITING_NS / 1e9)
+                until(find_waiting, SHORT_CUT_S)
             note("then a short cut")
 
         if not waiting:
