@@ -23,7 +23,7 @@ from raftmon.setup.plugins.names import LATEST, in_line, plain_spec
 from raftmon.setup.process import sandbox
 from raftmon.setup.process.commands import tried
 from raftmon.setup.util.cache import cache_home, file_lock, filled, make_room, most_bytes, readable_homes, used
-from raftmon.setup.util.notices import announce
+from raftmon.setup.util.notices import announce, notify_once
 
 
 class ServerMissing(RaftmonError):
@@ -136,6 +136,18 @@ def resolve(spec: str) -> ServerBinary:
     if "/" in spec:
         return _by_path(Path(spec).expanduser())
     recipes = _recipes(spec)
+    binary = _find_or_install(recipes)
+    default = recipes[0]
+    if default.spec not in binary.path.parts:
+        notify_once(
+            f"{spec} means {default.spec}, which is not installed: taking {binary.spec}; "
+            f"`raftmon servers install {default.spec}` fetches it, or says why it cannot"
+        )
+    return binary
+
+
+def _find_or_install(recipes: Sequence[Recipe]) -> ServerBinary:
+    """Return the binary of the first recipe that is installed, else of the first that can be installed."""
     for recipe in recipes:
         if (binary := _installed(recipe)) is not None:
             used(cache_folder() / recipe.spec / _STAMP)

@@ -109,9 +109,13 @@ def test_a_binary_of_another_version_than_promised_is_refused(recipe, cache):
     assert servers.available()[0][1] is None
 
 
-def test_where_the_default_cannot_be_had_the_next_version_is_taken(recipe):
+def test_where_the_default_cannot_be_had_the_next_version_is_taken(recipe, monkeypatch):
+    notices = []
+    monkeypatch.setattr(servers, "notify_once", notices.append)
     recipe(Source(error=RaftmonError("there is no apt-get here")), Source(says="9.9.2"))
-    assert resolve("etcd").version == "9.9.2"
+    assert resolve("etcd").version == resolve("etcd@9.9.2").version == "9.9.2"
+    (notice,) = notices
+    assert "etcd means etcd@9.9.1, which is not installed: taking etcd@9.9.2" in notice
     with pytest.raises(RaftmonError, match="no apt-get"):
         resolve("etcd@9.9.1")
 
