@@ -12,6 +12,8 @@ import os
 import pytest
 from hypothesis import HealthCheck, settings
 
+pytest_plugins = ["tests.tiers"]
+
 # How long an example takes says nothing of what is tested: the machine may be busy. Properties are tried on the same
 # examples each time, unless tests/tools/properties.py draws others.
 settings.register_profile(

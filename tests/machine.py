@@ -3,12 +3,15 @@
 This module imports nothing of raftmon. A skip that asked the product would hide the product's own failure.
 """
 
+import functools
 import os
 import platform
 import re
 import shutil
 import socket
 import struct
+import subprocess
+import sys
 import sysconfig
 from pathlib import Path
 
@@ -18,6 +21,18 @@ _NETLINK_NETFILTER = 12
 _NFT_GET_GENERATION = 10 << 8 | 16  # NFNL_SUBSYS_NFTABLES, NFT_MSG_GETGEN
 _NLM_F_REQUEST = 1
 _NLMSG_ERROR = 2
+_CLONE_NEWUSER = 0x10000000
+_CLONE_NEWNET = 0x40000000
+
+
+@functools.cache
+def has_namespaces():
+    """Whether a process of this user can get a network namespace, with a user namespace or without."""
+    program = (
+        "import ctypes, sys; unshare = ctypes.CDLL(None).unshare; "
+        f"sys.exit(unshare({_CLONE_NEWNET}) and unshare({_CLONE_NEWNET | _CLONE_NEWUSER}))"
+    )
+    return subprocess.run([sys.executable, "-S", "-c", program], check=False).returncode == 0
 
 
 def has_ipv6():

@@ -4,14 +4,18 @@ A test without the marker ``servers`` gets a cache in which no server exists or 
 inherit that cache. CONTRIBUTING.md lists the markers.
 """
 
+import os
 import tempfile
 from pathlib import Path
 
 import pytest
+from _pytest import runner
 
+from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.util.cache import cache_home
+from tests.machine import has_namespaces
 
-MARKERS_OF_FIXTURES = {"cluster": "servers", "browser": "browser"}
+NEED_NAMESPACES = ("net", "sandbox", "servers")
 ADVICE = "this test needs pytest.mark.servers"
 _CACHE_WITHOUT_SERVERS = pytest.StashKey[Path]()
 
@@ -30,9 +34,10 @@ def pytest_configure(config):
 
 
 def pytest_itemcollected(item):
-    for fixture, marker in MARKERS_OF_FIXTURES.items():
-        if fixture in item.fixturenames:
-            item.add_marker(marker)
+    if uses_fixture(item, "cluster"):
+        item.add_marker("servers")
+    if "browser" in item.fixturenames:
+        item.add_marker("browser")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -41,3 +46,23 @@ def pytest_runtest_protocol(item):
         if item.get_closest_marker("servers") is None:
             patch.setenv("RAFTMON_CACHE", str(item.config.stash[_CACHE_WITHOUT_SERVERS]))
         return (yield)
+
+
+@pytest.hookimpl(specname="pytest_runtest_protocol", tryfirst=True)
+def pytest_run_without_sandbox(item, nextitem):
+    """Keep raftmon's plugin from making a sandbox that this machine refuses, so that the setup below is reached."""
+    return runner.pytest_runtest_protocol(item, nextitem) if lacks_namespaces(item) else None
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    if not lacks_namespaces(item):
+        return
+    reason = "this machine allows no network namespaces; `raftmon doctor` says what to change"
+    if os.environ.get("CI") == "true":
+        pytest.fail(reason, pytrace=False)
+    pytest.skip(reason)
+
+
+def lacks_namespaces(item):
+    return any(map(item.get_closest_marker, NEED_NAMESPACES)) and not has_namespaces()
