@@ -10,6 +10,7 @@ import os
 import shutil
 import signal
 import time
+import zlib
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Any
@@ -35,6 +36,16 @@ __all__ = ["Cluster", "ClusterOptions"]
 LEADS_S = 30.0
 """Time limit for the election of the requested first leader."""
 HAND_OVER_S = 5.0
+
+_LONGEST_STEM = 60  # a rule's name has at most 64 characters, with its number
+
+
+def _shorten(name: str) -> str:
+    """Return a distinct name that fits a rule. A user's fault is named after its file, whose path may be long."""
+    if len(name) <= _LONGEST_STEM:
+        return name
+    prefix = f"{zlib.crc32(name.encode()):08x}-"
+    return prefix + name[len(prefix) - _LONGEST_STEM :]
 
 
 class Cluster(StartedCluster):
@@ -106,7 +117,8 @@ class Cluster(StartedCluster):
     def add_rules(self, name: str, lines: Iterable[str]) -> None:
         """Add rules atomically, between two packets. Their names are ``name``, ``name.2``, …"""
         listed = list(lines)
-        names = [name if number == 1 else f"{name}.{number}" for number in range(1, len(listed) + 1)]
+        stem = _shorten(name)
+        names = [stem if number == 1 else f"{stem}.{number}" for number in range(1, len(listed) + 1)]
         with self._lock:
             self._rules.setdefault(name, []).extend(names)
             self._need_monitor().add_all({"name": each, "rule": line} for each, line in zip(names, listed, strict=True))
