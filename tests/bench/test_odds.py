@@ -7,6 +7,7 @@ from raftmon.driver.search.api.program import program_of
 from tests.bench.odds import SYSTEMS, chances
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("system", SYSTEMS)
 def test_no_known_bug_is_neglected(system):
     found = chances(system, 4000, enough=2)

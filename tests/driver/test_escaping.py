@@ -75,6 +75,7 @@ def test_text_stays_text(text: str, place: str) -> None:
     assert (elements, said.replace("\u2060", "")) == (set(), expected(text))
 
 
+@pytest.mark.slow
 @given(st.text("ab1 \\`*_[]()<>!|#@&;~:=-+.\n\"'\x1b\u202e", max_size=12), st.sampled_from(sorted(PLACES)))
 def test_any_text_stays_text(text: str, place: str) -> None:
     elements, said = shown(markdown_text(text), place)

@@ -126,6 +126,7 @@ def raftmon(package, tmp_path_factory):
     return beside(package, tmp_path_factory.mktemp("elsewhere"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("what", "name", "words"),
     [
@@ -143,6 +144,7 @@ def test_each_is_listed(raftmon, what, name, words):
     assert words in line
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "sentence"),
     [
@@ -231,6 +233,7 @@ def beside_a_broken_one(tmp_path_factory):
     return beside(folder, folder)
 
 
+@pytest.mark.slow
 def test_everything_is_listed_beside_a_package_that_cannot_be_loaded(beside_a_broken_one):
     done = beside_a_broken_one("list")
     assert done.returncode == 0
@@ -242,6 +245,7 @@ def test_everything_is_listed_beside_a_package_that_cannot_be_loaded(beside_a_br
     assert len(done.stderr.splitlines()) == 7  # a codec, and the checker that cannot be made
 
 
+@pytest.mark.slow
 def test_a_history_is_checked_beside_a_checker_that_cannot_be_made(beside_a_broken_one):
     done = beside_a_broken_one("check", "history.jsonl")
     assert done.returncode == 0, done.stderr
@@ -249,6 +253,7 @@ def test_a_history_is_checked_beside_a_checker_that_cannot_be_made(beside_a_brok
     assert "left out: the checker unmade cannot be made: OSError: no licence" in done.stderr
 
 
+@pytest.mark.slow
 def test_a_broken_one_that_is_asked_for_is_refused(beside_a_broken_one):
     done = beside_a_broken_one("check", "history.jsonl", "--checker", "broken")
     assert done.returncode == 64

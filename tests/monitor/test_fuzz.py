@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.tools.fuzz_packets import fuzz
 
 
+@pytest.mark.slow
 def test_sixty_thousand_hostile_packets_are_all_judged() -> None:
     totals = fuzz(60_000, seed=2)
     assert totals["packets"] == 60_000

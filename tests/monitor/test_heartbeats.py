@@ -2,6 +2,7 @@ import os
 import subprocess
 import sys
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -41,6 +42,7 @@ def test_a_standstill_is_measured_while_it_lasts_and_kept_after_it():
     shared.close()
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, PERIOD_NS), max_size=50), st.integers(0, 20_000 * MS))
 def test_an_observer_that_was_held_up_itself_blames_nobody(steps, pause_ns):
     """The observer sleeps for long; the other beat all the time: the last beat before the look counts."""

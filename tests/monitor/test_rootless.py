@@ -36,6 +36,7 @@ def folder():
         shutil.rmtree(path)
 
 
+@pytest.mark.sandbox
 @pytest.mark.skipif(sandbox.inside(), reason="makes a sandbox of its own")
 def test_without_privilege_lost_packets_are_counted_by_the_socket_they_found_no_room_in(folder):
     if as_nobody(sys.executable, "-S", "-c", f"open({__file__!r})").returncode:

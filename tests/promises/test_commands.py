@@ -51,6 +51,7 @@ COMMANDS = {
 """Release -> exit status and command, in their order. OUT is a folder."""
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("by_old_names")
 @pytest.mark.parametrize("release", COMMANDS)
 def test_a_command_has_the_exit_status_that_it_had(
@@ -95,12 +96,14 @@ print([name for file in sys.argv[1:] for name in open(file).read().split() if no
 """
 
 
+@pytest.mark.slow
 def test_every_module_that_a_released_page_names_can_be_imported(
     old_python: Callable[..., str], tmp_path: Path
 ) -> None:
     assert old_python("-c", THERE, *PROGRAMS.glob("*/modules.txt"), cwd=tmp_path) == "[]\n"
 
 
+@pytest.mark.slow
 def test_every_checker_class_can_be_used_alone(old_python: Callable[..., str], tmp_path: Path) -> None:
     program = PROGRAMS / "786a936" / "checker_classes.py"
     assert old_python(program, cwd=tmp_path) == program.with_suffix(".txt").read_text()

@@ -131,6 +131,7 @@ def test_a_run_has_every_field_that_it_had(release: str, run: tuple[Path, str], 
     assert reasons_missing(release, lost) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("checker", "words"), [("Reads", "14 reads"), ("Anything", "valid: ")])
 def test_a_checker_and_a_model_judge_a_run(
     checker: str, words: str, old_python: Callable[..., str], tmp_path: Path
@@ -140,11 +141,13 @@ def test_a_checker_and_a_model_judge_a_run(
     assert words in old_python(RAFTMON, *options)
 
 
+@pytest.mark.slow
 def test_histories_are_made_written_read_and_judged(old_python: Callable[..., str], tmp_path: Path) -> None:
     said = old_python(OLDEST / "library.py", tmp_path / "history.edn")
     assert said.splitlines() == ["edn", "False (5.0,)", "True ()"]
 
 
+@pytest.mark.slow
 @needs_cluster
 def test_an_adapter_is_watched(old_python: Callable[..., str], tmp_path: Path) -> None:
     words = ["--workload", "watch", "--duration", "1", "--rate", "50", "--fault", "none", "--json"]
@@ -167,6 +170,7 @@ def test_tests_with_fixtures_pass(old_python: Callable[..., str], tmp_path: Path
     )
 
 
+@pytest.mark.slow
 @needs_cluster
 def test_an_adapter_with_every_capability_of_its_time_is_valid(old_python: Callable[..., str], tmp_path: Path) -> None:
     """Its clients lack what workloads for locks and leases use today."""
@@ -181,6 +185,7 @@ def test_an_adapter_with_every_capability_of_its_time_is_valid(old_python: Calla
     }
 
 
+@pytest.mark.slow
 @needs_cluster
 def test_a_matrix_is_swept(tmp_path: Path) -> None:
     table = tmp_path / "runs.csv"
@@ -196,6 +201,7 @@ def test_a_matrix_is_swept(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.sandbox
 @needs_cluster
 def test_a_cluster_of_ones_own_is_valid(old_python: Callable[..., str], tmp_path: Path) -> None:
     faults = "pause-n2@500ms..1s,restart-n1@1s..2s,client-from-node@2s..3s"

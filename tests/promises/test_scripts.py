@@ -57,11 +57,13 @@ def test_a_cluster_of_ones_own_on_loopback_is_watched(tmp_path: Path) -> None:
     assert _said("loopback", tmp_path, etcd) == (OLDEST / "loopback.txt").read_text()
 
 
+@pytest.mark.slow
 def test_commands_on_a_recorded_run(tmp_path: Path) -> None:
     (run,) = (unpacked(RELEASES[0], tmp_path) / "etcd-kill").iterdir()
     assert _said("commands", tmp_path, run) == (OLDEST / "commands.txt").read_text()
 
 
+@pytest.mark.slow
 def test_the_pages_of_a_store_are_read(old_python: Callable[..., str], tmp_path: Path) -> None:
     store = unpacked(RELEASES[0], tmp_path)
     with (tmp_path / "said").open("wb") as output:
@@ -74,6 +76,7 @@ def test_the_pages_of_a_store_are_read(old_python: Callable[..., str], tmp_path:
     assert server.wait(60) == 0
 
 
+@pytest.mark.slow
 @needs_cluster
 def test_an_installed_package_brings_a_system_and_a_checker(old_python: Callable[..., str], tmp_path: Path) -> None:
     raftmon = Path(sys.executable).with_name("raftmon")

@@ -143,6 +143,7 @@ def test_a_broken_operation_is_named(verb, wrong, check, words):
     assert words in broken(Cluster(**{verb: wrong}))[check]
 
 
+@pytest.mark.slow
 def test_a_leader_that_goes_on_without_the_others_is_found():
     adapter = Cluster()
     adapter.goes_on = True

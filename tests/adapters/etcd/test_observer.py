@@ -57,6 +57,7 @@ def watched():
     return watch
 
 
+@pytest.mark.slow
 def test_a_search_compares_the_events_of_all_members(member, monkeypatch):
     monkeypatch.setattr(observer, "_CATCH_UP_S", 3.0)  # n2 never has the last event
     both = EtcdObserver([N1, N2], "k", LAST)

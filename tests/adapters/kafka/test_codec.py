@@ -107,6 +107,7 @@ def test_a_node_in_sync_that_lacks_what_is_committed_is_found() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_a_capture_that_begins_in_the_middle_says_nothing_wrong() -> None:
     for drop in (100, 333, 1000, 2000):
         decoder, messages = decoded(drop)

@@ -55,6 +55,7 @@ def spoilt(rng):
     return operations
 
 
+@pytest.mark.slow
 def test_random_histories_are_judged_by_their_sums():
     def right(operations):
         reads = [operation.value for operation in operations[1::2]]

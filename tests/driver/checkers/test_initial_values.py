@@ -130,6 +130,7 @@ def test_an_initial_value_that_says_nothing_to_a_checker_is_never_ignored(f):
     assert "leave --initial out" in sentences
 
 
+@pytest.mark.slow
 def test_every_verdict_agrees_with_every_order_from_every_beginning():
     """Valid if it is right from nothing; else, if from one value, the option is named; else invalid."""
     rng = random.Random("beginnings")

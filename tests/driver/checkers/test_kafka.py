@@ -45,6 +45,7 @@ def poll(process, records, at):
     return op(process, "poll", [["poll", {"a": records}]], at, at + 5)
 
 
+@pytest.mark.slow
 def test_correct_runs_are_never_invalid():
     rng = random.Random(1)
     for _ in range(3_000):

@@ -55,6 +55,7 @@ def run(rng, steps):
     return operations
 
 
+@pytest.mark.slow
 def test_a_right_server_is_never_called_wrong():
     rng = random.Random(8)
     judged = 0
@@ -66,6 +67,7 @@ def test_a_right_server_is_never_called_wrong():
     assert judged > 5000
 
 
+@pytest.mark.slow
 def test_a_read_turned_round_is_found_wherever_it_was_certain():
     """Changing what one read saw is a fault exactly if the read was certainly before, or long after, the end."""
     rng = random.Random(9)

@@ -22,6 +22,7 @@ def small(rng):
     return operations
 
 
+@pytest.mark.slow
 def test_holds_are_judged_as_a_search_over_all_orders_judges_them():
     assert_agrees(Lock(), cases(5, 10_000, small, lambda made: explainable(made, lock, None)), least=1000)
 

@@ -3,6 +3,8 @@
 import itertools
 import random
 
+import pytest
+
 from raftmon.driver.checkers.jepsen_tests import LongFork
 from tests.driver.checkers.judging import assert_agrees
 from tests.driver.checkers.making import history, op
@@ -40,6 +42,7 @@ def writes_and_reads():
         yield operations, in_one_order(keys, reads)
 
 
+@pytest.mark.slow
 def test_the_verdict_is_that_of_every_order_on_10_000_histories():
     assert_agrees(LongFork(), writes_and_reads(), least=300)
 

@@ -32,6 +32,7 @@ def _random_history(rng):
     return sorted(operations, key=lambda one: one.call_ns)
 
 
+@pytest.mark.slow
 def test_the_intervals_agree_with_every_order_tried():
     made = cases(5, 4000, _random_history, lambda operations: explainable(operations, bag, frozenset()))
     assert_agrees(Queue("any"), made)

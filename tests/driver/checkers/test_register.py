@@ -145,6 +145,7 @@ def test_a_failed_cas_that_says_what_it_saw_is_a_read_of_it():
     assert check(*wrote, replace(stale, seen=2)).valid is Valid.YES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_mute_failed_cas_are_judged_exactly(seed):
     rng = random.Random(seed)
@@ -174,6 +175,7 @@ def test_a_failed_cas_that_does_not_say_what_it_found_says_nothing(error):
     assert check(op(0, "write", 1, 0, 1), refused, op(0, "read", 1, 4, 5)).valid is Valid.YES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_deletes_without_revisions_are_judged_exactly(seed):
     tries = min(600 * TIMES, 2000)
@@ -205,6 +207,7 @@ def with_revisions(rng):
     return made
 
 
+@pytest.mark.slow
 def test_deletes_with_revisions_need_no_search():
     rng = random.Random(3)
     without_search = 0

@@ -1,5 +1,7 @@
 """Transactions judged register by register first, and then together: the same verdicts as by trying every order."""
 
+import pytest
+
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.linearizability.models import MultiRegister
 from raftmon.driver.checkers.registry import linearizable
@@ -13,6 +15,7 @@ from tests.driver.checkers.thoroughness import TIMES
 TRIES = min(200 * TIMES, 10_000)
 
 
+@pytest.mark.slow
 def test_they_agree_with_every_order():
     made = cases(
         "registers alone",

@@ -44,6 +44,7 @@ def both(operations, committed):
     return RevisionReads().check(told), RevisionReads(committed).check(told)
 
 
+@pytest.mark.slow
 def test_a_right_store_is_never_called_wrong():
     rng = random.Random(5)
     judged = 0
@@ -55,6 +56,7 @@ def test_a_right_store_is_never_called_wrong():
     assert judged > 4000
 
 
+@pytest.mark.slow
 def test_a_read_of_another_value_is_found_by_the_wire_wherever_a_write_told_its_revision():
     rng = random.Random(6)
     caught = 0

@@ -29,6 +29,7 @@ def small(rng):
     return operations
 
 
+@pytest.mark.slow
 def test_one_element_is_judged_as_a_search_over_all_orders_judges_it():
     rng = random.Random(4)
     seen = {True: 0, False: 0}

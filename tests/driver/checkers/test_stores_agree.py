@@ -33,6 +33,7 @@ def agree(answers):
     )
 
 
+@pytest.mark.slow
 def test_random_answers_are_judged_as_comparing_every_pair_judges_them():
     assert_agrees(StoresAgree(), cases(10, 10_000, asked, agree), least=1000)
 

@@ -24,6 +24,7 @@ def _verdict(*operations, checkers=None):
     return combine(results), " ".join(result.sentence for result in results)
 
 
+@pytest.mark.slow
 @settings(max_examples=100, deadline=None)
 @given(
     st.lists(st.text("abcdefghij-", min_size=2, max_size=12).filter(lambda f: f not in KNOWN), min_size=1, max_size=4)
@@ -34,6 +35,7 @@ def test_a_history_of_unknown_functions_is_unknown_and_names_them(functions):
     assert all(f in sentence for f in functions)
 
 
+@pytest.mark.slow
 @settings(max_examples=100, deadline=None)
 @given(st.text("abcdefghij-", min_size=2, max_size=12).filter(lambda f: f not in KNOWN), st.booleans())
 def test_what_an_unknown_function_may_have_written_makes_no_history_invalid_and_none_valid(f, wrote):

@@ -70,6 +70,7 @@ def slices_and_others():
         yield [*writes(changes), watch], truth
 
 
+@pytest.mark.slow
 def test_a_watch_is_right_exactly_if_it_got_a_slice_of_the_log():
     assert_agrees(Watch(), slices_and_others(), least=1000)
 

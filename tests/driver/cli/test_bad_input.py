@@ -90,6 +90,7 @@ def test_a_store_that_cannot_be_written_is_said_at_once(capsys: pytest.CaptureFi
     assert "give --store a folder that you can write" in said
 
 
+@pytest.mark.slow
 def test_a_name_that_no_test_has_is_said(capsys: pytest.CaptureFixture[str], tmp_path: Path):
     said = refused(capsys, "test", "sanity", "-k", "no_such_name", "--store", str(tmp_path))
     assert "no test of the script has a name that fits -k" in said
@@ -212,6 +213,7 @@ def test_a_capture_that_breaks_off_says_so_wherever_it_is_read(capsys: pytest.Ca
     assert "reading ended early: packet 1 claims to hold 2,147,483,647 bytes" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("config", ["[]", "3", '{"config": 3, "nodes": [1]}', '{"config": [], "nodes": null}'])
 def test_explain_bears_a_configuration_of_other_types(config: str, capsys: pytest.CaptureFixture[str], tmp_path: Path):
     assert main(["run", "--system", "memory", "--duration", "1", "--store", str(tmp_path), "--json"]) == 0

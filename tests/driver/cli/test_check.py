@@ -64,6 +64,7 @@ def test_a_folder_without_histories_is_bad_input(tmp_path, capsys):
     assert "there is no history in" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 @shared.needs_shared
 def test_all_shared_jepsen_histories_are_judged_rightly(capsys):
     folder = SHARED / "jepsen-etcd"

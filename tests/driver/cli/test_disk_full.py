@@ -35,6 +35,7 @@ def fill(monkeypatch: pytest.MonkeyPatch):
     return lambda: monkeypatch.setattr(StoreRoom, "_free_bytes", lambda _: 0)
 
 
+@pytest.mark.slow
 def test_a_disk_that_fills_up_interrupts_the_work(tmp_path: Path, fill) -> None:
     with StoreRoom(tmp_path / "store") as room:
         fill()
@@ -68,6 +69,7 @@ def test_a_ledger_that_finds_no_room_counts(tmp_path: Path) -> None:
             ledger.execute("CREATE TABLE runs (verdict)")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "status"), [(EXIT_INVALID, EXIT_INVALID), (EXIT_VALID, EXIT_INTERNAL)])
 def test_a_search_reports_what_was_found_before(
     first: int, status: int, tmp_path: Path, fill, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]

@@ -16,6 +16,7 @@ SWEEP = Long("sweep", ("--systems", "memory", "--", "--duration", "120"), "invok
 SERVE = next(one for one in COMMANDS if one.name == "serve")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "how", "status"),
     [(RUN, "TERM", 2), (RUN, "HUP", 2), (SWEEP, "INT", 2), (SERVE, "TERM", 0)],
@@ -27,6 +28,7 @@ def test_a_command_ends_in_time_and_in_words(tmp_path: Path, command: Long, how:
     assert found.status == status
 
 
+@pytest.mark.slow
 def test_a_program_that_reads_the_output_of_a_served_run_gets_its_end(tmp_path: Path) -> None:
     command = command_line("run", "--system", "memory", "--duration", 1, "--serve", "--store", tmp_path)
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)

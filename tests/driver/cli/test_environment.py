@@ -16,6 +16,7 @@ def shell(command, tmp_path):
     return subprocess.run(["bash", "-c", command], capture_output=True, text=True, cwd=tmp_path, timeout=60)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("closed", ["2>&-", ">&- 2>&- <&-"])
 def test_closed_streams_change_no_exit_status(tmp_path, closed):
     done = shell(f"{RUN} {tmp_path}/s {closed}", tmp_path)
@@ -24,6 +25,7 @@ def test_closed_streams_change_no_exit_status(tmp_path, closed):
     assert next((tmp_path / "s").glob("*/*/results.json")).read_bytes().startswith(b"{")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "words"),
     [
@@ -40,6 +42,7 @@ def test_a_limit_that_is_met_is_said_in_a_sentence(tmp_path, command, words):
     assert "Traceback" not in done.stderr
 
 
+@pytest.mark.slow
 def test_latest_that_points_out_of_the_store_is_not_followed(tmp_path):
     (tmp_path / "latest").symlink_to("/etc")
     done = shell(f"{sys.executable} -m raftmon.driver.cli check --store {tmp_path}", tmp_path)
@@ -47,6 +50,7 @@ def test_latest_that_points_out_of_the_store_is_not_followed(tmp_path):
     assert "points to /etc, out of the store: name a run's folder" in done.stderr
 
 
+@pytest.mark.sandbox
 @pytest.mark.parametrize("words", [["test", "sanity"], ["compare", "--systems", "memory"]], ids=lambda words: words[0])
 def test_what_a_command_started_ends_with_it(tmp_path, words):
     more = ["--system", "memory"] if words[0] == "test" else ["--", "--duration", "60"]
@@ -63,6 +67,7 @@ def test_what_a_command_started_ends_with_it(tmp_path, words):
     assert psutil.wait_procs(started, timeout=30)[1] == []
 
 
+@pytest.mark.slow
 def test_an_interruption_while_text_is_executed_has_the_status_of_every_other(tmp_path):
     (tmp_path / "interrupted.py").write_text(
         "import sys\n"

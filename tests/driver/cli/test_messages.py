@@ -131,6 +131,7 @@ def test_a_run_that_announced_no_workload_counts_from_the_first_call_in_every_co
     assert build_story(run, {})["messages"]["rows"][0][1] == -0.3
 
 
+@pytest.mark.slow
 def test_a_capture_says_that_its_seconds_count_from_the_first_message(capsys: pytest.CaptureFixture[str]) -> None:
     for command in ("timeline", "messages"):
         assert main([command, str(HEAD)]) == 0
@@ -215,6 +216,7 @@ def test_an_outage_is_as_long_in_the_timeline_as_in_the_verdict(
     assert "the clients' outages are not known: " in err
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("tshark") is None, reason="tshark is not installed")
 def test_wireshark_shows_the_messages_of_an_export(tmp_path: Path) -> None:
     target = tmp_path / "raft.pcapng"
@@ -250,6 +252,7 @@ def _kinds(source: Path, *words: str) -> dict[str, int]:
     return found
 
 
+@pytest.mark.slow
 def test_only_connections_to_the_given_ports_are_decoded(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     truth = json.loads(TRUTH.read_bytes())["messages"]
     target = tmp_path / "m.sqlite"

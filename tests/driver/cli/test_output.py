@@ -53,6 +53,7 @@ def test_a_file_name_with_escapes_is_shown_and_not_obeyed(name, tmp_path, capfd)
     assert "evil" in err
 
 
+@pytest.mark.slow
 def test_a_terminal_that_is_not_utf_8_shows_what_it_can(tmp_path):
     path = tmp_path / "history.jsonl"
     path.write_text('{"type":"ok","process":0,"f":"Boë 👍","value":1}\n')

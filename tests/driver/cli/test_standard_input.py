@@ -24,6 +24,7 @@ def fed(*words, stdin):
     return raftmon(*words, input=stdin, text=False)
 
 
+@pytest.mark.slow
 def test_check_reads_standard_input():
     done = fed("check", "-", stdin=EVENTS.encode())
     assert done.returncode == 0, done.stderr
@@ -38,12 +39,14 @@ def test_a_stream_without_an_end_leaves_room_on_the_disk(monkeypatch, capsys):
     assert "standard input filled half of the room" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_convert_reads_standard_input(tmp_path):
     done = fed("convert", "-", str(tmp_path / "h.edn"), stdin=EVENTS.encode())
     assert done.returncode == 0, done.stderr
     assert ":f :write" in (tmp_path / "h.edn").read_text()
 
 
+@pytest.mark.slow
 def test_decode_and_messages_read_standard_input(tmp_path):
     target = tmp_path / "m.sqlite"
     done = fed("decode", "-", "-o", str(target), stdin=HEAD.read_bytes())

@@ -15,6 +15,7 @@ from raftmon.driver.histories.readers.formats import read_history
 from raftmon.setup.errors import InputError
 
 
+@pytest.mark.slow
 def test_a_gz_bomb_is_refused_before_it_fills_the_memory(tmp_path, monkeypatch):
     monkeypatch.setattr(source, "MOST_UNPACKED_BYTES", 4 << 20)
     path = tmp_path / "bomb.jsonl.gz"
@@ -57,6 +58,7 @@ def test_lines_that_only_together_make_an_event_are_none(tmp_path):
     assert combine(check_safely(one, history) for one in checkers_for_history(history)).value == "unknown"
 
 
+@pytest.mark.slow
 def test_a_line_of_many_megabytes_is_read_in_linear_time(tmp_path):
     path = tmp_path / "h.jsonl"
     value = "x" * (32 << 20)

@@ -45,6 +45,7 @@ c,ok,put,x,3,75
 OTHERS = ("process", "f", "type", "key", "value", "expected", "call", "return", "time")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("table", [OPERATIONS, EVENTS], ids=["operations", "events"])
 @pytest.mark.parametrize("same", ["1", "run 7"])
 def test_a_column_that_always_says_the_same_changes_no_verdict(table: str, same: str, tmp_path: Path) -> None:

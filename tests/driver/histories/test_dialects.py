@@ -13,6 +13,8 @@ import random
 from collections import Counter
 from typing import Any, NamedTuple
 
+import pytest
+
 from raftmon.driver.checkers.base import combine
 from raftmon.driver.checkers.selection import checkers_for
 from raftmon.driver.histories.readers.formats import read_history
@@ -288,6 +290,7 @@ def judged(seed, path):
         return name, right, "refused", str(error), text
 
 
+@pytest.mark.slow
 def test_no_verdict_is_wrong_in_any_dialect(tmp_path):
     verdicts = Counter()
     for seed in range(HISTORIES):

@@ -35,6 +35,7 @@ def test_one_that_is_too_large_is_refused_before_it_is_read(
     assert reading.done <= 1 << 20 < reading.size
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", FORMS)
 def test_one_that_fits_is_read(form: str, tmp_path: Path) -> None:
     path = tmp_path / "history"

@@ -73,6 +73,7 @@ def test_many_threads_while_flushing_lose_and_tear_nothing(tmp_path):
     assert sorted(line["index"] for line in lines(tmp_path / "h")) == list(range(8000))
 
 
+@pytest.mark.slow
 def test_several_processes_never_tear_each_others_lines(tmp_path):
     program = (
         "import sys; from pathlib import Path; from raftmon.driver.histories.event_writer import EventWriter\n"

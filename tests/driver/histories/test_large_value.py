@@ -17,6 +17,7 @@ print(len(read_history(Path(sys.argv[1]))), resource.getrusage(resource.RUSAGE_S
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", [json.dumps, str])
 def test_its_memory_is_bounded(form, tmp_path: Path) -> None:
     value = "x" * 10_000_000

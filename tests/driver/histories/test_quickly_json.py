@@ -40,6 +40,7 @@ def read(text: str) -> str:
         return "no value"
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.sampled_from(["a", "type", "x1"]), _VALUES, max_size=4))
 def test_the_quick_way_gives_what_the_thorough_one_does(event: dict[str, Any]) -> None:
     for text in (repr(event), as_javascript(event), json.dumps(event)):

@@ -30,6 +30,7 @@ def test_a_bug_that_always_shows_is_found_wherever_it_began_or_ended(length):
             assert sum(tally.of for tally in row) <= 25
 
 
+@pytest.mark.slow
 def test_a_scenario_that_fails_1_in_12_convicts_no_innocent_release_in_50_bisections():
     found = [_bisected(lambda place: 1 / 12, 12, seed)[0] for seed in range(50)]
     assert [step for step in found if step.verdict is RowVerdict.CHANGE] == []
@@ -76,6 +77,7 @@ def _mended(rate, seeds):
     return said
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rate", [0.2, 0.3, 0.5, 0.75, 1])
 def test_of_a_mended_bug_at_most_1_answer_in_100_is_wrong(rate):
     """It is no answer that more attempts are needed."""

@@ -39,12 +39,14 @@ def answers(times: int, faults: int, base: tuple[float, float], change: tuple[fl
     return Counter(together([one_fault(chance, faults, base, change) for _ in range(faults)]) for _ in range(times))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faults", [1, 3])
 @pytest.mark.parametrize("invalid", [0.05, 0.13, 0.2, 0.33, 0.5])
 def test_a_server_is_called_worse_than_itself_in_at_most_1_of_100_comparisons(invalid: float, faults: int) -> None:
     assert answers(2000, faults, (invalid, 0.0), (invalid, 0.0))[ChangeVerdict.WORSE] <= 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faults", [1, 3])
 def test_its_outages_are_not_called_longer_than_its_own_either(faults: int) -> None:
     assert answers(600, faults, (0.13, 1000.0), (0.13, 1000.0))[ChangeVerdict.WORSE] <= 6

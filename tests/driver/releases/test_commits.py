@@ -81,6 +81,7 @@ def played(tmp_path, monkeypatch):
     return made
 
 
+@pytest.mark.slow
 def test_the_commit_inside_the_merge_is_found_and_what_cannot_be_built_is_gone_round(source, played, capfd):
     command = ["bisect", "late.py", "--git", str(source), "--good", "main", "--bad", "main~3", *BUILD]
     assert main(command) == 0
@@ -101,6 +102,7 @@ def test_commits_on_two_branches_are_refused_with_the_one_they_were_made_from(so
     assert _git(source, "rev-parse", "main~3")[:12] in capfd.readouterr().err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("commit", "words", "status"),
     [

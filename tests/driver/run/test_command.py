@@ -42,6 +42,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(st.fixed_dictionaries({}, optional=CHANGES))
 def test_the_options_make_the_same_configuration(changes: dict[str, object]) -> None:
@@ -59,11 +60,13 @@ def test_the_lies_of_the_memory_system_are_options_too() -> None:
     assert config_of(parser().parse_args(options_of(config))) == config
 
 
+@pytest.mark.servers
 @pytest.mark.parametrize("name", ["monitored", "record"])
 def test_what_is_on_by_default_is_turned_off_by_its_option(name: str) -> None:
     assert getattr(config_of(parser().parse_args(options_of(replace(RunConfig(), **{name: False})))), name) is False
 
 
+@pytest.mark.servers
 @pytest.mark.parametrize("server", ["pysyncobj@0.3.17", "n1=pysyncobj@0.3.17"])
 def test_a_server_says_which_system_is_meant(server):
     assert config_of(parser().parse_args(["--server", server])).system == "pysyncobj"

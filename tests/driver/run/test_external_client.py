@@ -41,6 +41,7 @@ def test_its_traffic_is_checked(tmp_path):
     assert again.returncode == 0, again.stdout
 
 
+@pytest.mark.servers
 def test_a_command_that_is_none(tmp_path):
     done = raftmon("run", "--client", "'", "--store", tmp_path)
     assert (done.returncode, "give a command as for a shell" in done.stderr) == (64, True)

@@ -35,6 +35,7 @@ class Interrupting:
 CONFIG = RunConfig(system="memory", duration_s=5.0, faults="none", seed="1")
 
 
+@pytest.mark.slow
 def test_an_interrupted_run_ends_early_and_is_never_valid(tmp_path):
     folder, results = run(CONFIG, tmp_path, Interrupting("work"))
     assert results.facts.interrupted is True
@@ -44,6 +45,7 @@ def test_an_interrupted_run_ends_early_and_is_never_valid(tmp_path):
     assert orjson.loads((folder.path / "results.json").read_bytes())["interrupted"] is True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("phase", ["connecting clients", "working", "taking the cluster down"])
 def test_a_run_that_is_interrupted_around_its_work_keeps_results_that_say_so(tmp_path, phase):
     with pytest.raises(KeyboardInterrupt):

@@ -53,6 +53,7 @@ def line_of(path, text):
     return next(number for number, line in enumerate(path.read_text().splitlines(), 1) if text in line)
 
 
+@pytest.mark.slow
 def test_a_client_host_that_the_adapter_breaks(run):
     status, said, folder, path = run("    def use_folder(self, folder):\n        return folder.nothing")
     assert status == 64
@@ -62,6 +63,7 @@ def test_a_client_host_that_the_adapter_breaks(run):
     assert "use_folder" in json.loads((folder / "results.json").read_text())["error"]
 
 
+@pytest.mark.slow
 def test_an_operation_that_raises_anything_else_is_told_while_the_run_goes_on(run):
     status, said, folder, path = run(write="return key.value")
     assert status != 64

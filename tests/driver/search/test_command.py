@@ -11,6 +11,7 @@ from raftmon.driver.cli import main
 EXAMPLES = Path(__file__).parents[3] / "examples"
 
 
+@pytest.mark.servers
 @pytest.mark.parametrize(
     ("words", "said"),
     [

@@ -13,6 +13,7 @@ ROLES = st.sampled_from(["leader", "follower", "candidate"])
 NODES = st.lists(st.builds(ObservedNode, ROLES, st.integers(1, 4), st.integers(0, 30), st.integers(0, 30)), min_size=1)
 
 
+@pytest.mark.slow
 @given(NODES, st.permutations(range(3)), st.integers(0, 9))
 def test_names_terms_and_indexes_as_such_do_not_matter(nodes: list[ObservedNode], order: list[int], more: int) -> None:
     moved = [ObservedNode(one.role, one.term + more, one.commit + more, one.match + more) for one in nodes]

@@ -74,6 +74,7 @@ def test_searches_side_by_side_learn_from_each_other(tmp_path: Path) -> None:
     assert not Corpus.open(tmp_path / "c", draws.read, fresh=True).states
 
 
+@pytest.mark.slow
 def test_a_later_search_goes_on_with_what_an_earlier_one_has_learnt(tmp_path: Path) -> None:
     def searched(learns: bool) -> int:
         network, clock = FakeNetwork(), iter(range(1000))

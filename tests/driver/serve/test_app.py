@@ -132,6 +132,7 @@ def test_runs_are_listed_filtered_and_counted(store: Path) -> None:
     )
 
 
+@pytest.mark.slow
 def test_whatever_comes_from_outside_is_text(store: Path) -> None:
     run = made(store, "one")
     browser = client(store)
@@ -147,6 +148,7 @@ def test_whatever_comes_from_outside_is_text(store: Path) -> None:
         assert "default-src 'none'" in page.headers["content-security-policy"]
 
 
+@pytest.mark.slow
 def test_a_run_shows_its_verdict_its_files_and_answers_questions(store: Path) -> None:
     run = made(store, "one")
     browser = client(store)
@@ -161,6 +163,7 @@ def test_a_run_shows_its_verdict_its_files_and_answers_questions(store: Path) ->
     assert any(name.endswith("/results.json") for name in inside)
 
 
+@pytest.mark.slow
 def test_a_run_has_its_linearization_page_and_a_broken_history_is_answered_in_words(store: Path) -> None:
     run = made(store, "one")
     browser = client(store)
@@ -196,6 +199,7 @@ def test_two_runs_stand_side_by_side(store: Path) -> None:
     assert "the verdict: invalid, it was valid" in page
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "sql",
     [
@@ -218,6 +222,7 @@ def test_a_question_that_is_none_is_refused_and_changes_nothing(store: Path, sql
     assert (run.path / "messages.sqlite").read_bytes() == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "sql", ["SELECT randomblob(900000000)", f"SELECT {', '.join(['hex(zeroblob(50000000))'] * 40)}"]
 )
@@ -239,6 +244,7 @@ def test_links_out_of_a_run_are_not_followed(store: Path, name: str) -> None:
         assert (answer.status_code, f"{name} of this run is a symbolic link" in answer.text) == (404, True), part
 
 
+@pytest.mark.slow
 def test_too_many_rows_are_cut_and_said(store: Path) -> None:
     sql = "WITH RECURSIVE x(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM x WHERE n < 5000) SELECT n FROM x"
     answer = ask(RunRows(made(store, "one")), sql)
@@ -246,6 +252,7 @@ def test_too_many_rows_are_cut_and_said(store: Path) -> None:
     assert answer.more
 
 
+@pytest.mark.slow
 def test_the_command_prints_an_address_that_works(store: Path) -> None:
     import httpx
 

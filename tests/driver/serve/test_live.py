@@ -133,6 +133,7 @@ def test_the_newest_live_run_is_found_or_said_to_be_missing(store):
     assert "No run is live" in client(store).get("/live").text
 
 
+@pytest.mark.slow
 def test_a_server_of_a_run_prints_the_live_address_and_ends_with_it(store):
     made(store, "one")
     with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as run:

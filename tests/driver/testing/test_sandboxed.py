@@ -16,6 +16,7 @@ def test_writing_to_a_closed_pipe_is_an_exception_not_the_end_of_the_test():
     os.close(writing)
 
 
+@pytest.mark.sandbox
 def test_a_module_that_ends_with_a_sandboxed_test_does_not_break_the_next_one(tmp_path):
     first = "import pytest\n\ndef test_outside():\n    pass\n\n@pytest.mark.net\ndef test_inside():\n    pass\n"
     (tmp_path / "test_a.py").write_text(first)
@@ -25,6 +26,7 @@ def test_a_module_that_ends_with_a_sandboxed_test_does_not_break_the_next_one(tm
     assert "3 passed" in ended.stdout, ended.stdout
 
 
+@pytest.mark.sandbox
 def test_what_other_tests_left_is_not_collected_in_a_sandbox(tmp_path):
     """A channel of gRPC that is collected after a fork waits for ever for threads that are not there."""
     (tmp_path / "test_a.py").write_text("""

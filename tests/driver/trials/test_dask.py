@@ -17,6 +17,7 @@ from raftmon.setup.errors import InputError
 MATRIX = Matrix(systems=("memory",), repeat=4, options=("--duration", "1s", "--clients", "2"))
 
 
+@pytest.mark.slow
 def test_two_workers_one_killed_every_run_once(tmp_path: Path) -> None:
     pool = DaskWorkers("local:2", lambda _text: None)
     sweep = open_sweep(tmp_path, "s", MATRIX, resume=False)
@@ -39,6 +40,7 @@ def test_two_workers_one_killed_every_run_once(tmp_path: Path) -> None:
     assert all(len(read_history(Path(row["path"]))) for row in rows)
 
 
+@pytest.mark.slow
 def test_workers_get_one_task_after_the_other_and_what_fails_is_given_back(tmp_path: Path) -> None:
     pool = DaskWorkers("local:1", lambda _text: None)
     try:
@@ -58,6 +60,7 @@ def test_an_address_where_nobody_answers_is_said() -> None:
         DaskWorkers("local:many", lambda _text: None)
 
 
+@pytest.mark.slow
 def test_a_run_on_a_worker_comes_back_with_its_results(tmp_path: Path) -> None:
     pool = DaskWorkers("local:1", lambda _text: None)
     try:

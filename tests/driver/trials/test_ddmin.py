@@ -1,11 +1,13 @@
 """What is left out: nothing that is needed, and everything that is not."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from raftmon.driver.trials.ddmin import minimise
 
 
+@pytest.mark.slow
 @given(st.integers(0, 12), st.data())
 def test_exactly_what_is_needed_is_left(count: int, data: st.DataObject) -> None:
     items = list(range(count))

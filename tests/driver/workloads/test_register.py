@@ -23,6 +23,7 @@ def new_value(call):
     return call.value[1] if call.f == "cas" else call.value
 
 
+@pytest.mark.slow
 @given(slots=st.integers(1, 9), seed=st.text(max_size=5))
 def test_no_value_is_written_twice_by_any_slot(slots, seed):
     values = [

@@ -300,6 +300,7 @@ def test_without_install_the_lines_to_add_are_printed(tmp_path):
     assert not Path(tmp_path / "monitor.sock").exists()
 
 
+@pytest.mark.slow
 def test_ctl_without_a_monitor_is_told_so(tmp_path):
     done = subprocess.run(
         [*RAFTMON, "ctl", "--socket", tmp_path / "none.sock", "stats"], capture_output=True, text=True, env=os.environ

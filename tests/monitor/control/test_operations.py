@@ -188,6 +188,7 @@ def test_one_client_may_be_used_by_many_threads(served, client):
     assert results == [7] * 8
 
 
+@pytest.mark.slow
 def test_watch_gives_the_counters_again_and_again(served):
     with MonitorClient(served.path, "kim") as one:
         watching = one.watch()

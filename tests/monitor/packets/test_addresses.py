@@ -59,6 +59,7 @@ def test_an_ipv6_peer_packet_is_presented_too():
     assert again(out, IPv6) == out
 
 
+@pytest.mark.slow
 @given(words, words, st.binary(max_size=60), st.sampled_from([TCP, UDP]))
 def test_any_readdressing_leaves_checksums_as_valid_as_a_new_calculation(old, new, payload, transport):
     data = bytes(IP() / transport() / Raw(payload))

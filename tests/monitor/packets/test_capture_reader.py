@@ -134,6 +134,7 @@ def test_a_packet_in_a_tunnel_is_taken_out_and_counted(tmp_path: Path, packet: b
     assert "tunnel" in notes.sentences()[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("packed", [False, True])
 def test_how_much_of_the_file_has_been_read_is_known_meanwhile(tmp_path: Path, packed: bool) -> None:
     plain = _pcap(101, [IP + os.urandom(40_000) for _ in range(200)])

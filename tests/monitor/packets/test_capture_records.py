@@ -59,6 +59,7 @@ def pcapng(order: str, ticks: int, link: int, found: list[tuple[bytes, int, bool
     return made
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(
     packets,

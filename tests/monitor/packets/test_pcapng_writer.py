@@ -1,5 +1,7 @@
 import subprocess
 
+import pytest
+
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 
 PING = bytes.fromhex("450000200001000040016b830a4d01020a4d02020800f7ff0000000061626364")
@@ -11,6 +13,7 @@ def fields(path, *names):
     return [tuple(line.split("\t")) for line in found.stdout.splitlines()]
 
 
+@pytest.mark.slow
 def test_tshark_reads_interfaces_times_and_comments(tmp_path):
     writer = PcapngWriter(["n1->n2", "n2->n1"], 1_700_000_000_000_000_000, "raftmon")
     path = tmp_path / "a.pcapng"
@@ -27,6 +30,7 @@ def test_tshark_reads_interfaces_times_and_comments(tmp_path):
     ]
 
 
+@pytest.mark.slow
 def test_interfaces_may_come_later(tmp_path):
     writer = PcapngWriter(["a"], 0, "raftmon")
     path = tmp_path / "a.pcapng"
@@ -34,6 +38,7 @@ def test_interfaces_may_come_later(tmp_path):
     assert fields(path, "frame.interface_name") == [("a",), ("b",)]
 
 
+@pytest.mark.slow
 def test_an_overlong_comment_is_cut_to_what_an_option_holds(tmp_path):
     writer = PcapngWriter(["a"], 0, "raftmon")
     path = tmp_path / "a.pcapng"

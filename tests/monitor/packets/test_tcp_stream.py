@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import struct
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -33,6 +34,7 @@ def _segmented(draw: st.DrawFn) -> tuple[bytes, int, list[tuple[int, bytes]]]:
     return stream, first, [((first + a) & 0xFFFFFFFF, stream[a:b]) for a, b in order]
 
 
+@pytest.mark.slow
 @given(_segmented())
 @settings(max_examples=400, deadline=None)
 def test_any_segmentation_order_and_duplication_gives_the_stream(
@@ -50,6 +52,7 @@ def test_any_segmentation_order_and_duplication_gives_the_stream(
     assert not half.pending
 
 
+@pytest.mark.slow
 @given(_segmented(), st.data())
 @settings(max_examples=300, deadline=None)
 def test_with_a_segment_lost_every_byte_is_in_its_place_or_counted_as_missing(
@@ -253,6 +256,7 @@ def test_ipv6_and_options_are_read() -> None:
     assert segment.seq == 5
 
 
+@pytest.mark.slow
 @given(
     st.lists(
         st.tuples(st.integers(0, 3), st.integers(0, 3), st.integers(0, 60), st.binary(max_size=8), st.integers(0, 63))

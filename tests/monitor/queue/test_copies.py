@@ -77,6 +77,7 @@ messages = st.builds(
 pieces = st.lists(messages | st.binary(max_size=30), max_size=6).map(b"".join)
 
 
+@pytest.mark.slow
 @needs_compiler
 @given(st.lists(st.tuples(pieces, st.integers(0, 2**60), st.integers(0, 2**60)), max_size=4))
 def test_both_read_the_same(story):
@@ -122,6 +123,7 @@ frames = st.lists(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", ORDERS)
 @given(frames, frames)
 def test_copies_and_judged_packets_come_in_the_order_of_their_times(order, copies, judged):
@@ -131,6 +133,7 @@ def test_copies_and_judged_packets_come_in_the_order_of_their_times(order, copie
     assert order(encode(copies), encode(judged)) == encode(together)
 
 
+@pytest.mark.slow
 @needs_compiler
 @given(frames, frames)
 def test_frames_that_are_not_in_order_come_as_both_orders_have_them(copies, judged):

@@ -168,6 +168,7 @@ def test_at_the_end_everything_held_leaves(bench):
     bench.tasks.close()
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, 20)))
 def test_items_leave_by_time_and_among_equals_as_they_came(times):
     bench = Bench(hold_max=100)

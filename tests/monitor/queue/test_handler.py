@@ -258,6 +258,7 @@ def test_own_time_is_taken_from_clock_to_clock():
     assert bench.counters.own_time_ns.largest == 255
 
 
+@pytest.mark.slow
 def test_hostile_bytes_never_break_the_loop():
     rng = random.Random(1)
     bench = Bench("n1->n2 delay 5ms 30%", "* -> * drop 20%")

@@ -29,6 +29,7 @@ def few_rounds(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(codec_contract, "_ROUNDS", 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CAPTURES)
 def test_a_built_in_codec_keeps_it(name: str) -> None:
     codec = next(codec for codec in BUILT_IN if codec.name == name)
@@ -41,6 +42,7 @@ def broken(monkeypatch: pytest.MonkeyPatch, method: str, made: object) -> list[s
     return [one.text.split()[0] for one in promises if not one.kept]
 
 
+@pytest.mark.slow
 def test_a_codec_that_takes_segments_for_messages_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     def end_of(self: object, data: bytes, place: int) -> int:
         return len(data)
@@ -48,6 +50,7 @@ def test_a_codec_that_takes_segments_for_messages_is_found(monkeypatch: pytest.M
     assert "Any" in broken(monkeypatch, "end_of", end_of)
 
 
+@pytest.mark.slow
 def test_a_codec_that_raises_on_damaged_bytes_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     take = hashicorp.HashicorpTap.take
 
@@ -60,6 +63,7 @@ def test_a_codec_that_raises_on_damaged_bytes_is_found(monkeypatch: pytest.Monke
     assert "Damaged" in broken(monkeypatch, "take", fragile)
 
 
+@pytest.mark.slow
 def test_a_codec_that_keeps_what_it_held_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "Damaged" in broken(monkeypatch, "end", lambda self: None)
 

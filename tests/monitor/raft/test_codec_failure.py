@@ -1,6 +1,7 @@
 """A codec that raises costs its connection, never the record."""
 
 import orjson
+import pytest
 
 from raftmon.adapters.hashicorp import codec as hashicorp
 from raftmon.monitor.raft.decoder import Decoder
@@ -21,6 +22,7 @@ def _failing(monkeypatch, at):
     monkeypatch.setattr(hashicorp, "_REQUESTS", (append, *hashicorp._REQUESTS[1:]))
 
 
+@pytest.mark.slow
 def test_the_other_connections_go_on_and_the_failure_is_counted_with_its_place(monkeypatch):
     whole = Decoder()
     expected = sum(len(whole.packet(n, n, data)) for n, data in enumerate(packets()))

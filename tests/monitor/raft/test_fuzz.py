@@ -7,6 +7,7 @@ import pytest
 from tests.tools.fuzz_raft import fuzz
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
 def test_mutated_packets_raise_nothing_and_hold_little(seed: int) -> None:
     totals = fuzz(1_500, seed)

@@ -253,6 +253,7 @@ def test_silence_over_recorded_clusters(name: str) -> None:
     assert checker.checked["log_matching"] > 50
 
 
+@pytest.mark.slow
 def test_silence_over_the_golden_capture() -> None:
     decoder, messages = decode(GOLDEN)
     checker = InvariantChecker(decoder.directory.renamed)

@@ -75,6 +75,7 @@ def test_captures_are_judged_the_same(name: str, least: float) -> None:
     assert same((message, None, None) for message in messages) >= least * len(messages)
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(st.integers(0, 2**32), st.sampled_from(["", *WRONG]))
 def test_any_run_of_a_raft_is_judged_the_same(seed: int, wrong: str) -> None:
@@ -103,6 +104,7 @@ def changed(message: RaftMessage, field: str, value: Any) -> RaftMessage:
     return dataclasses.replace(message, **{field: value})
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(
     st.dictionaries(

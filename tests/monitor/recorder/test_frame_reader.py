@@ -69,6 +69,7 @@ def fed(kind, book, pieces, with_writer, with_packets):
     return told, blocks, got
 
 
+@pytest.mark.slow
 @needs_compiler
 @settings(max_examples=300)
 @given(st.sampled_from(BOOKS), st.lists(frames, max_size=12), st.integers(1, 200), st.booleans(), st.booleans())

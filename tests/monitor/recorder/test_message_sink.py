@@ -60,6 +60,7 @@ def test_nodes_have_their_names_from_the_first_message_on(connection: sqlite3.Co
     assert names == {"n0", "n1", "n2"}
 
 
+@pytest.mark.slow
 @needs_compiler
 @pytest.mark.parametrize("name", ["etcd-3.5.30", "ovsdb-3.5.0", "nats-2.10.27"])
 def test_compiled_and_interpreted_write_the_same_record(name: str, tmp_path: Path) -> None:
@@ -296,6 +297,7 @@ def test_the_cluster_now_is_what_the_wire_showed_last(connection: sqlite3.Connec
     assert found["nodes"]["n1"]["match"] == match > 300
 
 
+@pytest.mark.slow
 def test_statistics_of_the_golden_capture(tmp_path: Path) -> None:
     decode_capture(GOLDEN, tmp_path / "m.sqlite")
     found = statistics(open_store(tmp_path / "m.sqlite"))

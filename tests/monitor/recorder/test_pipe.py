@@ -21,6 +21,7 @@ frames = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(frames, max_size=20), st.integers(1, 50))
 def test_frames_come_out_as_they_went_in_whatever_the_pieces(sent, piece):
     data = encode(sent)

@@ -4,6 +4,8 @@ import os
 import signal
 import time
 
+import pytest
+
 from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.fidelity import RECORDER, Heartbeats
 from raftmon.monitor.recorder import process as recorder_process
@@ -24,6 +26,7 @@ def started(tmp_path):
     return recorder, beats
 
 
+@pytest.mark.slow
 def test_it_beats_while_it_records_and_rests_when_it_completes_its_files(tmp_path):
     recorder, beats = started(tmp_path)
     first = beats.cells[RECORDER]
@@ -35,6 +38,7 @@ def test_it_beats_while_it_records_and_rests_when_it_completes_its_files(tmp_pat
     beats.close()
 
 
+@pytest.mark.slow
 def test_one_that_was_stopped_is_killed_and_has_not_finished(tmp_path, monkeypatch):
     monkeypatch.setattr(recorder_process, "_STILL_NS", 200_000_000)
     recorder, beats = started(tmp_path)

@@ -121,6 +121,7 @@ def comments(folder):
     return [tuple(line.split("\t")) for line in found.stdout.splitlines()], found.stderr
 
 
+@pytest.mark.slow
 def test_the_process_ends_its_file_when_the_monitor_is_gone(process):
     child, folder = process
     child.stdin.write(encode([(200, 0, ARRIVED), PipeFrame(300, 1, ARRIVED, "drop", False)]) + b"half a fra")
@@ -132,6 +133,7 @@ def test_the_process_ends_its_file_when_the_monitor_is_gone(process):
     assert comments(folder)[0] == [("n1->n2", ""), ("n1->c1", "drop")]
 
 
+@pytest.mark.slow
 def test_what_was_recorded_can_be_read_after_the_process_is_killed(process):
     child, folder = process
     path = folder / "packets.pcapng"
@@ -148,6 +150,7 @@ def test_what_was_recorded_can_be_read_after_the_process_is_killed(process):
     assert "cut short" not in errors
 
 
+@pytest.mark.slow
 def test_a_folder_that_cannot_be_written_is_said_in_a_sentence(tmp_path):
     path = tmp_path / "config.json"
     path.write_bytes(config("/nowhere/at/all").to_json())

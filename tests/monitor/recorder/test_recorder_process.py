@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 import orjson
+import pytest
 
 from raftmon.monitor.config import MonitorConfig, MonitoredHost
 from raftmon.monitor.packets.capture_reader import read_capture
@@ -19,6 +20,7 @@ from tests.monitor.live import until
 from tests.monitor.raft.wire import DATA
 
 
+@pytest.mark.slow
 def test_it_decodes_for_who_asks_and_says_who_leads(tmp_path: Path) -> None:
     capture = list(read_capture(DATA / "etcd-3.5.30.pcap.gz"))
     names = sorted({".".join(map(str, packet.data[12:16])) for packet in capture})

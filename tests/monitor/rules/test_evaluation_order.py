@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import pairwise
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -34,6 +35,7 @@ def test_order_is_kept_within_a_connection_but_not_between_connections() -> None
     assert delays_ms(chain(other, 2 * MS), 2 * MS) == [0]
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.tuples(st.integers(0, 20 * MS), st.integers(0, 2)), min_size=2, max_size=40),
     st.sampled_from(["uniform", "normal", "pareto"]),
@@ -59,6 +61,7 @@ def test_unordered_delay_and_reorder_let_packets_overtake() -> None:
 SHAPING = ["a: delay 5ms", "b: delay 7ms", "c: duplicate 2 gap 1ms", "d: rate 80kbit burst 200", "e: mirror"]
 
 
+@pytest.mark.slow
 @given(st.permutations(SHAPING), st.lists(st.integers(0, 30 * MS), max_size=10))
 def test_shaping_rules_mean_the_same_in_any_order(rules: list[str], gaps_ns: list[int]) -> None:
     ours, sorted_ones = chain_with(*rules), chain_with(*SHAPING)
@@ -77,6 +80,7 @@ def test_a_dropped_packet_is_dropped_wherever_the_rule_stands(rules: list[str]) 
     assert verdict.comment == "drop"
 
 
+@pytest.mark.slow
 @given(st.permutations([*SHAPING, "z: accept"]))
 def test_accept_cuts_the_list_where_it_stands(rules: list[str]) -> None:
     before = rules[: rules.index("z: accept")]

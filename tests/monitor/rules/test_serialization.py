@@ -105,6 +105,7 @@ KEYS = ["name", "source", "target", "match", "action", "rule", "probability", "c
 FIELDS = ["every_nth", "ms", "jitter_ms", "distribution", "bits", "repair", "kbit_s", "copies", "enter", "leave"]
 
 
+@pytest.mark.slow
 @settings(max_examples=500, deadline=None)
 @given(
     st.dictionaries(st.sampled_from(KEYS + FIELDS), VALUES, max_size=5),

@@ -13,6 +13,7 @@ from tests.monitor.splice.model import Pass, RandomEdits, run, template
 from tests.tools.fuzz_splice import fuzz
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loss", [0.0, 0.1, 0.3])
 @settings(deadline=None, max_examples=50)
 @given(seed=st.integers(0, 2**32), sizes=st.tuples(st.integers(0, 2000), st.integers(0, 2000)))
@@ -22,6 +23,7 @@ def test_both_ends_get_the_edited_streams_whatever_the_network_does(seed, sizes,
     assert splicer.refused == 0
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=50)
 @given(seed=st.integers(0, 2**32))
 def test_a_connection_without_edits_is_left_alone(seed):
@@ -134,6 +136,7 @@ def test_acknowledgements_of_bytes_from_before_it_joined_pass_as_they_are():
     assert _shape(talk.say(False, 5000, 1000)) == [(False, 5000, 1004, b"")]
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.sampled_from("kri"), st.integers(1, 20)), max_size=20), st.data())
 def test_places_of_both_streams_agree(operations, data):
     edits, original, edited, n = EditMap(), [], [], 0
@@ -164,6 +167,7 @@ def test_places_of_both_streams_agree(operations, data):
     assert passed == [pair for pair in wanted if pair[0] >= edits.base]
 
 
+@pytest.mark.slow
 def test_hostile_packets_harm_nothing():
     totals = fuzz(8_000, seed=3)
     assert min(totals["malformed"], totals["sent"], totals["edited"]) > 0

@@ -33,12 +33,14 @@ def index(tmp_path, monkeypatch):
     return folder / name
 
 
+@pytest.mark.slow
 def test_a_wheel_is_unpacked_with_its_programs(index, tmp_path):
     assert wheel(tmp_path / "made", "x==1") == Origin("PyPI's x==1")
     assert (tmp_path / "made/bin/serve").read_bytes() == b"binary"
     assert os.access(tmp_path / "made/bin/serve", os.X_OK)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", ["changed", "cut", "empty"])
 def test_a_wheel_that_is_not_what_the_index_says_is_refused(index, tmp_path, damage):
     data = index.read_bytes()

@@ -155,6 +155,7 @@ def _do(disk, injector, model, step, number):
         del model.tree[path]
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(_STEPS, st.integers(1, 3))
 def test_a_cut_gives_back_what_was_synced_and_nothing_else(steps, rounds):
@@ -184,6 +185,7 @@ def test_what_was_on_its_way_to_the_disk_is_there_though_a_later_write_was_lost(
         assert _contents(Path(name)) == {"/b": b"\x03"}  # as the third step wrote it
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(st.lists(st.tuples(st.integers(0, 20000), st.integers(1, 9000)), max_size=6), st.integers(0, 20000), st.data())
 def test_each_sector_of_a_torn_file_is_the_old_or_the_new_one(writes, size, data):

@@ -55,6 +55,7 @@ def test_kill_reaches_a_descendant_that_left_the_group(make):
     assert not child.is_running() or child.status() == psutil.STATUS_ZOMBIE
 
 
+@pytest.mark.slow
 def test_its_last_word_is_of_its_last_life_and_of_a_trace_the_reason(make, tmp_path):
     end = tmp_path / "end"
     node = make(f"print(open({str(end)!r}).read())")
@@ -168,6 +169,7 @@ def test_the_programs_of_a_node_live_stop_and_die_together_and_each_has_its_log(
     assert node.log.with_name("guard.log").read_text().count("--- start") == 2
 
 
+@pytest.mark.slow
 def test_a_program_that_outlived_the_first_one_is_ended_before_the_next_start(make):
     behind = f'{sys.executable} -c "{SAYS_HELLO_AND_WAITS}" & echo $!'
     node = make(SAYS_HELLO_AND_WAITS)

@@ -36,6 +36,7 @@ def small(tmp_path, monkeypatch):
     forget()
 
 
+@pytest.mark.slow
 def test_what_was_compiled_is_taken_until_its_source_changes(small, monkeypatch):
     assert loader.twin(NAME) is None
     assert loader.missing() == [NAME]
@@ -56,6 +57,7 @@ def test_what_was_compiled_is_taken_until_its_source_changes(small, monkeypatch)
     assert len([path for path in loader.folder().iterdir() if path.name.startswith("_small")]) == 1
 
 
+@pytest.mark.slow
 def test_two_builders_compile_once_and_what_an_interrupted_one_left_goes(small):
     left = loader.folder() / ".new-interrupted"
     left.mkdir(parents=True)
@@ -70,6 +72,7 @@ def test_two_builders_compile_once_and_what_an_interrupted_one_left_goes(small):
     assert not left.exists()
 
 
+@pytest.mark.slow
 def test_a_source_that_does_not_compile_is_told_with_its_place(small):
     small.write_text("def answer(:\n")
     with pytest.raises(RaftmonError, match="_small"):
@@ -84,6 +87,7 @@ def test_without_a_compiler_that_is_said(small, monkeypatch):
         compiler.compile_missing()
 
 
+@pytest.mark.slow
 def test_behind_a_command_that_lasted_it_is_done_and_a_failure_is_kept(small, monkeypatch):
     monkeypatch.setattr(compiler, "_step_back", lambda: None)
     monkeypatch.setattr(loader, "sources_left", bool)

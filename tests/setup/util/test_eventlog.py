@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 
 import orjson
+import pytest
 
 from raftmon.setup.util.eventlog import open_event_log
 
@@ -25,6 +26,7 @@ def test_every_process_appends_whole_lines_with_both_clocks(tmp_path: Path) -> N
     assert (second["level"], second["time_ns"], second["still_s"]) == ("error", 7, 1.5)
 
 
+@pytest.mark.slow
 def test_a_run_imports_what_judges_it_only_when_it_has_begun() -> None:
     """Each of these takes every run's start a tenth of a second."""
     code = (

@@ -99,15 +99,18 @@ def _check_suffix(path: object, cuts: list[int]) -> None:
     assert emitted > 0.95 * possible
 
 
+@pytest.mark.slow
 def test_a_capture_that_begins_anywhere_shows_no_message_that_was_not_sent() -> None:
     every = 1 if os.environ.get("RAFTMON_SWEEP") else 37
     _check_suffix(HEAD, list(range(1, 1990, every)))
 
 
+@pytest.mark.slow
 def test_the_golden_capture_cut_anywhere_shows_no_message_that_was_not_sent() -> None:
     _check_suffix(GOLDEN, list(range(501, 32000, 4500)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["nats-2.9.10.pcap.gz", "pysyncobj-0.3.pcap.gz"])
 def test_captures_of_other_systems_cut_anywhere_too(name: str) -> None:
     _check_suffix(DATA / name, list(range(1, 480, 23)))
@@ -129,6 +132,7 @@ EXPECTED = [
 ]
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(1, 60), max_size=60), st.lists(st.integers(1, 200), max_size=20))
 @settings(max_examples=150, deadline=None)
 def test_any_chunking_and_segmentation_of_a_msgapp_stream_gives_its_messages(

@@ -98,6 +98,7 @@ streams = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(
     streams,

@@ -84,6 +84,7 @@ def test_a_capture_gives_the_same_both_ways(name: str) -> None:
 _HEAD = packets("etcd-3.4.23-head")[:1500]
 
 
+@pytest.mark.slow
 @settings(max_examples=25, deadline=None)
 @given(
     st.dictionaries(st.integers(0, len(_HEAD) - 1), st.tuples(st.integers(0, 400), st.integers(0, 255)), max_size=40),
@@ -103,6 +104,7 @@ def test_damaged_lost_and_reordered_packets_give_the_same_both_ways(
     same(packet for number, packet in enumerate(found) if number not in lost)
 
 
+@pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(
     st.lists(

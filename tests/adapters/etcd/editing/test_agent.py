@@ -89,6 +89,7 @@ def ended(agent: PostAgent) -> int:
     return stats["sent"] + stats["failed"]
 
 
+@pytest.mark.slow
 def test_a_node_that_does_not_answer_delays_no_other(peer: Peer) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:  # takes connections and says nothing
         agent = PostAgent({"n1": ("127.0.0.1", peer.port), "n2": silent.getsockname()})
@@ -100,6 +101,7 @@ def test_a_node_that_does_not_answer_delays_no_other(peer: Peer) -> None:
         agent.close()
 
 
+@pytest.mark.slow
 def test_a_proposal_that_waits_for_a_leader_delays_no_message(peer: Peer) -> None:
     agent = PostAgent({"n1": ("127.0.0.1", peer.port)})
     for _ in range(50):  # each would be waited for

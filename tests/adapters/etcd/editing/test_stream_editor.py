@@ -77,6 +77,7 @@ BODIES = {
 }
 
 
+@pytest.mark.slow
 @given(st.sampled_from(["msgapp", "message"]), st.lists(st.integers(1, 700), max_size=30), st.data())
 @settings(max_examples=300, deadline=None)
 def test_in_any_segmentation_exactly_the_chosen_messages_are_lost(

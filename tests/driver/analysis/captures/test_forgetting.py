@@ -64,6 +64,7 @@ def simulate(chance: random.Random, observed: Observed, *, forgets: bool) -> int
     return len(seen)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("closed", [True, False])
 @pytest.mark.parametrize("forgets", [True, False])
 def test_a_correct_history_stays_valid(closed, forgets):
@@ -75,6 +76,7 @@ def test_a_correct_history_stays_valid(closed, forgets):
         assert result.valid is Valid.YES, (seed, result.sentence, result.counterexample)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("loses", [False, True])
 def test_a_log_of_which_the_beginning_is_forgotten(loses):
     found = set()

@@ -129,6 +129,7 @@ def test_silence_and_encrypted_connections_are_explained(monitor, tmp_path):
     assert "verdict: unknown: no response to a client was seen" in said()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "said"),
     [

@@ -170,6 +170,7 @@ SEEN = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SEEN)
 def test_stock_servers(name):
     verdict, sentence, history = checked(CAPTURES / name)
@@ -178,6 +179,7 @@ def test_stock_servers(name):
     assert said in sentence
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["etcd-serializable.pcap.zst", "zookeeper-cut.pcap.zst"])
 def test_late_reads_are_wrong_if_strictly_checked(name):
     assert checked(CAPTURES / name, strict=True)[0] == "invalid"
@@ -213,6 +215,7 @@ def test_two_captures_with_different_clocks_are_one_history(tmp_path):
     assert checked(*paths, closed=True)[0] == "valid"
 
 
+@pytest.mark.slow
 def test_the_command(tmp_path):
     packets: list[Packet] = []
     one = Talk(packets)

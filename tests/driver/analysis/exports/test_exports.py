@@ -70,6 +70,7 @@ def test_rows_have_one_zero_and_every_column(folder: RunFolder) -> None:
     assert [row[:3] for row in rows.events()] == [(2.0, "driver", "cluster down")]
 
 
+@pytest.mark.slow
 def test_csv_and_parquet_hold_the_same(folder: RunFolder, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["export", str(folder.path), "--csv", str(tmp_path / "csv")]) == 0
     for name, columns in TABLES.items():
@@ -202,6 +203,7 @@ def test_load_gives_data_frames(folder: RunFolder) -> None:
         raftmon.load("no-such", store=folder.path.parent.parent)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("tshark") is None, reason="tshark is not installed")
 def test_wireshark_filters_by_the_fields_of_the_comments(tmp_path: Path) -> None:
     writer = PcapngWriter((), 0, "test")

@@ -103,6 +103,7 @@ def test_nothing_in_a_value_can_leave_its_place():
     assert "<" not in embedded_json({"a": evil})
 
 
+@pytest.mark.slow
 def test_of_a_very_long_history_the_part_around_the_break_is_drawn():
     operations = [op(0, "write", n, 10 * n, 10 * n + 5, key="x") for n in range(MAX_OPERATIONS + 30_000)]
     bad = operations[70_000]
@@ -129,6 +130,7 @@ def test_a_page_that_cannot_be_written_is_bad_input(tmp_path):
     assert (tmp_path / "page.html").read_text().startswith("<!doctype html>")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(CHROMIUM is None, reason="no chromium here to draw the page")
 def test_a_browser_draws_ten_thousand_operations(tmp_path):
     operations = []

@@ -71,6 +71,7 @@ def test_violations_are_reported_while_the_run_lasts(tmp_path):
     assert found.valid is Valid.NO
 
 
+@pytest.mark.slow
 def test_a_record_that_is_not_whole_accuses_nobody_of_what_was_not_sent(tmp_path):
     """A rule that hung had let an answer go before it was written down."""
     record = tmp_path / "messages.sqlite"
@@ -94,6 +95,7 @@ def test_a_record_that_is_not_whole_accuses_nobody_of_what_was_not_sent(tmp_path
         assert Invariants(connection, lossy=True).check(None).valid is Valid.NO
 
 
+@pytest.mark.slow
 def test_a_codec_that_raised_leaves_no_run_valid(tmp_path):
     """Rules that rest on what was not sent are off from there on, whatever the workload."""
     record = tmp_path / "messages.sqlite"
@@ -133,6 +135,7 @@ def test_a_client_that_fails_is_told_in_the_box_since_the_system_looks_unavailab
     assert not [one for one in judge_run(folder, RunFacts()).sentences if "client fails" in one]
 
 
+@pytest.mark.slow
 def test_what_a_protocol_may_do_stands_in_the_results_and_in_the_box(tmp_path):
     record = tmp_path / "messages.sqlite"
     decode_capture(DATA / "ovsdb-3.1.0.pcap.gz", record)

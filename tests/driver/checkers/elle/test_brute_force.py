@@ -40,6 +40,7 @@ def compared(kind, checker, *, observed, seed):
     return counts
 
 
+@pytest.mark.slow
 def test_list_append_is_exact_where_every_append_is_read():
     counts = compared("append", ListAppend(), observed=True, seed=1)
     for level in LEVELS:
@@ -49,6 +50,7 @@ def test_list_append_is_exact_where_every_append_is_read():
         assert counts[level, False, False] > HISTORIES // 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "checker", "caught"), [("append", ListAppend(), 0.7), ("w", RwRegister(), 0.8)], ids=["append", "register"]
 )

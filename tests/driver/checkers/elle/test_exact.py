@@ -64,6 +64,7 @@ def allowed(order, level):
     return True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["strict-serializable", "strong-session-serializable", "serializable"])
 def test_the_search_agrees_with_every_order(level):
     rng, verdicts = random.Random(level), [0, 0]

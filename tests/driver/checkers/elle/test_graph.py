@@ -22,6 +22,7 @@ def reachable(count, pairs):
     return table
 
 
+@pytest.mark.slow
 def test_the_reduction_reaches_exactly_what_returned_before():
     rng = random.Random(11)
     for _ in range(1000):
@@ -88,6 +89,7 @@ def kinds_of_closed_walks(graph):
 ORDER = ["G0", "G1c", "G-single", "G-nonadjacent", "G2-item"]
 
 
+@pytest.mark.slow
 def test_the_worst_kind_of_cycle_is_found_on_random_graphs():
     rng = random.Random(12)
     worst = dict.fromkeys([*ORDER, None], 0)
@@ -103,6 +105,7 @@ def test_the_worst_kind_of_cycle_is_found_on_random_graphs():
     assert min(worst.values()) > 5
 
 
+@pytest.mark.slow
 def test_each_cycle_found_is_one():
     rng = random.Random(13)
     for _ in range(min(500 * TIMES, 2000)):

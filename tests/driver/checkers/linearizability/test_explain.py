@@ -16,6 +16,7 @@ from tests.driver.checkers.linearizability.test_search import CASES, spoil
 from tests.driver.checkers.making import FAIL, INFO, op
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 def test_what_remains_is_wrong_part_of_the_history_and_minimal(name):
     model, deed, initial, _ = CASES[name]

@@ -1,5 +1,7 @@
 """Many keys under one limit: none waits for a hard one."""
 
+import pytest
+
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.linearizability.limits import Limits
 from raftmon.driver.checkers.linearizability.linearizable import Linearizable, search_partitions
@@ -31,6 +33,7 @@ def test_a_wrong_key_is_found_beside_hard_ones_and_ends_the_search():
     assert limits.clock() < 100
 
 
+@pytest.mark.slow
 def test_hard_keys_share_the_time_there_is():
     clock = _ticking()
     found = search_partitions({"a": hard(30), "b": hard(30)}, Counter(), Limits(timeout_s=50, clock=clock))

@@ -64,6 +64,7 @@ class _Blind(KeyValue):
         return None
 
 
+@pytest.mark.slow
 def test_barren_states_change_no_answer():
     rng, wrong = random.Random(3), 0
     for _ in range(400):

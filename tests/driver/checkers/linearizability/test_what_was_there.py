@@ -39,6 +39,7 @@ def _as_recorded(operation):
     return replace(operation, value=value, extra={"found": there} if operation.outcome is Outcome.OK else None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("checker", "specification", "functions", "initial"),
     [

@@ -55,6 +55,7 @@ def by_search(log, operations):
     return False
 
 
+@pytest.mark.slow
 def test_orders_are_judged_as_a_search_over_all_places_judges_them():
     rng = random.Random(6)
     seen = {True: 0, False: 0}

@@ -25,6 +25,7 @@ def conflicts(*operations):
     return [violation.conflict for violation in violations(list(operations))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(8))
 def test_zones_agree_with_every_order_on_random_histories(seed):
     rng = random.Random(seed)
@@ -60,6 +61,7 @@ def histories(draw):
     return operations
 
 
+@pytest.mark.slow
 @settings(max_examples=min(300 * TIMES, 1500), deadline=None)
 @given(histories())
 def test_zones_agree_with_every_order_on_whatever_hypothesis_finds(operations):
@@ -134,6 +136,7 @@ def test_values_of_equal_looks_but_other_types_differ():
     assert conflicts(op(0, "write", [1, {"a": 2}], 0, 1), op(1, "read", [1, {"a": 2}], 2, 3)) == []
 
 
+@pytest.mark.slow
 def test_a_hundred_thousand_cas_in_one_chain_are_one_block():
     count = 100_000
     columns = Columns.of([op(0, "cas", [None if n == 0 else n, n + 1], 2 * n, 2 * n + 1) for n in range(count)])

@@ -23,6 +23,7 @@ def line(rng):
     return "{" + "".join(pairs) + "}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_a_line_is_read_as_the_form_in_it(seed):
     rng = random.Random(seed)
@@ -36,6 +37,7 @@ def test_a_line_is_read_as_the_form_in_it(seed):
     assert read > 300
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_no_text_makes_the_readers_raise(seed):
     rng = random.Random(seed)

@@ -58,6 +58,7 @@ def of_jsonl(data):
     return read_jsonl(io.BytesIO(data))
 
 
+@pytest.mark.slow
 @settings(max_examples=400, deadline=None)
 @given(st.integers(0, 2**32))
 def test_json_lines_are_read_alike(seed):
@@ -65,6 +66,7 @@ def test_json_lines_are_read_alike(seed):
     assert compiled == plain
 
 
+@pytest.mark.slow
 @settings(max_examples=400, deadline=None)
 @given(st.integers(0, 2**32))
 def test_edn_is_read_alike(seed):
@@ -154,6 +156,7 @@ def test_a_scanner_that_stops_at_every_second_line_goes_on_behind_it():
     assert [problem.line for problem in events.problems] == list(range(2, 1001, 2))
 
 
+@pytest.mark.slow
 def test_many_different_texts_do_not_fill_the_scanners_tables():
     lines = [f'{{"type":"ok","process":0,"f":"read","key":"k{n % 20000}","value":"v{n}"}}\n' for n in range(90_000)]
     events = of_jsonl("".join(lines).encode())

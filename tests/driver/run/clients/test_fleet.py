@@ -64,6 +64,7 @@ def system_file(tmp_path, client_body):
     return path
 
 
+@pytest.mark.slow
 def test_every_event_is_paired_and_counted(fleets, tmp_path):
     stats = run(fleets())
     seen = events(tmp_path)
@@ -74,6 +75,7 @@ def test_every_event_is_paired_and_counted(fleets, tmp_path):
     assert stats.all_p50_ms > 0
 
 
+@pytest.mark.slow
 def test_several_hosts_share_the_slots_and_one_history(fleets, tmp_path):
     run(fleets("nothing", hosts=2, slots=5))
     seen = events(tmp_path)
@@ -102,10 +104,12 @@ def test_a_process_does_one_thing_at_a_time_and_no_id_comes_back_after_info(flee
     assert {process % 4 for process in ended} <= {0, 1, 2, 3}
 
 
+@pytest.mark.slow
 def test_pinned_clients_talk_to_that_node_alone(fleets):
     assert set(run(fleets("nothing", pin="n2")).nodes) == {"n2"}
 
 
+@pytest.mark.slow
 def test_a_system_without_nodes_runs(fleets, tmp_path):
     assert run(fleets(nodes=0)).ok > 0
     assert {event["node"] for event in events(tmp_path) if event["type"] == "invoke"} == {"memory"}
@@ -117,6 +121,7 @@ def test_a_rate_is_kept_and_not_passed(fleets, tmp_path):
     assert all("due_ns" in event for event in events(tmp_path) if event["type"] == "invoke")
 
 
+@pytest.mark.slow
 def test_all_hosts_begin_when_told_and_not_before(fleets, tmp_path):
     fleet = fleets("nothing", hosts=2)
     fleet.start()
@@ -129,6 +134,7 @@ def test_all_hosts_begin_when_told_and_not_before(fleets, tmp_path):
     assert max(event["time_ns"] for event in events(tmp_path) if event["type"] == "invoke") < at_ns + 200_000_000
 
 
+@pytest.mark.slow
 def test_stop_ends_a_run_that_would_go_on(fleets):
     fleet = fleets("memory")
     fleet.start()
@@ -140,6 +146,7 @@ def test_stop_ends_a_run_that_would_go_on(fleets):
     assert fleet.join().ok > 0
 
 
+@pytest.mark.slow
 def test_the_invocation_of_an_operation_that_never_ends_is_in_the_history_and_stays_open(fleets, tmp_path):
     path = system_file(tmp_path, "def write(self, key, value): time.sleep(3600)")
     parameters = {"reads": 0, "writes": 1, "cas": 0}
@@ -158,12 +165,14 @@ def test_a_host_that_is_killed_is_an_error_with_its_name(fleets):
         fleet.join()
 
 
+@pytest.mark.slow
 def test_a_host_that_has_done_its_work_and_does_not_go_costs_no_run(fleets, tmp_path, monkeypatch):
     monkeypatch.setattr("raftmon.driver.run.clients.fleet._JOIN_SLACK_S", 0.3)
     path = system_file(tmp_path, "def close(self): import atexit; atexit.register(time.sleep, 3600)")
     assert run(fleets(path)).ok == sum(event["type"] == "ok" for event in events(tmp_path)) > 0
 
 
+@pytest.mark.slow
 def test_a_host_that_crashes_is_an_error_with_its_last_words(fleets, tmp_path):
     path = system_file(tmp_path, "def read(self, key): os.write(2, b'the disk is on fire'); os._exit(3)")
     fleet = fleets(path)
@@ -172,6 +181,7 @@ def test_a_host_that_crashes_is_an_error_with_its_last_words(fleets, tmp_path):
         fleet.wait_connected()
 
 
+@pytest.mark.slow
 def test_a_node_that_never_answers_is_named_with_the_reason(fleets, tmp_path):
     path = system_file(tmp_path, "def read(self, key): raise Definite('nobody home')")
     fleet = fleets(path, connect_timeout_s=0.3)
@@ -180,11 +190,13 @@ def test_a_node_that_never_answers_is_named_with_the_reason(fleets, tmp_path):
         fleet.wait_connected()
 
 
+@pytest.mark.slow
 def test_what_an_adapter_prints_does_not_confuse_the_driver(fleets, tmp_path):
     path = system_file(tmp_path, "def read(self, key): print('hello', end='', flush=True)")
     assert run(fleets(path)).ok > 0
 
 
+@pytest.mark.slow
 def test_hosts_end_when_the_driver_is_gone(fleets):
     fleet = fleets("memory")
     fleet.start()
@@ -194,6 +206,7 @@ def test_hosts_end_when_the_driver_is_gone(fleets):
     assert process.wait(10) == 0
 
 
+@pytest.mark.slow
 def test_the_lies_told_are_in_the_runs_folder(fleets, tmp_path):
     run(fleets(options={"lie": "lost-write,phantom-read", "lie_probability": 0.2}))
     lies = [json.loads(line) for line in (tmp_path / "lies.jsonl").read_text().splitlines()]

@@ -31,6 +31,7 @@ def judged(tmp_path, lie, probability):
     return RegisterChecker().check(read_history(tmp_path / "history.jsonl")), told
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lie", ["stale-read", "lost-write", "dirty-cas", "phantom-read", "false-fail"])
 def test_a_lie_is_found_and_an_operation_it_was_about_is_named(tmp_path, lie):
     result, told = judged(tmp_path, lie, 0.02)
@@ -49,6 +50,7 @@ def test_a_lie_is_found_and_an_operation_it_was_about_is_named(tmp_path, lie):
     assert named & about, (result.sentence, told[:3])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("outcome", ["timeout-applied", "timeout-lost", "timeout-applied,timeout-lost"])
 def test_unknown_outcomes_alone_leave_a_history_right(tmp_path, outcome):
     result, told = judged(tmp_path, outcome, 0.2)

@@ -117,6 +117,7 @@ def test_every_fault_that_was_seen_is_there():
     assert {name for name, _ in read_seen(SEEN)} <= set(catalogue())
 
 
+@pytest.mark.slow
 def test_the_command_is_really_run_and_a_system_without_nodes_refuses_the_fault():
     found = seen_in("memory", ["kill-leader"], 1.0)["kill-leader"]
     assert found.word == "n/a"

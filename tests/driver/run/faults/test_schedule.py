@@ -97,6 +97,7 @@ def test_toml_mistakes_name_file_and_entry(tmp_path: Path):
         plan(str(path))
 
 
+@pytest.mark.slow
 @given(st.text(max_size=8), st.floats(10, 600))
 def test_random_is_a_pure_function_of_the_seed_and_stays_in_the_run(seed: str, run_s: float):
     faults = plan("random", run_s, seed=seed)

@@ -6,6 +6,8 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
+import pytest
+
 from raftmon.driver.search.api.causes import Recurrence, cause_of, known_as, known_faults
 from raftmon.driver.search.api.findings import FindingKind, Sign, Wrong
 from raftmon.driver.search.api.generator import ProgramDrawer
@@ -76,6 +78,7 @@ def test_a_known_fault_with_a_restart_explains_a_program_that_replaces_a_member(
     assert (restarts.covers(replaces), replaces.covers(restarts)) == (True, False)
 
 
+@pytest.mark.slow
 def test_a_cause_is_avoided_inside_transactions_too() -> None:
     api, random = declared_api("etcd"), Random(1)
     fault = next(one for one in known_faults("etcd") if one.name == "etcd-22209")  # a read of names alone

@@ -17,6 +17,7 @@ def _folders(dask_worker: object) -> list[str]:
     return [str(one) for one in Path(dask_worker.local_directory).glob("raftmon-*")]
 
 
+@pytest.mark.sandbox
 def test_a_worker_keeps_several_clusters_until_the_search_ends(tmp_path: Path) -> None:
     write = {"request": "write", "arguments": {"key": "a", "value": 1}}
     program = program_of({"steps": [write, {"fault": "restart"}, write]})

@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from random import Random
 
+import pytest
+
 from raftmon.driver.search.api.generator import ProgramDrawer
 from raftmon.driver.search.api.program import FaultStep, program_of
 from raftmon.driver.search.api.spec_loader import declared_api
@@ -18,6 +20,7 @@ def test_the_same_seed_draws_the_same_program(tmp_path: Path) -> None:
     assert program_of(one.to_json(), api.requests) == one
 
 
+@pytest.mark.slow
 def test_a_node_that_is_far_behind_often_comes_back_to_restarted_ones() -> None:
     drawer = ProgramDrawer(declared_api("etcd"), Random(1))
     triples = [

@@ -75,6 +75,7 @@ def test_what_no_client_can_do_has_no_script() -> None:
         check_scenario_report(load_scenario("nats-cas"))
 
 
+@pytest.mark.sandbox
 def test_a_script_is_run_and_its_output_and_its_end_are_told(tmp_path: Path) -> None:
     server = tmp_path / "server"
     text = "import os\nprint(os.environ['PATH'].split(':')[0])\nprint('1 of 1 are wrong')\nos._exit(1)"
@@ -84,6 +85,7 @@ def test_a_script_is_run_and_its_output_and_its_end_are_told(tmp_path: Path) -> 
     assert ("ValueError: broken" in failed.printed, failed.shows, failed.finished) == (True, False, False)
 
 
+@pytest.mark.servers
 @pytest.mark.parametrize(
     ("system", "server", "steps", "held"),
     [
@@ -148,6 +150,7 @@ def test_a_script_on_real_servers_tells_right_data_from_wrong(
     assert (wrong.finished, wrong.shows) == (True, True), wrong.printed
 
 
+@pytest.mark.servers
 @pytest.mark.parametrize("replicas", [1, 3])
 def test_a_script_of_nats_counts_a_stream_that_some_servers_do_not_hold(replicas: int) -> None:
     shape = {"replicas": replicas, "max_msgs": -1, "max_msgs_per_subject": -1, "discard": "old", "copy": None}
@@ -157,6 +160,7 @@ def test_a_script_of_nats_counts_a_stream_that_some_servers_do_not_hold(replicas
     assert (ran.finished, ran.shows, ran.printed.count("has {'A': 3}")) == (True, False, 3), ran.printed
 
 
+@pytest.mark.servers
 def test_a_script_of_etcd_shows_an_alarm_of_members_that_still_read() -> None:
     text = script_of(declared_api("etcd"), program_of({"steps": [{"fault": "wait"}]}))
     alarm = '{"action": "ACTIVATE", "memberID": 1, "alarm": "NOSPACE"}'
@@ -169,6 +173,7 @@ def test_a_script_of_etcd_shows_an_alarm_of_members_that_still_read() -> None:
 ON_REPLICA = "own = redis.Redis(port=6372); own.config_set('replica-read-only', 'no')"
 
 
+@pytest.mark.servers
 @pytest.mark.parametrize(
     ("more", "shows"),
     [

@@ -34,6 +34,7 @@ def searched(
     return searcher
 
 
+@pytest.mark.slow
 def test_a_right_cluster_gives_no_finding(tmp_path: Path) -> None:
     result = searched(tmp_path, 60).result
     assert (result.found, result.vanished, result.failed) == ([], [], [])
@@ -41,6 +42,7 @@ def test_a_right_cluster_gives_no_finding(tmp_path: Path) -> None:
     assert result.judged == result.objects
 
 
+@pytest.mark.slow
 def test_a_loss_is_found_made_short_and_has_a_control(tmp_path: Path) -> None:
     searcher = searched(tmp_path, 20, "forget", after_delete=True)
     first = searcher.result.found[0]
@@ -52,6 +54,7 @@ def test_a_loss_is_found_made_short_and_has_a_control(tmp_path: Path) -> None:
     assert first.steps_before > 3
 
 
+@pytest.mark.slow
 def test_a_found_program_is_made_shorter_later(tmp_path: Path) -> None:
     steps = [{"request": name, "arguments": {"key": key}} for name in ("put", "delete", "put") for key in "ab"]
     long = program_of({"steps": [{"fault": "settle"}, *steps, {"fault": "restart-all"}]})
@@ -64,6 +67,7 @@ def test_a_found_program_is_made_shorter_later(tmp_path: Path) -> None:
     assert len(found[0].program.steps) < len(long.steps)
 
 
+@pytest.mark.slow
 def test_what_did_not_show_again_is_no_finding(tmp_path: Path) -> None:
     class Once(LossyPlayers):
         """The first program alone is played on a wrong cluster."""
@@ -82,6 +86,7 @@ def test_what_did_not_show_again_is_no_finding(tmp_path: Path) -> None:
     assert [FindingKind.LOST in one for one in result.vanished] == [True]
 
 
+@pytest.mark.slow
 def test_a_program_from_before_a_cause_was_known_is_not_confirmed_for_it(tmp_path, monkeypatch) -> None:
     players, api = LossyPlayers(tmp_path, "forget", after_delete=True), LossyApi(LossyCluster(tmp_path))
     players.clusters = 4
@@ -151,6 +156,7 @@ def test_with_two_clusters_a_finding_that_does_not_show_again_lets_the_next_one_
     assert repeats_before[0] == 2
 
 
+@pytest.mark.slow
 def test_new_programs_run_while_a_finding_is_confirmed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     players, api = LossyPlayers(tmp_path, "forget"), LossyApi(LossyCluster(tmp_path))
     players.clusters = 4
@@ -169,6 +175,7 @@ def test_new_programs_run_while_a_finding_is_confirmed(tmp_path: Path, monkeypat
     assert went_on == [True]
 
 
+@pytest.mark.slow
 def test_a_finding_that_shows_without_an_earlier_cause_is_confirmed(tmp_path: Path, monkeypatch) -> None:
     """The first finding has a cause that most programs have, so those that wait are tried without it."""
     api, confirmed = LossyApi(LossyCluster(tmp_path)), list[Program]()
@@ -208,6 +215,7 @@ def _known(folder: Path) -> list[KnownFault]:
     return list(earlier_faults(folder / "found.jsonl", LossyApi.requests))
 
 
+@pytest.mark.slow
 def test_a_known_fault_is_reported_at_once_and_the_search_goes_on_behind_it(tmp_path: Path) -> None:
     known = _known(tmp_path)
     searcher = searched(tmp_path, 20, "forget", after_delete=True, known=known)
@@ -217,6 +225,7 @@ def test_a_known_fault_is_reported_at_once_and_the_search_goes_on_behind_it(tmp_
     assert searcher.result.programs > 3
 
 
+@pytest.mark.slow
 def test_a_search_finds_a_hidden_fault_by_itself_and_names_it(tmp_path: Path) -> None:
     known = [replace(one, hidden=True) for one in _known(tmp_path)]
     searcher = searched(tmp_path, 20, "forget", after_delete=True, known=known)
@@ -226,6 +235,7 @@ def test_a_search_finds_a_hidden_fault_by_itself_and_names_it(tmp_path: Path) ->
     assert played.index(replace(first.program, copies=1)) < played.index(known[0].program)
 
 
+@pytest.mark.slow
 def test_a_race_that_shows_in_one_of_three_plays_is_confirmed(tmp_path: Path) -> None:
     class Racing(LossyPlayers):
         def play(self, program, patience_s=None, keep=None):

@@ -117,6 +117,7 @@ def shrunk(seed: int, rate: float) -> tuple[Program, int]:
     return shrinker.shrink(program, Sign(FindingKind.DIFFER), 400), shrinker.plays
 
 
+@pytest.mark.slow
 def test_a_race_gets_short() -> None:
     assert sum(len(shrunk(seed, 0.4)[0].steps) <= SHORT for seed in range(20)) >= 18
 

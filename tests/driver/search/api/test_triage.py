@@ -108,6 +108,7 @@ def test_of_a_long_finding_only_what_its_control_lacks_is_avoided(tmp_path: Path
     assert [one.requests for one in confirmer.aside] == [{"delete"}]
 
 
+@pytest.mark.slow
 def test_a_finding_that_hardly_shows_again_waits_for_the_others(tmp_path: Path) -> None:
     class Racing(LossyPlayers):
         def play(self, program, patience_s=None, keep=None):
@@ -162,6 +163,7 @@ def test_a_known_fault_with_variants_of_two_kinds_is_reported_once(tmp_path: Pat
     assert [one.known for one in found] == ["old"]
 
 
+@pytest.mark.slow
 def test_an_argument_without_which_a_finding_comes_again_does_not_avoid_it(tmp_path: Path) -> None:
     (tmp_path / "findings").mkdir()
     api, players = LossyApi(LossyCluster(tmp_path)), LossyPlayers(tmp_path, "forget", after_delete=True)

@@ -19,6 +19,7 @@ def planned(text: str) -> list[PlannedFault]:
     return plan_faults(text, partial(fault_kind, nodes=NODES), 60.0)
 
 
+@pytest.mark.slow
 def test_a_fault_comes_and_goes_by_the_clusters_clock() -> None:
     stepped = Stepped("go 1s", "go 1500ms", "go 2s", faults=planned("kill-leader@2s..4s"))
     assert stepped.after("go 1s") == ["stopped"]

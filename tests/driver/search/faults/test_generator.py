@@ -2,6 +2,7 @@
 
 from random import Random
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -21,6 +22,7 @@ def chain(seed: int, length: int, triggers: tuple[str, ...] = TRIGGERS) -> list[
     return found
 
 
+@pytest.mark.slow
 @given(st.integers(0, 10_000))
 def test_every_schedule_fits_its_trial_and_reads_as_an_option(seed: int) -> None:
     for schedule in chain(seed, 20):

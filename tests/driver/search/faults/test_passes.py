@@ -3,6 +3,7 @@
 from dataclasses import replace
 from itertools import pairwise
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -28,6 +29,7 @@ def test_squeezed_faults_keep_their_order_length_and_overlaps(times: list[tuple[
             assert abs((d.start_s - c.start_s) - (b.start_s - a.start_s)) < 1e-6
 
 
+@pytest.mark.slow
 @given(TIMES, st.sampled_from([None, "n1->n2 MsgVote", "term > 5"]))
 def test_a_schedule_is_read_back_from_its_text(times: list[tuple[float, float]], when: str | None) -> None:
     faults = [

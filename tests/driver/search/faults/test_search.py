@@ -131,6 +131,7 @@ def test_it_goes_on_where_it_is_told_to(tmp_path: Path) -> None:
     assert result.trials > 5
 
 
+@pytest.mark.slow
 def test_what_brings_new_states_is_done_more_often(tmp_path: Path) -> None:
     made, *_ = explorer(tmp_path)
     result = Explored()

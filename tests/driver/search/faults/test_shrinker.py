@@ -81,6 +81,7 @@ def shrunk(folder: RunFolder, runs: Runs, tmp_path: Path, monkeypatch: pytest.Mo
     return shrink(folder, RunConfig(**given), target=tmp_path / "s.py", minutes=5, trials=5, oracle=oracle)
 
 
+@pytest.mark.slow
 def test_only_the_fault_that_is_needed_is_left_and_the_file_does_it(folder, tmp_path, monkeypatch) -> None:
     found = shrunk(folder, Runs("power-cut"), tmp_path, monkeypatch)
     assert (found.fails, found.of) == (4, 5)
@@ -103,6 +104,7 @@ def test_only_the_fault_that_is_needed_is_left_and_the_file_does_it(folder, tmp_
     assert [(what, of) for what, _, of in found.curve] == [("no fault", 5), ("power-cut", 5)]
 
 
+@pytest.mark.slow
 def test_two_faults_that_are_needed_together_both_stay(folder, tmp_path, monkeypatch) -> None:
     found = shrunk(folder, Runs("halves", "kill-n2"), tmp_path, monkeypatch)
     assert [step.split("@")[0] for step in found.steps[1:]] == ["halves", "kill-n2"]

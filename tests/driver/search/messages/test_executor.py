@@ -133,6 +133,7 @@ def test_a_seed_draws_the_same_schedule_and_its_steps_play_it_again() -> None:
     assert len(orders) > 15
 
 
+@pytest.mark.slow
 def test_a_search_finds_it_and_leaves_what_is_needed() -> None:
     said: list[str] = []
     network = FakeNetwork(forgets=True)

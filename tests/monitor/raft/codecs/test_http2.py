@@ -88,6 +88,7 @@ def test_only_the_needed_values_are_read(tap):
     assert [found for _, found in streams.seen] == [{"grpc-status": str(n), "other": ""} for n in range(300)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tap", [Http2Tap, Http2TapInPython])
 def test_any_bytes_as_a_header_block(tap):
     chance = random.Random(1)
@@ -99,6 +100,7 @@ def test_any_bytes_as_a_header_block(tap):
         assert streams.seen[-1] == (1, b"x", 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("read", [message, message_in_python])
 def test_a_message_has_the_fields_that_are_read_one_by_one(read):
     chance = random.Random(2)

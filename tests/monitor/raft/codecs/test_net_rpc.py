@@ -81,6 +81,7 @@ def test_the_bytes_of_gobs_documentation() -> None:
     assert messages(GobTypes(), bytes.fromhex("0304000e")) == [("2", 7)]  # var i int = 7: its type, a zero, 14
 
 
+@pytest.mark.slow
 @given(
     st.integers(-(1 << 63), (1 << 63) - 1),
     st.integers(0, (1 << 64) - 1),
@@ -221,5 +222,6 @@ def test_a_dropped_call_loses_its_header_too_and_leaves_its_types() -> None:
     assert bench >> append + vote + append << append + append
 
 
+@pytest.mark.slow
 def test_it_keeps_the_contract(tmp_path: Path) -> None:
     assert broken_promises(CODEC, TALK, tmp_path) == []

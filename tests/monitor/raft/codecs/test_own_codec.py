@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from raftmon.monitor.raft.codecs.table import codec_from
 from raftmon.monitor.raft.database.query import statistics
 from raftmon.monitor.raft.database.store import open_store
@@ -52,10 +54,12 @@ def test_its_messages_entries_and_nodes_are_read() -> None:
     assert decoder.taps.unparsed == 0
 
 
+@pytest.mark.slow
 def test_it_keeps_the_contract(tmp_path: Path) -> None:
     assert broken_promises(codec_from(str(EXAMPLE)), TALK, tmp_path) == []
 
 
+@pytest.mark.slow
 def test_where_it_raises_is_said_and_the_writes_of_its_entries_are_counted(tmp_path: Path) -> None:
     careless = tmp_path / "careless.py"
     text = EXAMPLE.read_text().replace("    try:\n", "    assert json.loads(data)['key'] == 'k'\n    try:\n", 1)

@@ -50,6 +50,7 @@ def test_an_entry_that_the_user_s_function_does_not_understand_is_kept_and_says_
     assert all(one.detail.startswith("TypeError: ") for operations in found for one in operations)
 
 
+@pytest.mark.slow
 def test_such_a_codec_keeps_the_contract():
     codec = with_entries("hashicorp-raft", lambda kind, data: None, name="mine")
     assert all(promise.kept for promise in contract_of(codec, CAPTURES["hashicorp-raft"], "0"))

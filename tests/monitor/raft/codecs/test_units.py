@@ -143,6 +143,7 @@ def test_an_answer_whose_keys_are_no_texts_has_nothing_in_its_place() -> None:
         instead_of(b"\xa0\x81\x91\x01\x02")
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(data=st.data())
 def test_damaged_units_raise_nothing_but_malformed(data: st.DataObject) -> None:

@@ -282,6 +282,7 @@ def test_silence_over_recorded_clusters(name: str) -> None:
     }
 
 
+@pytest.mark.slow
 def test_silence_over_the_golden_capture() -> None:
     assert judged(GOLDEN).checked["ack_true"] > 5000
 

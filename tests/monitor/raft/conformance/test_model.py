@@ -22,6 +22,7 @@ def broken(seed: int, steps: int, wrong: str = "") -> set[str]:
     return {one.invariant for one in (*conformance.violations, *invariants.violations)}
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(st.integers(0, 2**32))
 def test_silence_over_random_runs_of_a_correct_raft(seed: int) -> None:

@@ -88,6 +88,7 @@ def test_what_the_thread_could_not_write_is_told_at_the_next_statement(tmp_path:
     database.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["etcd-3.4.23-head", "etcd-3.5.30", "nats-2.10.27", "hashicorp-raft-1.1.2", "ovsdb-3.5.0"]
 )
@@ -117,6 +118,7 @@ puts = st.builds(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=300, deadline=None)
 @given(
     st.lists(st.tuples(st.one_of(puts, st.binary(max_size=40)), st.integers(0, 2), st.integers(0, 3)), max_size=6),

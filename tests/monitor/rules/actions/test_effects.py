@@ -124,6 +124,7 @@ def test_corrupt_and_repair_pass_by_what_has_no_payload() -> None:
     assert apply(kinds.Corrupt(), b"") is None
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.tuples(st.integers(0, 50 * MS), st.integers(20, 1500)), min_size=1, max_size=60),
     st.floats(1, 10_000),

@@ -7,6 +7,7 @@ import pytest
 from tests.tools.fuzz_rules import fuzz
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("through_socket", [False, True])
 def test_hostile_lines_are_read_or_refused_and_both_occur(through_socket: bool) -> None:
     totals = fuzz(1000, 7, socket=through_socket)

@@ -189,11 +189,13 @@ RULE = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(RULE)
 def test_a_rule_written_as_a_line_is_read_back_the_same(rule: Rule) -> None:
     assert parse_rule(write_rule(rule)) == rule
 
 
+@pytest.mark.slow
 @given(MATCH, ACTION)
 def test_parts_written_are_read_back_the_same(match: m.Match, action: kinds.Action) -> None:
     assert parse_match(write_match(match)) == match

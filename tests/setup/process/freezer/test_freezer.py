@@ -87,6 +87,7 @@ def on_debian_13() -> tuple[str, ...]:
     return (str(libraries / "ld-linux-x86-64.so.2"), "--library-path", theirs, python)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("library", ["this machine's", "glibc 2.41"])
 def test_no_wait_ends_early_and_no_clock_sees_the_pause(
     launched: Callable[..., "subprocess.Popen[str]"], library: str, request: pytest.FixtureRequest
