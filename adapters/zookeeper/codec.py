@@ -22,7 +22,7 @@ from weakref import WeakKeyDictionary
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed, pairs
-from raftmon.monitor.raft.codecs.framings import LengthPrefixedTap
+from raftmon.monitor.raft.codecs.framings import LengthPrefixedTap, ResumableUnit, UnitProgress
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import CONDITIONAL, Entry, LoggedOperation, RaftMessage
 
@@ -147,14 +147,25 @@ def _end(data: bytes | bytearray, place: int) -> int:
     return at if at <= len(data) else MORE
 
 
-def _unit(data: bytes | bytearray) -> int | None:
+_PROPOSAL_START = re.compile(rb"\0\0\0\x02(.{8}).{16}\1", re.DOTALL).match
+"""Type and zxid. After the size, the session and its counter, the transaction's header repeats the zxid."""
+
+
+def _unit_begins(segment: bytes) -> bool:
+    """See ``Codec.unit_begins``. A proposal may be larger than the segment."""
+    return _PROPOSAL_START(segment) is not None or _joins_quorum(segment)
+
+
+@ResumableUnit
+def _unit(data: bytes | bytearray, progress: UnitProgress) -> int | None:
     """See ``Codec.unit``. A unit is a QuorumPacket, with the snapshot after a SNAP."""
     end = _end(data, 0)
     if end == MORE:
         return None
     if int.from_bytes(data[:4], "big") != _SNAP:
         return end
-    found = data.find(_SNAPSHOT_END, end)
+    found = data.find(_SNAPSHOT_END, progress.resume or end)
+    progress.resume = max(end, len(data) - len(_SNAPSHOT_END))
     return None if found < 0 else found + len(_SNAPSHOT_END)
 
 
@@ -204,7 +215,7 @@ class QuorumTap(FramedTap):
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
         """See ``FramedTap``. Packets begin at the beginning of a segment."""
-        return place if _joins_quorum(bytes(data[place : place + 70_000])) else -1
+        return place if _unit_begins(bytes(data[place : place + 70_000])) else -1
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
         """See ``FramedTap``. Inside a snapshot, it accepts all data received so far."""
@@ -292,7 +303,7 @@ QUORUM = Codec(
     systems=("zookeeper",),
     why_not=WHY_NOT,
     unit=_unit,
-    unit_begins=_joins_quorum,
+    unit_begins=_unit_begins,
     in_order=True,
     refuses={
         "drop": _FIFO.format("lost"),

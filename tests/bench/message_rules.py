@@ -13,6 +13,7 @@ import contextlib
 import re
 import statistics
 import tempfile
+import time
 import urllib.request
 from collections import defaultdict
 from collections.abc import Sequence
@@ -43,6 +44,7 @@ CLIENTS = 8
 WARM_UP_MS = 500
 PATIENCE_S = 300
 ENTRIES_UNTIL_SNAPSHOT = 6000  # a leader keeps 5,000 for slow followers
+COMPACTION_PAUSE_S = 31  # a leader does not compact its log for 30 s after it has sent a snapshot
 _RECEIVE_SECONDS = re.compile(r"^etcd_network_snapshot_receive_total_duration_seconds_sum\S* (\S+)", re.MULTILINE)
 
 
@@ -94,6 +96,7 @@ def time_snapshot(cluster: Cluster, leader: EtcdApi, behind: str, rules: Sequenc
     cluster.kill(behind)
     leader.put_many("filler", "x", ENTRIES_UNTIL_SNAPSHOT)
     names = cluster.monitor.add_all(rules)
+    before = cluster.monitor.stats()
     cluster.start(behind)
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
@@ -104,10 +107,15 @@ def time_snapshot(cluster: Cluster, leader: EtcdApi, behind: str, rules: Sequenc
         return None
 
     cluster.wait_ready(PATIENCE_S)
-    seconds = eventually(read_seconds, "the snapshot", PATIENCE_S)
+    seconds = eventually(read_seconds, "the snapshot", PATIENCE_S, poll_s=1)
+    after = cluster.monitor.stats()
+    queued, forwarded = (after[counter] - before[counter] for counter in ("judged", "passed"))
     for name in names:
         cluster.monitor.remove(name)
-    print(f"  {', '.join(rules) or 'no rule'}: {seconds:.2f} s", flush=True)
+    print(
+        f"  {', '.join(rules) or 'no rule'}: {seconds:.2f} s; {queued} packets queued, {forwarded} forwarded",
+        flush=True,
+    )
     return seconds
 
 
@@ -124,9 +132,12 @@ def compare_snapshots(rounds: int, megabytes: int) -> None:
         leader = stack.enter_context(contextlib.closing(EtcdApi(client_address(cluster, leader_name), PATIENCE_S)))
         leader.put_many("large", "x" * 1_000_000, megabytes, at_once=1)
 
-        for _ in range(rounds):
+        for number in range(rounds):
+            if number:
+                time.sleep(COMPACTION_PAUSE_S)
             baseline = time_snapshot(cluster, leader, behind, ())
             for rule in (RULES[0], RULES[-1]):
+                time.sleep(COMPACTION_PAUSE_S)
                 ratios[rule].append(time_snapshot(cluster, leader, behind, (rule,)) / baseline)
 
     for rule, of_rule in ratios.items():

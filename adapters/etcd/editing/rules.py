@@ -136,6 +136,7 @@ class EditedRules(MessageRules):
         skimmer = Skimmer(self._streams[link], interest, tests, self.reach[link], self._bypass)
         if self._may_splice(link):
             skimmer.spliced_ports = self._spliced_ports
+            skimmer.reverse_streams = self._streams[Link(link.target, link.source)]
         return skimmer.passes
 
     def _bypass(self, addresses: bytes, ports: bytes | None) -> None:

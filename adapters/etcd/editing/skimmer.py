@@ -22,7 +22,8 @@ from raftmon.monitor.rules.conditions.messages import HeadTest
 from raftmon.setup.network.nftables import HTTP_STARTS
 
 PACKETS_BEFORE_BYPASS = 64
-"""Changing the kernel's table costs about as much as queueing this many packets."""
+"""Short exchanges are not worth a change of the kernel's table."""
+_PACKETS_BEFORE_RETRY = 1024  # the table is emptied whenever rules change
 
 _HEADERS = struct.Struct(">B5xHxB2x8s4sI4xBB")  # the fields of IPv4 and TCP that ``passes`` names
 _IPV4_WITHOUT_OPTIONS = 0x45
@@ -42,7 +43,7 @@ class Skimmer:
 
     ``streams`` are the link's editors by flow, ``tests`` the conditions of its rules. ``bypass`` is that of
     ``MessageRules``. If the link's connections may be spliced, the caller sets ``spliced_ports`` to the port pairs of
-    those that are. Their splicers need every packet.
+    those that are. Their splicers need every packet. ``reverse_streams`` are then the opposite link's editors.
     """
 
     def __init__(
@@ -54,6 +55,7 @@ class Skimmer:
         bypass: Callable[[bytes, bytes | None], None],
     ) -> None:
         self.spliced_ports: Container[bytes] | None = None
+        self.reverse_streams: Mapping[bytes, StreamEditor] = {}
         self._streams = streams
         self._matched = interest.matched
         self._tests = tests
@@ -79,8 +81,8 @@ class Skimmer:
         start = _IP_HEADER_BYTES + (words >> 4) * 4
         if start == len(packet):
             self._acknowledgements += 1
-            if self.spliced_ports is None and not self._acknowledgements % PACKETS_BEFORE_BYPASS:
-                self._bypass(addresses, None)
+            if not self._acknowledgements % PACKETS_BEFORE_BYPASS:
+                self._bypass_acknowledgements(addresses, ports)
             return True
 
         stream = self._streams.get(addresses + _PROTOCOL + ports)
@@ -89,7 +91,7 @@ class Skimmer:
         is_ignored = scanner.passes_database or (scanner.carrier == "msgapp" and "MsgApp" not in self._matched)
         if is_ignored and stream.is_untouched and not packet.startswith(HTTP_STARTS, start):
             stream.skipped += 1
-            if not stream.skipped % PACKETS_BEFORE_BYPASS:
+            if stream.skipped % _PACKETS_BEFORE_RETRY == PACKETS_BEFORE_BYPASS:
                 self._bypass(addresses, ports)
             return True
 
@@ -97,6 +99,17 @@ class Skimmer:
             return False
         stream.advance(len(packet) - start)
         return True
+
+    def _bypass_acknowledgements(self, addresses: bytes, ports: bytes) -> None:
+        """Leave all acknowledgements to the kernel. If a splicer may need some, leave only those of a database."""
+        if self.spliced_ports is None:
+            self._bypass(addresses, None)
+            return
+
+        reverse_ports = ports[2:] + ports[:2]
+        for flow, stream in self.reverse_streams.items():
+            if flow.endswith(reverse_ports) and stream.scanner is not None and stream.scanner.passes_database:
+                self._bypass(addresses, ports)
 
     def _skim_chunk(self, scanner: MessageScanner, packet: bytes, start: int) -> bool:
         """Whether the payload is one chunk of complete messages that match no rule. If so, they count as read."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import struct
+from dataclasses import replace
 from itertools import permutations
 from typing import Any
 
@@ -10,6 +12,7 @@ import pytest
 from raftmon.adapters.hashicorp.codec import CODEC as HASHICORP
 from raftmon.adapters.ovsdb.codec import CODEC as OVSDB
 from raftmon.adapters.pysyncobj.codec import CODEC as PYSYNCOBJ
+from raftmon.adapters.zookeeper.codec import QUORUM
 from raftmon.codecs import Codec, JsonStreamTap, taps_of, unit_of
 from raftmon.monitor.message_rules.stage import what_rules_missed
 from tests.adapters.hashicorp.test_codec import append, heartbeat, vote
@@ -74,3 +77,32 @@ def test_a_line_passes_whole_and_is_lost_whole(apart: bool) -> None:
     for _ in range(4):
         got += bench.say(beat)[1] + bench.say(b"\n")[1] if apart else bench.say(beat + b"\n")[1]
     assert got == 2 * (beat + b"\n")
+
+
+LARGE_BYTES = 400_000
+SEGMENT_BYTES = 20_000
+ZXID = 1 << 32 | 5
+LARGE_LINE = b'{"kind": "MsgApp", "data": "%b"}' % (b"x" * LARGE_BYTES)
+LARGE_PROPOSAL = struct.pack(">iqi", 2, ZXID, LARGE_BYTES) + struct.pack(">12xq", ZXID).ljust(LARGE_BYTES) + b"\xff" * 4
+
+
+def send_in_segments(bench: Bench, message: bytes) -> bytes:
+    offsets = range(0, len(message), SEGMENT_BYTES)
+    return b"".join(bench.play(message[offset : offset + SEGMENT_BYTES]) for offset in offsets)
+
+
+@pytest.mark.parametrize(("codec", "message"), [(_LINES, LARGE_LINE), (QUORUM, LARGE_PROPOSAL)], ids=["JSON", "Zab"])
+def test_a_large_first_message_of_an_open_connection_is_held(codec: Codec, message: bytes) -> None:
+    bench = Bench("MsgApp hold", codec=codec, opened=False)
+
+    assert not send_in_segments(bench, message)
+    assert len(bench.stage.held()) == 1
+
+
+def test_a_message_that_passes_for_its_size_is_reported_to_rules_that_may_match_it() -> None:
+    not_resumable = replace(_LINES, unit=_LINES.unit.__call__)
+    bench = Bench("MsgApp drop", "MsgVote drop", codec=not_resumable)
+    bench.play(b'{"kind": "MsgHeartbeat"}')
+
+    assert send_in_segments(bench, LARGE_LINE)
+    assert ["unable" in counters for counters in bench.engine.stats().values()] == [True, False]
