@@ -38,8 +38,9 @@ class PySyncObjAdapter(LineAdapter):
     """A cluster of ``raftmon.adapters.pysyncobj.node`` processes.
 
     Options: ``election_min_ms`` and ``election_max_ms`` (default 1000 and 2000), ``heartbeat_ms`` (default 100),
-    ``fallback_ms`` (the time after which a leader without a majority steps down; default 5000), ``server`` (a folder
-    that contains the library; default: the installed one).
+    ``fallback_ms`` (the time after which a leader without a majority steps down; default 5000), ``silence_ms`` (the
+    time after which a silent connection is closed; default 3500), ``server`` (a folder that contains the library;
+    default: the installed one).
     """
 
     name = "pysyncobj"
@@ -54,6 +55,7 @@ class PySyncObjAdapter(LineAdapter):
         high = given.number("election_max_ms", 2000, least=10)
         heartbeat = given.number("heartbeat_ms", 100, least=1)
         fallback = given.number("fallback_ms", 5000, least=1)
+        silence = given.number("silence_ms", 3500, least=1)
         self._library = given.text("server", None)
         given.done()
         self.raft_traits = RaftTraits(
@@ -61,13 +63,14 @@ class PySyncObjAdapter(LineAdapter):
             check_quorum=True,
             refuses_silently=True,
             append_bytes=1 << 16,
+            options={"silence_ms": 120_000},  # a node without connections starts no election
         )
         self._raft = {
             "autoTickPeriod": 0.01,
             "appendEntriesPeriod": (heartbeat or 0) / 1e3,
             "raftMinTimeout": (low or 0) / 1e3,
             "raftMaxTimeout": (high or 0) / 1e3,
-            "connectionTimeout": max(3.5, (high or 0) / 1e3),
+            "connectionTimeout": max(silence or 0, high or 0) / 1e3,
             "connectionRetryTime": 0.5,
             "leaderFallbackTimeout": (fallback or 0) / 1e3,
         }

@@ -50,6 +50,13 @@ class TestRaft(SteeredNetwork):
         """Let all messages arrive until the running nodes have equal logs. Set ``nodes``, ``term`` and ``index``."""
         self.allow_all()
         self.until(self._write_to_all, "a write that reaches all nodes")
+
+        # A cluster that grew from one node has had no election, and only an election shows whether it has pre-vote.
+        if not self._log.select(ASKS):
+            self.only()
+            self.expect(ASKS)
+            self.settle()
+
         self._unread = self._count_unread()
         self._step_ns = self.now()
 
@@ -86,10 +93,7 @@ class TestRaft(SteeredNetwork):
 
     @property
     def has_pre_vote(self) -> bool:
-        """Whether nodes ask for pre-votes. If the cluster has had no election yet, this causes one."""
-        if not self._log.select(ASKS):
-            self.stand(self.nodes[-1])
-            self.settle()
+        """Whether nodes ask for pre-votes."""
         return bool(self._log.select("MsgPreVote"))
 
     def term_before(self, request: Message) -> int:

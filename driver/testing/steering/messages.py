@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import bisect
 import sqlite3
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -16,6 +17,8 @@ from raftmon.monitor.rules.language import parse_match
 from raftmon.setup.topology import Link
 
 _CATCH_UP_S = 30.0
+_FLUSH_S = 0.06
+"""The recorder reports messages as decoded before it commits them. It has committed those that are this much older."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +77,7 @@ class MessageLog:
 
     def catch_up(self) -> bool:
         """Wait until all messages that were sent so far are recorded. Return False if the recorder is too slow."""
+        time.sleep(_FLUSH_S)
         return caught_up(self._folder, _CATCH_UP_S)
 
     def select(self, condition: str, after_ns: int = 0) -> list[Message]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftmon.driver.testing.outcomes import not_applicable
-from raftmon.driver.testing.scripts.raft.ballots import ask_free_voter
+from raftmon.driver.testing.scripts.raft.ballots import ask_free_voter, await_response
 from raftmon.driver.testing.scripts.raft.situations import (
     commit_in_new_term,
     outrun_leader,
@@ -21,7 +21,6 @@ from raftmon.driver.testing.steering.conditions import (
     replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
-from raftmon.driver.testing.steering.messages import Message
 
 pytestmark = pytest.mark.cluster(nodes=3)
 
@@ -119,32 +118,33 @@ def test_old_leader_refused(raft: TestRaft) -> None:
 def test_old_candidate_refused(raft: TestRaft) -> None:
     """A node grants no vote to a request of an earlier term (figure 2, RequestVote 1)."""
     require_late_delivery(raft)
-    third, candidate, voter = raft.nodes
-    requests = f"{candidate}->{voter} MsgVote"
-    grants = f"{voter}->{candidate} MsgVoteResp"
+    voter, candidate, behind = raft.nodes
+    raft.only(raft.heartbeats(voter), replication(voter, candidate))
+    raft.write(voter)
     raft.stand(*raft.nodes)
-    raft.get_ahead(candidate, voter, terms=3)
 
-    # The voter votes for the same candidate in a later term, so that only the term is a reason to refuse.
-    late = raft.hold(requests, 1)
-    raft.only(pre_votes(candidate, third))
+    late = raft.hold(f"{candidate}->{voter} MsgVote", 1)
+    raft.only(pre_votes(candidate, behind))
     raft.wait_held(late)
     old_term = raft.newest_term(candidate)
-    raft.only(pre_votes(candidate, third), f"{requests} term > {old_term}")
-    vote = raft.expect(grants, accepted)
+
+    # Only the term may be a reason to refuse. So the voter learns a later one from a node whose log it refuses. With
+    # pre-vote that node cannot stand, and the voter votes for the same candidate instead.
+    herald = candidate if raft.has_pre_vote else behind
+    raft.get_ahead(herald, voter, candidate)
+    news = f"{herald}->{voter} MsgVote term > {old_term}"
+    raft.only(pre_votes(candidate, behind), news)
+    later = raft.expect(news, delivered)
+    await_response(raft, later, later)
     raft.only()
     raft.release(late)
 
-    def find_extra_vote() -> Message | None:
-        granted = raft.messages(grants, accepted, after=vote)
-        asked = raft.messages(f"{requests} term > {old_term}", delivered, after=0)
-        return granted[-1] if len(granted) >= len(asked) else None
-
-    raft.within(find_extra_vote, raft.quiet_s)
-    raft.catch_up()
-    if extra := find_extra_vote():
-        raft.broken(f"{voter}, in term {vote.term}, granted a request of an earlier term", vote, extra)
-    raft.kept(f"{voter}, in term {vote.term}, did not grant a request of an earlier term", vote, raft.sent(grants))
+    responses = f"{voter}->{candidate} MsgVoteResp"
+    if herald == candidate:  # it is harmless to repeat the vote of the later term
+        responses += f" term <= {old_term}"
+    if vote := raft.sent(responses, accepted, within_s=raft.quiet_s):
+        raft.broken(f"{voter}, in term {later.term}, granted a request of an earlier term", later, vote)
+    raft.kept(f"{voter}, in term {later.term}, did not grant a request of an earlier term", later, raft.sent(responses))
 
 
 def test_old_vote_not_counted(raft: TestRaft) -> None:
