@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import fcntl
 import os
 import stat
 import threading
@@ -154,6 +155,9 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
             file.dirty.writing(offset, len(data), file.read)
             done = os.pwrite(fh, data, offset)
         self._changed.add(file.inode)
+        # The kernel follows most writes under O_DSYNC with a sync, but not asynchronous direct ones.
+        if fcntl.fcntl(fh, fcntl.F_GETFL) & os.O_DSYNC:
+            self.fsync(path, 1, fh)
         if file.dirty.held_bytes > MOST_HELD_BYTES // 4:
             self._write_back()
         return done

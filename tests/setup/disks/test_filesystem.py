@@ -390,3 +390,17 @@ def test_a_file_renamed_over_another_is_whole_once_anything_is_committed(tmp_pat
     _written(disk, "/log", b"1", sync=False)
     disk.cut(CutShare(), Random(0))
     assert _contents(tmp_path) == {"/state": b"new", "/log": b"1"}
+
+
+@pytest.mark.parametrize(("flags", "expected"), [(os.O_DSYNC, b"new"), (os.O_SYNC, b"new"), (0, b"old")])
+def test_a_write_under_dsync_is_durable_without_a_sync_by_the_kernel(tmp_path, flags, expected):
+    """dqlite writes its log by asynchronous direct I/O, after which the kernel sends no sync."""
+    (tmp_path / "a").write_bytes(b"old")
+    filesystem = DiskFilesystem(tmp_path, Injector(Random(0)))
+    handle = filesystem.open("/a", os.O_WRONLY | flags)
+    filesystem.write("/a", b"new", 0, handle)
+    filesystem.release("/a", handle)
+
+    filesystem.cut(CutShare(0.0, 0.0), Random(0))
+
+    assert (tmp_path / "a").read_bytes() == expected
