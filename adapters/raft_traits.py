@@ -27,6 +27,8 @@ class RaftTraits:
         whether a node may refuse a vote, or a message of an earlier term, without a response
     ``concurrent_writes``
         whether a leader appends a write while an earlier one is not committed
+    ``blocks_store``
+        whether a node's own store cannot be read (``Inspect``) while the node has an uncommitted write
     ``reads``
         ``linearizable``, or ``local`` if reads may be stale
     ``append_entries``, ``append_bytes``
@@ -49,6 +51,7 @@ class RaftTraits:
     leader_stickiness: bool = False
     refuses_silently: bool = False
     concurrent_writes: bool = True
+    blocks_store: bool = False
     reads: str = "linearizable"
     append_entries: int | None = None
     append_bytes: int | None = None

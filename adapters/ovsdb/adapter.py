@@ -254,6 +254,7 @@ class OvsdbAdapter:
             leader_stickiness=True,
             refuses_silently=True,
             concurrent_writes=False,
+            blocks_store=True,
             reads="local" if self._local_reads else "linearizable",
         )
         self._folders: dict[str, Path] = {}

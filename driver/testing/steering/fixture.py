@@ -250,6 +250,8 @@ class TestRaft(SteeredNetwork):
         inner = self.cluster.inner
         if inner.capability(Inspect) is None:
             not_applicable("the adapter cannot read a node's own store (capability Inspect)")
+        if self.traits.blocks_store:
+            not_applicable("a node's own store cannot be read while it has an uncommitted write")
 
         def read_store() -> list[dict[str, Any]]:
             with contextlib.suppress(RaftmonError):
