@@ -158,6 +158,7 @@ def is_understood(line: str, parsers: Mapping[str, argparse.ArgumentParser]) -> 
 
 def fixtures(plugin: Any) -> dict[str, list[str]]:
     """The fixtures and options of the pytest plugin."""
+    from raftmon.driver.testing.options import SHORT_NAMES
 
     class Options(list[str]):
         def getgroup(self, *_: Any) -> Options:
@@ -168,6 +169,7 @@ def fixtures(plugin: Any) -> dict[str, list[str]]:
 
     options = Options()
     plugin.pytest_addoption(options)
+    options += [f"--{name}" for name in SHORT_NAMES]  # the plugin expands these, and does not register them
     names = [
         name
         for name, thing in vars(plugin).items()

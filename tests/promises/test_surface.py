@@ -13,7 +13,6 @@ from raftmon.driver.run.plan import calls_digest
 from raftmon.driver.run.replay import replayed
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.driver.testing import plugin
-from raftmon.driver.testing.options import SHORT_NAMES
 from raftmon.driver.workloads.registry import workload
 from raftmon.monitor.rules.language import parse_rule
 from tests.promises import surface
@@ -38,7 +37,6 @@ def test_nothing_is_gone_without_a_reason(release: str) -> None:
         "pytest": surface.fixtures(plugin),
         "words": surface.words(),
     }
-    new["pytest"]["options"] += [f"--{name}" for name in SHORT_NAMES]  # expanded, not registered
     lines = list(gone({section: old[section] for section in new}, new))
     assert reasons_missing(release, lines) == []
     assert stale_reasons(release, lines, new) == []
