@@ -35,12 +35,13 @@ def find_frame_end(carrier: str, data: bytes | bytearray, start: int) -> int:
     if end > len(data):
         return end
 
-    (number,) = _U64.unpack_from(data, end - _U64.size)
+    number: int = _U64.unpack_from(data, end - _U64.size)[0]
     if frame_type == FULL_MESSAGE:
         end += number
     else:
         while number and end + _U64.size <= len(data):
-            end += _U64.size + _U64.unpack_from(data, end)[0]
+            entry_size: int = _U64.unpack_from(data, end)[0]
+            end += _U64.size + entry_size
             number -= 1
         end += _U64.size * (number + 1)  # the sizes of the missing entries, and the commit index
 

@@ -205,4 +205,4 @@ class SplicedStream:
 
 
 def _write_chunk(content: bytearray) -> bytes:
-    return b"%x\r\n%b\r\n" % (len(content), content) if content else b""
+    return b"%x\r\n%b\r\n" % (len(content), bytes(content)) if content else b""
