@@ -115,7 +115,7 @@ def _measure(arguments: argparse.Namespace) -> int:
     if any(folder.iterdir()):
         print("Resuming. To discard the results so far: make mutants ARGS=--again", flush=True)
     trials = []
-    for command in dict.fromkeys(["run", DIRECTED, *arguments.also]):
+    for command in dict.fromkeys([DIRECTED, "run", *arguments.also]):
         control = measurement.run_control(command)
         if control.detection is not Detection.PASSED:
             print(

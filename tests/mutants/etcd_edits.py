@@ -71,7 +71,7 @@ _REPLICATION = (
 _MEMBERS = (
     Edit("if alreadyPending", "@ && !r.seededAllowsChange()"),
     Edit("traceChangeConfEvent(cc, r)", "@\nr.seededBeginChange(cc.AsV2())"),
-    Edit("!pr.IsLearner", '(@ || r.pastElectionTimeout() && bug("learner_campaigns"))', after=") promotable("),
+    Edit("!pr.IsLearner", "(@ || r.seededLearnerCampaigns())", after=") promotable("),
 )
 
 _SNAPSHOTS = (

@@ -98,20 +98,20 @@ def test_a_measurement_resumes_and_writes_only_a_complete_table(bench: FakeBench
 
     bench.most = 1000
     assert bench.measure() == 0
-    assert bench.calls == [("run", ""), ("run", "never_syncs"), ("raft", ""), *(("raft", name) for name in BUGS)]
-    assert "| `one_vote` | not reached | named |" in bench.page.read_text()
+    assert bench.calls == [("raft", ""), *(("raft", name) for name in BUGS), ("run", ""), ("run", "never_syncs")]
+    assert "| `one_vote` | named | not reached |" in bench.page.read_text()
 
 
 def test_a_survivor_fails_the_benchmark_and_is_in_the_table(bench: FakeBench) -> None:
     bench.results["votes_twice"] = Detection.PASSED
 
     assert bench.measure() == 1
-    assert "| `one_vote` | not reached | passed |" in bench.page.read_text()
+    assert "| `one_vote` | passed | not reached |" in bench.page.read_text()
 
 
 def test_nothing_is_measured_if_the_control_fails(bench: FakeBench) -> None:
     bench.results[""] = Detection.CAUGHT
 
     assert bench.measure() == 1
-    assert bench.calls == [("run", "")]
+    assert bench.calls == [("raft", "")]
     assert bench.page.read_text() == EMPTY_PAGE

@@ -5,7 +5,6 @@ from __future__ import annotations
 import enum
 import os
 import re
-import signal
 import subprocess
 import sys
 import time
@@ -15,7 +14,6 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from raftmon.setup.errors import EXIT_INVALID, EXIT_VALID
-from raftmon.setup.process.sandbox_init import EXIT_INTERRUPTED
 from raftmon.setup.util.temporary_folder import temporary_folder
 from tests.mutants.bugs import SeededBug
 
@@ -90,10 +88,9 @@ def run_trial(command: str, bug: SeededBug | None, options: Sequence[str], timeo
             text=True,
             timeout=timeout_s,
             check=False,
+            # Linux shares the CPU among process sessions, and each node has one. Drivers that share one would starve.
+            start_new_session=True,
         )
-        if process.returncode in (EXIT_INTERRUPTED, -signal.SIGINT):
-            raise KeyboardInterrupt  # only the main thread gets one by itself, and this is no result
-
         reached = sorted(path.name for path in marks.iterdir())
         detection = classify(bug, process.returncode, reached, process.stdout, _read_failures(junit))
         return Trial(command, name, detection, reached, round(time.monotonic() - began_s, 1), process.stdout)

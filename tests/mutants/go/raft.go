@@ -264,6 +264,11 @@ func (r *raft) seededRestart() {
 	}
 }
 
+// seededLearnerCampaigns is asked at each tick, and once more after a timeout has reset the timer.
+func (r *raft) seededLearnerCampaigns() bool {
+	return (r.pastElectionTimeout() || r.electionElapsed == 0) && bug("learner_campaigns")
+}
+
 func (r *raft) seededAllowsChange() bool {
 	if r.committedEntryInCurrentTerm() {
 		return bug("overlaps_member_changes")

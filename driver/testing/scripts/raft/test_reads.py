@@ -201,3 +201,5 @@ def test_read_waits_for_apply(raft: TestRaft) -> None:
     write = raft.propose(leader, key, _NEW)
     raft.until(write.succeeded, "the commit of a write")
     reader.check(reader.begin(), f"while it lacked the committed entry {write.index}", write.append)
+    if raft.has_pre_vote:  # without it, the follower ends the term by itself
+        need_in_office(raft, leader, write.append.term, raft.now())  # or the read failed for lack of a leader

@@ -74,7 +74,10 @@ def test_conflict_truncated(raft: TestRaft) -> None:
     follower, leader, third = raft.nodes
     orphans = leave_orphans(raft, _ORPHANS)
     append = commit_in_new_term(raft, leader, third, follower)
-    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {append.last_index}", accepted)
+    acks = f"{follower}->{leader} MsgAppResp"
+    ack = raft.sent(f"{acks} index >= {append.last_index}", accepted, within_s=raft.patience_s)
+    if ack is None:  # a follower that kept the first conflicting entry refuses the appends after it
+        ack = raft.expect(f"{acks} index >= {orphans.first}", accepted)
 
     (end,) = raft.stand(follower)
     last_sent = max(sent.last_index for sent in raft.messages(f"source {leader} MsgApp term > {raft.term}", after=0))
@@ -147,13 +150,23 @@ def test_leader_keeps_its_entries(raft: TestRaft) -> None:
 
 def test_lost_append_is_repeated(raft: TestRaft) -> None:
     """A leader sends an entry again until every follower has it, also after the commit (3.5)."""
+    index = _lose_append(raft)
+    ack = raft.sent(f"source {raft.nodes[1]} MsgAppResp index >= {index}", accepted, within_s=raft.patience_s)
+    if ack is not None and ack.index > index:  # an entry that the system appended by itself revealed the loss
+        raft.settle()
+        index = _lose_append(raft)
+    _check_catches_up(raft, raft.leader, raft.nodes[1], index)
+
+
+def _lose_append(raft: TestRaft) -> int:
+    """Commit an entry without the first follower, let the leader reach that one again, and return the index."""
     leader, follower, third = raft.nodes
     with raft.paused(follower):
         raft.only(replication(leader, third))
         write = raft.propose(leader)
         raft.until(write.succeeded, "the commit of a write")
         raft.only(replication(leader, follower, third), pre_votes(leader, third), votes(leader, third))
-    _check_catches_up(raft, leader, follower, write.index)
+    return write.index
 
 
 def test_leader_finds_matching_entry(raft: TestRaft) -> None:

@@ -30,11 +30,12 @@ pytestmark = pytest.mark.cluster(nodes=3)
 
 _SILENT_TERMS = 3
 _TIMEOUTS_PER_NODE = 5
-_SAME_TIMEOUT = 0.02  # the relative difference up to which two measured timeouts count as equal
+_SAME_TIMEOUT = 0.05  # the relative difference up to which two measured timeouts count as equal
 
 
 def test_idle_leader_sends_heartbeats(raft: TestRaft) -> None:
     """A leader repeats empty appends while it is idle, before its followers time out (3.4)."""
+    began_ns = raft.now()  # earlier heartbeats may have confirmed the reads by which the start was checked
     for _ in range(_SILENT_TERMS):
         leader, follower, _ = raft.nodes
         # The first empty appends may only announce the last commit.
@@ -45,7 +46,7 @@ def test_idle_leader_sends_heartbeats(raft: TestRaft) -> None:
             return
         raft.settle()
 
-    raft.need(not raft.messages("MsgHeartbeat", after=0), "the heartbeats were late")
+    raft.need(not raft.messages("MsgHeartbeat", after=began_ns), "the heartbeats were late")
     raft.broken(f"{_SILENT_TERMS} times, an idle leader was silent until a node started an election", message)
 
 
@@ -102,7 +103,9 @@ def test_timeouts_are_random(raft: TestRaft) -> None:
     timeouts_s = [timeout_s for node in raft.nodes for timeout_s in _measure_timeouts(raft, node)]
     evidence = raft.messages(f"{raft.leader}->{raft.nodes[1]} {ASKS}")[:2]
     median_s = statistics.median(timeouts_s)
-    equal = [timeout_s for timeout_s in timeouts_s if abs(timeout_s - median_s) < _SAME_TIMEOUT * median_s]
+    shortest_s, longest_s = raft.traits.election_timeout_s
+    tolerance_s = _SAME_TIMEOUT * min(median_s, longest_s - shortest_s or median_s)
+    equal = [timeout_s for timeout_s in timeouts_s if abs(timeout_s - median_s) < tolerance_s]
     if len(equal) >= 0.8 * len(timeouts_s):  # a busy machine distorts some measurements
         raft.broken(f"{len(equal)} of {len(timeouts_s)} election timeouts were {median_s:.2f} s", *evidence)
     raft.kept(f"{len(timeouts_s)} election timeouts from {min(timeouts_s):.2f} to {max(timeouts_s):.2f} s", *evidence)

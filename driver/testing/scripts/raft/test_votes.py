@@ -78,6 +78,30 @@ def test_vote_outlasts_leader(raft: TestRaft) -> None:
     raft.kept(f"{voter} followed {winner}, and still refused {rival}", follows, ballot.request, ballot.response)
 
 
+def test_own_vote_outlasts_candidacy(raft: TestRaft) -> None:
+    """A candidate that becomes a follower in its term has still voted for itself (figure 2, votedFor)."""
+    require_pre_vote(raft)
+    require_late_delivery(raft)
+    third, voter, winner = raft.nodes
+    raft.stand(*raft.nodes)
+    raft.only(f"{pre_votes(voter, third)} term <= {raft.newest_term() + 1}")
+    own = raft.expect(f"source {voter} MsgVote")
+
+    requests = f"{winner}->{voter} MsgVote term = {own.term}"
+    late = raft.hold(requests, 1)
+    term = raft.elect(winner, third, also=[raft.heartbeats(winner, voter)])
+    raft.need(term == own.term, f"{winner} won a later term")
+    follows = raft.expect(f"{voter}->{winner} {FOLLOWS}")
+    raft.stand(voter)
+
+    released_ns = raft.now()
+    raft.release(late)
+    ballot = await_response(raft, raft.expect(requests, after=0), released_ns)
+    if ballot.granted:
+        raft.broken(f"{voter} voted for itself in term {term}, and later for {winner}", own, follows, ballot.response)
+    raft.kept(f"{voter} gave up its candidacy in term {term}, and did not vote again", own, follows, ballot.response)
+
+
 def test_no_vote_for_shorter_log(raft: TestRaft) -> None:
     """A node refuses a candidate whose log ends in the same term as its own, but is shorter (3.6.1)."""
     voter, candidate, third = raft.nodes
