@@ -481,6 +481,9 @@ class ConformanceChecker(InvariantChecker):
             sentence = f"{source} voted in term {message.term} for {vote[5]}, and stood in that term"
             self._report("vote_own", message, (source, message.term, self._name(vote[5])), sentence, fact_witness(vote))
         if variant.pre_vote and not message.context and message.term in group.pre_asked.get(source, ()):
+            # etcd also counts a late grant for the term that the node is in, that is, one of its previous pre-vote.
+            if message.term - 1 in group.pre_voted.get(source, ()):
+                return
             sentence = f"{source} stands in term {message.term}, for which it asked for pre-votes and got none"
             self._pre_vote(group, message, source, sentence)
 

@@ -52,7 +52,7 @@ UNSEEN: dict[str, str] = {
     "one_role": "followers that acknowledged nothing",
     "first_entry": "systems that begin a term otherwise; a term whose first entry was not sent",
     "transfer": "messages before the record began",
-    "pre_vote": "terms in which nobody asked for a pre-vote",
+    "pre_vote": "terms in which nobody asked for a pre-vote; a candidate that had a pre-vote for the term before",
     "snapshot": "acknowledgements before the record began",
     "membership": "changes of a cluster's first configuration",
     "read_index": "reads at the leader itself: they are not sent",

@@ -348,3 +348,12 @@ def test_a_thousand_late_answers_of_one_node_do_not_hide_anothers() -> None:
         message("MsgReadIndexResp", "n1", "n2", 2, index=10, context=b"r1", packet=9),
     )
     assert broken(*messages) == []
+
+
+def test_a_late_grant_of_the_previous_pre_vote_may_start_an_election() -> None:
+    first = (*TERM_2, message("MsgPreVote", "n3", "n2", 5))
+    late_grant = message("MsgPreVoteResp", "n2", "n3", 5)
+    second = (message("MsgPreVote", "n3", "n2", 6), message("MsgVote", "n3", "n2", 6, log_term=2, index=10))
+
+    assert [violation.invariant for violation in broken(*first, *second)] == ["pre_vote"]
+    assert broken(*first, late_grant, *second) == []
