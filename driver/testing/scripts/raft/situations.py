@@ -58,6 +58,19 @@ def commit_in_new_term(raft: TestRaft, leader: str, *followers: str) -> Message:
     return max(appends, key=lambda append: (append.term, append.last_index))
 
 
+def await_repair(raft: TestRaft, follower: str, append: Message) -> Message:
+    """Wait until a follower has replaced its entries by those of a committed append, and return its acknowledgement.
+
+    Some followers report the end of their log in every response, so an earlier one may refer to the old entries.
+    """
+    leader = append.source
+    appends = f"{leader}->{follower} MsgApp"
+    arrived = raft.expect(appends, lambda sent: sent.delivered and sent.last_index >= append.last_index)
+    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {append.last_index}", accepted, after=arrived)
+    raft.expect(f"{follower}->{leader} {FOLLOWS}", accepted, after=ack)
+    return ack
+
+
 def outrun_leader(raft: TestRaft, node: str, third: str) -> Message:
     """Bring a node into a later term, while the leader stays in office with ``third``. Return the node's request."""
     leader = raft.leader

@@ -12,6 +12,7 @@ from raftmon.adapters.hooks import CRASH, hooks
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.ballots import Rivals
 from raftmon.driver.testing.scripts.raft.situations import (
+    await_repair,
     commit_in_new_term,
     leave_orphans,
     require_late_delivery,
@@ -181,7 +182,7 @@ def test_truncation_is_durable(raft: TestRaft) -> None:
     follower, leader, third = raft.nodes
     leave_orphans(raft, 5)
     append = commit_in_new_term(raft, leader, third, follower)
-    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {append.last_index}", accepted)
+    ack = await_repair(raft, follower, append)
 
     fault = _crash(raft, follower)
     end = _first_request(raft, follower, fault)

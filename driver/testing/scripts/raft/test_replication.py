@@ -6,6 +6,7 @@ import pytest
 
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.situations import (
+    await_repair,
     commit_in_new_term,
     leave_orphans,
     require_late_delivery,
@@ -75,8 +76,9 @@ def test_conflict_truncated(raft: TestRaft) -> None:
     orphans = leave_orphans(raft, _ORPHANS)
     append = commit_in_new_term(raft, leader, third, follower)
     acks = f"{follower}->{leader} MsgAppResp"
-    ack = raft.sent(f"{acks} index >= {append.last_index}", accepted, within_s=raft.patience_s)
-    if ack is None:  # a follower that kept the first conflicting entry refuses the appends after it
+    if raft.sent(f"{acks} index >= {append.last_index}", accepted, within_s=raft.patience_s):
+        ack = await_repair(raft, follower, append)
+    else:  # a follower that kept the first conflicting entry refuses the appends after it
         ack = raft.expect(f"{acks} index >= {orphans.first}", accepted)
 
     (end,) = raft.stand(follower)
