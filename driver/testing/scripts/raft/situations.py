@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
+from collections.abc import Iterator
 from dataclasses import dataclass
 
-from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.outcomes import RuleBroken, not_applicable
 from raftmon.driver.testing.steering.conditions import ASKS, FOLLOWS, LEADS, accepted, pre_votes, replication
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
@@ -109,6 +111,15 @@ def find_commit(raft: TestRaft, leader: str, write: Proposal) -> str | None:
     if raft.sent(f"source {leader} {LEADS} commit >= {write.index}", after=write.append.time_ns - 1):
         return f"{leader} committed entry {write.index}"
     return None
+
+
+@contextlib.contextmanager
+def explain_failure(occasion: str, cause: Message) -> Iterator[None]:
+    """If a block breaks the rule, as by a node that exits, add the occasion and the message that led to it."""
+    try:
+        yield
+    except RuleBroken as error:
+        raise RuleBroken(f"{occasion}: {error}\n{cause}") from None
 
 
 def need_in_office(raft: TestRaft, leader: str, term: int, moment: Message | int) -> None:

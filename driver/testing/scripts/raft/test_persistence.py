@@ -14,6 +14,7 @@ from raftmon.driver.testing.scripts.raft.ballots import Rivals
 from raftmon.driver.testing.scripts.raft.situations import (
     await_repair,
     commit_in_new_term,
+    explain_failure,
     leave_orphans,
     require_late_delivery,
     require_pre_vote,
@@ -154,7 +155,8 @@ def test_acknowledged_entry_is_durable(raft: TestRaft) -> None:
     ack = raft.expect(f"source {follower} {acks}", accepted)
 
     fault = _crash(raft, follower)
-    end = _first_request(raft, follower, fault)
+    with explain_failure(f"{follower} did not recover the acknowledged entry {ack.index} after a {fault}", ack):
+        end = _first_request(raft, follower, fault)
     if end.index < ack.index:
         raft.broken(f"{follower} acknowledged entry {ack.index}, and lacks it after a {fault}", ack, end)
     raft.kept(f"{follower} has the acknowledged entry {ack.index} after a {fault}", ack, end)

@@ -15,6 +15,7 @@ from raftmon.driver.testing.scripts.raft.members import (
     lacks_members,
 )
 from raftmon.driver.testing.scripts.raft.situations import (
+    explain_failure,
     need_in_office,
     require_late_delivery,
 )
@@ -93,7 +94,8 @@ def test_snapshot_keeps_last_entry(raft: TestRaft) -> None:
     what = f"a snapshot up to entry {snapshot.snapshot_index} of term {raft.term}"
 
     def check_end(occasion: str) -> Message:
-        (end,) = raft.stand(follower)
+        with explain_failure(f"after {occasion}", snapshot):
+            (end,) = raft.stand(follower)
         raft.need(not raft.sent(f"{LEADS} term > {raft.term}", after=0), "the leader changed too early")
         if end.index < snapshot.snapshot_index or end.log_term != raft.term:
             raft.broken(f"after {occasion}, the log of {follower} ends at {end.index} of term {end.log_term}", ack, end)
@@ -123,7 +125,8 @@ def test_old_snapshot_ignored(raft: TestRaft) -> None:
     time.sleep(raft.quiet_s)
     raft.need(raft.newest_term() == old.term, f"{leader} lost its leadership too early")
 
-    (end,) = raft.stand(follower)
+    with explain_failure(f"{follower} got a snapshot older than its committed entry {write.index}", old):
+        (end,) = raft.stand(follower)
     if end.index < write.index:
         raft.broken(
             f"{follower} went back from entry {write.index} to a snapshot at {old.snapshot_index}", old, ack, end
