@@ -107,11 +107,13 @@ def committed_puts(
 
     Two terms may have proposed an entry with the same index. The later one counts, because a leader has all committed
     entries (Leader Completeness). A conditional entry, or one that only a cas explains, only counts if the clients'
-    history confirms it, because it looks the same if its condition failed.
+    history confirms it, because it looks the same if its condition failed. Once authentication is on, every write is
+    conditional, because etcd checks permissions when it applies an entry.
     """
     effects = operation_effects(connection)
     names = {name: effect for name, effect in effects.items() if effect in (WRITE, CONDITIONAL)}
     took_place, of_cas = _changes(history)
+    (auth_index,) = connection.execute("SELECT min(log_index) FROM entries WHERE operation = 'auth_enable'").fetchone()
     with_entries = "SELECT DISTINCT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0"
     groups = [group for (group,) in connection.execute(with_entries)]
     first_sent = """
@@ -130,7 +132,8 @@ def committed_puts(
             with contextlib.suppress(orjson.JSONDecodeError):  # etcd's adapter stores JSON, in the workload's encoding
                 text = None if value is None else unpack(orjson.loads(value))
             text = same_text(text)
-            if (key, text) in took_place or (names[operation] == WRITE and (key, text) not in of_cas):
+            unconditional = names[operation] == WRITE and (auth_index is None or log_index < auth_index)
+            if (key, text) in took_place or (unconditional and (key, text) not in of_cas):
                 at_ns = max(times[place], sent[log_index, term])
                 yield Committed(term, log_index, key, text, at_ns, group, part)
 

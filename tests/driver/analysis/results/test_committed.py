@@ -155,3 +155,10 @@ def test_one_name_with_several_effects_counts_as_conditional(tmp_path: Path) -> 
 def test_the_last_commit_need_not_be_announced(tmp_path: Path, acknowledged: dict[str, int], valid: Valid) -> None:
     done = [write(1, 50), write(2, 100)]
     assert judged(tmp_path, {"": [PUT_1, PUT_2]}, done, announced=1, acknowledged=acknowledged).valid is valid
+
+
+@pytest.mark.parametrize(("position", "valid"), [(1, Valid.YES), (2, Valid.NO)])
+def test_a_refused_write_may_be_committed_only_after_authentication_is_on(tmp_path, position, valid):
+    log = [PUT_1, PUT_2]
+    log.insert(position, ("auth_enable", "", b"", "none"))
+    assert judged(tmp_path, {"": log}, [write(1, 50), write(2, 60, outcome=Outcome.FAIL)]).valid is valid
