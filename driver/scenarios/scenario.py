@@ -69,7 +69,8 @@ class Scenario:
 
     The cluster has ``nodes`` nodes and ``client_hosts`` hosts of clients.
     ``system`` may be an adapter's ``.py`` file, and ``codecs`` are files that read its messages; their paths, and those
-    of a ``workload`` and of ``rules`` files, are seen from the scenario's own folder.
+    of a ``workload`` and of ``rules`` files, are seen from the scenario's own folder. ``rule_options`` are
+    NAME=VALUE texts for those ``rules`` files.
     ``affected`` and ``control`` are server specifications (``etcd@3.4.23``), the default one first; a system of one's
     own needs none. Where every version that can be had is affected, ``control`` is empty and ``why_no_control`` says
     so. ``options`` are the adapter's; ``control_options`` are added on the control, where a setting mends it: without a
@@ -129,7 +130,7 @@ class Scenario:
     documented: bool = False
     found_with_raftmon: bool = False
     newest_tried: str = ""
-    rule_options: tuple[str, ...] = ()  # NAME=VALUE, for the files in ``rules``
+    rule_options: tuple[str, ...] = ()
 
     @property
     def beyond_tcp(self) -> bool:
