@@ -304,9 +304,10 @@ class PutBack:
             if isinstance(item, QueuedUnit):
                 item.held = False
                 self.drain(direction, now_ns)
+            elif direction.ended and self._moves:
+                self.put(self._successor(direction) or direction, item, now_ns)
             else:
-                ended = direction.ended  # then the message goes into the link's newest open stream
-                self.put(self._successor(direction) or direction if ended else direction, item, now_ns)
+                self.put(direction, item, now_ns)
         while self._later and self._later[0][0] <= now_ns:
             _, _, direction, unit = heapq.heappop(self._later)
             if unit:
