@@ -179,6 +179,7 @@ def project(installed: Installed, request: pytest.FixtureRequest) -> Iterator[Pr
         shutil.rmtree(folder, ignore_errors=True)
 
 
+@pytest.mark.slow
 def test_the_wheel_holds_every_module_once_and_nothing_at_the_top_but_raftmon(built: Path):
     (wheel,) = built.glob("*.whl")
     assert wheel.name.endswith("-py3-none-any.whl")
@@ -195,6 +196,7 @@ def test_the_wheel_holds_every_module_once_and_nothing_at_the_top_but_raftmon(bu
     assert data <= set(names)
 
 
+@pytest.mark.servers
 def test_a_plain_script_imports_by_old_names_and_other_programs_see_none(installed: Installed, tmp_path: Path):
     program = """
 import importlib.util, sys

@@ -90,6 +90,7 @@ def test_a_store_that_cannot_be_written_is_said_at_once(capsys: pytest.CaptureFi
     assert "give --store a folder that you can write" in said
 
 
+@pytest.mark.servers
 @pytest.mark.slow
 def test_a_name_that_no_test_has_is_said(capsys: pytest.CaptureFixture[str], tmp_path: Path):
     said = refused(capsys, "test", "sanity", "-k", "no_such_name", "--store", str(tmp_path))
