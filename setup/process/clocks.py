@@ -84,7 +84,7 @@ def mapping(pid: int, fits: Callable[[list[str]], bool]) -> tuple[int, int] | No
     """Return the first and the end address of the first mapping whose columns in ``/proc/PID/maps`` fit, or None."""
     with contextlib.suppress(OSError):
         for line in Path(f"/proc/{pid}/maps").read_text().splitlines():
-            if fits(words := line.split()):
+            if fits(words := line.removesuffix(" (deleted)").split(maxsplit=5)):  # the path may have spaces
                 first, end = (int(number, 16) for number in words[0].split("-"))
                 return first, end
     return None
