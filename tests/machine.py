@@ -3,6 +3,7 @@
 This module imports nothing of raftmon. A skip that asked the product would hide the product's own failure.
 """
 
+import ctypes.util
 import functools
 import os
 import platform
@@ -33,6 +34,10 @@ def has_namespaces():
         f"sys.exit(unshare({_CLONE_NEWNET}) and unshare({_CLONE_NEWNET | _CLONE_NEWUSER}))"
     )
     return subprocess.run([sys.executable, "-S", "-c", program], check=False).returncode == 0
+
+
+def has_fuse():
+    return os.access("/dev/fuse", os.R_OK | os.W_OK) and ctypes.util.find_library("fuse3") is not None
 
 
 def has_ipv6():

@@ -43,6 +43,7 @@ def find_undocumented(classes):
                 yield f"{definition.name}.{method.name}"
 
 
+@pytest.mark.slow
 def test_public_methods_are_documented():
     files = [file for top in ("adapters", "driver", "monitor", "setup") for file in (ROOT / top).rglob("*.py")]
     classes = [definition for file in files for definition in parse_classes(file.read_text())]

@@ -15,6 +15,7 @@ def install_in_child():
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
+@pytest.mark.slow
 def test_without_the_marker_no_server_is_available():
     with pytest.raises(InputError, match=ADVICE):
         servers.resolve("etcd")

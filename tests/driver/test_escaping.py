@@ -82,6 +82,7 @@ def test_any_text_stays_text(text: str, place: str) -> None:
     assert (elements, said.replace("\u2060", "")) == (set(), expected(text))
 
 
+@pytest.mark.slow
 @given(st.text("ab \\`|<@\n", min_size=1, max_size=8))
 def test_code_stays_in_its_cell(text: str) -> None:
     elements, said = shown(markdown_code(text), "a cell")

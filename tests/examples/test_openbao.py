@@ -85,6 +85,7 @@ def bao(example: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
         server.shutdown()
 
 
+@pytest.mark.slow
 def test_a_value_changes_only_if_its_version_is_the_one_that_was_read(bao: Any) -> None:
     client, other = bao.connect(NODE, 20.0), bao.connect(NODE, 20.0)
     assert client.read("x") is None
@@ -103,6 +104,7 @@ def test_a_value_changes_only_if_its_version_is_the_one_that_was_read(bao: Any) 
     other.close()
 
 
+@pytest.mark.slow
 def test_a_cluster_is_ready_when_all_its_nodes_vote(bao: Any) -> None:
     assert not bao.ready(NODE, TOPOLOGY, 0.5)
     Bao.voters = [True, True]

@@ -147,6 +147,7 @@ def on_path(folder: Path) -> dict[str, str]:
     return {**os.environ, "PATH": f"{folder}:{os.environ['PATH']}"}
 
 
+@pytest.mark.servers
 @pytest.mark.net
 def test_redis_loses_what_a_cut_off_master_acknowledged(tmp_path: Path) -> None:
     words = ["--workload", "set", "--fault", "full-partition@1s..5s", "--duration", 9, "--rate", 300]

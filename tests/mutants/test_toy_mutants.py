@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.setup.disks import disk
+from tests.machine import has_fuse
 from tests.mutants.bugs import BUGS
 from tests.mutants.toy import build_toy, list_switches
 from tests.mutants.trials import DIRECTED, Detection, run_trial
@@ -18,8 +18,8 @@ _PATIENT = ("--attempts", "6")  # on a busy machine, a step may miss its moment
 
 @pytest.mark.parametrize("name", list_switches())
 def test_the_directed_test_names_the_bug(name: str, tmp_path: Path) -> None:
-    if name == "never_syncs" and (reason := disk.why_not()):
-        pytest.skip(reason)
+    if name == "never_syncs" and not has_fuse():
+        pytest.skip("needs FUSE")
 
     trial = run_trial(DIRECTED, BUGS[name], [*build_toy(tmp_path), *_PATIENT])
 

@@ -131,6 +131,7 @@ class RecordedGroup(NamedTuple):
     name: str
 
     def rows(self, query: str, *values: object) -> list[sqlite3.Row]:
+        """Return the rows of a query whose first parameter is the name of this group."""
         return self.wire.execute(query, (self.name, *values)).fetchall()
 
     def value(self, query: str, *values: object) -> Any:

@@ -131,6 +131,7 @@ def test_keys_are_queues_of_their_own() -> None:
     assert anomalies(story.total()) == {"unexpected"}
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(st.lists(st.tuples(st.booleans(), st.integers(0, 9), st.integers(1, 30)), max_size=25))
 def test_the_order_is_that_of_a_search_over_all_pairs(rows: list[tuple[bool, int, int]]) -> None:

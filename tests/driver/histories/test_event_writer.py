@@ -62,6 +62,7 @@ def test_memory_is_bounded_a_full_queue_is_written_at_once(tmp_path, monkeypatch
     assert len(lines(tmp_path / "h")) == 11
 
 
+@pytest.mark.slow
 def test_many_threads_while_flushing_lose_and_tear_nothing(tmp_path):
     writer = EventWriter(tmp_path / "h")
     threads = [threading.Thread(target=lambda: [put(writer, n) for n in range(2000)]) for _ in range(4)]

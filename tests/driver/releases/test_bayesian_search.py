@@ -20,6 +20,7 @@ def _bisected(rate_of, length, seed, at_once=1):
     return step, row
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("length", [2, 3, 9, 20])
 def test_a_bug_that_always_shows_is_found_wherever_it_began_or_ended(length):
     for last in range(length - 1):

@@ -60,6 +60,7 @@ def played(tmp_path, monkeypatch):
     return made
 
 
+@pytest.mark.slow
 def test_each_line_has_its_answer_and_what_cannot_be_asked_is_named(played, capfd):
     assert main(["bisect", "late.py", "--json"]) == 0
     found = json.loads(capfd.readouterr().out)

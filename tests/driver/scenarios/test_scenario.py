@@ -159,6 +159,7 @@ def test_releases_with_a_fix_need_the_project_s_own_text(tmp_path):
             load_scenario(str(path))
 
 
+@pytest.mark.slow
 def test_the_list_has_every_scenario(capsys):
     assert main(["reproduce", "--list"]) == 0
     printed = capsys.readouterr().out

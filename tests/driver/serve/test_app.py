@@ -231,6 +231,7 @@ def test_a_question_takes_no_more_memory_than_it_may(store: Path, sql: str) -> N
         ask(RunRows(made(store, "one")), sql)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["history.jsonl", "messages.sqlite", "scene.json", "results.json"])
 def test_links_out_of_a_run_are_not_followed(store: Path, name: str) -> None:
     run, secret = made(store, "one"), store.parent / "secret"

@@ -60,6 +60,7 @@ def _guardians(monitor: subprocess.Popen[bytes]) -> set[int]:
     return found
 
 
+@pytest.mark.slow
 def test_the_chains_go_when_the_monitor_ends(monitor: subprocess.Popen[bytes], chain: Path) -> None:
     assert chain.exists()
     monitor.communicate()
@@ -67,6 +68,7 @@ def test_the_chains_go_when_the_monitor_ends(monitor: subprocess.Popen[bytes], c
     assert not chain.exists()
 
 
+@pytest.mark.slow
 def test_the_chains_go_when_a_guardian_and_then_the_monitor_are_killed(
     monitor: subprocess.Popen[bytes], chain: Path
 ) -> None:
@@ -75,6 +77,7 @@ def test_the_chains_go_when_a_guardian_and_then_the_monitor_are_killed(
     _await(lambda: not chain.exists())
 
 
+@pytest.mark.slow
 def test_killed_guardians_are_replaced_and_the_chains_go_with_the_monitor(
     monitor: subprocess.Popen[bytes], chain: Path
 ) -> None:
@@ -90,6 +93,7 @@ def test_killed_guardians_are_replaced_and_the_chains_go_with_the_monitor(
     psutil.wait_procs(second, timeout=_LIMIT_S)
 
 
+@pytest.mark.slow
 def test_the_chains_go_when_a_guardian_is_stopped_and_the_monitor_is_killed(
     monitor: subprocess.Popen[bytes], chain: Path
 ) -> None:
@@ -101,6 +105,7 @@ def test_the_chains_go_when_a_guardian_is_stopped_and_the_monitor_is_killed(
     psutil.wait_procs([stopped], timeout=_LIMIT_S)
 
 
+@pytest.mark.slow
 def test_a_monitor_whose_guardians_were_all_stopped_ends_and_takes_its_chains_along(
     monitor: subprocess.Popen[bytes], chain: Path
 ) -> None:

@@ -160,6 +160,7 @@ def test_a_line_that_is_no_request_gets_a_sentence_and_the_connection_lives(clie
     assert second == {"id": 9, "ok": True, "result": []}
 
 
+@pytest.mark.slow
 def test_several_users_at_once_lose_no_change(served, client):
     def work(user):
         with MonitorClient(served.path, user) as one:

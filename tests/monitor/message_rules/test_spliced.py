@@ -190,6 +190,7 @@ def test_a_heartbeat_of_zab_tells_who_leads_though_nobody_saw_who_dialled():
     assert bench >> 60 * MS << ping
 
 
+@pytest.mark.slow
 def test_a_recorded_message_goes_where_messages_go_and_not_into_a_newer_connection():
     """nats-server has several routes between two nodes, and Raft's messages on one of them only."""
     request = b"RMSG $SYS $NRG.V.S-R3F + _INBOX.a 32\r\n" + (1).to_bytes(8, "little") * 3 + b"12345678\r\n"

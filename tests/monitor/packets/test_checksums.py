@@ -30,6 +30,7 @@ def test_the_sum_is_scapys(data: bytes) -> None:
     assert ours == checksum(data) or {ours, checksum(data)} == {0, 0xFFFF}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", HEADS)
 @given(payload=st.binary(max_size=300))
 def test_a_new_payload_gives_the_packet_scapy_builds(name: str, payload: bytes) -> None:

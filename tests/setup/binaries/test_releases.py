@@ -130,6 +130,7 @@ exit 1
 """
 
 
+@pytest.mark.slow
 def test_maven_s_releases_are_those_of_the_list_that_it_keeps(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     (tmp_path / "mvn").write_text(_MAVEN.format(repository=tmp_path))

@@ -31,6 +31,7 @@ def test_why_it_failed_is_told(tmp_path):
         run("echo one >&2; echo two >&2; echo 'undefined: raft' >&2; exit 1", tmp_path)
 
 
+@pytest.mark.slow
 def test_a_full_disk_ends_it_with_all_that_it_started(monkeypatch, tmp_path):
     monkeypatch.setattr(commands, "SAY_S", 0.01)
     started = tmp_path / "started"

@@ -46,6 +46,7 @@ def test_a_killed_node_is_dead_when_kill_returns_and_the_signal_is_noted(make):
     assert (node.alive, node.pid, node.exit_codes) == (False, None, [-signal.SIGKILL])
 
 
+@pytest.mark.slow
 def test_kill_reaches_a_descendant_that_left_the_group(make):
     node = make(WITH_A_CHILD_THAT_LEFT_THE_GROUP)
     node.start()
@@ -85,6 +86,7 @@ def test_each_start_is_marked_in_the_log_and_counted(make):
     assert [mark.split()[2] for mark in marks] == ["1", "2"]
 
 
+@pytest.mark.slow
 def test_pause_stops_the_whole_tree_and_resume_lets_it_go_on(make):
     node = make(WITH_A_CHILD_THAT_LEFT_THE_GROUP)
     node.start()

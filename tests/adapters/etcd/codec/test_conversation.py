@@ -51,6 +51,7 @@ def _same(message: RaftMessage) -> tuple[object, ...]:
     )
 
 
+@pytest.mark.slow
 def test_the_golden_capture_gives_its_truth_and_the_one_server_the_truth_left_out() -> None:
     truth = orjson.loads(TRUTH.read_bytes())
     decoder, messages = decode(GOLDEN)

@@ -67,6 +67,7 @@ def test_triggers_see_every_append() -> None:
     assert (armed.seen, armed.fired) == (13, 1)
 
 
+@pytest.mark.slow
 @given(st.integers(1, 1 << 62), st.integers(1, 1 << 62), st.integers(3, 400))
 def test_an_entry_without_a_type_has_room_for_its_disguise(term: int, index: int, size: int) -> None:
     data = lean_entry(term, index, bytes(size))

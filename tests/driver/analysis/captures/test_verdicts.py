@@ -190,6 +190,7 @@ def _packets(name: str) -> list[Packet]:
     return [(packet.time_ns, packet.data) for packet in read_capture(CAPTURES / name) if packet.data[:1] == b"\x45"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", DAMAGES)
 @pytest.mark.parametrize("name", ["etcd-clean.pcap.zst", "redis-mixed.pcap.zst", "zookeeper-cut.pcap.zst"])
 def test_a_damaged_copy_is_not_invalid(tmp_path, name, damage):

@@ -151,6 +151,7 @@ def test_every_format_reads_an_empty_file(name, tmp_path):
 SHARED = shared.SHARED / "histories"
 
 
+@pytest.mark.slow
 @shared.needs_shared
 @pytest.mark.parametrize(("pattern", "count"), [("jepsen-etcd/*.log", 52), ("append-kv/*.txt", 4)])
 def test_shared_histories_have_nothing_wrong_with_them(pattern, count):

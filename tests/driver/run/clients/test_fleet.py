@@ -87,6 +87,7 @@ def test_several_hosts_share_the_slots_and_one_history(fleets, tmp_path):
     assert len({event["index"] for event in seen}) == len(seen)
 
 
+@pytest.mark.slow
 def test_a_process_does_one_thing_at_a_time_and_no_id_comes_back_after_info(fleets, tmp_path):
     run(fleets(options={"lie": "timeout-lost", "lie_probability": 0.2}))
     ended, busy = set(), set()
@@ -115,6 +116,7 @@ def test_a_system_without_nodes_runs(fleets, tmp_path):
     assert {event["node"] for event in events(tmp_path) if event["type"] == "invoke"} == {"memory"}
 
 
+@pytest.mark.slow
 def test_a_rate_is_kept_and_not_passed(fleets, tmp_path):
     stats = run(fleets("nothing", rate=200.0), duration_s=1.0)
     assert stats.ok == 200

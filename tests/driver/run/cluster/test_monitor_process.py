@@ -99,6 +99,7 @@ time.sleep(300)
 """
 
 
+@pytest.mark.slow
 def test_a_monitor_that_lives_and_does_not_move_is_killed_and_told_of(tmp_path, monkeypatch):
     monkeypatch.setattr(monitor_process, "STILL_S", 0.2)
     process = started(tmp_path, monkeypatch, _BEATS_ONCE, threading.Event())

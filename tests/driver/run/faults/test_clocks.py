@@ -115,6 +115,7 @@ def test_drift_grows_and_strobe_goes_to_and_fro(program: Program) -> None:
     assert program.ahead()[0] == pytest.approx(0, abs=5)
 
 
+@pytest.mark.slow
 @needs_clocks
 def test_a_program_that_is_started_again_is_given_the_same_clock(program: Program) -> None:
     target, fault, again = target_of(program), made("clock-jump"), Program()

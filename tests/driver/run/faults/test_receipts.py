@@ -221,6 +221,7 @@ def test_operations_of_the_api_are_done_and_confirmed(name: str, said: str) -> N
     fault.stop(target)
 
 
+@pytest.mark.slow
 def test_an_operation_that_is_refused_is_told_and_one_can_be_repeated() -> None:
     target = FakeTarget()
     target.adapter = system = System()

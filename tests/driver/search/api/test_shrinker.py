@@ -28,6 +28,7 @@ def test_objects_of_one_play_try_different_programs() -> None:
     assert both.alone(1, 1) == other
 
 
+@pytest.mark.slow
 def test_a_program_gets_plainer(tmp_path: Path) -> None:
     arguments = {"key": "c", "size": 10}
     steps = (RequestStep("put", arguments, 5), FaultStep("flap", "leader", 0.3))

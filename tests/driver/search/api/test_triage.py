@@ -205,6 +205,7 @@ def test_an_earlier_cause_does_not_hide_another_fault_with_the_same_requests(tmp
     assert [(one.kind, bool(one.program.faults)) for one in found] == [(kind, needs_fault)]
 
 
+@pytest.mark.slow
 def test_the_first_repeat_has_a_single_crash_after_all_requests(tmp_path: Path) -> None:
     players, api = LossyPlayers(tmp_path, "forget"), LossyApi(LossyCluster(tmp_path))
     players.clusters = 1

@@ -27,6 +27,7 @@ def test_a_fault_comes_and_goes_by_the_clusters_clock() -> None:
     assert stepped.target.log == ["kill n1", "start n1"]
 
 
+@pytest.mark.slow
 def test_go_stops_where_a_fault_begins_and_the_end_heals_it() -> None:
     stepped = Stepped("break fault", "go", "back to 0", "go", faults=planned("cut(links=n1->n2)@1s..9s"))
     assert stepped.after("break fault") == ["go stops at the start of a fault"]

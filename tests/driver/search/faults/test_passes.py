@@ -15,6 +15,7 @@ from raftmon.driver.search.faults.shrinker import REDUCTIONS, squeezed
 TIMES = st.lists(st.tuples(st.floats(0, 30), st.floats(0.1, 9)), max_size=5)
 
 
+@pytest.mark.slow
 @given(TIMES)
 def test_squeezed_faults_keep_their_order_length_and_overlaps(times: list[tuple[float, float]]) -> None:
     faults = [PlannedFault("halves", start, start + lasting) for start, lasting in sorted(times)]

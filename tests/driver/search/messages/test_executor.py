@@ -122,6 +122,7 @@ def drawn(seed: int) -> ScheduleResult:
     return Player(network).play(Priorities(program, network.nodes, Draw(2, 0.5, 0.1), random))
 
 
+@pytest.mark.slow
 def test_a_seed_draws_the_same_schedule_and_its_steps_play_it_again() -> None:
     orders = set()
     for seed in range(20):
@@ -213,6 +214,7 @@ def test_steps_that_are_played_again_are_held_to_what_the_wire_shows(
     assert (played.wrong, played.on_wire) == (found, found == "Raft invariant one_vote violated: n1")
 
 
+@pytest.mark.slow
 def test_a_cluster_that_is_of_no_use_any_more_ends_the_search() -> None:
     network = FakeNetwork()
     player = Player(network)
@@ -239,6 +241,7 @@ def test_a_node_that_dies_while_all_are_to_agree_again_is_a_finding() -> None:
     assert player.play(Recorded(["do write n1"])).wrong is None
 
 
+@pytest.mark.slow
 def test_what_was_broken_earlier_is_not_held_against_the_same_steps_again() -> None:
     network, once = FakeNetwork(), list[RuleViolation]()
 
@@ -253,6 +256,7 @@ def test_what_was_broken_earlier_is_not_held_against_the_same_steps_again() -> N
     assert {one.again for one in searcher.search(100.0).found} == {0}
 
 
+@pytest.mark.slow
 def test_what_does_not_show_again_does_not_end_the_search() -> None:
     network = FakeNetwork()
     once = [RuleViolation(0, "one_vote", "n1")]

@@ -32,6 +32,7 @@ def test_an_etcd_whose_names_come_after_its_election_breaks_no_rule(name: str, t
     assert summary["conformance"]["rules"]["read_index"]["checked"] == 80
 
 
+@pytest.mark.slow
 def test_a_kafka_node_is_the_same_as_broker_and_as_controller(tmp_path: Path) -> None:
     summary = decode_capture(DATA / "kafka-4.1.1.pcap.gz", tmp_path / "messages.sqlite")
     assert summary["violations"] == 0

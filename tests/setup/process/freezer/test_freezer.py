@@ -124,6 +124,7 @@ def test_no_wait_ends_early_and_no_clock_sees_the_pause(
     assert {name: own for name, (_, own) in found.items() if own > lasted - 2 * PAUSE_S} == {}
 
 
+@pytest.mark.slow
 def test_a_program_that_begins_another_one_is_held_anew(launched: Callable[..., "subprocess.Popen[str]"]) -> None:
     second = "import time; print('second', flush=True); input(); print(time.monotonic(), flush=True)"
     first = "import os, sys; print('first', flush=True); input(); os.execv(sys.executable, sys.argv[1:])"
