@@ -60,6 +60,12 @@ def skip_without_kernel_path():
         pytest.skip("needs Linux 5.18 with nftables")
 
 
+def can_raise_priority():
+    """Whether this user may lower a nice value. Root in a default container may not."""
+    command = [sys.executable, "-S", "-c", "import os; os.nice(-1)"]
+    return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
+
 def can_set_cpu_quota():
     """Whether this user may create a control group with a CPU quota at the usual mount points."""
     top = Path("/sys/fs/cgroup")

@@ -5,6 +5,7 @@ from raftmon.monitor import cpu
 from raftmon.monitor.cpu import Spare, interrupts, quiet_processor
 from raftmon.monitor.queue.delivery import TaskPool
 from raftmon.monitor.rules.verdict import Task
+from tests.machine import can_raise_priority
 
 TWO = """\
            CPU0       CPU1
@@ -160,7 +161,7 @@ def test_the_policy_goes_to_batch_and_back_and_the_share_stays():
     policies, before, after = on_a_thread(work)
     assert policies == [os.SCHED_OTHER, os.SCHED_BATCH, os.SCHED_OTHER]
     assert before == after
-    assert before == (cpu.PRIORITY if os.geteuid() == 0 else 0)
+    assert before == (cpu.PRIORITY if can_raise_priority() else 0)
 
 
 def test_a_share_gives_way_and_grows_while_work_waits():
@@ -172,7 +173,7 @@ def test_a_share_gives_way_and_grows_while_work_waits():
             found.append(os.sched_getscheduler(0))
         return found
 
-    expected = [os.SCHED_IDLE, os.SCHED_BATCH, os.SCHED_IDLE] if os.geteuid() == 0 else [os.SCHED_OTHER] * 3
+    expected = [os.SCHED_IDLE, os.SCHED_BATCH, os.SCHED_IDLE] if can_raise_priority() else [os.SCHED_OTHER] * 3
     assert on_a_thread(work) == expected
 
 
@@ -188,7 +189,7 @@ def test_who_gives_way_can_be_hurried_by_another():
         found.append(share.hurried)
         return found
 
-    assert on_a_thread(work) == [False, False, os.geteuid() == 0, False]
+    assert on_a_thread(work) == [False, False, can_raise_priority(), False]
 
 
 def test_to_hurry_who_is_gone_does_nothing():

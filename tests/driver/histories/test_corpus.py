@@ -48,6 +48,7 @@ def test_the_command_ends_by_the_verdict_and_tells_the_lines(name, capsys):
         assert line is None or f"line {line}: " in printed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in EXPECTED if name.endswith((".jsonl", ".edn", ".log", ".txt"))])
 def test_no_beginning_of_a_file_makes_it_crash(name, tmp_path):
     data, judged = (CORPUS / name).read_bytes(), None

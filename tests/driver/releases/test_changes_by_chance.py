@@ -52,6 +52,7 @@ def test_its_outages_are_not_called_longer_than_its_own_either(faults: int) -> N
     assert answers(600, faults, (0.13, 1000.0), (0.13, 1000.0))[ChangeVerdict.WORSE] <= 6
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faults", [1, 3])
 @pytest.mark.parametrize(
     ("base", "change", "least"),

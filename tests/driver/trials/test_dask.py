@@ -55,6 +55,7 @@ def test_workers_get_one_task_after_the_other_and_what_fails_is_given_back(tmp_p
         pool.close()
 
 
+@pytest.mark.slow
 def test_an_address_where_nobody_answers_is_said() -> None:
     with pytest.raises(InputError, match="write local:4"):
         DaskWorkers("local:many", lambda _text: None)

@@ -194,6 +194,7 @@ def test_a_zip_that_is_none_of_ours_is_refused(tmp_path: Path, names: list[str],
     assert not (tmp_path / "x").exists()
 
 
+@pytest.mark.slow
 def test_load_gives_data_frames(folder: RunFolder) -> None:
     pytest.importorskip("pandas")
     run = raftmon.load(folder.path)
