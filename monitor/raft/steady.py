@@ -127,7 +127,10 @@ class Steady:
             return False
         if shown is None or shown[0] != term:
             return False
-        self._later = channel.opened_ns > shown[1][0] and channel.name in self._variant.sends_connected
+        connected = channel.name in self._variant.sends_connected
+        if connected and channel.stream > group.streams.get((self._sender, self._receiver, channel.name), -1):
+            return False  # a link's new connection puts rules at stake
+        self._later = connected and channel.opened_ns > shown[1][0]
         self._stream = (channel.stream, message.group)
         known = self._terms.get(self._stream)
         self._fact = (

@@ -9,7 +9,7 @@ from random import Random
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from raftmon.monitor.raft.checks import MessageChecks
@@ -112,6 +112,7 @@ def changed(message: RaftMessage, field: str, value: Any) -> RaftMessage:
     ),
     st.sampled_from([None, True, False]),
 )
+@example({50: (("kind", "MsgApp"), "drop r1"), 54: (("target", "n0"), None)}, None)
 def test_messages_that_contradict_are_judged_the_same(wrong: dict[int, Any], delivered: bool | None) -> None:
     told = []
     for place, message in enumerate(STEADY[:500]):
