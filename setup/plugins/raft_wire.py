@@ -1,0 +1,111 @@
+"""The settings of the codec ``raft``, which reads messages by the names of their fields.
+
+An adapter passes them to the monitor as text. They are data only, so a recorded run can be decoded without trust.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from raftmon.setup.errors import InputError, suggestion
+
+NAME = "raft"
+IGNORE = "ignore"
+
+FIELD_ROLES = (
+    "term",
+    "lastLogIndex",
+    "lastLogTerm",
+    "voteGranted",
+    "prevLogIndex",
+    "prevLogTerm",
+    "entries",
+    "leaderCommit",
+    "success",
+    "reject",
+    "matchIndex",
+    "lastIncludedIndex",
+    "lastIncludedTerm",
+    "done",
+    "preVote",
+    "group",
+    "type",
+    "requestId",
+    IGNORE,
+)
+"""What a field can mean. Most names are those of figures 2 and 13 in the Raft paper."""
+
+_REQUESTS = ("RequestVote", "PreVote", "AppendEntries", "Heartbeat", "InstallSnapshot", "TimeoutNow")
+MESSAGE_ROLES = (*_REQUESTS, *(f"{request}Response" for request in _REQUESTS), IGNORE)
+"""What a method, a path or a type of message can mean."""
+
+
+@dataclass(frozen=True, slots=True)
+class WireSettings:
+    """The arguments of ``raft_by_names``."""
+
+    descriptor: bytes = b""
+    fields: Mapping[str, str] = field(default_factory=dict)
+    messages: Mapping[str, str] = field(default_factory=dict)
+    first_index: int | None = None
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.descriptor, bytes):
+            raise InputError(f"descriptor is {self.descriptor!r}: give the bytes that compile_proto returns")
+        _check_roles("fields", self.fields, FIELD_ROLES)
+        _check_roles("messages", self.messages, MESSAGE_ROLES)
+        if self.first_index is not None and (type(self.first_index) is not int or self.first_index < 0):
+            raise InputError(f"first_index is {self.first_index!r}: give the index of a log's first entry, such as 1")
+
+
+def _check_roles(table: str, corrections: Mapping[str, str], roles: Sequence[str]) -> None:
+    if not isinstance(corrections, Mapping):
+        raise InputError(f'{table} is {corrections!r}: give a table, such as {table}.myName = "{roles[0]}"')
+    for name, role in corrections.items():
+        if role not in roles:
+            raise InputError(
+                f"{table}.{name} is {role!r}; {suggestion(str(role), roles)}(available: {', '.join(roles)})"
+            )
+
+
+def raft_by_names(
+    *,
+    descriptor: bytes = b"",
+    fields: Mapping[str, str] | None = None,
+    messages: Mapping[str, str] | None = None,
+    first_index: int | None = None,
+) -> str:
+    """Return the value of an adapter's ``speaks`` for the codec ``raft`` with these settings.
+
+    ``descriptor`` is the compiled .proto of nodes that use gRPC. The others correct what the codec infers: ``fields``
+    maps names of fields to ``FIELD_ROLES``, ``messages`` maps methods, paths or types to ``MESSAGE_ROLES``, and
+    ``first_index`` is the index of a log's first entry. Raises InputError for a wrong setting.
+    """
+    settings = WireSettings(descriptor, fields or {}, messages or {}, first_index)
+    content = {
+        "descriptor": base64.b64encode(settings.descriptor).decode(),
+        "fields": dict(settings.fields),
+        "messages": dict(settings.messages),
+        "first_index": settings.first_index,
+    }
+    return f"{NAME}:{json.dumps(content)}"
+
+
+def names_raft_codec(text: object) -> bool:
+    """Whether a value selects the codec ``raft``, with or without settings."""
+    return isinstance(text, str) and (text == NAME or text.startswith(f"{NAME}:{{"))
+
+
+def parse_settings(text: str) -> WireSettings:
+    """Return the settings in ``raft`` or in a result of ``raft_by_names``. Raises InputError if they are invalid."""
+    if text == NAME:
+        return WireSettings()
+    try:
+        content = json.loads(text.partition(":")[2])
+        descriptor = base64.b64decode(content.pop("descriptor", ""))
+        return WireSettings(descriptor, **content)
+    except (ValueError, TypeError) as error:
+        raise InputError(f"the settings of the codec raft are invalid ({error}): see docs/raft-by-names.md") from error
