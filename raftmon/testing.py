@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from raftmon.adapters.base import Definite, Indefinite
+from raftmon.driver.run.applications.instance import Application
 from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 from raftmon.driver.testing.load import Load, under_load
@@ -34,6 +35,7 @@ __all__ = [
     "ASKS",
     "FOLLOWS",
     "LEADS",
+    "Application",
     "Definite",
     "Indefinite",
     "Load",

@@ -43,6 +43,9 @@ ONE_CLUSTER = "the nodes are one cluster"
 _LITTLE_SEEN = frozenset((NOT_EMPTY, SUCCEEDED, FIDELITY))
 """Assumptions that prevent a valid verdict if they are broken, but leave an invalid one unchanged."""
 
+CAPTURE_GAP = "capture_gap"
+"""The field of config.json that states why a history made from traffic is incomplete."""
+
 _AGAIN = "run it again"
 _ADVICE = {
     NOT_EMPTY: "check a history with operations in it",
@@ -104,7 +107,12 @@ def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:
         if found:
             more = f" (and {len(found) - 1} more)" if len(found) > 1 else ""
             yield BrokenAssumption(name, f"{found[0]}{more}")
-    if history.meta.folder is not None and _inner(history.meta.config).get("workload") == "register":
+    if gap := history.meta.config.get(CAPTURE_GAP):
+        yield BrokenAssumption(READABLE, str(gap), _AGAIN)
+
+    config = _inner(history.meta.config)
+    # The user's programs do not promise unique values.
+    if history.meta.folder is not None and config.get("workload") == "register" and not config.get("programs"):
         yield from _register_promises(history)
     if history.meta.folder is not None:
         yield from _one_cluster(history.meta.folder, history.meta.config)

@@ -21,6 +21,11 @@ if TYPE_CHECKING:  # it imports numpy, which a run does not need while its clien
 ASSUMPTIONS_NAME = "assumptions"
 """The checker whose *unknown* overrides every *invalid*, unless findings stand (see ``assumptions.py``)."""
 
+APPLICATION_NAME = "application"
+HOLDERS_NAME = "holders"
+ABOUT_APPLICATIONS = (APPLICATION_NAME, HOLDERS_NAME)
+"""The results about the user's programs. They do not rest on the history, and so not on its assumptions."""
+
 FINDINGS_STAND = "findings_stand"
 """Key in the details of the assumptions' result: true if the broken assumptions cannot cause false findings."""
 
@@ -139,6 +144,9 @@ def combine(results: Iterable[Result]) -> Valid:
     is never valid. It is invalid only with FINDINGS_STAND, because otherwise the findings may be artefacts.
     """
     listed = list(results)
+    if any(result.checker in ABOUT_APPLICATIONS and result.valid is Valid.NO for result in listed):
+        return Valid.NO
+
     broken = [one for one in listed if one.checker == ASSUMPTIONS_NAME and one.valid is not Valid.YES]
     if any(not one.details.get(FINDINGS_STAND) for one in broken):
         return Valid.UNKNOWN

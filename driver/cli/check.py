@@ -24,6 +24,7 @@ from typing import Any
 
 import orjson
 
+from raftmon.driver.analysis.applications.verdict import check_applications
 from raftmon.driver.analysis.exports.archive import is_packed_run, unpack
 from raftmon.driver.analysis.results.attached import is_attached_recording, judge_recording
 from raftmon.driver.analysis.results.recovery import kept_last_reads, kept_of_nodes, read_kept_results
@@ -255,6 +256,7 @@ def _judge(history: History, arguments: argparse.Namespace) -> list[Result]:
         return results
     folder = RunFolder(history.meta.folder)
     results += [*kept_last_reads(folder, history), *kept_of_nodes(folder), *read_kept_results(folder, [EXPERIMENT])]
+    results += check_applications(folder.path)
     if not chosen:
         results += wire_results(folder, history, str(workload))
         results += stores_result(folder, list(history.meta.config.get("nodes") or ()))

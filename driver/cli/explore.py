@@ -73,6 +73,8 @@ def search_faults(arguments: argparse.Namespace) -> SearchReport:
         raise InputError(f"--confirm is {arguments.confirm}: give 0 to 1000")
     if arguments.fault != "none" or arguments.rules:
         raise InputError("raftmon explore draws its own schedules from --faults: no --fault or --rules")
+    if arguments.client or arguments.instances or arguments.client_timeout:
+        raise InputError("raftmon explore has its own clients: give --client to raftmon run or raftmon sweep")
     seed = arguments.seed = arguments.seed or secrets.token_hex(4)
     check_store(arguments.store)
     config = config_of(arguments)

@@ -12,7 +12,8 @@ from collections.abc import Iterator, Sequence
 from raftmon.driver.run.plan import RunPlan
 from raftmon.driver.workloads.registry import workload_kind
 
-_WITH_REPLAY = ("--replay", "--trust", "--store", "--json", "--verbose", "--serve", "--shell", "--client")
+_OF_PROGRAMS = ("--client", "--instances", "--client-timeout")
+_WITH_REPLAY = ("--replay", "--trust", "--store", "--json", "--verbose", "--serve", "--shell", *_OF_PROGRAMS)
 _OF_CLIENTS = ("--clients", "--workload-option", "--keys", "--rate", "--arrival", "--op-timeout", "--pin")
 _OF_NODES = ("--nodes", "--codec", "--transparent", "--allow-crash", "--keep-data")
 
@@ -42,9 +43,10 @@ def _find_inapplicable(arguments: argparse.Namespace, plan: RunPlan) -> Iterator
     else:
         yield [option for option in arguments.given_options if option not in _WITH_REPLAY], "with --replay"
 
-    if arguments.client is not None:
+    if arguments.client:
         yield [*_OF_CLIENTS, "--shell"], "with --client"
-        yield ["--client-hosts"], "on --client, which runs once, on the first client host"
+        if config.client_hosts > len(config.instance_commands):
+            yield ["--client-hosts"], "on the number of programs: --instances N runs --client on N hosts"
     if arguments.shell:
         yield [*_OF_CLIENTS, "--fault", "--duration"], "with --shell"
 

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
-from raftmon.adapters.hooks import hooks, nodes_needed
+from raftmon.adapters.hooks import nodes_needed
 from raftmon.adapters.options import system_option
 from raftmon.adapters.registry import node_servers, system, system_meant, system_names, with_server
 from raftmon.driver.cli.arguments import CommandParser, command
@@ -45,6 +45,8 @@ if TYPE_CHECKING:
 
 LOG_WIDTH = 120
 """Columns of the output where it goes to a file or a pipe."""
+_CLIENT_OVERTIME_S = 60.0
+_CLIENT_TIMEOUT_S = 3600.0
 
 
 @command(__doc__)
@@ -88,7 +90,14 @@ def add_run_options(made: CommandParser) -> None:
     made.add("--workload-option K=V", "its own options (docs/workloads.md)", many=True)
     made.add(
         "--client COMMAND",
-        "a program of your own instead of clients and workload: its traffic is checked (docs/captures.md)",
+        "your own program instead of clients and workload; repeat it for further hosts (docs/applications.md)",
+        action="append",
+    )
+    made.add("--instances N", "run each --client on N hosts, as a service that is stopped after --duration", int)
+    made.add(
+        "--client-timeout T",
+        "the programs have to end by themselves within this time (default for a single --client: --duration plus "
+        "60s, or 1h without --duration)",
     )
     made.add("--keys N", "keys they work on", int, default=5)
     made.add("--rate R", "operations a second in all (default: as fast as answers come)", float)
@@ -179,7 +188,22 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
         start_timeout_s=arguments.start_timeout,
         leader=arguments.leader,
         allow_crash=arguments.allow_crash,
+        **_read_program_options(arguments),
     )
+
+
+def _read_program_options(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Return the fields of RunConfig that describe the user's programs."""
+    programs = tuple(arguments.client or ())
+    if arguments.client_timeout is not None:
+        timeout_s = duration_s(arguments.client_timeout, "--client-timeout")
+    elif len(programs) != 1 or arguments.instances is not None:
+        timeout_s = None
+    elif "--duration" in getattr(arguments, "given_options", ()):
+        timeout_s = duration_s(arguments.duration, "--duration") + _CLIENT_OVERTIME_S
+    else:
+        timeout_s = _CLIENT_TIMEOUT_S
+    return {"programs": programs, "instances": arguments.instances, "client_timeout_s": timeout_s}
 
 
 def _serve_live(store: Path) -> None:
@@ -255,16 +279,16 @@ def main(arguments: argparse.Namespace) -> int:
         from raftmon.driver.run.replay import replayed
 
         config = replayed(find_run(arguments.replay, arguments.store), trusted=arguments.trust)
+        if arguments.client or arguments.instances or arguments.client_timeout:
+            config = replace(config, **_read_program_options(arguments))
     interact: Callable[[Any, Any], Any] | None = None
     if arguments.shell:  # whoever sits at the prompt does all that is done
         config = replace(config, faults="none")
         interact = shell(config)
-    if arguments.client is not None:
+    if config.programs:
         from raftmon.driver.run.external_client import OwnProgram
 
-        if hooks(system(config.system, config.adapter_options())).clients_use_tls:
-            raise InputError("--client is checked by its traffic, which TLS would hide: give --system-option tls=peers")
-        interact = OwnProgram(arguments.client)
+        interact = OwnProgram(config)
 
     ignored = describe_ignored_options(arguments, make_plan(config))
     for warning in () if inside() else ignored:  # the command runs again inside the sandbox

@@ -18,6 +18,7 @@ from typing import Any
 import numpy as np
 import orjson
 
+from raftmon.driver.analysis.applications.timeline import list_application_lines
 from raftmon.driver.analysis.messages.milestones import find_milestones
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import OUTAGE_MS, client_outages
@@ -68,6 +69,7 @@ def main(arguments: argparse.Namespace) -> int:
                 if one.began_ns is not None:
                     words = f"the {one.process} stood still for {one.ms / 1000:.1f} s"
                     shown.append((one.began_ns, "monitor", words))
+            shown += list_application_lines(folder.path, verbose=arguments.verbose)
             shown += _outages(folder, None if began_ns is None else began_ns - offset_ns, arguments.outage_ms)
             lines += [(time_ns + offset_ns, origin, text) for time_ns, origin, text in shown]
         if not arguments.verbose:

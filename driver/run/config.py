@@ -61,6 +61,9 @@ class RunConfig:
     leader: str | None = None
     allow_crash: bool = False
     rule_options: tuple[str, ...] = ()
+    programs: tuple[str, ...] = ()
+    instances: int | None = None
+    client_timeout_s: float | None = None
 
     def __post_init__(self) -> None:
         for option, count, most in (
@@ -78,7 +81,8 @@ class RunConfig:
         ):
             if not valid:
                 raise InputError(f"{option} is {value_s:g} s: give {advice}")
-        if self.client_hosts > self.clients:
+        self._check_programs()
+        if self.client_hosts > self.clients and not self.programs:
             raise InputError(
                 f"--client-hosts is {self.client_hosts} but --clients only {self.clients}: "
                 "every client host needs at least one client"
@@ -92,6 +96,19 @@ class RunConfig:
         if self.name is not None:
             check_name(self.name)
         check_name(self.run_name)
+
+    def _check_programs(self) -> None:
+        if not self.programs and (self.instances is not None or self.client_timeout_s is not None):
+            raise InputError("--instances and --client-timeout apply to your own program: give --client COMMAND")
+        if self.instances is not None and not 1 <= self.instances * len(self.programs) <= MOST_NODES:
+            raise InputError(f"--instances is {self.instances}: a run has 1 to {MOST_NODES} instances in all")
+        if self.client_timeout_s is not None and self.client_timeout_s <= 0:
+            raise InputError(f"--client-timeout is {self.client_timeout_s:g} s: give more than 0 s")
+
+    @property
+    def instance_commands(self) -> list[str]:
+        """The command of the user's program on c1, c2 and so on. Empty if raftmon's clients work."""
+        return [command for command in self.programs for _ in range(self.instances or 1)]
 
     @property
     def run_name(self) -> str:

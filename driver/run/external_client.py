@@ -1,109 +1,112 @@
-"""``raftmon run --client PROGRAM``: the clients are a program of the user, and its traffic is the history.
+"""``raftmon run --client PROGRAM``: the clients are programs of the user, and their traffic is the history.
 
-The program runs on a client host of the cluster, and needs no adapter. Faults come as planned. The run ends with it.
+Each instance runs on its own client host, and needs no adapter. Faults come as planned. Programs with a
+``client_timeout_s`` have to end by themselves. Others are services, which are stopped after the run's duration.
 """
 
 from __future__ import annotations
 
 import contextlib
-import os
-import shlex
-import signal
-import subprocess
 import sys
 import time
 from collections.abc import Callable
+from functools import partial
 
 from raftmon.adapters.hooks import hooks
-from raftmon.driver.analysis.captures.operations import Observed
-from raftmon.driver.analysis.captures.reader import Clock, Traffic
+from raftmon.adapters.registry import system
+from raftmon.driver.analysis.applications.events import EventKind
 from raftmon.driver.analysis.results.results import RunFacts
-from raftmon.driver.analysis.results.wire import CLIENTS_CAPTURE
-from raftmon.driver.histories.writers import write_history
+from raftmon.driver.run.applications.commands import parse_command
+from raftmon.driver.run.applications.instance import InstanceSpec
+from raftmon.driver.run.client_traffic import capture_clients, write_traffic_history
 from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.worker import FaultWorkers
 from raftmon.driver.run.plan import RunPlan
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder
-from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.process.python_child import module_command
-from raftmon.setup.util.waiting import eventually
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.setup.errors import InputError
 
-ENDPOINTS = "RAFTMON_ENDPOINTS"
-"""The environment variable with the nodes' addresses for clients, separated by commas."""
-_END_S = 5.0
+_HEAL_S = 60.0
+_HURRIED_HEAL_S = 2.0
+_POLL_S = 0.1
 
 
 class OwnProgram:
-    """Runs the user's program on the live cluster instead of clients. Raises InputError if the command is unusable."""
+    """Runs the user's programs on the live cluster instead of clients. Raises InputError if that is impossible."""
 
-    def __init__(self, command: str) -> None:
-        try:
-            self._words = shlex.split(command)
-        except ValueError as error:
-            raise InputError(f"--client {command!r}: {error}; give a command as for a shell") from error
-        if not self._words:
-            raise InputError("--client needs a command: --client './my-load-test'")
+    def __init__(self, config: RunConfig) -> None:
+        self._commands = [parse_command(command, "--client") for command in config.instance_commands]
         self._facts = RunFacts()
 
+        declared = hooks(system(config.system, config.adapter_options()))
+        if not declared.nodes_needed:
+            raise InputError(f"--client needs a cluster, and {config.system} has no nodes")
+        if declared.clients_use_tls:
+            raise InputError("--client is checked by its traffic, which TLS would hide: give --system-option tls=peers")
+
     def __call__(self, cluster: Cluster, plan: RunPlan) -> Callable[[RunFolder, RunFacts], None]:
-        if not cluster.topology.clients:
-            raise InputError(f"--client needs a cluster, and {plan.config.system} has no nodes")
-        host, path = cluster.topology.clients[0].name, cluster.folder.path / CLIENTS_CAPTURE
-        capturing = cluster.launch(host, module_command("raftmon.driver.analysis.captures.sniffer", str(path)))
-        eventually(lambda: path.exists() or capturing.poll() is not None, "the capture of the clients' packets")
+        facts = self._facts
         workers = FaultWorkers(cluster, plan.faults, plan.config.seed, self._say)
-        port = hooks(cluster.adapter).client_port
-        nodes = [f"{node.address}{'' if port is None else f':{port}'}" for node in cluster.topology.nodes]
-        self._facts.began_ns = time.monotonic_ns()
-        workers.begin(self._facts.began_ns)
-        try:
-            self._run(cluster, host, nodes)
-        finally:
-            workers.end(_END_S if self._facts.interrupted else 60.0, hurry=self._facts.interrupted)
-            self._facts.ended_ns = time.monotonic_ns()
-            cluster.revive()
-            capturing.send_signal(signal.SIGTERM)
-            if capturing.wait(_END_S):
-                self._say("the kernel dropped packets of the clients: the history has gaps")
-        self._facts.faults = [record.to_json() for record in workers.records]
-        names = {node.address: node.name for node in cluster.topology.nodes}
-        return lambda folder, facts: self._finish(folder, facts, names)
+        timeout_s = plan.config.client_timeout_s
+        with capture_clients(cluster.folder, cluster.topology):
+            facts.began_ns = time.monotonic_ns()
+            cluster.log.info("workload began", begin_ns=facts.began_ns)
+            try:
+                self._spawn(cluster)
+                workers.begin(facts.began_ns)
+                self._watch(cluster, timeout_s or plan.config.duration_s)
+            except (KeyboardInterrupt, SystemExit):  # SIGTERM raises SystemExit here
+                facts.interrupted = True
+            finally:
+                workers.end(_HURRIED_HEAL_S if facts.interrupted else _HEAL_S, hurry=facts.interrupted)
+                cluster.applications.stop(timed_out=timeout_s is not None and not facts.interrupted)
+                facts.ended_ns = time.monotonic_ns()
+                cluster.revive()
 
-    def _run(self, cluster: Cluster, host: str, nodes: list[str]) -> None:
-        environment = {**os.environ, ENDPOINTS: ",".join(nodes)}
-        self._say(f"starting {self._words[0]} with {ENDPOINTS}={environment[ENDPOINTS]}")
-        program = cluster.launch(host, self._words, env=environment, stdout=sys.stderr)
-        try:
-            status = program.wait()
-        except KeyboardInterrupt:
-            self._facts.interrupted = True
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(program.pid, signal.SIGTERM)
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                program.wait(_END_S)
-            return
-        self._say(f"{self._words[0]} ended with exit code {status}")
-        if status == 127 or status == 126:
-            raise RaftmonError(f"{self._words[0]} could not be started: exit code {status}")
+        facts.faults = [record.to_json() for record in workers.records]
+        facts.deaths += cluster.deaths()
+        facts.stayed_down = cluster.stayed_down()
+        facts.running = list(cluster.alive())
+        return partial(self._finish, plan)
 
-    def _finish(self, folder: RunFolder, facts: RunFacts, names: dict[str, str]) -> None:
-        """Create the history from the capture, and complete the run's facts."""
-        observed = Observed(names=names)
-        traffic = Traffic(observed)
-        traffic.read([Clock(folder.path / CLIENTS_CAPTURE)])
-        registers, _ = observed.histories(folder.path / CLIENTS_CAPTURE, closed=True)
-        for sentence in traffic.sentences():
-            self._say(sentence)
-        history, logs = registers, observed.log_history(folder.path / CLIENTS_CAPTURE)
-        if not len(registers) and len(logs):
-            history, config = logs, folder.load(CONFIG)
-            config["config"]["workload"] = "log"
-            folder.save(CONFIG, config)
-        write_history(history, folder.history, "jsonl")
-        facts.began_ns, facts.ended_ns, facts.faults = self._facts.began_ns, self._facts.ended_ns, self._facts.faults
+    def _spawn(self, cluster: Cluster) -> None:
+        self._say(f"RAFTMON_ENDPOINTS={','.join(cluster.endpoints)}")
+        is_alone = len(self._commands) == 1
+        for host, argv in zip(cluster.topology.clients, self._commands, strict=False):
+            self._say(f"starting {argv[0]} on {host.name}")
+            echo = _print_line if is_alone else partial(self._say, prefix=f"{host.name}| ")
+            cluster.spawn(InstanceSpec(host.name, argv, echo=echo, inherits_stdin=is_alone))
+
+    def _watch(self, cluster: Cluster, limit_s: float) -> None:
+        """Return when all instances have ended by themselves, or after ``limit_s``."""
+        deadline = time.monotonic() + limit_s
+        running = list(cluster.applications)
+        while running and time.monotonic() < deadline:
+            time.sleep(_POLL_S)
+            cluster.check_alive()
+            for death in cluster.deaths():
+                self._say(death)
+                self._facts.deaths.append(death)
+
+            for instance in list(running):
+                end = instance.end
+                if end is not None and end.kind is not EventKind.KILLED:
+                    self._say(f"{instance.name} {end.text}")
+                    running.remove(instance)
+
+    def _finish(self, plan: RunPlan, folder: RunFolder, facts: RunFacts) -> None:
+        """Complete the run's facts, and create its history."""
+        for name in ("began_ns", "ended_ns", "faults", "deaths", "stayed_down", "running"):
+            setattr(facts, name, getattr(self._facts, name))
         facts.interrupted |= self._facts.interrupted
+        write_traffic_history(folder, plan.topology, self._say)
 
-    def _say(self, text: str) -> None:
-        began_ns = self._facts.began_ns
-        seconds = "" if began_ns is None else f"{(time.monotonic_ns() - began_ns) / 1e9:7.1f}s  "
-        print(f"{seconds or ' ' * 10}{text}", file=sys.stderr, flush=True)
+    def _say(self, text: str, prefix: str = "") -> None:
+        seconds = (time.monotonic_ns() - (self._facts.began_ns or 0)) / 1e9
+        _print_line(f"{seconds:7.1f}s  {prefix}{text}")
+
+
+def _print_line(text: str) -> None:
+    with contextlib.suppress(OSError):  # the instance's log has the line even if the terminal is gone
+        sys.stderr.write(f"{text}\n")
+        sys.stderr.flush()

@@ -112,7 +112,8 @@ def make_plan(config: RunConfig, adapter: Adapter | None = None) -> RunPlan:
         placement = replace(placement, topology=replace(placement.topology, nodes=()))
         config = replace(config, monitored=False)  # there are no wires to stand on
     codec = spoken_codec(adapter, config.codecs)  # in any case: a codec that cannot be loaded is reported here
-    cluster = PlannedCluster(placement.topology, adapter, codec if config.record else None)
+    application_hosts = tuple(host.name for host in placement.topology.clients[: len(config.instance_commands)])
+    cluster = PlannedCluster(placement.topology, adapter, codec if config.record else None, application_hosts)
     faults, kinds = _faults(config, cluster)
     if has_nodes and (spares := sum(kinds[fault.name].spares for fault in faults)):
         placement = _place(config, spares)
@@ -222,13 +223,15 @@ def _place(config: RunConfig, spares: int = 0) -> Placement:
     placement = place(
         config.topology,
         config.nodes,
-        config.client_hosts,
+        max(config.client_hosts, len(config.instance_commands)),
         transparent=config.transparent or not config.monitored,
         quality=Quality(config.link_latency_ms, config.link_jitter_ms, config.link_loss_percent),
         spares=spares,
     )
     hosts = len(placement.topology.clients)
-    if hosts > config.clients:
+    if hosts < len(config.instance_commands):
+        raise InputError(f"the topology {config.topology} has {hosts} client hosts: run at most that many instances")
+    if hosts > config.clients and not config.programs:
         why = f"the topology {config.topology} has {hosts} client hosts but --clients is {config.clients}"
         raise InputError(f"{why}: every client host needs at least one client")
     return placement

@@ -102,7 +102,7 @@ def _with_parameters(config: RunConfig, recorded: Mapping[str, Any]) -> RunConfi
 def code_of(config: RunConfig) -> list[str]:
     """Return the files that a run executes and raftmon did not download itself, and flags that refer to files."""
     kinds = (*config.codecs, config.system, config.workload, config.topology)
-    found = [*config.scripts, *(name for name in kinds if is_file(name))]
+    found = [*config.programs, *config.scripts, *(name for name in kinds if is_file(name))]
     found += [name.strip() for name in _FAULT_FILE.findall(config.faults)]
     for server in (config.adapter_options().get("server"), *config.servers.values()):
         if server is not None and not Path(server).resolve().is_relative_to(cache_folder().resolve()):
@@ -131,6 +131,7 @@ _OPTIONS = {
     "codecs": "codec",
     "faults": "fault",
     "monitored": "no-monitor",
+    "programs": "client",
     "record": "no-record",
     "rules": "rule",
     "rule_options": "rule-option",

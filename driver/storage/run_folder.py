@@ -43,7 +43,7 @@ _RESERVE = ".reserve"
 _RESERVE_BYTES = 128 << 10
 _OWN_FILE = re.compile(
     r"(config|plan|monitor|results|live|heads|scene)\.json|(events|history|stores)\.jsonl|packets\.pcapng|report\.html|"
-    r"messages\.sqlite(-wal|-shm)?|typed\.txt|monitor\.sock"
+    r"applications\.jsonl|messages\.sqlite(-wal|-shm)?|typed\.txt|monitor\.sock"
 )
 _NAME = re.compile(r"[^\s./-](?:[^/]{0,98}[^\s/])?")
 """One path component that is neither hidden nor an option, nor begins or ends with a blank."""

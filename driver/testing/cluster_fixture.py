@@ -9,16 +9,21 @@ import contextlib
 import functools
 import itertools
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from random import Random
 from typing import Any
 
 from raftmon.adapters.base import Client, Definite, Indefinite
 from raftmon.adapters.capabilities import Lock
+from raftmon.driver.analysis.applications.events import read_application_events
+from raftmon.driver.analysis.applications.verdict import check_holders
 from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.event_writer import EventWriter, why_not_recordable
+from raftmon.driver.run.applications.commands import parse_command
+from raftmon.driver.run.applications.instance import Application, InstanceSpec
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.health import nodes_answering
 from raftmon.driver.run.faults.base import Effect, Fault, Receipt, receipt_of, started
@@ -27,7 +32,7 @@ from raftmon.driver.run.faults.registry import fault_kind, make_fault
 from raftmon.driver.run.faults.schedule import PlannedFault, fault_and_options
 from raftmon.driver.run.faults.worker import FaultRecord
 from raftmon.monitor.control.client import MonitorClient
-from raftmon.setup.errors import RaftmonError
+from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Link
 from raftmon.setup.util.waiting import eventually
@@ -49,6 +54,7 @@ class Activity:
     used_plain_client: bool = False
     checked: list[Result] = field(default_factory=list)
     failed: bool = False
+    checked_holders: Result | None = None
 
     @property
     def saw_anomaly(self) -> bool:
@@ -85,6 +91,52 @@ class TestCluster:
     def folder(self) -> str:
         """The run's folder."""
         return str(self.inner.folder.path)
+
+    @property
+    def client_hosts(self) -> tuple[str, ...]:
+        """The client hosts' names."""
+        return tuple(host.name for host in self.inner.topology.clients)
+
+    @property
+    def endpoints(self) -> list[str]:
+        """The nodes' addresses for clients, as ``ADDRESS:PORT``, in the order of ``nodes``."""
+        return self.inner.endpoints
+
+    def spawn(
+        self, host: str, argv: str | Sequence[str | Path], *, env: Mapping[str, str] | None = None, check: bool = True
+    ) -> Application:
+        """Start your program on a client host, with additional variables ``env``. It is stopped when the test ends.
+
+        A program that fails makes the test fail, unless ``check`` is false. Raises InputError if the host or the
+        program does not exist.
+        """
+        env = env or {}
+        words = parse_command(argv, "cluster.spawn", env.get("PATH"))
+        application = self.inner.spawn(InstanceSpec(host, words, env, check))
+        self.activity.used_plain_client = True
+        self.spent = True  # the verdict on the program belongs to this test
+        return application
+
+    def holder(self, lock: str | None = None, *, other_than: str = "", timeout_s: float = 60.0) -> str:
+        """Wait until a host, except ``other_than``, reports that it holds this lock or any lock. Return the host."""
+
+        def find() -> str | None:
+            host = self.inner.applications.find_holder(lock)
+            return None if host == other_than else host
+
+        return eventually(find, f"{'another' if other_than else 'a'} holder of {lock or 'a lock'}", timeout_s)
+
+    def check_holders(self) -> Result:
+        """Check the holders so far. A test that gets an invalid result here and passes has expected it."""
+        result = check_holders(read_application_events(self.inner.folder.path))
+        self.activity.checked_holders = result
+        return result
+
+    def _find_applications(self, host: str) -> list[Application]:
+        applications = self.inner.applications.on_host(host)
+        if not applications:
+            raise InputError(f"no program was started on {host}: call cluster.spawn first")
+        return applications
 
     def client(self, node: str) -> Client:
         """Return a client of that node for the test's own thread. It is the same one each time.
@@ -128,16 +180,24 @@ class TestCluster:
         return self.inner.acts()
 
     def kill(self, *nodes: str) -> None:
-        """Kill nodes with SIGKILL. The test's own clients of them are closed, and created again when needed."""
+        """Kill nodes, or the programs on client hosts, with SIGKILL. The test's own clients of a node are closed."""
         for node in nodes:
-            self.inner.kill(node)
+            if node in self.client_hosts:
+                for application in self._find_applications(node):
+                    application.kill()
+            else:
+                self.inner.kill(node)
             if node in self._clients:
                 self._clients.pop(node).close()
 
     def start(self, *nodes: str) -> None:
-        """Start dead nodes on their own data."""
+        """Start dead nodes on their own data, or the ended programs on client hosts."""
         for node in nodes:
-            self.inner.start(node)
+            if node in self.client_hosts:
+                for application in self._find_applications(node):
+                    application.start()
+            else:
+                self.inner.start(node)
 
     def restart(self, *nodes: str) -> None:
         """Kill all these nodes, then start them."""
@@ -145,12 +205,12 @@ class TestCluster:
         self.start(*nodes)
 
     def pause(self, *nodes: str) -> None:
-        """Stop nodes with SIGSTOP."""
+        """Stop nodes or client hosts with SIGSTOP."""
         for node in nodes:
             self.inner.pause(node)
 
     def resume(self, *nodes: str) -> None:
-        """Continue nodes with SIGCONT."""
+        """Continue nodes or client hosts with SIGCONT."""
         for node in nodes:
             self.inner.resume(node)
 

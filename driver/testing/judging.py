@@ -17,10 +17,10 @@ from raftmon.driver.analysis.results.experiment import check_experiment
 from raftmon.driver.analysis.results.recovery import LAST_READS_NAME
 from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
-from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.analysis.results.verdict import add_application_verdict, judge_cluster
 from raftmon.driver.analysis.results.wire import Invariants
 from raftmon.driver.checkers.availability.checker import Availability
-from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, BY_GRAVITY, SAID, Valid
+from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, BY_GRAVITY, HOLDERS_NAME, SAID, Valid
 from raftmon.driver.checkers.coverage import judged_words
 from raftmon.driver.checkers.selection import checkers_for
 from raftmon.driver.checkers.stores_agree import StoresAgree
@@ -46,6 +46,8 @@ def observe_end(cluster: TestCluster, inner: ObservedCluster, *, patient: bool) 
 
     If ``patient``, a cluster that the test left undisturbed is given time to recover, and is required to.
     """
+    inner.applications.stop()
+
     activity = cluster.activity
     facts = RunFacts(
         began_ns=activity.began_ns,
@@ -73,12 +75,12 @@ def judge_test(folder: RunFolder, facts: RunFacts, activity: Activity) -> Result
     """Return the results of a test whose cluster has stopped."""
     note_session(folder, facts)
     for fault in facts.faults:
-        if fault["name"].startswith("kill-"):
+        if fault["name"].startswith("kill-") and not any(host.startswith("c") for host in fault["nodes"]):
             fault["hard"] = CRASH  # so that the adapter's ``survives`` applies to ``cluster.kill``, too
 
     history = read_history(folder.path)
     workload = _save_workload(folder, history, activity)
-    results = judge_run(folder, facts)
+    results = judge_cluster(folder, facts)
 
     left_out = set(_impossible_checks(results, history, workload, activity)) & results.checkers.keys()
     checkers = {name: result for name, result in results.checkers.items() if name not in left_out}
@@ -89,7 +91,7 @@ def judge_test(folder: RunFolder, facts: RunFacts, activity: Activity) -> Result
 
     verdicts = [Valid(result["valid"]) for result in checkers.values()]
     verdicts.append(Valid.UNKNOWN if reasons else Valid.YES)
-    return replace(
+    results = replace(
         results,
         valid=min(verdicts, key=BY_GRAVITY.index),
         checkers=checkers,
@@ -97,6 +99,10 @@ def judge_test(folder: RunFolder, facts: RunFacts, activity: Activity) -> Result
         sentences=[sentence for sentence in results.sentences if sentence not in dropped],
         explanations=[row for row in results.explanations if row["checker"] not in left_out],
     )
+
+    holders = activity.checked_holders
+    expects_conflict = holders is not None and holders.valid is Valid.NO and not activity.failed
+    return add_application_verdict(folder, results, left_out=[HOLDERS_NAME] if expects_conflict else [])
 
 
 def _save_workload(folder: RunFolder, history: History, activity: Activity) -> str:

@@ -1,7 +1,7 @@
 """``python -m raftmon.driver.analysis.captures.sniffer FILE``: capture this network namespace's IP packets as pcapng.
 
 It ends on SIGTERM or SIGINT. Times are those of the kernel at the packets' arrival, on CLOCK_MONOTONIC. The file
-exists as soon as packets are captured.
+exists as soon as packets are captured. Further arguments name the only interfaces to capture on.
 """
 
 from __future__ import annotations
@@ -15,8 +15,11 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from raftmon.driver.analysis.captures.packet_ring import PacketRing
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
+from raftmon.setup.topology import CLIENT_NET
 
+_CLIENT_PREFIX = bytes(map(int, CLIENT_NET.split(".")))
 _EVERY_PROTOCOL = 3  # ETH_P_ALL: packets in both directions
 _IP = (0x0800, 0x86DD)
 _LARGEST = 1 << 17
@@ -31,16 +34,21 @@ class PacketSocket(socket.socket):
 
     Packets on loopback are copied once, when they arrive. With ``ports``, only TCP segments from or to one of them are
     copied, or all segments if it is empty. Raises OSError if this process may not capture, or if the interface does not
-    exist.
+    exist. With ``interfaces``, only packets on one of them are copied.
     """
 
-    def __init__(self, interface: str | None = None, ports: Sequence[int] | None = None) -> None:
+    def __init__(
+        self, interface: str | None = None, ports: Sequence[int] | None = None, interfaces: Sequence[str] = ()
+    ) -> None:
         super().__init__(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(_EVERY_PROTOCOL))
-        program = _filter(ports)
+        program = _filter_interfaces(interfaces) + _filter(ports)
         kept = ctypes.create_string_buffer(program)
         where = struct.pack("HL", len(program) // 8, ctypes.addressof(kept))
         self.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, where)
-        self.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
+        try:
+            self.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
+        except PermissionError:  # only the host's root may exceed net.core.rmem_max
+            self.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
         self.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMPNS, 1)
         self.settimeout(0.1)
         if interface is not None:
@@ -61,6 +69,18 @@ class PacketSocket(socket.socket):
     def dropped(self) -> int:
         """Return the number of packets that the kernel dropped since the last call."""
         return int(struct.unpack("II", self.getsockopt(_SOL_PACKET, _PACKET_STATISTICS, 8))[1])
+
+
+def _filter_interfaces(names: Sequence[str]) -> bytes:
+    """Return BPF instructions that drop the packets of other interfaces. Without names, there are none."""
+    if not names:
+        return b""
+
+    load_interface = (0x20, 0, 0, 0xFFFFF008)
+    jump_if_equal = 0x15
+    drop = (0x06, 0, 0, 0)
+    jumps = [(jump_if_equal, len(names) - index, 0, socket.if_nametoindex(name)) for index, name in enumerate(names)]
+    return _packed([load_interface, *jumps, drop])
 
 
 def _filter(ports: Sequence[int] | None) -> bytes:
@@ -96,24 +116,32 @@ def _packed(program: list[tuple[int, int, int, int]]) -> bytes:
     return b"".join(struct.pack("HBBI", *instruction) for instruction in program)
 
 
-def main(path: str) -> int:
+def _is_between_clients(packet: bytes) -> bool:
+    """Whether an IPv4 packet goes from one client host to another. An application's own API is not the cluster's."""
+    return packet[0] >> 4 == 4 and packet[12:14] == packet[16:18] == _CLIENT_PREFIX
+
+
+def main(path: str, *interfaces: str) -> int:
     """Capture packets into the file ``path`` until SIGTERM or SIGINT. Return 1 if the kernel dropped some, else 0."""
     ended: list[int] = []  # when each signal came
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: ended.append(time.monotonic_ns()))
     writer = PcapngWriter(["clients"], 0, "raftmon")
-    with PacketSocket() as packets, Path(path).open("wb", buffering=1 << 20) as file:
-        file.write(writer.header)
-        file.flush()
-        while (packet := packets.packet()) is not None or not ended:
-            if packet is None:
+    with PacketSocket(interfaces=interfaces) as packets:
+        ring = PacketRing(packets)
+        with Path(path).open("wb", buffering=1 << 20) as file:
+            file.write(writer.header)
+            while True:
                 file.flush()
-            elif ended and packet[0] > ended[0]:
-                break
-            else:
-                file.write(writer.packet(0, *packet))
+                is_ending = bool(ended)  # read before the wait, so that the last block is not missed
+                block = ring.read_block()
+                for time_ns, packet in block or ():
+                    if not _is_between_clients(packet):
+                        file.write(writer.packet(0, time_ns, packet))
+                if is_ending and (block is None or any(time_ns > ended[0] for time_ns, _ in block)):
+                    break
         return 1 if packets.dropped() else 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]))
+    sys.exit(main(*sys.argv[1:]))

@@ -29,6 +29,15 @@ class Milestone(NamedTuple):
     text: str
 
 
+class LeaseSpan(NamedTuple):
+    """A lease from the first entry that attached a key until its revocation. ``stop_ns`` is None without one."""
+
+    start_ns: int
+    stop_ns: int | None
+    keys: list[str]
+    text: str
+
+
 def select_new_entries(connection: sqlite3.Connection, operation: str) -> list[sqlite3.Row]:
     """Return the entries with this operation, each with the first append that carried it.
 
@@ -82,6 +91,28 @@ def _find_ended_leases(connection: sqlite3.Connection) -> Iterator[Milestone]:
             more = f" and {len(attached) - _SHOWN_KEYS:,} more" if len(attached) > _SHOWN_KEYS else ""
             parts.append(f"used for {', '.join(attached[:_SHOWN_KEYS])}{more}")
         yield _describe_entry(entry, "leases", ", ".join(parts))
+
+
+def find_leases(connection: sqlite3.Connection) -> list[LeaseSpan]:
+    """Return the leases that entries attach keys to, in the order of time."""
+    revoked_ns: dict[str, int] = {}
+    for entry in select_new_entries(connection, "lease_revoke"):
+        revoked_ns.setdefault(entry["detail"], entry["time_ns"])
+
+    query = """
+        SELECT MIN(m.time_ns), e.operation, e.key, e.detail FROM entries e JOIN messages m ON m.id = e.message
+        WHERE e.log_index > 0 AND e.detail LIKE '%lease %' GROUP BY 2, 3, 4 ORDER BY 1
+    """
+    time_to_live: dict[str, str] = {}
+    leases: dict[str, LeaseSpan] = {}
+    for time_ns, operation, key, detail in connection.execute(query):
+        lease = _LEASE.search(detail)
+        if lease and operation == "lease_grant":
+            time_to_live[lease[0]] = detail.partition(",")[0]
+        elif lease and key:
+            text = ", ".join(filter(None, (lease[0], time_to_live.get(lease[0]), f"for {key}")))
+            leases.setdefault(lease[0], LeaseSpan(time_ns, revoked_ns.get(lease[0]), [], text)).keys.append(key)
+    return list(leases.values())
 
 
 def _describe_entry(entry: sqlite3.Row, topic: str, content: str) -> Milestone:

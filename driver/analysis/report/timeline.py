@@ -16,6 +16,7 @@ from typing import Any
 import numpy as np
 import orjson
 
+from raftmon.driver.analysis.applications.timeline import build_application_story
 from raftmon.driver.checkers.availability.rule_windows import by_one_clock, rule_windows
 from raftmon.driver.histories.history import NEVER, Columns, Meta
 from raftmon.driver.histories.readers.formats import read_history
@@ -251,6 +252,8 @@ def _built(folder: Path, results: dict[str, Any], *, live: bool) -> dict[str, An
         story["operations"] = _operations(columns, began_ns, _anomalies(results), notes, story.pop("indexes", {}))
         story["service"] = _service(columns, began_ns)
     story.pop("indexes", None)
+    if not live:
+        story |= build_application_story(folder, began_ns, notes)
     story["notes"] = notes
     story["end"] = _end(story)
     return story
@@ -420,4 +423,5 @@ def _end(story: dict[str, Any]) -> float:
     times += [story["messages"]["rows"][-1][1]] if story.get("messages", {}).get("rows") else []
     times += [fault["stop"] or fault["start"] for fault in story["faults"]]
     times += [row["t"] for row in story["said"]]
+    times += [bar["stop"] for bar in story.get("holders", ())]
     return max(times)

@@ -34,6 +34,7 @@ _STORING_NOTHING = TAKING | words("list watch observe assign drain compact")
 """Functions whose success does not show that the system accepts data. Unknown functions may store something."""
 
 _ERROR_LENGTH = 200
+_ON_PROCESSES = ("pause", "kill", "restart")
 
 
 def check_experiment(history: History, faults: Sequence[FaultRow], counters: Counters | None) -> list[Result]:
@@ -101,7 +102,7 @@ def _find_rival(fault: FaultRow, faults: Sequence[FaultRow], counters: Counters)
     on_processes = [
         other
         for other in faults
-        if other is not fault and (other.get("hard") in (CRASH, POWER_CUT) or other["name"].startswith("pause"))
+        if other is not fault and (other.get("hard") in (CRASH, POWER_CUT) or other["name"].startswith(_ON_PROCESSES))
     ]
     for other in [*on_processes, *list_node_acts(counters)]:
         if not set(other["nodes"]) & set(fault["nodes"]):

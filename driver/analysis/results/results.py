@@ -96,6 +96,7 @@ class Results:
     - ``leaders_at_once`` has nodes that were leaders at the same time (raftmon.driver.analysis.diagnosis.evidence).
     - ``interventions`` states which rules changed data, or killed or paused a node.
     - ``warnings`` states which rules and faults had no effect. This does not affect the verdict.
+    - ``verdicts`` has the separate verdicts on the ``cluster`` and the ``application``, if the run had an application.
     - ``error`` is why the run itself failed, or None. With an error, only ``facts`` are known.
     """
 
@@ -115,6 +116,7 @@ class Results:
     leaders_at_once: list[dict[str, Any]] = field(default_factory=list)
     interventions: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    verdicts: dict[str, str] = field(default_factory=dict)
 
     def to_json(self) -> dict[str, Any]:
         """Return the content of ``results.json``."""

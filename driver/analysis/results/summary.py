@@ -206,6 +206,7 @@ def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str
     """Yield (name, lines) in the order of time and importance."""
     config, where = results.config, shlex.quote(folder)
     causes = results.checkers.get(EXPERIMENT, {}).get("details", {}).get("causes", ())  # shown above the rows
+    yield "verdicts", (Text(f"{part}: {word}", style=COLOURS[word]) for part, word in results.verdicts.items())
     yield "because", (Text(reason, style="yellow") for reason in results.reasons if reason not in causes)
     yield "warning", _first([Text(warning, style="yellow") for warning in results.warnings], "results.json")
     if verbose:
@@ -249,6 +250,8 @@ def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str
     yield "report", [Text(str(Path(folder) / "report.html"))]
     unsure = [row["sentence"] for row in results.checkers.values() if row["valid"] == "unknown"]
     advice = what_to_do(unsure, where) if results.valid is Valid.UNKNOWN else ""
+    if results.valid is Valid.UNKNOWN and config.get("programs"):
+        advice = advice or f"raftmon timeline {where}"
     yield "next", [Text(advice or _NEXT[results.valid.value].format(where))]
 
 

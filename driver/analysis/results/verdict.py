@@ -17,6 +17,8 @@ from typing import Any, NamedTuple
 
 from rich.filesize import decimal
 
+from raftmon.driver.analysis.applications.causes import explain_applications
+from raftmon.driver.analysis.applications.verdict import check_applications
 from raftmon.driver.analysis.diagnosis.evidence import MAJORITY
 from raftmon.driver.analysis.diagnosis.explain import Explanation, explain_results, leaders_together, tampered
 from raftmon.driver.analysis.results.experiment import check_experiment, collect_warnings, describe_failure
@@ -39,7 +41,7 @@ from raftmon.driver.analysis.results.wire import Invariants, unread_wire, wire_r
 from raftmon.driver.checkers.assumptions import Assumptions, disturbances_of
 from raftmon.driver.checkers.availability.checker import Availability, FaultWindow
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns, rule_windows
-from raftmon.driver.checkers.base import SAID, Counterexample, Result, Valid, combine
+from raftmon.driver.checkers.base import BY_GRAVITY, SAID, Counterexample, Result, Valid, combine
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.selection import checkers_for
 from raftmon.driver.checkers.stores_agree import StoresAgree
@@ -232,6 +234,29 @@ def _make_availability(
 
 def judge_run(folder: RunFolder, facts: RunFacts) -> Results:
     """Return the results of a run that ended. Raises InputError if its history is missing or unreadable."""
+    return add_application_verdict(folder, judge_cluster(folder, facts))
+
+
+def add_application_verdict(folder: RunFolder, cluster: Results, left_out: Sequence[str] = ()) -> Results:
+    """Return the results of the cluster together with those of the user's applications, if the run had any."""
+    results = [result for result in check_applications(folder.path) if result.checker not in left_out]
+    if not results:
+        return cluster
+
+    valid = combine(results)
+    explanations = explain_applications(folder.path, results, cluster.facts.began_ns or 0)
+    return replace(
+        cluster,
+        valid=min(valid, cluster.valid, key=BY_GRAVITY.index),
+        verdicts={"application": valid.value, "cluster": cluster.valid.value},
+        sentences=[result.sentence for result in results] + cluster.sentences,
+        checkers=cluster.checkers | {result.checker: result.as_json() for result in results},
+        explanations=cluster.explanations + [explanation.to_json() for explanation in explanations],
+    )
+
+
+def judge_cluster(folder: RunFolder, facts: RunFacts) -> Results:
+    """Return the results of ``judge_run`` without those of applications."""
     plan, config = folder.read(CONFIG), folder.config
     history = read_history(folder.path)
     workload = config.get("workload", "register")
@@ -320,7 +345,8 @@ def explain_run(folder: RunFolder, *, trusted: bool = False) -> list[Explanation
     """
     history, nodes = read_history(folder.path), list(folder.read(CONFIG).get("nodes") or ())
     results = judged(folder, history, folder.config.get("workload", "register"), nodes, trusted=trusted)
-    return explained(folder, results + kept_of_nodes(folder), history, folder.began_ns())
+    of_applications = explain_applications(folder.path, check_applications(folder.path), folder.zero_ns())
+    return explained(folder, results + kept_of_nodes(folder), history, folder.began_ns()) + of_applications
 
 
 def explained(

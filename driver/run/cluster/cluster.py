@@ -12,6 +12,8 @@ import signal
 import time
 import zlib
 from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +21,7 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import MoveLeader, capability
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
+from raftmon.driver.run.applications.instance import Application, InstanceSpec
 from raftmon.driver.run.cluster.lifecycle import StartedCluster
 from raftmon.driver.run.cluster.options import RULES, ClusterOptions, first_rules
 from raftmon.driver.storage.run_folder import RunFolder
@@ -328,10 +331,36 @@ class Cluster(StartedCluster):
         """Return the node's data folder, which contains its write-ahead log."""
         return self._data[node]
 
+    @property
+    def endpoints(self) -> list[str]:
+        """The nodes' addresses for clients, each with its port if the adapter names one."""
+        port = hooks(self.adapter).client_port
+        return [node.address if port is None else f"{node.address}:{port}" for node in self.topology.nodes]
+
+    @property
+    def application_hosts(self) -> tuple[str, ...]:
+        """The client hosts on which an application was spawned."""
+        applications = getattr(self, "applications", ())  # a user's stand-in for ``Target`` has none
+        return tuple(dict.fromkeys(instance.host for instance in applications))
+
+    def spawn(self, spec: InstanceSpec) -> Application:
+        """Start an instance of the user's application. Raises InputError if its host is not a client host."""
+        hosts = {host.name: host.address for host in self.topology.clients}
+        if spec.host not in hosts or self.network is None:
+            raise InputError(
+                f"there is no client host {spec.host!r} (available: {', '.join(hosts)}): "
+                "@pytest.mark.cluster(client_hosts=3) gives c1 to c3"
+            )
+
+        env = {"RAFTMON_ENDPOINTS": ",".join(self.endpoints), "RAFTMON_ADDRESS": hosts[spec.host], **spec.env}
+        return self.applications.spawn(replace(spec, env=env), partial(self.network.popen, spec.host))
+
     def pause(self, node: str) -> None:
         """Send SIGSTOP to a node, or to the clients on a client host."""
         if node in self._nodes:
             self._nodes[node].pause()
+        for instance in self.applications.on_host(node):
+            instance.pause()
         self._signal_clients(node, signal.SIGSTOP)
         self.log.info("node paused", node=node)
 
@@ -339,6 +368,8 @@ class Cluster(StartedCluster):
         """Send SIGCONT to a node, or to the clients on a client host."""
         if node in self._nodes:
             self._nodes[node].resume()
+        for instance in self.applications.on_host(node):
+            instance.resume()
         self._signal_clients(node, signal.SIGCONT)
         self.log.info("node resumed", node=node)
 
@@ -353,6 +384,7 @@ class Cluster(StartedCluster):
     def stopped(self, name: str) -> bool:
         """Whether every process of a node or client host is stopped (SIGSTOP)."""
         pids = self._nodes[name].pids if name in self._nodes else self._clients_on(name)
+        pids = [*pids, *(pid for instance in self.applications.on_host(name) for pid in instance.pids)]
         return bool(pids) and all(map(stands_still, pids))
 
     def capability(self, kind: type) -> Any:

@@ -27,6 +27,7 @@ from raftmon.adapters.hooks import hooks
 from raftmon.adapters.readiness import Readiness, start_in_turn
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.checkers.peers import apart, apart_sentence
+from raftmon.driver.run.applications.group import ApplicationGroup
 from raftmon.driver.run.cluster.leadership import LeaderFinder
 from raftmon.driver.run.cluster.monitor_process import QUEUE_NUM, MonitorProcess
 from raftmon.driver.run.cluster.options import ClusterOptions, first_rules, spoken_codec
@@ -88,6 +89,7 @@ class StartedCluster(LeaderFinder):
         self.monitor: MonitorClient | None = None
         self.network: Network | None = None
         self.meanwhile: Callable[[], None] = lambda: None
+        self.applications = ApplicationGroup(folder.path)
         self._stack = ExitStack()
         self._nodes: dict[str, NodeProcess] = {}
         self._servers = dict(options.servers)
@@ -154,6 +156,7 @@ class StartedCluster(LeaderFinder):
         for node in self.topology.nodes:
             self._make_node(node)
         self._stack.callback(self._stop_nodes)
+        self._stack.callback(self.applications.stop)
         start_in_turn(
             self.adapter,
             self.topology.nodes,

@@ -274,6 +274,7 @@ class PlannedCluster:
     topology: Topology
     adapter: Adapter
     codec: Codec | None
+    application_hosts: tuple[str, ...] = ()
 
     def capability(self, kind: type) -> Any:
         """Return the adapter's capability of this kind, or None."""

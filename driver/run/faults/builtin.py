@@ -13,11 +13,12 @@ from typing import Any
 from raftmon.adapters.hooks import CRASH, DAMAGE, POWER_CUT, UNCLEAR
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.run.faults.base import ROLES, SELECTORS, Fault, FaultKind, FaultOption
+from raftmon.driver.run.faults.clients import IsolateClients, KillClients, PauseClients, RestartClients
 from raftmon.driver.run.faults.clocks import CLOCKS, ClockFault
 from raftmon.driver.run.faults.disks import BriefPowerCut, DiskFault, PowerCut, bit_flip, wal_damage
 from raftmon.driver.run.faults.links import BadLinks, Cut, Intermittent, Jam, MessageFault, Partition
 from raftmon.driver.run.faults.membership import JoinAsLearners, MemberFault
-from raftmon.driver.run.faults.nodes import DutyCycle, Kill, KillN, Pause, PauseClients, Restart, Throttle
+from raftmon.driver.run.faults.nodes import DutyCycle, Kill, KillN, Pause, Restart, Throttle
 from raftmon.driver.run.faults.versions import ApiFault, EnableDowngrade, RollingDowngrade, RollingUpgrade, Upgrade
 from raftmon.setup.disks.disk import OPERATIONS, Behaviour
 from raftmon.setup.errors import InputError
@@ -73,6 +74,7 @@ def _calls(name: str, text: str) -> tuple[str, ...]:
 
 
 HOW = {"how": FaultOption("drop", "drop (silence) or reject (resets)")}
+HOST = {"host": FaultOption("one", "the client host: one, all, holder or its name")}
 WHERE = FaultOption("all", "nodes whose links are affected", "nodes")
 NODE = {"node": FaultOption("follower", "the affected node", "node")}
 DISK = {"node": FaultOption("one", "nodes whose disks are affected", "nodes")}
@@ -308,8 +310,11 @@ FAULTS: dict[str, FaultKind] = {
     "pause-client": FaultKind(
         lambda name, host: PauseClients(name, host),
         "SIGSTOP of the clients, SIGCONT when the fault ends",
-        {"host": FaultOption("one", "the client host: one, all or its name")},
+        HOST,
     ),
+    "kill-client": FaultKind(KillClients, "SIGKILL of your application, restarted when the fault ends", HOST),
+    "restart-client": FaultKind(RestartClients, "SIGKILL and immediate restart of your application", HOST),
+    "isolate-client": FaultKind(IsolateClients, "cuts a client host off from all nodes", {**HOST, **HOW}),
     "upgrade": FaultKind(
         Upgrade,
         "ends a node and starts another version of its server on the same data, for good",

@@ -148,29 +148,6 @@ class Pause(NodeFault):
             self._hit.pop()
 
 
-class PauseClients(Pause):
-    """Stops client hosts with SIGSTOP until the fault ends. The selector is ``one``, ``all`` or a host's name."""
-
-    def available(self, target: Target) -> str | None:
-        """See ``Fault``. Raises InputError if there is no client host with the given name."""
-        names = [host.name for host in target.topology.clients]
-        if not names:
-            return "there are no client hosts"
-        if self._selector not in ("one", "all", *names):
-            raise InputError(
-                f"--fault {self.name}: there is no client host {self._selector} (available: {', '.join(names)})"
-            )
-        return None
-
-    def start(self, target: Target, random: Random) -> Effect:
-        """Stop the selected client hosts."""
-        names = [host.name for host in target.topology.clients]
-        if self._selector != "all":
-            names = [random.choice(names) if self._selector == "one" else self._selector]
-        self._pause(target, names)
-        return Effect(f"paused the clients on {', '.join(names)}", tuple(names))
-
-
 _PREFIX = "raftmon-"
 _PERIOD_US = 100_000
 _LEAVE_S = 2.0

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from raftmon.adapters.hooks import UNCLEAR
@@ -43,6 +46,9 @@ _OTHER_WORDS: Mapping[str, str] = {
 }
 """Names that other tools and users have for faults, and raftmon's names for them."""
 
+_ON_CLIENT_HOST = re.compile(r"(kill|pause|restart|isolate)-(holder|c[0-9]+)")
+"""Short names: ``kill-c2`` is ``kill-client(host=c2)``."""
+
 _VERBS = ("available", "start", "stop")
 _KINDS = kinds_of(FaultKind, "raftmon.faults", "docs/faults.md", _VERBS, _of_class)
 
@@ -59,6 +65,11 @@ def fault_kinds(nodes: tuple[str, ...] = ()) -> dict[str, FaultKind]:
 
 def fault_kind(name: str, nodes: tuple[str, ...] = ()) -> FaultKind:
     """Return the row of a fault, by name or ``.py`` path. Raises InputError with the available names."""
+    if (short := _ON_CLIENT_HOST.fullmatch(name)) and name not in _KINDS.names(catalogue(nodes)):
+        kind = FAULTS[f"{short[1]}-client"]
+        options = {option: known for option, known in kind.options.items() if option != "host"}
+        return replace(kind, make=partial(kind.make, host=short[2]), options=options)
+
     meant = _OTHER_WORDS.get(name.lower().replace("_", "-"))
     if meant is not None and name not in _KINDS.names(catalogue(nodes)):
         raise InputError(f"unknown fault {name!r}: here it is {meant} (`raftmon list faults` has all of them)")

@@ -2,7 +2,7 @@
 // One canvas of our own: bands, role bars and arrows are no chart types, so a chart library would draw 3 of some 14 rows;
 // uPlot draws scattered points four times slower, and ECharts weighs more than a whole report.
 "use strict";
-/* global Axis, leadersRow */
+/* global Axis, holderRows, leadersRow */
 
 /**
  * Rows {title, height, draw(pen, width), pick(t, y, width), click?} for `page` = {story, ink, nodes, messages, operations,
@@ -47,6 +47,8 @@ function storyRows(page) {
       return one && `${one.name}: ${seconds(one.start)} to ${seconds(one.stop)}\n${one.did || ""}\n${one.receipt ? `receipt: ${one.receipt}` : ""}`;
     });
   }
+
+  rows.push(...holderRows(page));
 
   const leaders = leadersRow(page);
   if (leaders) rows.push(leaders);

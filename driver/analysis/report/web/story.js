@@ -429,6 +429,7 @@ function raftmonShow(story) {
   const stops = [
     ...(story.faults || []).flatMap((f) => [[`${f.name} begins`, f.start], ...(f.stop === null ? [] : [[`${f.name} heals`, f.stop]])]),
     ...(story.elections || []).map((e) => [`${e.candidate} asks for votes, term ${e.term}`, e.start]),
+    ...(story.conflicts || []).map((conflict) => ["two holders", conflict.t]),
     ...operations.filter((o) => o[2] === 3).map((o) => ["anomaly", o[0]]),
   ].sort((a, b) => a[1] - b[1]).slice(0, 300);
   for (const moments of [element("moment"), element("space-moment")]) {

@@ -104,12 +104,34 @@ class FakeDisk:
         return {"used_bytes": 1_000_000, "failed": self.calls, "delayed": 0, "refused": 0}
 
 
+class FakeApplication:
+    """A program on c1. While it is killed, its host is among the dead ones of the target."""
+
+    name = "c1"
+    host = "c1"
+
+    def __init__(self, target: FakeTarget) -> None:
+        self._target = target
+
+    @property
+    def alive(self) -> bool:
+        return self.host not in self._target.dead
+
+    def kill(self) -> None:
+        self._target.kill(self.host)
+
+    def start(self) -> None:
+        self._target.start(self.host)
+
+
 class FakeTarget:
     def __init__(self, nodes: int = 3, leader: str | None = "n1") -> None:
         self.topology = Topology.star(nodes)
         self.rules: dict[str, list[str]] = {}
         self.log: list[str] = []
         self.other_data: list[str] = []
+        self.application_hosts = ("c1",)
+        self.applications = [FakeApplication(self)]
         self.dead: set[str] = set()
         self.deaf: set[str] = set()
         """Nodes that live and do not serve."""

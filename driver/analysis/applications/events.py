@@ -1,0 +1,163 @@
+"""The file ``applications.jsonl`` of a run, and the lines by which a program reports that it holds a lock.
+
+The first object of the file has its ``format``. Each other one is an ``ApplicationEvent`` without its default values.
+"""
+
+from __future__ import annotations
+
+import enum
+import re
+import shlex
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+import orjson
+
+from raftmon.setup.errors import InputError
+from raftmon.setup.util.format_versions import check_format
+
+APPLICATIONS = "applications.jsonl"
+FORMAT = 1
+SYNTAX = "raftmon: holder NAME [token=INTEGER] [id=TEXT] [since=UNIX_SECONDS]"
+
+_REPORT = re.compile(r"\braftmon:\s*(holder|released)\b(.*)", re.IGNORECASE)
+_TOKEN = re.compile(r"[0-9]{1,19}")
+_SECONDS = re.compile(r"[0-9]{1,11}(\.[0-9]+)?")
+_CLOCK_ERROR_NS = 1_000_000
+"""How much a time may be off after it was rounded by the program and converted to the monotonic clock."""
+_SECOND_NS = 1_000_000_000
+SHOWN_CHARACTERS = 200
+
+
+class EventKind(enum.StrEnum):
+    """What an instance did, or what happened to it."""
+
+    STARTED = "started"
+    EXITED = "exited"
+    FAILED = "failed"
+    KILLED = "killed"  # by a fault or a test
+    STOPPED = "stopped"  # at the end of the run
+    TIMED_OUT = "timed out"
+    HOLDER = "holder"
+    RELEASED = "released"
+    UNREAD = "unread"
+
+
+@dataclass(frozen=True, slots=True)
+class ApplicationEvent:
+    """One event of an instance. Times are CLOCK_MONOTONIC.
+
+    An action as the holder of ``lock`` happened between ``earliest_ns`` and ``time_ns``. ``text`` describes other
+    events, and continues a sentence that begins with the instance's name.
+    """
+
+    kind: EventKind
+    instance: str
+    time_ns: int
+    text: str = ""
+    status: int | None = None
+    lock: str = ""
+    token: int | None = None
+    hold_id: str = ""
+    earliest_ns: int | None = None
+
+    def to_line(self) -> bytes:
+        """Return the event as a line of the file."""
+        fields = {name: value for name, value in asdict(self).items() if value not in (None, "")}
+        return orjson.dumps(fields, option=orjson.OPT_APPEND_NEWLINE)
+
+
+@dataclass(frozen=True, slots=True)
+class LineTimes:
+    """A line was printed between ``earliest_ns`` and ``read_ns``, by a process that began at ``started_ns``.
+
+    ``wall_offset_ns`` is Unix time minus CLOCK_MONOTONIC.
+    """
+
+    started_ns: int
+    earliest_ns: int
+    read_ns: int
+    wall_offset_ns: int
+
+
+def parse_report(line: str, instance: str, times: LineTimes) -> ApplicationEvent | None:
+    """Return the event that a printed line reports, or None for ordinary output. A malformed report is ``UNREAD``."""
+    match = _REPORT.search(line)
+    if match is None:
+        return None
+
+    try:
+        lock, options = _split_report(_cut_at_closing_quote(line[: match.start()], match[2]))
+        earliest_ns = _parse_since(options["since"], times) if "since" in options else times.earliest_ns
+    except ValueError as error:
+        text = f"printed {line.strip()[:SHOWN_CHARACTERS]!r}, but {error}: write {SYNTAX}"
+        return ApplicationEvent(EventKind.UNREAD, instance, times.read_ns, text)
+
+    return ApplicationEvent(
+        kind=EventKind(match[1].lower()),
+        instance=instance,
+        time_ns=times.read_ns,
+        lock=lock,
+        token=int(options["token"]) if "token" in options else None,
+        hold_id=options.get("id", ""),
+        earliest_ns=earliest_ns,
+    )
+
+
+def _cut_at_closing_quote(prefix: str, rest: str) -> str:
+    """Return the report without the fields that a logger of JSON or logfmt puts after the quoted message."""
+    return rest.partition('"')[0] if prefix.endswith('"') else rest
+
+
+def _split_report(text: str) -> tuple[str, dict[str, str]]:
+    """Return the lock's name and the options. Raises ValueError."""
+    words = shlex.split(text)
+    if not words or words[0].startswith(("token=", "id=", "since=")):
+        raise ValueError("the name of the lock is missing")
+
+    options = {}
+    for word in words[1:]:
+        name, _, value = word.partition("=")
+        if name not in ("token", "id", "since") or not value:
+            raise ValueError(f"{word[:SHOWN_CHARACTERS]!r} is not an option with a value")
+        options[name] = value
+
+    if "token" in options and not _TOKEN.fullmatch(options["token"]):
+        raise ValueError("the token is not an integer")
+    return words[0], options
+
+
+def _parse_since(text: str, times: LineTimes) -> int:
+    if not _SECONDS.fullmatch(text):
+        raise ValueError("since is not a Unix time in seconds")
+
+    since_ns = round(float(text) * _SECOND_NS) - times.wall_offset_ns - _CLOCK_ERROR_NS
+    if not times.started_ns - 2 * _SECOND_NS <= since_ns <= times.read_ns:  # whole seconds are rounded down
+        raise ValueError("since is not between the start of the program and this line")
+    return since_ns
+
+
+def read_application_events(folder: Path) -> list[ApplicationEvent]:
+    """Return the events of a run, or none if it had no application. A damaged line becomes an ``UNREAD`` event.
+
+    Raises InputError if a newer raftmon wrote the file.
+    """
+    path = folder / APPLICATIONS
+    if not path.is_file():
+        return []
+
+    events: list[ApplicationEvent] = []
+    with path.open("rb") as lines:
+        for number, line in enumerate(lines, 1):
+            try:
+                fields = orjson.loads(line)
+                if number > 1:
+                    events.append(ApplicationEvent(**{**fields, "kind": EventKind(fields["kind"])}))
+                else:
+                    check_format(path, fields["format"], FORMAT)
+            except InputError:
+                raise
+            except (ValueError, TypeError, KeyError):
+                time_ns = events[-1].time_ns if events else 0
+                events.append(ApplicationEvent(EventKind.UNREAD, APPLICATIONS, time_ns, f"is damaged in line {number}"))
+    return events

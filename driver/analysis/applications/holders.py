@@ -1,0 +1,134 @@
+"""Groups the reported actions of instances into tenures, and has the lock checker compare them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from raftmon.driver.analysis.applications.events import ApplicationEvent, EventKind
+from raftmon.driver.checkers.lock import Lock
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import Operation, Outcome
+
+
+@dataclass(slots=True)
+class Tenure:
+    """The actions of one instance under one acquisition of a lock. It lasts from the first action to the last."""
+
+    instance: str
+    lock: str
+    token: int | None
+    hold_id: str
+    actions: list[ApplicationEvent] = field(default_factory=list)
+
+    @property
+    def start_ns(self) -> int:
+        """When the first action was reported."""
+        return self.actions[0].time_ns
+
+    @property
+    def stop_ns(self) -> int:
+        """When the last action was reported."""
+        return self.actions[-1].time_ns
+
+    @property
+    def label(self) -> str:
+        """The instance with its token, such as ``c1 (token 7)``."""
+        return self.instance if self.token is None else f"{self.instance} (token {self.token})"
+
+
+@dataclass(frozen=True, slots=True)
+class HolderConflict:
+    """``stale`` acted at ``time_ns``, although ``successor`` had begun. ``anomaly`` is the lock checker's name."""
+
+    anomaly: str
+    stale: Tenure
+    successor: Tenure
+    time_ns: int
+
+    def describe(self) -> str:
+        """Return the conflict as a sentence without a full stop."""
+        stale = self.stale
+        if self.anomaly == "duplicate-token":
+            return f"{stale.instance} and {self.successor.instance} both held {stale.lock} with token {stale.token}"
+        late_s = (self.time_ns - self.successor.start_ns) / 1e9
+        return (
+            f"{stale.label} acted as the holder of {stale.lock} {late_s:.3f} s after {self.successor.label} took over"
+        )
+
+
+def collect_tenures(events: Iterable[ApplicationEvent]) -> list[Tenure]:
+    """Return the tenures in the order of their first action.
+
+    A token identifies a tenure for the whole run. A tenure without one ends with a release or a restart.
+    """
+    tenures = []
+    with_token: dict[tuple[str, str, int], Tenure] = {}
+    without_token: dict[str, dict[str, dict[str, Tenure]]] = {}  # by instance, lock and id
+    for event in events:
+        locks = without_token.setdefault(event.instance, {})
+        if event.kind is EventKind.STARTED:
+            locks.clear()
+        elif event.kind is EventKind.RELEASED and event.hold_id:
+            locks.get(event.lock, {}).pop(event.hold_id, None)
+        elif event.kind is EventKind.RELEASED:
+            locks.pop(event.lock, None)
+        elif event.kind is EventKind.HOLDER:
+            tenure = Tenure(event.instance, event.lock, event.token, event.hold_id)
+            if event.token is None:
+                tenure = locks.setdefault(event.lock, {}).setdefault(event.hold_id, tenure)
+            else:
+                tenure = with_token.setdefault((event.instance, event.lock, event.token), tenure)
+
+            if not tenure.actions:
+                tenures.append(tenure)
+            tenure.actions.append(event)
+    return sorted(tenures, key=lambda tenure: tenure.start_ns)
+
+
+def find_conflicts(tenures: Sequence[Tenure]) -> list[HolderConflict]:
+    """Return the first conflicts in the order of time, one for each pair of tenures."""
+    operations = _make_operations(tenures)
+    result = Lock(expires=True).check(History(operations))
+
+    conflicts: dict[frozenset[int], HolderConflict] = {}
+    for finding in result.details["examples"]:
+        pair = frozenset(operations[index].process for index in finding["operations"])
+        if pair not in conflicts:
+            conflicts[pair] = _make_conflict(finding, tenures[min(pair)], tenures[max(pair)])
+    return sorted(conflicts.values(), key=lambda conflict: conflict.time_ns)
+
+
+def _make_operations(tenures: Sequence[Tenure]) -> list[Operation]:
+    """Return a history in which each tenure is a process. Only its first and its latest action can decide."""
+    operations: list[Operation] = []
+    for process, tenure in enumerate(tenures):
+        first = tenure.actions[0]
+        latest = max(tenure.actions, key=_earliest_ns)
+        for function, action in (("acquire", first), ("guarded", first), ("guarded", latest)):
+            operation = Operation(
+                process=process,
+                f=function,
+                key=tenure.lock,
+                value=tenure.token,
+                call_ns=_earliest_ns(action),
+                return_ns=action.time_ns,
+                outcome=Outcome.OK,
+                index=len(operations),
+            )
+            operations.append(operation)
+    return operations
+
+
+def _earliest_ns(action: ApplicationEvent) -> int:
+    return action.time_ns if action.earliest_ns is None else action.earliest_ns
+
+
+def _make_conflict(finding: Mapping[str, Any], stale: Tenure, successor: Tenure) -> HolderConflict:
+    # An instance may be deposed before its first action. Then only its token shows that it is the older holder.
+    if stale.token is not None and successor.token is not None and stale.token > successor.token:
+        stale, successor = successor, stale
+
+    late_ns = (action.time_ns for action in stale.actions if _earliest_ns(action) >= successor.start_ns)
+    return HolderConflict(finding["name"], stale, successor, next(late_ns, max(stale.start_ns, successor.start_ns)))

@@ -1,0 +1,94 @@
+"""Puts instances, holders and leases on the time axis, for ``raftmon timeline`` and for the report."""
+
+from __future__ import annotations
+
+import contextlib
+import sqlite3
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from raftmon.driver.analysis.applications.events import read_application_events
+from raftmon.driver.analysis.applications.holders import Tenure, collect_tenures, find_conflicts
+from raftmon.driver.analysis.messages.milestones import LeaseSpan, find_leases
+from raftmon.driver.quantities import counted
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.setup.errors import RaftmonError
+
+_LISTED_TENURES = 20
+_DRAWN_BARS = 2_000
+_DRAWN_ACTIONS = 10_000
+
+
+def read_leases(folder: Path) -> list[LeaseSpan]:
+    """Return the leases of a run that had keys, or none if its messages cannot be read."""
+    path = folder / "messages.sqlite"
+    with contextlib.suppress(RaftmonError, sqlite3.Error), contextlib.closing(open_store(path)) as connection:
+        return find_leases(connection)
+    return []
+
+
+def list_application_lines(folder: Path, *, verbose: bool) -> Iterator[tuple[int, str, str]]:
+    """Yield (time in ns, origin, text). Unless ``verbose``, only the first tenures are listed."""
+    events = read_application_events(folder)
+    for event in events:
+        if event.text:
+            yield event.time_ns, "app", f"{event.instance} {event.text}"
+
+    tenures = collect_tenures(events)
+    for number, tenure in enumerate(tenures):
+        if number == _LISTED_TENURES and not verbose:
+            yield tenure.start_ns, "app", "further lines about holders are left out; -v prints all"
+            break
+        actions = counted(len(tenure.actions), "action")
+        yield tenure.start_ns, "app", f"{tenure.label} HOLDS {tenure.lock}"
+        yield tenure.stop_ns, "app", f"{tenure.label} acts on {tenure.lock} for the last time ({actions})"
+
+    for conflict in find_conflicts(tenures):
+        yield conflict.time_ns, "BROKEN", f"two holders: {conflict.describe()}"
+
+
+def build_application_story(folder: Path, began_ns: int, notes: list[str]) -> dict[str, Any]:
+    """Return the bars of ``holders`` and ``leases``, and the ``conflicts``, with times in s since ``began_ns``."""
+    events = read_application_events(folder)
+    if not events:
+        return {}
+
+    def to_seconds(time_ns: int | None) -> float | None:
+        return None if time_ns is None else round((time_ns - began_ns) / 1e9, 4)
+
+    tenures = collect_tenures(events)
+    conflicts = find_conflicts(tenures)
+    leases = read_leases(folder)
+    if max(len(tenures), len(leases)) > _DRAWN_BARS:
+        notes.append(f"only the first {_DRAWN_BARS:,} holders and leases are drawn (raftmon timeline -v lists all)")
+
+    step = len(events) // _DRAWN_ACTIONS + 1
+    holder_bars = [
+        {
+            "lane": _name_lane(tenure),
+            "start": to_seconds(tenure.start_ns),
+            "stop": to_seconds(tenure.stop_ns),
+            "text": f"{tenure.label} holds {tenure.lock}",
+            "marks": [to_seconds(action.time_ns) for action in tenure.actions[::step]],
+        }
+        for tenure in tenures[:_DRAWN_BARS]
+    ]
+    lease_bars = [
+        {
+            "lane": f"lease {lease.keys[0]}",
+            "start": to_seconds(lease.start_ns),
+            "stop": to_seconds(lease.stop_ns),
+            "text": lease.text,
+        }
+        for lease in leases[:_DRAWN_BARS]
+    ]
+    conflict_marks = [
+        {"lane": _name_lane(conflict.stale), "t": to_seconds(conflict.time_ns), "text": conflict.describe()}
+        for conflict in conflicts
+    ]
+    return {"holders": holder_bars, "leases": lease_bars, "conflicts": conflict_marks}
+
+
+def _name_lane(tenure: Tenure) -> str:
+    return f"{tenure.instance}: {tenure.lock}"

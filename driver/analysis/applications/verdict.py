@@ -1,0 +1,102 @@
+"""The verdict on applications: no program failed, and no lock had two holders. The cluster has its own verdict."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from raftmon.driver.analysis.applications.events import ApplicationEvent, EventKind, read_application_events
+from raftmon.driver.analysis.applications.holders import HolderConflict, Tenure, collect_tenures, find_conflicts
+from raftmon.driver.checkers.base import APPLICATION_NAME, HOLDERS_NAME, SAID, Result, Valid
+from raftmon.driver.quantities import counted
+
+_SHOWN = 3
+_ENDS = (EventKind.EXITED, EventKind.FAILED, EventKind.KILLED, EventKind.STOPPED, EventKind.TIMED_OUT)
+
+
+def check_applications(folder: Path) -> list[Result]:
+    """Return the results for the applications of a run, or none if it had no application."""
+    events = read_application_events(folder)
+    if not events:
+        return []
+    if any(event.kind in (EventKind.HOLDER, EventKind.RELEASED, EventKind.UNREAD) for event in events):
+        return [check_exits(events), check_holders(events)]
+
+    exits = check_exits(events)
+    if exits.valid is Valid.YES:
+        exits.sentence += "; it reported no holder, so its locks and elections were not checked"
+    return [exits]
+
+
+def check_exits(events: Sequence[ApplicationEvent]) -> Result:
+    """Return *invalid* if a program failed, and *unknown* if one did not end in time."""
+    starts = [event for event in events if event.kind is EventKind.STARTED]
+    ends = [event for event in events if event.kind in _ENDS]
+    details = {"ends": [{"instance": end.instance, "how": end.kind.value, "status": end.status} for end in ends]}
+
+    if failures := _describe(events, EventKind.FAILED):
+        return Result(Valid.NO, APPLICATION_NAME, f"invalid: the application failed: {failures}", details)
+    if timeouts := _describe(events, EventKind.TIMED_OUT):
+        advice = "raise --client-timeout; for a service that never ends, give --instances N without --client-timeout"
+        sentence = f"unknown: the application did not finish: {timeouts}. {SAID}{advice}"
+        return Result(Valid.UNKNOWN, APPLICATION_NAME, sentence, details)
+    if len(ends) < len(starts):
+        return Result(Valid.UNKNOWN, APPLICATION_NAME, "unknown: the end of the application was not recorded", details)
+
+    instances = counted(len({start.instance for start in starts}), "instance")
+    return Result(Valid.YES, APPLICATION_NAME, f"{instances} of the application ran without a crash", details)
+
+
+def check_holders(events: Sequence[ApplicationEvent]) -> Result:
+    """Return *invalid* if two instances certainly acted as the holder of one lock at once."""
+    tenures = collect_tenures(events)
+    unread = _describe(events, EventKind.UNREAD)
+    conflicts = find_conflicts(tenures)
+    if unread:  # such a line may have been a release
+        conflicts = [conflict for conflict in conflicts if conflict.stale.token is not None]
+
+    action_count = sum(len(tenure.actions) for tenure in tenures)
+    handovers = _count_handovers(tenures)
+    details = {"actions": action_count, "handovers": handovers, "conflicts": list(map(_conflict_to_json, conflicts))}
+
+    if conflicts:
+        sentence = f"invalid: the application had two holders at once: {conflicts[0].describe()}"
+        return Result(Valid.NO, HOLDERS_NAME, sentence, details)
+    if unread:
+        return Result(Valid.UNKNOWN, HOLDERS_NAME, f"unknown: not all holders are known: {unread}", details)
+    if all(len(tenure.actions) == 1 and tenure.token is None for tenure in tenures):
+        reason = "no holder reported a second action, so two holders could not be seen"
+        sentence = f"unknown: {reason}. {SAID}print `raftmon: holder NAME` at every action"
+        return Result(Valid.UNKNOWN, HOLDERS_NAME, sentence, details)
+
+    sentence = f"the application never had two holders at once in {counted(action_count, 'action')}"
+    sentence += f" and {counted(handovers, 'handover')}" if handovers else ", but no lock ever changed its holder"
+    return Result(Valid.YES, HOLDERS_NAME, sentence, details)
+
+
+def _count_handovers(tenures: Sequence[Tenure]) -> int:
+    holders: dict[str, str] = {}
+    handovers = 0
+    for tenure in tenures:
+        if holders.get(tenure.lock, tenure.instance) != tenure.instance:
+            handovers += 1
+        holders[tenure.lock] = tenure.instance
+    return handovers
+
+
+def _conflict_to_json(conflict: HolderConflict) -> dict[str, object]:
+    return {
+        "anomaly": conflict.anomaly,
+        "lock": conflict.stale.lock,
+        "stale": conflict.stale.instance,
+        "successor": conflict.successor.instance,
+        "time_ns": conflict.time_ns,
+        "sentence": conflict.describe(),
+    }
+
+
+def _describe(events: Sequence[ApplicationEvent], kind: EventKind) -> str:
+    texts = [f"{event.instance} {event.text}" for event in events if event.kind is kind]
+    if len(texts) > _SHOWN:
+        texts[_SHOWN:] = [f"and {len(texts) - _SHOWN:,} more"]
+    return "; ".join(texts)

@@ -1,0 +1,57 @@
+"""Reads the lines that a process prints, with the interval in which each one was printed.
+
+The time at which a line is read may be much later than its printing, and two pipes may be read in the wrong order. A
+line was certainly printed after its pipe was last seen empty, so a slow reader widens the interval and stays right.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+import time
+
+from raftmon.driver.analysis.applications.events import LineTimes
+
+_POLL_MS = 10
+_READ_BYTES = 1 << 16
+_LONGEST_LINE = 1 << 16
+
+
+class TimedLineReader:
+    """Reads a pipe that was empty at ``started_ns``. ``is_closed`` is whether all writers have closed it."""
+
+    def __init__(self, descriptor: int, started_ns: int) -> None:
+        self.is_closed = False
+        self.empty_ns = started_ns
+        self._descriptor = descriptor
+        self._started_ns = started_ns
+        self._partial = b""
+        self._partial_ns = started_ns
+        self._poll = select.poll()
+        self._poll.register(descriptor, select.POLLIN)
+
+    def read(self) -> list[tuple[bytes, LineTimes]]:
+        """Wait briefly, and return the new lines without their line ends. A very long line is returned in parts."""
+        before_ns = time.monotonic_ns()
+        if not self._poll.poll(_POLL_MS):
+            self.empty_ns = before_ns
+            return []
+
+        before_ns = time.monotonic_ns()
+        data = os.read(self._descriptor, _READ_BYTES)
+        read_ns = time.monotonic_ns()
+        # A delay between these two calls makes converted times earlier, which cannot cause a false conflict.
+        wall_offset_ns = time.time_ns() - read_ns
+        self.is_closed = not data
+
+        earliest_ns = self._partial_ns if self._partial else self.empty_ns
+        *lines, self._partial = (self._partial + data).split(b"\n")
+        if self._partial and (self.is_closed or len(self._partial) > _LONGEST_LINE):
+            lines.append(self._partial)
+            self._partial = b""
+
+        self._partial_ns = self.empty_ns if lines else earliest_ns
+        if len(data) < _READ_BYTES:
+            self.empty_ns = before_ns
+        times = LineTimes(self._started_ns, earliest_ns, read_ns, wall_offset_ns)
+        return [(line, times) for line in lines]

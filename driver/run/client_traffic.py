@@ -1,0 +1,58 @@
+"""Captures the traffic between the client hosts and the nodes, and makes the run's history from it."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import subprocess
+from collections.abc import Callable, Iterator
+
+from raftmon.driver.analysis.captures.operations import Observed
+from raftmon.driver.analysis.captures.reader import Clock, Traffic
+from raftmon.driver.analysis.results.wire import CLIENTS_CAPTURE
+from raftmon.driver.checkers.assumptions import CAPTURE_GAP
+from raftmon.driver.histories.writers import write_history
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.setup.errors import RaftmonError
+from raftmon.setup.process.python_child import module_command
+from raftmon.setup.topology import Topology
+from raftmon.setup.util.waiting import eventually
+
+_SNIFFER_S = 60.0
+
+
+@contextlib.contextmanager
+def capture_clients(folder: RunFolder, topology: Topology) -> Iterator[None]:
+    """Capture during a block. The sniffer runs on the router, so that faults on client hosts do not hit it."""
+    path = folder.path / CLIENTS_CAPTURE
+    interfaces = [host.router_interface for host in topology.clients]
+    command = module_command("raftmon.driver.analysis.captures.sniffer", str(path), *interfaces)
+    sniffer = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True)
+    try:
+        eventually(lambda: path.exists() or sniffer.poll() is not None, "the capture of the clients", _SNIFFER_S)
+        if not path.exists():
+            raise RaftmonError(f"the capture of the clients' packets ended with exit status {sniffer.returncode}")
+        yield
+    finally:
+        sniffer.send_signal(signal.SIGTERM)
+        if sniffer.wait(_SNIFFER_S):
+            folder.save(CONFIG, {**folder.read(CONFIG), CAPTURE_GAP: "packets of the clients were not captured"})
+
+
+def write_traffic_history(folder: RunFolder, topology: Topology, say: Callable[[str], None]) -> None:
+    """Create the history from the capture."""
+    path = folder.path / CLIENTS_CAPTURE
+    observed = Observed(names={node.address: node.name for node in topology.nodes})
+    traffic = Traffic(observed)
+    traffic.read([Clock(path)])
+    history, _ = observed.histories(path, closed=True)
+    for sentence in traffic.sentences():
+        say(sentence)
+
+    logs = observed.log_history(path)
+    if not len(history) and len(logs):
+        history = logs
+        config = folder.load(CONFIG)
+        config["config"]["workload"] = "log"
+        folder.save(CONFIG, config)
+    write_history(history, folder.history, "jsonl")
