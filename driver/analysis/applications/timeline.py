@@ -11,6 +11,7 @@ from typing import Any
 from raftmon.driver.analysis.applications.events import read_application_events
 from raftmon.driver.analysis.applications.holders import Tenure, collect_tenures, find_conflicts
 from raftmon.driver.analysis.messages.milestones import LeaseSpan, find_leases
+from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import counted
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.errors import RaftmonError
@@ -76,12 +77,12 @@ def build_application_story(folder: Path, began_ns: int, notes: list[str]) -> di
     ]
     lease_bars = [
         {
-            "lane": f"lease {lease.keys[0]}",
+            "lane": f"leases {lane + 1}",
             "start": to_seconds(lease.start_ns),
             "stop": to_seconds(lease.stop_ns),
             "text": lease.text,
         }
-        for lease in leases[:_DRAWN_BARS]
+        for lane, lease in _assign_lanes(leases[:_DRAWN_BARS])
     ]
     conflict_marks = [
         {"lane": _name_lane(conflict.stale), "t": to_seconds(conflict.time_ns), "text": conflict.describe()}
@@ -92,3 +93,13 @@ def build_application_story(folder: Path, began_ns: int, notes: list[str]) -> di
 
 def _name_lane(tenure: Tenure) -> str:
     return f"{tenure.instance}: {tenure.lock}"
+
+
+def _assign_lanes(leases: list[LeaseSpan]) -> Iterator[tuple[int, LeaseSpan]]:
+    """Yield each lease with the first lane that is free when it begins."""
+    busy_until_ns: dict[int, int] = {}
+    for lease in leases:
+        free_lanes = (lane for lane, until_ns in busy_until_ns.items() if until_ns <= lease.start_ns)
+        lane = next(free_lanes, len(busy_until_ns))
+        busy_until_ns[lane] = lease.stop_ns or NEVER
+        yield lane, lease

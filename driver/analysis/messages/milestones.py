@@ -34,7 +34,6 @@ class LeaseSpan(NamedTuple):
 
     start_ns: int
     stop_ns: int | None
-    keys: list[str]
     text: str
 
 
@@ -111,7 +110,7 @@ def find_leases(connection: sqlite3.Connection) -> list[LeaseSpan]:
             time_to_live[lease[0]] = detail.partition(",")[0]
         elif lease and key:
             text = ", ".join(filter(None, (lease[0], time_to_live.get(lease[0]), f"for {key}")))
-            leases.setdefault(lease[0], LeaseSpan(time_ns, revoked_ns.get(lease[0]), [], text)).keys.append(key)
+            leases.setdefault(lease[0], LeaseSpan(time_ns, revoked_ns.get(lease[0]), text))
     return list(leases.values())
 
 

@@ -46,7 +46,7 @@ function holderRows(page) {
     const lanes = [...new Set(bars.map((bar) => bar.lane))]
       .sort((a, b) => conflictsOf(b).length - conflictsOf(a).length)
       .slice(0, MOST_LANES)
-      .sort();
+      .sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
     const barsOf = (lane) => bars.filter((bar) => bar.lane === lane);
     return {
       title,
