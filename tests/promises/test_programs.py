@@ -45,7 +45,8 @@ def run(old_python: Callable[..., str], tmp_path_factory: pytest.TempPathFactory
         (folder,) = (store / NAME).iterdir()
         said = old_python(OLDEST / "control.py", folder) if process.poll() is None else ""
         output, errors = process.communicate(timeout=120)
-        assert process.returncode in (0, 2), output + errors  # 2: the machine was too busy for a verdict
+        # Any verdict may be right: two rules raise on purpose, and a truncated log can lose a committed entry.
+        assert process.returncode in (0, 1, 2), errors + output
         yield folder, said
     finally:
         process.kill()
