@@ -8,9 +8,11 @@ heartbeats, if other processes watch this one.
 from __future__ import annotations
 
 import faulthandler
+import gc
 import signal
 import sys
 from collections.abc import Sequence
+from importlib import import_module
 from pathlib import Path
 
 from raftmon.monitor.config import MonitorConfig
@@ -18,6 +20,7 @@ from raftmon.monitor.fidelity import Heartbeats
 from raftmon.monitor.recorder.process import RecorderProcess
 from raftmon.setup.errors import EXIT_INTERNAL, InputError, RaftmonError
 from raftmon.setup.process.limits import uncollected
+from raftmon.setup.util.optional_imports import hide_module
 
 
 def main(argv: Sequence[str]) -> int:
@@ -39,6 +42,10 @@ def main(argv: Sequence[str]) -> int:
             recorder = RecorderProcess(Path(argv[0]), config.record_backlog_bytes, beats)
         with uncollected():
             from raftmon.monitor.process import Monitor
+
+            with hide_module("rich"):  # structlog needs it only for a terminal, and it doubles the import's time
+                import_module("structlog")
+            gc.freeze()  # the collection before the first packet need not scan the modules
 
         process = Monitor(config, Path(argv[0]), recorder, beats)
         recorder = None  # it is the process's now

@@ -163,6 +163,9 @@ class Histogram:
 
     def quantile(self, part: float) -> int:
         """Return the quantile ``part`` (0 to 1), rounded up to the end of its bucket. 0 if there are no values."""
+        if not self.count:
+            return 0
+
         wanted = math.ceil(part * self.count)
         seen = 0
         for index, count in enumerate(self._counts):

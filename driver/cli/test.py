@@ -53,7 +53,7 @@ _PASSED_ON = (
     "attempts",
 )
 """The options that the plugin has, too."""
-_JOBS_PER_CPU = 2
+_JOBS_PER_CPU = 3
 _MOST_DEFAULT_JOBS = 8
 _BYTES_PER_JOB = 1 << 30
 _ALONE = ("-p", "no:cacheprovider", "--import-mode=importlib", f"--confcutdir={_SCRIPTS}", "-o", "addopts=")

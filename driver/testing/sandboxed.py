@@ -27,6 +27,9 @@ NO_SERVER = pytest.StashKey[str]()
 """The reason why a test's server is not available."""
 _PRELOADED = (
     "structlog",
+    "numpy.ma",
+    "multiprocessing.connection",
+    "raftmon.monitor.message_rules.spliced",
     "raftmon.setup.network.namespaces",
     "raftmon.driver.testing.cluster_slot",
     "raftmon.driver.testing.clients_fixture",

@@ -30,6 +30,7 @@ from raftmon.driver.testing.sandboxed import SandboxRunner, publish
 from raftmon.driver.testing.script_output import format_test, format_totals, script_of, title_of
 from raftmon.driver.testing.selection import share_sandbox
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, RaftmonError
+from raftmon.setup.network.firewall import import_iptc
 from raftmon.setup.process.sandbox_init import EXIT_INTERRUPTED
 
 _EXIT_STATUS = {
@@ -54,8 +55,11 @@ def _group_by_sandbox(tests: Sequence[pytest.Item]) -> deque[deque[pytest.Item]]
     return groups
 
 
-def _import_client(test: pytest.Item) -> None:
-    """Import a built-in system's client library once, instead of in the process of each test."""
+def _import_libraries(test: pytest.Item) -> None:
+    """Import python-iptables and a built-in system's client library once, instead of in the process of each test."""
+    with contextlib.suppress(RaftmonError):  # the firewall has another backend
+        import_iptc()
+
     options = cluster_options(test)
     name = options["system"]
     if name in SYSTEMS:
@@ -102,7 +106,7 @@ class ScriptSession:
         began_s = time.monotonic()
         remove_replaceable(Path(session.config.getoption("raftmon_store")))
         self._unprinted.extend(session.items)
-        _import_client(session.items[0])
+        _import_libraries(session.items[0])
         try:
             self._run_all(session)
         finally:

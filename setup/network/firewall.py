@@ -15,7 +15,6 @@ import ctypes.util
 import os
 import shutil
 import subprocess
-import sys
 import sysconfig
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -24,6 +23,7 @@ from typing import Any, Literal
 
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import CLIENT_NET, NODE_NET, PRESENTED_NET, Topology
+from raftmon.setup.util.optional_imports import hide_module
 
 _EXTENSIONS_VARIABLE = "XTABLES_LIBDIR"  # xtables(8)
 _LIBRARY_FOLDERS = tuple(
@@ -35,7 +35,7 @@ _LIBRARY_FOLDERS = tuple(
 def import_iptc() -> Any:
     """Return the module ``iptc`` (python-iptables). Raises RaftmonError if it cannot be loaded."""
     try:
-        with _quick_libraries():
+        with _quick_libraries(), hide_module("distutils"):  # it takes longer to import than all the rest
             import iptc
     except Exception as error:  # it loads the xtables libraries as it is imported
         raise RaftmonError(f"python-iptables cannot be loaded: {error}") from error
@@ -47,8 +47,7 @@ def _quick_libraries() -> Iterator[None]:
     """While python-iptables is imported, its libraries are looked for in the usual folders first.
 
     It asks ctypes for a dozen names, and for each ctypes runs ldconfig, gcc and ld: half a second of a run's start.
-    Where the extensions lie it asks ldconfig too. And distutils, which is setuptools today, takes longer to import than
-    all the rest; it can do without.
+    Where the extensions lie it asks ldconfig too.
     """
     thorough = ctypes.util.find_library
 
@@ -60,18 +59,14 @@ def _quick_libraries() -> Iterator[None]:
                 return found[0].name
         return thorough(name)
 
-    spared = [] if "distutils" in sys.modules else ["distutils"]
     extensions = next((folder / "xtables" for folder in _LIBRARY_FOLDERS if (folder / "xtables").is_dir()), None)
     if given := extensions is not None and _EXTENSIONS_VARIABLE not in os.environ:
         os.environ[_EXTENSIONS_VARIABLE] = str(extensions)
     ctypes.util.find_library = quick
-    sys.modules.update(dict.fromkeys(spared))  # type: ignore[arg-type]  # None: an import of it fails at once
     try:
         yield
     finally:
         ctypes.util.find_library = thorough
-        for name in spared:
-            del sys.modules[name]
         if given:
             del os.environ[_EXTENSIONS_VARIABLE]
 

@@ -3,8 +3,11 @@
 import sys
 from pathlib import Path
 
-from raftmon.driver.run.clients.host import run_host
-from raftmon.driver.run.clients.plan import HostConfig
+from raftmon.setup.process.limits import uncollected
+
+with uncollected():
+    from raftmon.driver.run.clients.host import run_host
+    from raftmon.driver.run.clients.plan import HostConfig
 
 if __name__ == "__main__":
     sys.exit(run_host(HostConfig.load(Path(sys.argv[1]))))

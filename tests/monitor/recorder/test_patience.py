@@ -12,7 +12,7 @@ import pytest
 from raftmon.monitor import cpu
 from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.packets.addresses import AddressBook
-from raftmon.monitor.recorder import __main__ as process
+from raftmon.monitor.recorder import loop as process
 from raftmon.monitor.recorder.leader_board import BoardWriter
 from raftmon.monitor.recorder.pipe import PipeFrame, encode
 from raftmon.monitor.recorder.recorder import Recorder

@@ -1,0 +1,159 @@
+"""The loop of the recorder process.
+
+It reads frames from descriptor 0 until its end, and reports on descriptor 1, with one JSON object per line: once a
+second, and at the end with ``"finished": true``. If the monitor dies, the recorder still completes its files.
+"""
+
+from __future__ import annotations
+
+import gc
+import os
+import select
+import signal
+import sys
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import orjson
+
+from raftmon.monitor import cpu
+from raftmon.monitor.config import MonitorConfig
+from raftmon.monitor.fidelity import RECORDER, Heartbeats, Pulse
+from raftmon.monitor.packets.addresses import AddressBook
+from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
+from raftmon.monitor.recorder.leader_board import BoardWriter
+from raftmon.monitor.recorder.pipe import GO
+from raftmon.monitor.recorder.recorder import PcapngFile, Recorder, default_sink
+from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, InputError, RaftmonError
+from raftmon.setup.plugins.names import by_name
+
+_WORK_BYTES = 1 << 16  # what is decoded at a time where nothing else waits: some 5 ms
+_WANTED_S = 2.0  # how long messages are decoded immediately after a request
+_SPARE, _SPARE_LEAST = 0.35, 0.25  # of all processors' time, left over or used here: then there is time to decode
+_SPARE_NS = 500_000_000
+_READ_BYTES = 1 << 18  # small enough to stay in the processor's cache on its way to the file
+_LATE_NS = 100_000_000  # from a packet's arrival to its being taken: later than that and it is behind
+_HURRY_NS = 1_000_000_000  # how long it takes its large share then
+_TICK_S = 0.1
+_REPORT_NS = 1_000_000_000
+
+
+def _say(recorder: Recorder, *, finished: bool) -> None:
+    line = orjson.dumps({**recorder.report(), "finished": finished}) + b"\n"
+    try:
+        os.write(1, line)
+    except OSError:
+        return
+
+
+class _Patience:
+    """Whether messages are decoded ``now``: while they are requested, and while the machine has idle CPU time.
+
+    ``gives_way`` is whether the recorder may run at a low priority, because its work can wait or would be done
+    immediately anyway. It may not while it only scans headers, or while messages are requested.
+    """
+
+    def __init__(self, board: BoardWriter | None, *, waits: bool) -> None:
+        self._board = board if waits else None
+        self._spare = cpu.Spare(enough=_SPARE, little=_SPARE_LEAST, own_s=time.process_time)
+        self._spare_due_ns = 0
+        self.now = self.gives_way = True
+
+    def look(self, now_ns: int) -> None:
+        if self._board is None:
+            return
+        if now_ns >= self._spare_due_ns:
+            self._spare.look()
+            self._spare_due_ns = now_ns + _SPARE_NS
+        wanted = self._board.wanted(_WANTED_S)
+        self.now = self._spare.enough or wanted
+        self.gives_way = self._spare.enough and not wanted
+
+
+def record(
+    recorder: Recorder,
+    descriptor: int,
+    beat: Callable[[int], None] = lambda _now_ns: None,
+    board: BoardWriter | None = None,
+    *,
+    waits: bool = False,
+) -> None:
+    """Pass the stream to ``recorder`` until it ends. If ``waits``, decode only while CPUs are idle or on request."""
+    next_tick = time.monotonic_ns()
+    next_report = next_tick + _REPORT_NS
+    os.set_blocking(descriptor, True)
+    share, behind_until_ns = cpu.Share(), 0
+    share.behind(False)
+    patience = _Patience(board, waits=waits)
+    _say(recorder, finished=False)  # the monitor is ready only after this
+    while True:
+        busy = patience.now and recorder.waiting_bytes > 0
+        ready, _, _ = select.select([descriptor], [], [], 0 if busy else _TICK_S)
+        if ready:
+            data = os.read(descriptor, _READ_BYTES)
+            if not data:
+                share.behind(True)  # the driver waits for the files
+                return
+            recorder.feed(data)
+        if patience.now or recorder.must_work:
+            recorder.work(_READ_BYTES if recorder.must_work else _WORK_BYTES)
+        now_ns = time.monotonic_ns()
+        beat(now_ns)
+        if ready and (recorder.last_lag_ns > _LATE_NS or share.hurried):
+            behind_until_ns = now_ns + _HURRY_NS
+        share.behind(now_ns < behind_until_ns or not patience.gives_way)
+        if now_ns >= next_tick:
+            patience.look(now_ns)
+            recorder.tick(drained=not ready)
+            next_tick = now_ns + int(_TICK_S * 1e9)
+        if now_ns >= next_report:
+            _say(recorder, finished=False)
+            next_report = now_ns + _REPORT_NS
+
+
+def _work_off(recorder: Recorder) -> None:
+    """Decode the waiting packets after the end of the pipe, with a report every second."""
+    due_ns = time.monotonic_ns() + _REPORT_NS
+    while recorder.waiting_bytes:
+        recorder.work(_READ_BYTES)
+        if (now_ns := time.monotonic_ns()) >= due_ns:
+            recorder.tick()
+            _say(recorder, finished=False)
+            due_ns = now_ns + _REPORT_NS
+
+
+def main(argv: Sequence[str]) -> int:
+    """Run the recorder, and return its exit status. ``argv`` begins with the path of the monitor's configuration.
+
+    With ``--wait``, no file is opened before the byte ``GO`` arrives. If the pipe ends before, nothing is done.
+    ``--beats`` is the descriptor of the run's heartbeats.
+    """
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)  # only the end of the pipe ends it, so that nothing already fed is lost
+    signal.signal(signal.SIGPIPE, signal.SIG_IGN)
+    if "--wait" in argv[1:] and os.read(0, len(GO)) != GO:
+        return 0
+    try:
+        config = MonitorConfig.from_json(Path(argv[0]).read_bytes(), argv[0])
+        codec, links = codec_of(config.decode, all_codecs(config.codecs)), config.links()
+        scan = by_name(codec.heads)(len(links)) if codec is not None and codec.heads else None
+        board = None
+        if config.decode is not None:
+            board = BoardWriter(Path(config.folder), links, known=scan is not None)
+        recorder = Recorder(AddressBook(config), PcapngFile(config), default_sink(config), board=board, scan=scan)
+    except InputError as error:
+        print(f"raftmon recorder: {error}", file=sys.stderr)
+        return EXIT_USAGE
+    except (RaftmonError, OSError) as error:
+        print(f"raftmon recorder: {error}", file=sys.stderr)
+        return EXIT_INTERNAL
+    gc.freeze()
+    cpu.batch()
+    beats = Heartbeats(int(argv[argv.index("--beats") + 1])) if "--beats" in argv[1:] else Heartbeats.new()
+    record(recorder, 0, Pulse(beats, RECORDER), board, waits=board is not None and board.known)
+    beats.rest(RECORDER)  # what waits to be decoded, and files of hours, may take long to complete
+    _work_off(recorder)
+    recorder.close()
+    _say(recorder, finished=True)
+    return EXIT_INTERNAL if recorder.errors else 0
