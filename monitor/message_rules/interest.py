@@ -5,13 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS, expand_values
 from raftmon.monitor.raft.message import ALL_KINDS
 from raftmon.monitor.rules.actions.kinds import Forge, MessageCall, RewriteMessage
 from raftmon.monitor.rules.conditions import AllOf, AnyOf, Match, Not
-from raftmon.monitor.rules.conditions.messages import KindIs, fields_read
+from raftmon.monitor.rules.conditions.messages import KindIs, TextField, fields_read
 from raftmon.monitor.rules.rule import Rule
 
 KINDS_WITH_WRITES = frozenset({"MsgApp", "MsgProp"})
+_ANY_KEY = frozenset({b""})
 _FIRST_FIELDS = frozenset({"term", "log_term", "index"})
 
 
@@ -32,6 +34,17 @@ def _may_result_in(result: bool, match: Match, kind: str) -> bool:
     return True
 
 
+def _required_key_parts(match: Match) -> frozenset[bytes]:
+    """Return byte strings of which a matching message has one in a key. The empty one stands for any message."""
+    if isinstance(match, TextField) and match.field == "key" and match.operator in ("=", "~"):
+        return frozenset(expand_values(MESSAGE_FIELDS["key"], match.values))
+    if isinstance(match, AnyOf):
+        return frozenset().union(*map(_required_key_parts, match.parts))
+    if isinstance(match, AllOf):
+        return next((parts for parts in map(_required_key_parts, match.parts) if b"" not in parts), _ANY_KEY)
+    return _ANY_KEY
+
+
 @dataclass(frozen=True, slots=True)
 class RuleInterest:
     """The kinds of messages that the rules of a link need. Each set contains the next one.
@@ -40,12 +53,15 @@ class RuleInterest:
     - ``detailed``: a rule needs more of them than term, log term and index
     - ``complete``: none of their bytes may pass before the last one has arrived
     - ``rewritten``: a rule may change their length
+
+    The rules that need details match only messages that have one of ``key_parts`` in a key, unless a part is empty.
     """
 
     matched: frozenset[str] = frozenset()
     detailed: frozenset[str] = frozenset()
     complete: frozenset[str] = frozenset()
     rewritten: frozenset[str] = frozenset()
+    key_parts: frozenset[bytes] = _ANY_KEY
 
     @classmethod
     def of(cls, rules: Iterable[Rule]) -> RuleInterest:
@@ -54,6 +70,7 @@ class RuleInterest:
         detailed: set[str] = set()
         complete: set[str] = set()
         rewritten: set[str] = set()
+        key_parts: set[bytes] = set()
         for rule in rules:
             if rule.stage != "message" or isinstance(rule.action, Forge):
                 continue
@@ -61,9 +78,16 @@ class RuleInterest:
             matched |= kinds
             if isinstance(rule.action, MessageCall | RewriteMessage):
                 rewritten |= kinds
+                key_parts |= _required_key_parts(rule.match)
             elif fields_read(rule.match) - _FIRST_FIELDS:
                 detailed |= kinds
                 complete |= kinds & KINDS_WITH_WRITES  # the others are small
+                key_parts |= _required_key_parts(rule.match)
+
         return cls(
-            frozenset(matched), frozenset(detailed | rewritten), frozenset(complete | rewritten), frozenset(rewritten)
+            matched=frozenset(matched),
+            detailed=frozenset(detailed | rewritten),
+            complete=frozenset(complete | rewritten),
+            rewritten=frozenset(rewritten),
+            key_parts=frozenset(key_parts),
         )

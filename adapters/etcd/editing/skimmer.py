@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
 
 from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, split_chunk
 from raftmon.adapters.etcd.editing.scanner import MessageScanner
@@ -38,6 +38,14 @@ _SIZE_BYTES = 8
 _numbers = Varints()
 
 
+def _compile_key_search(key_parts: Collection[bytes]) -> re.Pattern[bytes]:
+    """Return a pattern that occurs in the bytes of every message that has one of these parts in a key."""
+    # The key of a change of members is the member's id in hexadecimal, which the message has as a number.
+    if any(re.fullmatch(rb"[0-9a-f]*", part) for part in key_parts):
+        return re.compile(b"")
+    return re.compile(b"|".join(map(re.escape, key_parts)))
+
+
 class Skimmer:
     """Skims the packets of one link, until its rules change.
 
@@ -63,9 +71,8 @@ class Skimmer:
         self._bypass = bypass
         self._acknowledgements = 0
         self._head = MessageHead("", "")  # used for every message, as creating one costs more than the rest
-
-        # Heartbeats are always read: they have the ids and the term that appends leave out.
-        self._always_read = interest.detailed | {"MsgHeartbeat"}
+        self._detailed = interest.detailed
+        self._find_key_part = _compile_key_search(interest.key_parts).search
 
     def passes(self, packet: bytes) -> bool:
         """Whether an IP packet passes unchanged. If not, nothing was consumed, and the link's editor must get it."""
@@ -134,7 +141,8 @@ class Skimmer:
         if fields is None or packet[start + 1] >= len(KINDS):
             return False
         kind = KINDS[packet[start + 1]]
-        if kind in self._always_read:
+        # Heartbeats are always read: they have the ids and the term that appends leave out.
+        if kind == "MsgHeartbeat" or self._needs_details(kind, packet, start):
             return False
         if kind not in self._matched:
             return True
@@ -143,12 +151,15 @@ class Skimmer:
 
     def _skim_append(self, packet: bytes, start: int, state: tuple[int, int] | None) -> tuple[int, int] | None:
         """Return the stream's (term, index) after an append that matches no rule, or None for any other frame."""
-        if state is None or packet[start] != APP_ENTRIES or "MsgApp" in self._always_read:
+        if state is None or packet[start] != APP_ENTRIES or self._needs_details("MsgApp", packet, start):
             return None
         term, index = state
         if self._matches("MsgApp", term, term, index):
             return None
         return term, index + int.from_bytes(packet[start + 1 : start + 1 + _SIZE_BYTES], "big")
+
+    def _needs_details(self, kind: str, packet: bytes, start: int) -> bool:
+        return kind in self._detailed and self._find_key_part(packet, start) is not None
 
     def _matches(self, kind: str, term: int, log_term: int, index: int) -> bool:
         head = self._head

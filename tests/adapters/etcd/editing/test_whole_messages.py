@@ -121,6 +121,29 @@ def test_conditions_see_the_end_of_a_large_append(condition: str) -> None:
     assert [(message.index, writes_of(message)) for message in connection.decode()] == [(11, {b"c": LARGE})]
 
 
+@pytest.mark.parametrize(
+    ("condition", "arriving"),
+    [
+        ('key has "pods"', [10, 12]),
+        ('key in ("/pods/1", "other")', [12]),
+        ('(key has "pods" or commit = 9)', [12]),
+        ('entries > 0 and not key has "pods"', [11]),
+        ('key !~ "pods"', [11]),
+        ('key = "abc1"', [10, 11]),
+    ],
+)
+def test_skimming_misses_no_key(condition: str, arriving: list[int]) -> None:
+    connection = OpenConnection(f"MsgApp index > 8 and {condition} drop")
+    connection.transmit(chunk(full(raftpb(3, log_term=2, index=8, entries=[entry(2, 9)]))))
+    change_of_members = entry(2, 12, scalar(2, 1) + scalar(3, 0xABC1), kind=1)
+    entries = [entry(2, 10, put(b"other", b"v")), entry(2, 11, put(b"/pods/1", b"v")), change_of_members]
+
+    for commit, item in enumerate(entries, start=9):
+        connection.transmit(chunk(append_entries([item], commit)))
+
+    assert [message.index + 1 for message in connection.decode()] == [9, *arriving]
+
+
 def test_a_trigger_sees_the_key_of_a_large_transaction() -> None:
     connection = OpenConnection()
     armed = connection.stage.arm(parse_trigger('MsgProp op = txn and key has "pods" repeat', NAMES), 0)
