@@ -111,6 +111,7 @@ def test_every_command_and_option_is_there(page: Path) -> None:
             wrong.append(f"raftmon {command}")
             continue
         known = options_of(command) | (options_of("run") if " -- " in rest else set())
+        rest = re.sub(r"(?<=--client )'[^']*'", "COMMAND", rest)  # the options of another program
         given = re.findall(r"(?<=\s)--[a-z][a-z-]*", rest.partition("  ")[0].partition(" # ")[0])
         wrong += [f"raftmon {command} {option}" for option in given if option not in known]
     assert wrong == []

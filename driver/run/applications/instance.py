@@ -153,6 +153,7 @@ class Application:
                 deadline_ns = ended_ns + _DRAIN_NS
                 while not reader.is_closed and reader.empty_ns < ended_ns and time.monotonic_ns() < deadline_ns:
                     self._copy_lines(reader)
+                self._copy_lines(reader)  # the end of the pipe completes a line without a line end
 
                 kind, text = self._classify(life.ending, status)
                 end = ApplicationEvent(kind, self.name, ended_ns, text, status)

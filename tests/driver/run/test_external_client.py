@@ -7,6 +7,9 @@ import sys
 
 import pytest
 
+from raftmon.driver.cli import main
+from raftmon.driver.cli.run import config_of, parser
+from raftmon.driver.run.replay import options_of
 from tests.command_line import raftmon
 
 PROGRAM = """
@@ -45,3 +48,71 @@ def test_its_traffic_is_checked(tmp_path):
 def test_a_command_that_is_none(tmp_path):
     done = raftmon("run", "--client", "'", "--store", tmp_path)
     assert (done.returncode, "give a command as for a shell" in done.stderr) == (64, True)
+
+
+FAILS_ON_C2 = """
+import os, sys
+import etcd3
+host = os.environ["RAFTMON_HOST"]
+client = etcd3.client(*os.environ["RAFTMON_ENDPOINTS"].split(",")[0].split(":"))
+client.put("x", "the same value")
+client.get("x")
+sys.exit("broken" if host == "c2" else 0)
+"""
+
+
+@pytest.mark.servers
+def test_a_failed_instance_is_not_a_failure_of_the_cluster(tmp_path):
+    (tmp_path / "app.py").write_text(FAILS_ON_C2)
+    options = ["--instances", 2, "--duration", 200, "--fault", "none", "--json"]
+    done = raftmon("run", "--client", f"{sys.executable} app.py", *options, cwd=tmp_path)
+
+    assert done.returncode == 1, done.stdout + done.stderr
+    results = json.loads(done.stdout)
+    assert results["verdicts"] == {"application": "invalid", "cluster": "valid"}
+    assert results["operations"]["write"]["ok"] == 2
+    assert "c2 exited with status 1 (last output: broken)" in results["checkers"]["application"]["sentence"]
+    assert raftmon("check", cwd=tmp_path).returncode == 1
+    assert "--trust" in raftmon("run", "--replay", "latest", cwd=tmp_path).stderr
+
+
+@pytest.mark.servers
+def test_a_program_that_hangs_is_stopped(tmp_path):
+    options = ["--client-timeout", 1, "--nodes", 1, "--fault", "none", "--json"]
+    done = raftmon("run", "--client", "sleep 1000", *options, cwd=tmp_path)
+    assert done.returncode == 2, done.stdout + done.stderr
+    assert json.loads(done.stdout)["verdicts"]["application"] == "unknown"
+
+
+@pytest.mark.servers
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("--client ./missing", "there is no program"),
+        ("--instances 2", "give --client"),
+        ("--client true --instances 0", "1 to 64"),
+        ("--fault pause-holder", "give --client"),
+        ("--client true --fault kill-c2", "no client host c2"),
+        ("--client true --client-hosts 2 --fault kill-c2", "no program runs on c2"),
+    ],
+)
+def test_an_impossible_run_starts_nothing(tmp_path, capsys, line, message):
+    assert main(["run", *line.split(), "--store", str(tmp_path), "--seed", "1"]) == 64
+    assert message in capsys.readouterr().err
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    ("line", "commands", "timeout_s"),
+    [
+        ("--client a --client-hosts 3", "a", 3600),
+        ("--client a --duration 30", "a", 90),
+        ("--client a --instances 1", "a", None),
+        ("--client a --client b --instances 2 --client-timeout 2m", "aabb", 120),
+    ],
+)
+def test_options_select_instances_and_their_limit(line, commands, timeout_s):
+    config = config_of(parser().parse_args([*line.split(), "--server", sys.executable, "--seed", "1"]))
+    assert config.instance_commands == list(commands)
+    assert config.client_timeout_s == timeout_s
+    assert config_of(parser().parse_args(options_of(config))) == config

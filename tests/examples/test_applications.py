@@ -1,0 +1,30 @@
+"""The example application fails under a pause and passes with fencing, and a bad application fails its test."""
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+EXAMPLES = Path(__file__).parents[2] / "examples" / "applications"
+FAILING = """
+
+def test_without_an_assertion(cluster):
+    cluster.spawn("c1", "echo raftmon: holder x token=2").wait()
+    cluster.spawn("c2", "sh -c 'echo raftmon: holder x token=1; exit 3'").wait()
+"""
+
+
+@pytest.mark.servers
+def test_the_example_and_a_failing_application(tmp_path):
+    shutil.copy(EXAMPLES / "lock_worker.py", tmp_path)
+    tests = (EXAMPLES / "test_lock_worker.py").read_text()
+    (tmp_path / "test_worker.py").write_text(tests + FAILING)
+
+    command = [sys.executable, "-m", "pytest", "-q"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=600, check=False)
+
+    assert "1 failed, 2 passed" in done.stdout, done.stdout + done.stderr
+    assert "the application failed: c2 exited with status 3" in done.stdout
+    assert "two holders at once: c2 (token 1)" in done.stdout
