@@ -36,7 +36,7 @@ _LAUNCHER = """\
 #!/bin/sh
 # Starts a Kafka server: kafka /path/to/server.properties. JVMFLAGS: options of the Java machine.
 # MAIN: another class to start.
-[ "$1" = --version ] && { echo "%(name)s %(version)s"; exit 0; }
+[ "$1" = --version ] && { echo "%(name)s %(version)s"; exec "%(java)s" -version; }
 LC_ALL=C
 cd "$(dirname "$(readlink -f "$0")")" || exit 1
 for jar in libs/*.jar; do classpath="${classpath:+$classpath:}$jar"; done  # as the class archive knows them

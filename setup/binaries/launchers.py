@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
+import gzip
 import os
 import re
 from pathlib import Path
 
-from raftmon.setup.binaries.unpack import Origin
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.commands import step
 
-_LIBRARIES = ("usr/lib/x86_64-linux-gnu", "usr/lib/aarch64-linux-gnu")
+_LOADERS = ("usr/lib/*-linux-gnu*/ld-linux-*.so.*", "lib/*-linux-gnu*/ld-linux-*.so.*")
 
 _JAVA = """\
 #!/bin/sh
 # Starts %(name)s. CLASSPATH_FIRST: what comes before its libraries. JVMFLAGS: options of the Java machine.
 # MAIN: another class to start.
-[ "$1" = --version ] && { echo "%(name)s %(version)s"; exit 0; }
+[ "$1" = --version ] && { echo "%(name)s %(version)s"; exec "%(java)s" -version; }
 here=$(dirname "$(readlink -f "$0")")
 for binding in "$here"/libs/slf4j-simple-*.jar; do first="$binding"; done  # of several SLF4J bindings the first wins
 exec "%(java)s" $JVMFLAGS -cp "${CLASSPATH_FIRST:+$CLASSPATH_FIRST:}$first:$here/libs/*" "${MAIN:-%(main)s}" "$@"
@@ -28,7 +28,7 @@ _RABBITMQ = """\
 here=$(dirname "$(readlink -f "$0")")
 export PATH="$here/usr/lib/erlang/bin:$PATH"
 for folder in "$here"/usr/lib/rabbitmq/lib/rabbitmq_server-*; do export RABBITMQ_HOME="$folder"; done
-[ "$1" = --version ] && { echo "rabbitmq-server ${RABBITMQ_HOME##*-}"; exit 0; }
+[ "$1" = --version ] && { echo "rabbitmq-server ${RABBITMQ_HOME##*-}"; exec erl +V; }
 epmd -daemon  # Erlang's port mapper: the broker expects one
 exec "$RABBITMQ_HOME/sbin/rabbitmq-server" "$@"
 """
@@ -46,15 +46,12 @@ exec "$BINDIR/erlexec" "$@"
 
 _ON_LIBRARIES = """\
 #!/bin/sh
-# Starts the unpacked program on the libraries that were unpacked with it, and on its own C library if there is one.
+# Starts the unpacked program on the libraries that were unpacked with it, including its C library.
 here=$(dirname "$(readlink -f "$0")")%(up)s
 %(version)sfor folder in "$here"/usr/lib/*-linux-gnu* "$here"/lib/*-linux-gnu*; do
     [ -d "$folder" ] && libraries="${libraries:+$libraries:}$folder"
 done
-for loader in "$here"/usr/lib/*-linux-gnu*/ld-linux-*.so.* "$here"/lib/*-linux-gnu*/ld-linux-*.so.*; do
-    [ -x "$loader" ] && exec "$loader" --library-path "$libraries" --argv0 %(name)s "$here/%(program)s" "$@"
-done
-LD_LIBRARY_PATH="$libraries" exec "$here/%(program)s" "$@"
+exec "$here/loaders/%(name)s" --library-path "$libraries" --argv0 %(name)s "$here/%(program)s" "$@"
 """
 
 
@@ -65,6 +62,16 @@ def _write(folder: Path, name: str, text: str) -> None:
 
 
 def _on_libraries(folder: Path, name: str, program: str, version: str = "") -> None:
+    loader = next((path for pattern in _LOADERS for path in folder.glob(pattern)), None)
+    if loader is None:
+        raise RaftmonError(f"{program} was unpacked without its C library")
+
+    # Linux names a process after the file that it executes, and Galera's scripts look for processes by name.
+    link = folder / "loaders" / Path(name).name
+    link.parent.mkdir(exist_ok=True)
+    link.unlink(missing_ok=True)
+    link.symlink_to(".." / loader.relative_to(folder))
+
     up = "/.." * name.count("/")
     _write(folder, name, _ON_LIBRARIES % {"up": up, "name": Path(name).name, "program": program, "version": version})
 
@@ -110,6 +117,7 @@ def ovsdb_launcher(folder: Path) -> None:
 def redis_launcher(folder: Path, name: str) -> None:
     """Write the script ``redis-server`` or ``valkey-server``. With ``--sentinel`` it starts a sentinel."""
     _on_libraries(folder, name, f"usr/bin/{name}")
+    _all_on_libraries(folder, "usr/bin/*-cli")
 
 
 def galera_launcher(folder: Path) -> None:
@@ -136,9 +144,9 @@ def galera_launcher(folder: Path) -> None:
         raise RaftmonError(f"cannot make the first data of MariaDB: {' '.join(output.split())[-800:]}")
 
 
-def dqlite_launcher(folder: Path, origin: Origin) -> None:
+def dqlite_launcher(folder: Path) -> None:
     """Write the script ``dqlite-demo``, whose ``--version`` prints the package's, as the program knows none."""
-    package = next((name for name in origin.sha256 if name.startswith("go-dqlite_")), "")
-    found = re.search(r"_(\d+\.\d+\.\d+)", package)
-    version = f'[ "$1" = --version ] && {{ echo "dqlite-demo {found[1] if found else "unknown"}"; exit 0; }}\n'
+    changelog = gzip.decompress((folder / "usr/share/doc/go-dqlite/changelog.Debian.gz").read_bytes()).decode()
+    release = re.findall(r"\d+\.\d+\.\d+", changelog)[0]
+    version = f'[ "$1" = --version ] && {{ echo "dqlite-demo {release}"; exec "$0" --help >/dev/null; }}\n'
     _on_libraries(folder, "dqlite-demo", "usr/bin/dqlite-demo", version)

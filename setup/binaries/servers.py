@@ -7,9 +7,12 @@ never used.
 
 from __future__ import annotations
 
+import contextlib
+import functools
 import hashlib
 import json
 import os
+import platform
 import re
 import shutil
 from collections.abc import Sequence
@@ -18,12 +21,13 @@ from pathlib import Path
 
 from raftmon.setup.binaries.recipes import NEWEST, RECIPES, Recipe
 from raftmon.setup.binaries.releases import RELEASES, Releases, ordered, toolchains_of
+from raftmon.setup.binaries.sources import Fetch, fill_from_first
 from raftmon.setup.errors import InputError, RaftmonError, suggestion
 from raftmon.setup.plugins.names import LATEST, in_line, plain_spec
 from raftmon.setup.process import sandbox
-from raftmon.setup.process.commands import tried
+from raftmon.setup.process.commands import step, tried
 from raftmon.setup.util.cache import cache_home, file_lock, filled, make_room, most_bytes, readable_homes, used
-from raftmon.setup.util.notices import announce, notify_once
+from raftmon.setup.util.notices import announce
 
 
 class ServerMissing(RaftmonError):
@@ -34,8 +38,11 @@ class ServerMissing(RaftmonError):
         self.spec = spec
 
 
+MISSING_LOG_VARIABLE = "RAFTMON_MISSING_SERVERS"
+"""If it is set, nothing is installed. The name of each missing server is appended to the file that it names."""
 _STAMP = "raftmon-server.json"
-_LONGEST_VERSION_ANSWER_S = 20.0
+_STARTED_ON = "raftmon-started-on"
+_LONGEST_VERSION_ANSWER_S = 60.0
 _VERSION = re.compile(r"\b[vV]?(\d+\.\d+\.\d+)\b")
 
 
@@ -123,46 +130,42 @@ def quick_releases(system: str) -> list[str]:
     """As ``releases``, but only what is installed or can be fetched in seconds."""
     found = _listed(system)
     fetched = filter(found.has, found.source.quick(toolchains_of(_state())))
-    return ordered([*{*_with_recipes(system), *_versions_here(found), *fetched}])
+    packaged = {recipe.version for recipe in RECIPES if recipe.system == system and recipe.fetch} - {NEWEST}
+    return ordered([*{*packaged, *_versions_here(found), *fetched}])
 
 
 def resolve(spec: str) -> ServerBinary:
     """Return the binary for a specification. It is installed first if it is missing, which needs the network.
 
-    ``etcd`` alone is an installed version if there is one, preferably the default. If the default cannot be installed,
-    the next version is tried. Raises InputError for an unknown name or an unusable path, RaftmonError if the
-    installation fails.
+    ``etcd`` alone is the default release on every host, and no other release replaces it. Raises InputError for an
+    unknown name or an unusable path, RaftmonError if the installation fails.
     """
     if "/" in spec:
         return _by_path(Path(spec).expanduser())
-    recipes = _recipes(spec)
-    binary = _find_or_install(recipes)
-    default = recipes[0]
-    if default.spec not in binary.path.parts:
-        notify_once(
-            f"{spec} means {default.spec}, which is not installed: taking {binary.spec}; "
-            f"`raftmon servers install {default.spec}` fetches it, or says why it cannot"
-        )
-    return binary
 
+    recipe, *other_releases = _recipes(spec)
+    if (binary := _installed(recipe)) is not None:
+        used(cache_folder() / recipe.spec / _STAMP)
+        return binary
 
-def _find_or_install(recipes: Sequence[Recipe]) -> ServerBinary:
-    """Return the binary of the first recipe that is installed, else of the first that can be installed."""
-    for recipe in recipes:
-        if (binary := _installed(recipe)) is not None:
-            used(cache_folder() / recipe.spec / _STAMP)
-            return binary
+    _refuse_if_logging(recipe)
     if sandbox.inside():
-        raise ServerMissing(recipes[0].spec)
-    reasons = []
-    for recipe in recipes:
-        try:
-            return install(recipe.spec)
-        except InputError:  # the folder that was given, and so the same for the other versions
-            raise
-        except RaftmonError as error:
-            reasons.append(str(error))
-    raise RaftmonError("; ".join(reasons))
+        raise ServerMissing(recipe.spec)
+    try:
+        return install(recipe.spec)
+    except InputError:
+        raise
+    except RaftmonError as error:
+        choices = [f"{other.spec}, which is installed," for other in other_releases if _installed(other)]
+        raise RaftmonError(f"{error}; give --server {' or '.join([*choices[:1], 'the path of a binary'])}") from error
+
+
+def _refuse_if_logging(recipe: Recipe) -> None:
+    """Record a missing server and raise RaftmonError, if the environment asks for that instead of an installation."""
+    if log := os.environ.get(MISSING_LOG_VARIABLE):
+        with contextlib.suppress(OSError), open(log, "a") as file:
+            print(recipe.spec, file=file)
+        raise RaftmonError(f"{recipe.spec} is not installed, and {MISSING_LOG_VARIABLE} forbids fetching it")
 
 
 def install(spec: str, *, again: bool = False) -> ServerBinary:
@@ -178,11 +181,17 @@ def install(spec: str, *, again: bool = False) -> ServerBinary:
     def fill(folder: Path) -> None:
         try:
             _check_room(recipe, cache)
-            _fill(recipe, folder)
+            attempts = [
+                functools.partial(_fill, variant, fetch, folder)
+                for variant in _list_variants(recipe)
+                for fetch in variant.list_sources()
+            ]
+            fill_from_first(recipe.spec, folder, attempts)
         except OSError as error:
             raise RaftmonError(f"cannot write {recipe.spec} into {cache}: {error}") from error
 
     if not there():  # a cache that cannot be written has it, too
+        _refuse_if_logging(recipe)
         try:
             filled(cache, recipe.spec, recipe.binary, fill, there)
         except OSError as error:
@@ -265,20 +274,27 @@ def _newest(release: Releases, line: str) -> str:
         return here[-1]
 
 
-def _fill(recipe: Recipe, folder: Path) -> None:
-    """Fetch into ``folder``, check that the binary says it is the version it should be, and stamp it last."""
-    origin = recipe.fetch(folder, _state())
+def _list_variants(recipe: Recipe) -> list[Recipe]:
+    """Return the recipe, and then the one that builds the same release from its makers' source, if there is one."""
+    if recipe.exact:
+        return [recipe]
+    makers = [row for row in RELEASES if row.system == recipe.system and row.has(recipe.version)]
+    return [recipe, *(row.recipe(recipe.version) for row in makers)]
+
+
+def _fill(recipe: Recipe, fetch: Fetch, folder: Path) -> None:
+    """Fetch into ``folder``, check that the binary starts and is the right release, and stamp it last."""
+    origin = fetch(folder, _state())
+    if recipe.prepare is not None:
+        recipe.prepare(folder)
+
     binary = folder / recipe.binary
     for relative in (recipe.binary, *recipe.tools.values()):
         if not (folder / relative).is_file():
             raise RaftmonError(f"{recipe.spec}: {origin.source} has no {relative}")
         (folder / relative).chmod(0o755)  # not every source keeps modes
-    version = recipe.version if recipe.exact else _asked_version(binary)
-    if version is None or not (recipe.version in (version, NEWEST) or version.startswith(f"{recipe.version}.")):
-        raise RaftmonError(
-            f"{origin.source} on this machine is version {version or 'unknown'}, not {recipe.version}: "
-            "take another version (raftmon servers lists them) or give --server the path of a binary"
-        )
+
+    version = _probe(recipe, folder)
     stamp = {
         "spec": recipe.spec,
         "version": version,
@@ -289,6 +305,46 @@ def _fill(recipe: Recipe, folder: Path) -> None:
         "sources": _sources(recipe),
     }
     (folder / _STAMP).write_text(json.dumps(stamp, indent=1))
+
+
+def _probe(recipe: Recipe, folder: Path) -> str:
+    """Start the binary, and return its version. Raises RaftmonError if it fails, or is another release."""
+    output = ""
+    if recipe.probe is not None:
+        command = [str(folder / recipe.binary), *recipe.probe]
+        output = step(command, f"start {recipe.spec} on this host", longest_s=_LONGEST_VERSION_ANSWER_S)
+
+    version = recipe.version
+    if not recipe.exact:
+        # A program may print its own path, which has the expected version in it.
+        match = _VERSION.search(output.replace(str(folder), ""))
+        version = match[1] if match else "unknown"
+        if not match or not (recipe.version == NEWEST or f"{version}.".startswith(f"{recipe.version}.")):
+            raise RaftmonError(f"the source's {recipe.system} is version {version}, not {recipe.version}")
+
+    with contextlib.suppress(OSError):  # another user's cache
+        (folder / _STARTED_ON).write_text(_describe_host())
+    return version
+
+
+def _starts(recipe: Recipe, folder: Path) -> bool:
+    """Whether an installed binary starts. It is tried again if the cache was moved or the host upgraded."""
+    with contextlib.suppress(OSError):
+        if (folder / _STARTED_ON).read_text() == _describe_host():
+            return True
+    try:
+        _probe(recipe, folder)
+    except RaftmonError:
+        return False
+    return True
+
+
+@functools.cache
+def _describe_host() -> str:
+    distribution = ""
+    with contextlib.suppress(OSError):
+        distribution = platform.freedesktop_os_release()["PRETTY_NAME"]
+    return " ".join([distribution, platform.machine(), *platform.libc_ver()])
 
 
 def _sources(recipe: Recipe) -> str | None:
@@ -302,9 +358,12 @@ def _sources(recipe: Recipe) -> str | None:
 
 
 def _installed(recipe: Recipe) -> ServerBinary | None:
-    """The recipe's binary if its install is whole (the stamp is there and the binary has the size it tells) and made of
-    the sources that are here.
-    """
+    """Return the release's binary, from whichever source it came, or None."""
+    return next(filter(None, map(_find_binary, _list_variants(recipe))), None)
+
+
+def _find_binary(recipe: Recipe) -> ServerBinary | None:
+    """Return the recipe's binary if it is complete, was built from the present sources, and starts."""
     for cache in _readable_folders():
         folder = cache / recipe.spec
         binary = folder / recipe.binary
@@ -314,7 +373,7 @@ def _installed(recipe: Recipe) -> ServerBinary | None:
             whole = whole and stamp.get("sources") == _sources(recipe)
         except (OSError, ValueError, KeyError, TypeError):
             continue
-        if whole:
+        if whole and _starts(recipe, folder):
             tools = {name: folder / path for name, path in recipe.tools.items()}
             version = stamp.get("version", recipe.version)  # of a line, and of the newest, the release that came
             return ServerBinary(recipe.system, version, binary, tools, stamp.get("origin", ""))
@@ -342,4 +401,4 @@ def _asked_version(binary: Path) -> str | None:
     except RaftmonError:
         return None
     found = _VERSION.search(done.stdout + done.stderr)
-    return found.group(1) if found else None
+    return found.group(1) if found and done.returncode == 0 else None

@@ -1,13 +1,12 @@
-"""Fetches packages of Debian and PyPI with their ordinary clients, checks them, and unpacks them into a folder.
+"""Fetches packages of Debian and PyPI, checks them, and unpacks them into a folder.
 
-Nothing is installed and no maintainer script runs, so this needs no root and starts no service. The archive's address
-and keyring come from the machine's apt configuration. Lists and packages are stored in a folder of the cache. Lists
-must be signed, and each package must have the checksum in its list.
+Nothing is installed and no maintainer script runs, so this needs no root and starts no service. A Debian package must
+have a pinned checksum, or the one in the signed list of a named suite. The host's own suite is never used.
 """
 
 from __future__ import annotations
 
-import hashlib
+import functools
 import os
 import re
 import shutil
@@ -18,10 +17,20 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from raftmon.setup.binaries.deb_files import download_packages, extract_package
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.commands import step, tried
 from raftmon.setup.util.cache import file_lock
 
+MIRROR_VARIABLE = "RAFTMON_DEBIAN_MIRROR"
+_PUBLIC_ARCHIVE = "http://deb.debian.org/debian"
+_LIBRARIES = {
+    "java": re.compile(r"^lib[a-z0-9.+-]+-java$"),
+    "system": re.compile(r"^(lib(?![a-z0-9.+-]+-perl$)[a-z0-9.+-]+|zlib1g|erlang-[a-z0-9-]+)$"),
+}
+_FIELD = re.compile(r"^([\w-]+): (.*)$", re.MULTILINE)
+_FIRST_ALTERNATIVE = re.compile(r"(?:^|,) *([a-z0-9.+-]+)")
+_LONGEST_DOWNLOAD_S = 600.0
 _LONGEST_UPDATE_S = 300.0
 _LISTS_LAST_S = 24 * 3600.0
 _KEYRING = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
@@ -31,16 +40,19 @@ _NAME = re.compile(r"^[a-z]{2,20}$")
 class Suite:
     """A Debian suite (``trixie``, ``sid``) for apt, whose state is in ``folder``, separate from the machine's."""
 
-    def __init__(self, name: str, folder: Path) -> None:
+    def __init__(self, name: str, folder: Path, architecture: str = "") -> None:
         if not _NAME.match(name):
             raise RaftmonError(f"{name!r} is no name of a Debian suite")
         self.name = name
         self._folder = folder / name
+        self._architecture = architecture
 
     @property
     def options(self) -> list[str]:
         """The options that make an apt command use only this suite."""
+        foreign = [f"-oAPT::{option}={self._architecture}" for option in ("Architecture", "Architectures")]
         return [
+            *(foreign if self._architecture else ()),
             f"-oDir::Etc::sourcelist={self._folder / 'suite.sources'}",
             "-oDir::Etc::sourceparts=/dev/null",
             "-oDir::Etc::preferences=/dev/null",
@@ -62,6 +74,35 @@ class Suite:
         except OSError as error:
             raise RaftmonError(f"cannot write apt's lists of {self.name} into {self._folder}: {error}") from error
 
+    def list_files(self, packages: Sequence[str], libraries: str = "") -> dict[str, str]:
+        """Return the packages' paths in the archive, with their SHA-256. Raises RaftmonError.
+
+        ``libraries`` adds dependencies: ``java`` (Java libraries) or ``system`` (the C library and all others).
+        """
+        files = {}
+        wanted = list(packages)
+        for name in wanted:  # grows by the dependencies
+            if name not in self._records:
+                raise RaftmonError(f"Debian {self.name} has no package {name}")
+            fields = dict(_FIELD.findall(self._records[name]))
+            files[fields["Filename"]] = fields["SHA256"]
+
+            dependencies = _FIRST_ALTERNATIVE.findall(f"{fields.get('Pre-Depends', '')},{fields.get('Depends', '')}")
+            for dependency in dependencies:
+                is_library = libraries and _LIBRARIES[libraries].match(dependency)
+                if is_library and dependency in self._records and dependency not in wanted:
+                    wanted.append(dependency)
+        return files
+
+    @functools.cached_property
+    def _records(self) -> dict[str, str]:
+        """The text of each package's record in the lists. Virtual packages have none."""
+        if shutil.which("apt-get") is None:
+            raise RaftmonError(f"only apt can read the package lists of Debian {self.name}, and this host has none")
+        self.update()
+        records = step(["apt-cache", *self.options, "dumpavail"], "read apt's lists").split("\n\n")
+        return {record.partition("\n")[0].removeprefix("Package: "): record for record in records}
+
     def _fresh(self) -> bool:
         try:
             return time.time() - (self._folder / "updated").stat().st_mtime < _LISTS_LAST_S
@@ -82,19 +123,15 @@ class Suite:
 
 
 def archive() -> str:
-    """Return the address of the Debian archive that the machine's apt uses. Raises RaftmonError if it uses none."""
+    """Return the address of a Debian mirror: the user's choice, else that of the host's apt, else the public one."""
+    if mirror := os.environ.get(MIRROR_VARIABLE):
+        return mirror
+    if shutil.which("apt-get") is None:
+        return _PUBLIC_ARCHIVE
+
     form = "$(ORIGIN)\t$(LABEL)\t$(COMPONENT)\t$(REPO_URI)"
-    try:
-        done = tried(["apt-get", "indextargets", "--format", form, "Created-By: Packages"], "ask apt for its archive")
-    except RaftmonError as error:
-        raise RaftmonError("newer servers come from Debian's suites, and there is no apt-get here") from error
-    found = debian_archive([line.split("\t") for line in done.stdout.splitlines()])
-    if found is None:
-        raise RaftmonError(
-            "newer servers come from Debian's suites, but this machine's apt has no Debian archive in its lists: "
-            "run `sudo apt-get update` on Debian, or give --server the path of a binary"
-        )
-    return found
+    done = tried(["apt-get", "indextargets", "--format", form, "Created-By: Packages"], "ask apt for its archive")
+    return debian_archive([line.split("\t") for line in done.stdout.splitlines()]) or _PUBLIC_ARCHIVE
 
 
 def debian_archive(rows: Sequence[Sequence[str]]) -> str | None:
@@ -105,15 +142,6 @@ def debian_archive(rows: Sequence[Sequence[str]]) -> str | None:
     return None
 
 
-_LONGEST_DOWNLOAD_S = 600.0
-_APT_HELPER = Path("/usr/lib/apt/apt-helper")
-_PUBLIC_ARCHIVE = "http://deb.debian.org/debian"
-_LIBRARIES = {
-    "java": re.compile(r"^lib[a-z0-9.+-]+-java$"),
-    "system": re.compile(r"^(lib(?![a-z0-9.+-]+-perl$)[a-z0-9.+-]+|zlib1g|erlang-[a-z0-9-]+)$"),
-}
-
-
 @dataclass(frozen=True, slots=True)
 class Origin:
     """The source of an unpacked tree, and the SHA-256 of each file that was fetched (checked against its index)."""
@@ -122,89 +150,19 @@ class Origin:
     sha256: dict[str, str] = field(default_factory=dict)
 
 
-def debian(folder: Path, *packages: str, libraries: str = "", suite: Suite | None = None) -> Origin:
-    """Unpack Debian packages into ``folder``, and return their origin.
+def debian(folder: Path, *packages: str, suite: Suite, libraries: str = "") -> Origin:
+    """Unpack the current packages of a suite into ``folder``, and return their origin. Raises RaftmonError."""
+    checksums = from_pool(folder, suite.list_files(packages, libraries), archive())
+    return Origin(f"Debian {suite.name}'s {packages[0]}", checksums)
 
-    - ``libraries``: which dependencies of the first package are unpacked, too: ``java`` (Java libraries) or ``system``
-      (the C library and all others). The host has those that are not.
-    - ``suite``: another suite than that of the machine.
 
-    Each file must have the SHA-256 of the (signed) package index. Raises RaftmonError if apt is missing, does not know
-    a package, or has never fetched its lists.
-    """
-    if shutil.which("apt-get") is None or shutil.which("dpkg") is None:
-        raise RaftmonError(f"{packages[0]} comes from Debian's packages, and there is no apt-get here")
-    options: list[str] = []
-    if suite is not None:
-        suite.update()
-        options = suite.options
-    closure = _closure(packages[0], _LIBRARIES[libraries], options) if libraries else []
-    wanted = [*packages, *(name for name in closure if name not in packages)]
-    expected = _index(wanted, options)
-    sums: dict[str, str] = {}
+def from_pool(folder: Path, files: Mapping[str, str], mirror: str) -> dict[str, str]:
+    """Unpack packages (path in the mirror -> SHA-256), and return the SHA-256 by file name. Raises RaftmonError."""
     with tempfile.TemporaryDirectory(prefix=".debs-", dir=folder) as downloads:
-        command = ["apt-get", "-q", *options, "download", *wanted]
-        step(command, f"download {', '.join(packages)}", Path(downloads), longest_s=_LONGEST_DOWNLOAD_S)
-        for package in sorted(Path(downloads).glob("*.deb")):
-            digest = hashlib.sha256(package.read_bytes()).hexdigest()
-            if digest not in expected.values():
-                raise RaftmonError(f"{package.name} does not have the checksum of the package index: try again")
-            sums[package.name] = digest
-            step(["dpkg", "-x", package, folder], f"unpack {package.name}")
-    if len(sums) != len(wanted):
-        raise RaftmonError(f"apt-get fetched {len(sums)} of the {len(wanted)} packages of {packages[0]}: try again")
+        for package in download_packages(mirror, files, Path(downloads)):
+            extract_package(package, folder)
     _keep_links_inside(folder)
-    return Origin(f"Debian {suite.name}'s {packages[0]}" if suite is not None else f"Debian's {packages[0]}", sums)
-
-
-def from_pool(folder: Path, files: Mapping[str, str]) -> Origin:
-    """Unpack packages, given their paths in Debian's archive and their SHA-256, and return their origin.
-
-    This does not fetch the lists of a suite. apt's own helper downloads the packages, with the proxy that apt uses.
-    Raises RaftmonError if apt is missing, or if the archive no longer has one of the files.
-    """
-    if not _APT_HELPER.exists() or shutil.which("dpkg") is None:
-        raise RaftmonError(f"{Path(next(iter(files))).name} is unpacked by apt and dpkg, and they are not here")
-    try:
-        address = archive()
-    except RaftmonError:  # another distribution's apt: the checksums ensure the right files from any source
-        address = _PUBLIC_ARCHIVE
-    with tempfile.TemporaryDirectory(prefix=".debs-", dir=folder) as downloads:
-        for place, digest in files.items():
-            target = Path(downloads, Path(place).name)
-            words = ["-oAPT::Sandbox::User=", "download-file", f"{address.rstrip('/')}/{place}", str(target)]
-            command = [str(_APT_HELPER), *words, f"SHA256:{digest}"]
-            step(command, f"download {target.name}", longest_s=_LONGEST_DOWNLOAD_S)
-            step(["dpkg", "-x", target, folder], f"unpack {target.name}")
-    _keep_links_inside(folder)
-    return Origin("Debian's archive", {Path(place).name: digest for place, digest in files.items()})
-
-
-def _index(packages: list[str], options: list[str]) -> dict[str, str]:
-    """Return the SHA-256 of each package's candidate version in apt's lists. Raises RaftmonError if one is missing."""
-    done = tried(["apt-cache", *options, "show", "--no-all-versions", *packages], "read apt's lists")
-    sums: dict[str, str] = {}
-    name = ""
-    for line in done.stdout.splitlines():
-        key, _, value = line.partition(": ")
-        if key == "Package":
-            name = value
-        elif key == "SHA256":
-            sums[name] = value.strip()
-    missing = [package for package in packages if package not in sums]
-    if missing:
-        raise RaftmonError(
-            f"apt knows no package {missing[0]}: if its lists were never fetched, run `sudo apt-get update` once"
-        )
-    return sums
-
-
-def _closure(package: str, wanted: re.Pattern[str], options: list[str]) -> list[str]:
-    """Return the packages that ``package`` needs, including itself, if ``wanted`` matches. The host has the others."""
-    without = ("recommends", "suggests", "conflicts", "breaks", "replaces", "enhances")
-    command = ["apt-cache", *options, "depends", "--recurse", *(f"--no-{word}" for word in without), package]
-    done = tried(command, "read apt's lists")
-    return sorted({line for line in done.stdout.splitlines() if wanted.match(line)})
+    return {Path(path).name: digest for path, digest in files.items()}
 
 
 def _keep_links_inside(folder: Path) -> None:

@@ -10,8 +10,6 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-import psutil
-
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.python_child import end_with_parent
 
@@ -115,6 +113,8 @@ def watched(
 
 def _kill_all(pid: int) -> None:
     """Kill a process, and what it started: ``go build`` leaves its compilers running."""
+    import psutil  # the installer fetches the default server while the Python packages are still missing
+
     with contextlib.suppress(psutil.NoSuchProcess):
         process = psutil.Process(pid)
         for one in (*process.children(recursive=True), process):

@@ -8,6 +8,7 @@ import pytest
 from raftmon.driver.cli import main as raftmon
 from raftmon.setup.binaries import servers
 from raftmon.setup.binaries.recipes import Recipe
+from raftmon.setup.binaries.releases import Releases
 from raftmon.setup.binaries.servers import ServerMissing, install, resolve
 from raftmon.setup.binaries.unpack import Origin
 from raftmon.setup.errors import InputError, RaftmonError
@@ -45,6 +46,7 @@ def recipe(monkeypatch, cache):
             for number, source in enumerate(sources, start=1)
         )
         monkeypatch.setattr(servers, "RECIPES", made)
+        monkeypatch.setattr(servers, "RELEASES", ())
 
     return make
 
@@ -109,21 +111,42 @@ def test_a_binary_of_another_version_than_promised_is_refused(recipe, cache):
     assert servers.available()[0][1] is None
 
 
-def test_where_the_default_cannot_be_had_the_next_version_is_taken(recipe, monkeypatch):
-    notices = []
-    monkeypatch.setattr(servers, "notify_once", notices.append)
-    recipe(Source(error=RaftmonError("there is no apt-get here")), Source(says="9.9.2"))
-    assert resolve("etcd").version == resolve("etcd@9.9.2").version == "9.9.2"
-    (notice,) = notices
-    assert "etcd means etcd@9.9.1, which is not installed: taking etcd@9.9.2" in notice
-    with pytest.raises(RaftmonError, match="no apt-get"):
-        resolve("etcd@9.9.1")
-
-
-def test_where_none_can_be_had_each_reason_is_given(recipe):
-    recipe(Source(error=RaftmonError("no apt-get")), Source(error=RaftmonError("no pip")))
-    with pytest.raises(RaftmonError, match="no apt-get; no pip"):
+def test_no_other_release_replaces_the_default(recipe):
+    recipe(Source(error=RaftmonError("the mirror is down")), Source(says="9.9.2"))
+    resolve("etcd@9.9.2")
+    with pytest.raises(RaftmonError, match=r"the mirror is down; give --server etcd@9\.9\.2, which is installed"):
         resolve("etcd")
+
+
+def test_a_release_whose_package_is_gone_is_built_from_its_makers_source(recipe, monkeypatch, cache):
+    def build(version, folder, tools):
+        (folder / "etcd").write_text(SCRIPT.format(version=version))
+        return Origin("the makers")
+
+    package = Source(error=RaftmonError("404"))
+    recipe(package)
+    makers = Releases("etcd", "3.5.0", SimpleNamespace(fetch=build), "etcd", 1, "for a test", "seconds")
+    monkeypatch.setattr(servers, "RELEASES", (makers,))
+
+    assert resolve("etcd").path == resolve("etcd@9.9.1").path == cache / "etcd@9.9.1/etcd"
+    assert package.fetched == 1
+    assert not (cache / "etcd@9.9.1/bin").exists()
+
+
+def test_a_binary_that_prints_its_version_and_fails_is_not_installed(recipe):
+    recipe(Source(says="9.9.1: cannot load libc; exit 127"))
+    with pytest.raises(RaftmonError, match=r"cannot start etcd@9\.9\.1 on this host: .*cannot load libc"):
+        resolve("etcd")
+    assert servers.available()[0][1] is None
+
+
+@pytest.mark.parametrize("starts", [True, False])
+def test_on_another_host_a_cached_binary_counts_only_if_it_starts(recipe, monkeypatch, starts):
+    recipe(Source(says="9.9.1; exit ${STATUS:-0}"))
+    resolve("etcd")
+    monkeypatch.setattr(servers, "_describe_host", lambda: "another host")
+    monkeypatch.setenv("STATUS", "0" if starts else "127")
+    assert (servers.available()[0][1] is not None) == starts
 
 
 def test_two_at_once_install_once(recipe):
