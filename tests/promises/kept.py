@@ -11,7 +11,14 @@ from typing import Any
 
 _RELEASED = Path(__file__).with_name("released")
 RELEASES = sorted(folder.name for folder in _RELEASED.iterdir())
-_REASONS: dict[str, dict[str, str]] = tomllib.loads(Path(__file__).with_name("gone.toml").read_text())
+CORRECTED: list[dict[str, Any]] = tomllib.loads(Path(__file__).with_name("gone.toml").read_text())["corrected"]
+SUPERSEDED: dict[str, dict[str, str]] = tomllib.loads(Path(__file__).with_name("superseded.toml").read_text())
+
+
+def _list_exceptions(release: str) -> list[str]:
+    """Return the places in which this checkout may differ from that release."""
+    corrected = [entry["place"] for entry in CORRECTED if release in entry["releases"]]
+    return [*corrected, *SUPERSEDED.get(release, {})]
 
 
 def surface_of(release: str) -> dict[str, Any]:
@@ -29,9 +36,9 @@ def unpacked(release: str, folder: Path) -> Path:
 def stale_reasons(release: str, lines: Iterable[str], sections: Iterable[str]) -> list[str]:
     """The places of these sections for which a reason is given though nothing is gone."""
     places = {line.partition(": ")[0] for line in lines}
-    return [one for one in _REASONS.get(release, {}) if one not in places and one.partition(" > ")[0] in set(sections)]
+    return [one for one in _list_exceptions(release) if one not in places and one.partition(" > ")[0] in set(sections)]
 
 
 def reasons_missing(release: str, lines: Iterable[str]) -> list[str]:
     """The lines (``PLACE: what is wrong``) for whose place the list gives no reason."""
-    return [line for line in lines if line.partition(": ")[0] not in _REASONS.get(release, {})]
+    return [line for line in lines if line.partition(": ")[0] not in _list_exceptions(release)]

@@ -1,0 +1,26 @@
+"""The test of docs/tutorial.md: ``pytest examples/tests/test_register.py --system nats --server nats@2.9.10``."""
+
+from raftmon.testing import eventually
+
+
+def test_a_write_can_be_read(cluster):
+    client = cluster.client("n1")
+    client.write("x", 1)
+    assert client.read("x") == 1
+
+
+def test_a_new_leader_has_the_writes_of_the_old_one(cluster):
+    old = cluster.leader()
+    cluster.client(old).write("x", 1)
+    cluster.isolate(old)
+    new = eventually(lambda: (now := cluster.leader()) != old and now, "another leader")
+    assert eventually(lambda: cluster.client(new).read("x"), "a read through the new leader") == 1
+    cluster.client(new).write("x", 2)
+    cluster.heal()
+    cluster.wait_healthy()
+    eventually(lambda: cluster.client(old).read("x") == 2, "the new value at the old leader")
+
+
+def test_clients_see_one_register(clients, history):
+    clients.work(10)
+    history.assert_valid()
