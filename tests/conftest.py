@@ -12,7 +12,7 @@ import os
 import pytest
 from hypothesis import HealthCheck, settings
 
-pytest_plugins = ["tests.tiers"]
+pytest_plugins = ["tests.tiers", "tests.missing_servers"]
 
 # How long an example takes says nothing of what is tested: the machine may be busy. Properties are tried on the same
 # examples each time, unless tests/tools/properties.py draws others.

@@ -1,0 +1,188 @@
+"""Tries the committed raftmon on other hosts and Pythons (``make hosts``). Needs root, apt and debootstrap.
+
+debian-12, debian-13   `make run` and the tutorial in a minimal Debian, from a new clone
+no-apt                 the same in a Debian 13 without apt and dpkg, as a user, in a path with a space
+wheel, git-url         a run as a user, after pip has installed raftmon from there on Debian 12
+the path of a Python   `make check` with that Python, in a new clone on this host
+"""
+
+import argparse
+import contextlib
+import functools
+import http.server
+import json
+import os
+import platform
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from raftmon.setup.binaries.deb_files import download_packages
+from raftmon.setup.binaries.sources import ARCHITECTURES, PINS
+from raftmon.setup.binaries.unpack import MIRROR_VARIABLE, archive
+from raftmon.setup.install import PROXIES
+
+CHECKOUT = Path(__file__).resolve().parents[2]
+CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
+APT_INSTALL = "apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends"
+NETWORK_SETTINGS = (*PROXIES, "PIP_INDEX_URL", "GOPROXY")
+TUTORIAL_PACKAGES = ("sid/etcd-server", "bookworm/nats-server", "trixie/nats-server")
+ENDLESS_COMMANDS = ("raftmon serve", "raftmon bisect")
+
+
+def run(*command: str | Path) -> None:
+    """Run a command on this host. Raises CalledProcessError."""
+    subprocess.run(command, check=True, stdin=subprocess.DEVNULL)
+
+
+def run_inside(root: Path, script: str, user: str = "root") -> None:
+    """Run a shell script in a root folder. Raises CalledProcessError."""
+    enter = Path(__file__).with_name("enter_root.sh")
+    run("sh", enter, root, "runuser", "-u", user, "--", "sh", "-exc", script)
+
+
+def create_root(root: Path, suite: str) -> None:
+    """Make ``root`` a new minimal Debian, with what the README asks for and with this host's way to the network."""
+    base = root.with_name(f"base-{suite}")
+    if not base.exists():
+        incomplete = base.with_suffix(".new")
+        shutil.rmtree(incomplete, ignore_errors=True)
+        run(
+            "debootstrap",
+            "--variant=minbase",
+            "--include=git,make,python3,ca-certificates",
+            suite,
+            incomplete,
+            archive(),
+        )
+        incomplete.rename(base)
+
+    shutil.rmtree(root, ignore_errors=True)
+    run("cp", "-a", base, root)
+    for path in ("/etc/hosts", "/etc/resolv.conf"):
+        shutil.copy(path, root / "etc")
+    shutil.copy(CERTIFICATES, root / "etc/ssl/host.crt")
+
+    settings = {name: os.environ[name] for name in NETWORK_SETTINGS if name in os.environ}
+    settings |= dict.fromkeys(("SSL_CERT_FILE", "PIP_CERT"), "/etc/ssl/host.crt")
+    settings[MIRROR_VARIABLE] = archive()
+    (root / "etc/environment").write_text("".join(f"{name}={shlex.quote(text)}\n" for name, text in settings.items()))
+
+    # The root shares this host's network, so a package must not start its service.
+    policy = root / "usr/sbin/policy-rc.d"
+    policy.write_text("#!/bin/sh\nexit 101\n")
+    policy.chmod(0o755)
+
+    run("git", "clone", "-q", "--no-hardlinks", CHECKOUT, root / "src/raftmon")
+    run_inside(root, "useradd --create-home guest")
+
+
+def build_tutorial_script() -> str:
+    """Return a script that follows docs/tutorial.md, beginning in a checkout. The old NATS must show its bug."""
+    lines = [". .venv/bin/activate", 'cd "$(mktemp -d)"']
+    page = (CHECKOUT / "docs/tutorial.md").read_text()
+    for language, block in re.findall(r"^```(python|sh)\n(.*?)^```", page, re.MULTILINE | re.DOTALL):
+        if language == "python":
+            lines.append(f"printf '%s\\n' {shlex.quote(block)} >> test_register.py")
+        elif "nats@2.9.10" in block:
+            lines.append("pytest test_register.py")
+            lines.append(f"{block.strip()} | tee output; grep -q 'the history is invalid' output")
+        else:
+            lines += [line for line in block.splitlines() if not line.startswith(ENDLESS_COMMANDS)]
+    return "\n".join(lines)
+
+
+def try_debian(root: Path, suite: str) -> None:
+    create_root(root, suite)
+    run_inside(root, "cd /src/raftmon; make run")
+    run_inside(root, f"cd /src/raftmon; {build_tutorial_script()}")
+
+
+@contextlib.contextmanager
+def serve_mirror(folder: Path) -> Iterator[str]:
+    """Yield the address of a mirror on loopback with the tutorial's packages, which this host's apt fetches."""
+    pins = json.loads(PINS.read_text())
+    for key in TUTORIAL_PACKAGES:
+        for path, digest in pins[key][ARCHITECTURES[platform.machine()]]["files"].items():
+            (folder / path).parent.mkdir(parents=True, exist_ok=True)
+            download_packages(archive(), {path: digest}, (folder / path).parent)
+
+    handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=folder)
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
+
+
+def try_without_apt(root: Path) -> None:
+    create_root(root, "trixie")
+    run_inside(root, f"{APT_INSTALL} python3-venv iptables")
+    run_inside(root, "rm -r /usr/bin/apt* /usr/bin/dpkg* /usr/lib/apt /etc/apt /var/lib/apt /var/lib/dpkg")
+    run_inside(root, "mv /src/raftmon '/src/my raftmon'; chown -R guest /src")
+
+    with serve_mirror(root / "srv/mirror") as mirror:
+        start = f"export {MIRROR_VARIABLE}={mirror} no_proxy=127.0.0.1,$no_proxy; cd '/src/my raftmon'"
+        run_inside(root, f"{start}; make run", "guest")
+        run_inside(root, f"{start}; {build_tutorial_script()}", "guest")
+
+
+def try_package(root: Path, install: str) -> None:
+    create_root(root, "bookworm")
+    run_inside(root, f"{APT_INSTALL} gcc libc6-dev python3-dev python3-venv libnetfilter-queue-dev iptables")
+    run_inside(root, "chown -R guest /src")
+    run_inside(root, f"cd; python3 -m venv venv; . venv/bin/activate; {install}; rm -rf /src/*; raftmon run", "guest")
+
+
+def try_python(clone: Path, python: str) -> None:
+    shutil.rmtree(clone, ignore_errors=True)
+    run("git", "clone", "-q", CHECKOUT, clone)
+    # Without MAKEFLAGS and ARGS, the arguments of `make hosts` do not reach pytest.
+    run("env", "-u", "MAKEFLAGS", "-u", "ARGS", f"RAFTMON_PYTHON={python}", "make", "-C", clone, "check")
+
+
+HOSTS = {
+    "debian-12": functools.partial(try_debian, suite="bookworm"),
+    "debian-13": functools.partial(try_debian, suite="trixie"),
+    "no-apt": try_without_apt,
+    "wheel": functools.partial(try_package, install="pip wheel --no-deps /src/raftmon; pip install --no-compile *.whl"),
+    "git-url": functools.partial(try_package, install="pip install --no-compile git+file:///src/raftmon"),
+}
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("trials", nargs="*", default=[*HOSTS, sys.executable], help="default: all, and this Python")
+    parser.add_argument("--folder", type=Path, default=CHECKOUT / ".cache/hosts", help="where the hosts are kept")
+    arguments = parser.parse_args()
+    for name in arguments.trials:
+        if name not in HOSTS and not shutil.which(name):
+            parser.error(f"{name} is neither a Python nor one of {', '.join(HOSTS)}")
+        if name in HOSTS and (os.geteuid() != 0 or not shutil.which("debootstrap")):
+            parser.error(f"{name} needs root and debootstrap (apt-get install debootstrap)")
+
+    arguments.folder.mkdir(parents=True, exist_ok=True)
+    outcomes = {}
+    for name in arguments.trials:
+        trial = HOSTS.get(name) or functools.partial(try_python, python=os.path.abspath(shutil.which(name)))
+        start_s = time.monotonic()
+        try:
+            trial(arguments.folder.resolve() / Path(name).name)
+            outcomes[name] = "passed"
+        except subprocess.CalledProcessError:
+            outcomes[name] = "FAILED"
+        print(f"== {name} {outcomes[name]} after {time.monotonic() - start_s:.0f} s", flush=True)
+
+    print(", ".join(f"{name} {outcome}" for name, outcome in outcomes.items()))
+    return int("FAILED" in outcomes.values())
+
+
+if __name__ == "__main__":
+    sys.exit(main())

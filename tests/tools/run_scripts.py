@@ -1,0 +1,34 @@
+"""Runs test scripts on etcd for ``make test``, or says why this machine cannot. With ``CI=true`` they always run."""
+
+import json
+import os
+import subprocess
+import sys
+
+from raftmon.setup.binaries.servers import own_versions
+from tests.machine import has_namespaces
+from tests.tools.fetch_servers import get_record_path
+
+
+def find_obstacle() -> str | None:
+    """Return why no cluster of etcd can start on this machine, or None."""
+    if not has_namespaces():
+        return "this machine allows no network namespaces; `raftmon doctor` says what to change"
+    if get_record_path().exists():
+        return json.loads(get_record_path().read_text()).get(f"etcd@{own_versions('etcd')[0]}")
+    return None
+
+
+def main(scripts: list[str]) -> int:
+    if os.environ.get("CI") != "true" and (obstacle := find_obstacle()):
+        print(f"SKIPPED {', '.join(scripts)}: {obstacle}")
+        return 0
+
+    for script in scripts:
+        if status := subprocess.call([sys.executable, "-m", "raftmon", "test", script, "--store", ".cache/test-store"]):
+            return status
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
