@@ -93,6 +93,8 @@ def build_tutorial_script() -> str:
         elif "nats@2.9.10" in block:
             lines.append("pytest test_register.py")
             lines.append(f"{block.strip()} | tee output; grep -q 'the history is invalid' output")
+        elif block.startswith("raftmon explain"):  # its exit status is the verdict of the run
+            lines.append("raftmon explain | tee output; grep -q nats-cas output")
         else:
             lines += [line for line in block.splitlines() if not line.startswith(ENDLESS_COMMANDS)]
     return "\n".join(lines)
