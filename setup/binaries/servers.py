@@ -187,6 +187,7 @@ def install(spec: str, *, again: bool = False) -> ServerBinary:
                 for fetch in variant.list_sources()
             ]
             fill_from_first(recipe.spec, folder, attempts)
+            _link_usual_paths(recipe, folder)
         except OSError as error:
             raise RaftmonError(f"cannot write {recipe.spec} into {cache}: {error}") from error
 
@@ -307,6 +308,15 @@ def _fill(recipe: Recipe, fetch: Fetch, folder: Path) -> None:
     (folder / _STAMP).write_text(json.dumps(stamp, indent=1))
 
 
+def _link_usual_paths(recipe: Recipe, folder: Path) -> None:
+    """Make built programs appear at the recipe's paths too, because a replay starts the path that its run recorded."""
+    for relative in (recipe.binary, *recipe.tools.values()):
+        path = folder / relative
+        if not path.exists():
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.symlink_to(os.path.relpath(folder / path.name, path.parent))
+
+
 def _probe(recipe: Recipe, folder: Path) -> str:
     """Start the binary, and return its version. Raises RaftmonError if it fails, or is another release."""
     output = ""
@@ -359,7 +369,7 @@ def _sources(recipe: Recipe) -> str | None:
 
 def _installed(recipe: Recipe) -> ServerBinary | None:
     """Return the release's binary, from whichever source it came, or None."""
-    return next(filter(None, map(_find_binary, _list_variants(recipe))), None)
+    return next(filter(None, map(_find_binary, reversed(_list_variants(recipe)))), None)
 
 
 def _find_binary(recipe: Recipe) -> ServerBinary | None:

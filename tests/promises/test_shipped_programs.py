@@ -30,7 +30,9 @@ def test_the_finding_of_a_search_shows_its_bug(tmp_path):
 
 
 def test_the_example_scenario_runs_to_its_end(tmp_path):
-    assert any(reproduce("my_scenario.py", tmp_path)["not_shown"] for _ in range(3))
+    attempts = (reproduce("my_scenario.py", tmp_path) for _ in range(3))
+    completed = next(attempt for attempt in attempts if not attempt["could_not_be_set_up"])
+    assert (completed["shown"], completed["of"]) == (0, 1)
 
 
 def test_the_tutorial_passes(old_python, tmp_path):

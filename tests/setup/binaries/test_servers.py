@@ -130,7 +130,7 @@ def test_a_release_whose_package_is_gone_is_built_from_its_makers_source(recipe,
 
     assert resolve("etcd").path == resolve("etcd@9.9.1").path == cache / "etcd@9.9.1/etcd"
     assert package.fetched == 1
-    assert not (cache / "etcd@9.9.1/bin").exists()
+    assert (cache / "etcd@9.9.1/bin/etcd").samefile(resolve("etcd").path), "the path in recorded runs"
 
 
 def test_a_binary_that_prints_its_version_and_fails_is_not_installed(recipe):
