@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import re
 import tomllib
 from collections.abc import Iterator
@@ -70,11 +71,20 @@ def parts_of(text: str, sign: str = ",") -> Iterator[str]:
     yield part.strip()
 
 
+def read_typed_text(path: Path) -> str:
+    """Return a file as editors save it: UTF-8, or UTF-16 with a byte order mark. Raises OSError, UnicodeDecodeError."""
+    data = path.read_bytes()
+    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return re.sub(r"\r\n?", "\n", data.decode("utf-16" if is_utf16 else "utf-8-sig"))
+
+
 def toml_table(path: Path, option: str, what: str = "file") -> dict[str, Any]:
     """Return the content of a TOML file. Raises InputError that names the ``option`` which gave it."""
     try:
-        return tomllib.loads(path.read_text())
+        return tomllib.loads(read_typed_text(path))
     except OSError as error:
         raise InputError(f"{option} {path}: the {what} cannot be read ({error.strerror})") from error
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+    except UnicodeDecodeError as error:
+        raise InputError(f"{option} {path}: this is not TOML: save it as UTF-8 ({error})") from error
+    except tomllib.TOMLDecodeError as error:
         raise InputError(f"{option} {path}: this is not TOML: {error}") from error

@@ -72,10 +72,20 @@ def _with_rows(history: History, changed: Mapping[int, Operation]) -> History:
     return history.with_operations(changed.get(row, one) for row, one in enumerate(history.operations))
 
 
+def fill_in_empty_sets(history: History) -> History:
+    """Return the history with the empty set for null in reads. If no read has a list, results may be unrecorded."""
+    results = [value for _, outcome, value in rows_of(history, "read") if outcome == OK]
+    if None not in results or not any(isinstance(result, LISTS) for result in results):
+        return history
+
+    rows = [row for row, outcome, value in rows_of(history, "read") if outcome == OK and value is None]
+    return _with_rows(history, {row: replace(history.columns.operation(row), value=[]) for row in rows})
+
+
 def take_apart_sets(history: History) -> History:
     """Return ``history`` with elements as keys, if no operation reads a complete set. Elements are then independent."""
     if "read" in history.functions() or any(one.key is not None for one in history.operations):
-        return history
+        return fill_in_empty_sets(history)
     return history.with_operations(replace(one, key=one.value) for one in history.operations)
 
 

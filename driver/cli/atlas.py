@@ -33,6 +33,7 @@ from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import machine, print_json, say
 from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.cli.sweep import check_matrix
+from raftmon.driver.histories.readers.encodings import utf8_of
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.releases.atlas_page import html, markdown
 from raftmon.driver.releases.bisect import ScenarioAnswers
@@ -118,7 +119,7 @@ def main(arguments: argparse.Namespace) -> int:
 
 def _read(path: Path) -> list[AtlasTable]:
     try:
-        tables = [AtlasTable.from_json(one) for one in orjson.loads(path.read_bytes())["tables"]]
+        tables = [AtlasTable.from_json(one) for one in orjson.loads(utf8_of(path.read_bytes()))["tables"]]
     except OSError as error:
         raise InputError(f"--join {path}: it cannot be read ({error.strerror})") from error
     except (ValueError, KeyError, TypeError, AttributeError) as error:

@@ -39,6 +39,7 @@ from raftmon.driver.checkers.runner import MEMORY_MB, TIMEOUT_S, check_safely
 from raftmon.driver.checkers.selection import checkers_for, chosen_checkers
 from raftmon.driver.checkers.supported_operations import PerKey, explaining
 from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.cli.check_options import find_ignored_on_capture, find_ignored_on_history, report_ignored
 from raftmon.driver.cli.listing import checker_lines
 from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress, spooled_input
 from raftmon.driver.histories.history import History
@@ -190,6 +191,7 @@ def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: 
             memory_mb=arguments.memory,
             tls_keys=arguments.tls_keys,
         )
+    report_ignored(find_ignored_on_capture(arguments), combine(results))
     return _report_of(history, results, time.perf_counter() - start, arguments, name)
 
 
@@ -244,6 +246,7 @@ def _judge(history: History, arguments: argparse.Namespace) -> list[Result]:
         checkers = [Assumptions(), *chosen_checkers(chosen, history, level=arguments.level)]
     else:
         checkers = checkers_for(str(workload), history, level=arguments.level, trusted=arguments.trust)
+    ignored = find_ignored_on_history(arguments, checkers)
     if arguments.per_key:
         checkers = [one if isinstance(one, Assumptions) else PerKey(one) for one in checkers]
     if arguments.explain:
@@ -252,6 +255,7 @@ def _judge(history: History, arguments: argparse.Namespace) -> list[Result]:
     for one in checkers:
         with progress(f"checking ({one.name})", limit_s=arguments.timeout):
             results.append(check_safely(one, history, arguments.timeout, arguments.memory or MEMORY_MB))
+    report_ignored(ignored, combine(results))
     if history.meta.folder is None:
         return results
     folder = RunFolder(history.meta.folder)

@@ -30,6 +30,7 @@ from raftmon.driver.analysis.results.statistics import Observation, observe
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, machine, print_json, say, show
 from raftmon.driver.cli.sweep import check_matrix
+from raftmon.driver.quantities import read_typed_text
 from raftmon.driver.scenarios.experiments.published import (
     EXPERIMENTS,
     Contender,
@@ -65,7 +66,7 @@ def compare_scenarios(arguments: argparse.Namespace) -> int:
         raise InputError("raftmon compare needs at least one system in --systems, --jobs 1 or more, --repeat 0 or more")
     record = arguments.csv or arguments.store / "compared.csv"
     goes_on = (arguments.csv or arguments.resume) and record.exists()
-    kept = read_csv(record.read_text(), str(record)) if goes_on else []
+    kept = read_csv(read_typed_text(record), str(record)) if goes_on else []
     if arguments.markdown is not None:
         _write_page(arguments, "")  # refused before hours of runs, not after them
     missing = _missing(scenarios, systems, arguments.repeat, kept)

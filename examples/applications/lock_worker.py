@@ -37,7 +37,7 @@ def book_entry(etcd, lock, fencing):
 def work(etcd, fencing):
     """Wait for the lock, and book entries until its lease has expired."""
     lock = etcd.lock("ledger", ttl=TTL_S)
-    if not lock.acquire(timeout=TTL_S):
+    if not lock.acquire(timeout=TIMEOUT_S):
         return
 
     while lock.refresh()[0].TTL > 0:

@@ -60,9 +60,9 @@ def _explain_conflict(folder: Path, result: Result, zero_ns: int) -> Explanation
     wire = tuple(
         f"{lease.text}: revoked at {_format_time(lease.stop_ns, zero_ns)}"
         for lease in read_leases(folder)
-        if lease.stop_ns is not None and stale.start_ns <= lease.stop_ns <= successor.start_ns
+        if lease.stop_ns is not None and lease.start_ns <= stale.start_ns <= lease.stop_ns <= successor.start_ns
     )
-    return Explanation(result.checker, result.sentence, blame, clients, wire[-_SHOWN_LEASES:], ())
+    return Explanation(result.checker, result.sentence, blame, clients, wire[:_SHOWN_LEASES], ())
 
 
 def _advise(conflict: HolderConflict) -> str:

@@ -6,6 +6,7 @@ protects, so handshake messages are skipped.
 
 from __future__ import annotations
 
+import codecs
 import hmac
 import struct
 from collections.abc import Callable, Iterable
@@ -81,7 +82,7 @@ class KeyLog:
 
     def _take(self, lines: bytes) -> None:
         for line in lines.splitlines():
-            words = line.split()
+            words = line.removeprefix(codecs.BOM_UTF8).split()
             if len(words) != 3 or words[0] not in _LABELS:
                 continue
             try:

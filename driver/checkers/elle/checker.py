@@ -29,6 +29,7 @@ from raftmon.driver.checkers.elle.transactions import (
     parse_transactions,
     show,
 )
+from raftmon.driver.checkers.elle.witnesses import is_inference_complete, is_serial
 from raftmon.driver.checkers.linearizability.explain import EXPLAIN_S, explain
 from raftmon.driver.checkers.linearizability.limits import Limits
 from raftmon.driver.checkers.linearizability.linearizable import scale_of
@@ -259,6 +260,11 @@ def _decided(result: Result, history: History, level: str, search_s: float) -> R
     if result.valid is Valid.NO or details["skipped"] or not details["transactions"]:
         return result
     transactions = [one for one in history.operations if one.f == "txn"]
+    if result.valid is Valid.YES and is_inference_complete(level, transactions):
+        details["decided_by"] = "inference"
+        result.sentence = f"valid: {result.sentence}"
+        return result
+
     result.valid, reason = decide(transactions, level, search_s, history.meta.initial)
     details["decided_by"] = "inference" if result.valid is Valid.UNKNOWN else "search"
     if result.valid is Valid.YES:
@@ -351,9 +357,11 @@ def decide(
     because this is the fastest search, and such an order proves every level. Returns the verdict, and the reason if it
     is unknown. ``initial`` are the initial values of the registers, as for ``MultiRegister``.
     """
-    if len(operations) > MOST:
-        return Valid.UNKNOWN, f"a search for one is for at most {MOST} of them"
     registers = MultiRegister().starting_at(initial)
+    if len(operations) > MOST:
+        if is_serial(operations, registers.at_first):
+            return Valid.YES, ""
+        return Valid.UNKNOWN, f"a search for one is for at most {MOST} of them"
     found = search(operations, registers, Limits(timeout_s, 1000))
     if found.valid is Valid.YES or level == "strict-serializable":
         return found.valid, found.reason

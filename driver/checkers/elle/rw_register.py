@@ -47,7 +47,7 @@ class _Key:
     writer: dict[Any, int] = field(default_factory=dict)  # value -> live transaction
     aborted: dict[Any, int] = field(default_factory=dict)  # value -> aborted transaction
     intermediate: set[Any] = field(default_factory=set)  # values that their own transaction overwrote
-    readers: dict[Any, list[int]] = field(default_factory=dict)  # value -> transactions whose first access read it
+    readers: dict[Any, list[int]] = field(default_factory=dict)  # value -> transactions that read it from outside
     touched: dict[int, list[Any]] = field(default_factory=dict)  # transaction -> [first version, last version]
     order: dict[Any, set[Any]] = field(default_factory=dict)  # value -> later values
 
@@ -88,12 +88,17 @@ def analyse_rw_register(
     return edges
 
 
-def _gather(transactions: Transactions, found: Anomalies, at_first: Callable[[Any], Any]) -> dict[Any, _Key]:
+def _gather_aborted(transactions: Transactions, at_first: Callable[[Any], Any]) -> dict[Any, _Key]:
     keys: dict[Any, _Key] = {}
     for number, aborted in enumerate(transactions.aborted):
         for f, name, value in aborted.micro:
             if f == WRITE:
                 keys.setdefault(name, _Key(at_first(name))).aborted[value] = number
+    return keys
+
+
+def _gather(transactions: Transactions, found: Anomalies, at_first: Callable[[Any], Any]) -> dict[Any, _Key]:
+    keys = _gather_aborted(transactions, at_first)
     for number, transaction in enumerate(transactions.live):
         current: dict[Any, Any] = {}  # key -> the value that a read must return now
         own: dict[Any, Any] = {}  # key -> the last value written here
@@ -122,6 +127,9 @@ def _gather(transactions: Transactions, found: Anomalies, at_first: Callable[[An
             elif current[name] != value:
                 steps = f"its own earlier steps imply {show(current[name])}"
                 found.add("internal", f"read {show(name)} as {show(value)} where {steps}", (number,), key=name)
+                # Weak levels allow a second read to differ, but its value must be a committed one too.
+                if name not in own and key.readers.get(value, [])[-1:] != [number]:
+                    key.readers.setdefault(value, []).append(number)
             current[name] = value
             key.touched.setdefault(number, [value, value])[1] = value
     return keys

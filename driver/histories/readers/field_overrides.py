@@ -16,6 +16,7 @@ from typing import Any
 import orjson
 
 from raftmon.driver.histories.readers.cells import value_in
+from raftmon.driver.histories.readers.encodings import text_of
 from raftmon.driver.histories.readers.field_names import by_role, describe_operations, role_of
 from raftmon.setup.errors import InputError
 
@@ -132,7 +133,7 @@ def corrected(text: str | None, path: Path) -> Iterator[None]:
     if text is not None:
         made = Correction(text)
     elif path.is_file() and beside.is_file():
-        made = Correction(beside.read_text("utf-8", "replace"), str(beside))
+        made = Correction(text_of(beside.read_bytes()), str(beside))
     before = _current.set(made)
     try:
         yield

@@ -11,13 +11,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftmon.driver.histories.functions import COUNTING, SWAPPING, VOCABULARY, function_named, in_usual_words
+from raftmon.driver.histories.functions import COUNTING, SWAPPING, VOCABULARY, doing, function_named, in_usual_words
 from raftmon.driver.histories.history import READABLE, is_pair
 from raftmon.driver.histories.readers.cells import Memo, value_in
 from raftmon.driver.histories.readers.events import INVOKE, Events, type_code
 from raftmon.driver.histories.readers.field_names import LISTED, RESPONSES, TIMES, by_role, role_of, spelled
 
 _MICRO = {"read": "r", "get": "r", "write": "w", "put": "w", "set": "w"}
+
+_REMOVING = doing("delete", "remove", "withdraw")
 
 
 @dataclass(slots=True)
@@ -208,6 +210,8 @@ class Fields:
         for row, old in enumerate(self.column("expected")) if "expected" in self.roles else ():
             if self.f[row] in SWAPPING and not is_pair(sent[row]) and sent[row] is not None:
                 sent[row] = [old, sent[row]]
+            elif self.f[row] in _REMOVING and sent[row] is None and old != "":
+                sent[row] = old
         return sent
 
     def _keys(self) -> list[Any]:

@@ -50,7 +50,9 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import uncollected
 from raftmon.setup.util.format_versions import run_config
 
-IN_A_FOLDER = tuple(f"history.{kind}{packed}" for kind in ("jsonl", "edn", "json", "txt") for packed in ("", ".gz"))
+_HISTORY_NAMES = ("history.jsonl", "history.edn", "history.json", "history.txt")
+_PACKED_SUFFIXES = ("", ".gz", ".xz", ".zst", ".zstd", ".bz2", ".lz4", ".zip")
+IN_A_FOLDER = tuple(name + suffix for name in _HISTORY_NAMES for suffix in _PACKED_SUFFIXES)
 """Names of the history in a folder, the most complete first."""
 
 MOST_UNPACKED_BYTES = 4 << 30
@@ -272,7 +274,7 @@ _MAY_BE_OTHERS = _OBJECTS | {"csv"}
 _OWN = re.compile(rb'\{"index":\d+,"(?:time_ns":-?\d+,"process"|process":-?\d+,"f":"[^"]*","key")')
 """A line written by raftmon, whose fields have their documented meaning."""
 _QUICKLY_READ = 1 << 20  # bytes
-_OF_A_RUN = ("history.jsonl", "history.jsonl.gz", "config.json")
+_OF_A_RUN = ("config.json", *(f"history.jsonl{suffix}" for suffix in _PACKED_SUFFIXES))
 _OF_JEPSEN = {"results.edn", "test.jepsen", "test.fressian"}
 _DEEPEST = 4  # folders below the one that was named: store/NAME/TIME, and one that a zip put around them
 _MOST_FOLDERS = 10_000
@@ -400,7 +402,7 @@ def _read(path: Path, format: str, reading: Reading | None) -> History:
             return _made(read_robustness(path), path, folder, "etcd-robustness", None)
         path = next((path / name for name in IN_A_FOLDER if (path / name).exists()), path)
         if path.is_dir():
-            raise InputError(f"{path} holds no {', '.join(IN_A_FOLDER)}; name a run's folder or a history")
+            raise InputError(f"{path} holds no {', '.join(_HISTORY_NAMES)}; name a run's folder or a history")
     with HistorySource(path, reading) as source:
         if format == "auto":
             head = text_of(source.head)

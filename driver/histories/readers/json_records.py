@@ -97,7 +97,7 @@ def _answered(name: str, given: dict[str, Any]) -> dict[str, Any]:
     while len(given) == 1 and next(iter(given)) in _VARIANTS:
         inner = next(iter(given.values()))
         if not isinstance(inner, dict):
-            return {name: inner, "status": "ok"}
+            return {name: inner, "status": True if isinstance(inner, bool) else "ok"}
         given = inner
     if given.keys() == {"Err"}:
         return {"error": given["Err"]}

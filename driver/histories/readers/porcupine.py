@@ -242,7 +242,7 @@ def _describe(operation: PageOperation, description: Described) -> None:
         operation.version = version
         operation.kind = FAIL if description.error in ("ErrVersion", "ErrNoKey") else operation.kind
     takes = VOCABULARY[f].takes if f in VOCABULARY else 0 if operation.f == "put" else None
-    if takes is not None and len(arguments) == takes + 1:
+    if (takes is not None and len(arguments) == takes + 1) or (f in ("delete", "del") and len(arguments) == 2):
         operation.key = arguments.pop(0)
     elif f in COUNTING and len(arguments) == 1 and isinstance(arguments[0], str):
         operation.key = arguments.pop()

@@ -20,6 +20,7 @@ from raftmon.driver.histories.readers.events import FAIL, INFO, INVOKE, MISSING,
 from raftmon.driver.histories.readers.field_names import role_of, spelled
 from raftmon.driver.histories.readers.field_overrides import correction
 from raftmon.driver.histories.readers.fields import Fields, Records
+from raftmon.driver.histories.readers.outcome_fields import find_doubtful_write, find_unreported_functions
 from raftmon.driver.histories.readers.porcupine_labels import says_error, says_nothing
 from raftmon.driver.histories.readers.timestamps import MOST, Fraction, Moments, moment_of, plain_digits, span_of
 
@@ -43,10 +44,14 @@ _FAILURE = re.compile(
 )
 _TRUTHS = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _LOOKING = doing("delete", "remove", "add", "exists", "contains")
+_REMOVING = doing("delete", "remove")
 _FINDING = doing("replace", "take-out")
 REFUSED = -1
 """Outcome of an operation that certainly had no effect, because it found another value than the expected one."""
 _CERTAINTY = (REFUSED, FAIL, INFO, OK, None)
+
+_UNREPORTED = object()
+"""Replaces the cell of an outcome in a field that does not apply to the function."""
 
 _LOOKED_AT = 2000
 """Number of reads that are examined to find the field with their results."""
@@ -88,9 +93,10 @@ class Answers:
         if "parts" in roles:  # only a transaction is said to be committed, or else was rolled back
             names = fields.use(name for name in fields.columns if spelled(name).words[1] == "committed")
             columns += [["fail" if truth(one) is False else one for one in fields.columns[name]] for name in names]
+        self.errors = self._errors()
+        columns = self._blank_unreported(columns)
         self._outcomes = [(column, any(ending(value) == OK for value in column)) for column in columns]
         self._known: dict[tuple[int, str, bool], int | None] = {}
-        self.errors = self._errors()
         self._changed = self._changes() if "changed" in roles else None
         self._found = fields.column("found") if "found" in roles else None
         self._before = fields.column("expected") if "expected" in roles else None
@@ -143,6 +149,45 @@ class Answers:
 
     # What the other fields say.
 
+    def _blank_unreported(self, columns: list[list[Any]]) -> list[list[Any]]:
+        """Return the fields of outcomes with _UNREPORTED for the functions to which they do not apply."""
+        fields = self._fields
+        results = [fields.columns[name] for name in self.named]
+        has_gaps = any(None in column or False in column for column in columns)
+        if not has_gaps and not any(cell is False for column in results for cell in column):
+            return columns
+
+        observed = self._find_observed_functions()
+        blanked = []
+        for column in columns:
+            unreported = find_unreported_functions(fields.f, column, lambda cell: ending(cell) == OK, observed)
+            blanked.append([_UNREPORTED if f in unreported else cell for f, cell in zip(fields.f, column, strict=True)])
+
+        for column in (*blanked, *results):
+            function = find_doubtful_write(fields.f, column, observed)
+            if function and not any(self.errors or ()) and freeze(False) not in self._written:
+                problem = (
+                    f"every {function} returned false, yet such a value was read: give each a status (ok, fail, info)"
+                )
+                fields.events.complain(None, problem, READABLE)
+                break
+        return blanked
+
+    def _find_observed_functions(self) -> set[str | None]:
+        """Return the functions that read a written value, and those that wrote a value which was read."""
+        fields = self._fields
+        results = fields.sent if self._read is None else fields.columns[self._read]
+        writers: defaultdict[Any, set[str | None]] = defaultdict(set)
+        for function, argument in zip(fields.f, fields.sent, strict=True):
+            if function not in TAKING and argument not in (None, ""):
+                writers[freeze(argument)].add(function)
+
+        observed: set[str | None] = set()
+        for function, result in zip(fields.f, results, strict=True):
+            if function in TAKING and result not in (None, "") and freeze(result) in self._written:
+                observed |= {function, *writers[freeze(result)]}
+        return observed
+
     def _errors(self) -> list[Any] | None:
         """Return the errors. A ``message`` is an error unless successful operations have it, too."""
         names = self._fields.use(self._fields.roles.get("error", ()))
@@ -189,6 +234,8 @@ class Answers:
         """Return the most certain outcome in the fields of outcomes, or None."""
         kind: int | None = None
         for number, (column, all_say) in enumerate(self._outcomes):
+            if column[row] is _UNREPORTED:
+                continue
             handle = number, str(column[row]), f in FILLED_IN
             if handle not in self._known:
                 self._known[handle] = self._outcome(column[row], row, f, all_say=all_say)
@@ -230,6 +277,8 @@ class Answers:
             value = self._fields.sent[row] if self._read is None else self._fields.columns[self._read][row]
             if kind is None and self._read is None and isinstance(said, str):
                 kind = ending(said)
+            if value is False and kind == OK and self._written.isdisjoint(map(freeze, (False, True, 0))):
+                return INFO, None, {}  # Go's {"Ok": false}: the read failed, or found nothing
             return (FAIL if kind == REFUSED else kind), None if there is False else value, {}
         kind, answer, more = self._change(row, str(f), kind, said)
         return kind, answer, {FOUND: there, **more} if f in _LOOKING and isinstance(there, bool) else more
@@ -244,6 +293,8 @@ class Answers:
             what = f"a {f} returned {{}}, which does not say whether it changed anything: write swapped"
             self._fields.events.complain(self._fields.lines[row], what, READABLE)
         if kind == REFUSED or (changed is False and answers != "found"):
+            return FAIL, None, {}
+        if changed is False and f in _REMOVING and self._fields.sent[row] is not None and value is None:
             return FAIL, None, {}
         if value is None and answers == "previous" and self._before is not None:
             return kind, self._before[row], {}  # a write names what was there, whether it found or expected that
@@ -261,6 +312,8 @@ class Answers:
         word = None if number else ending(value)
         if word is None and isinstance(value, str) and freeze(value) not in self._written and says_error(value):
             word = INFO
+        if kind == OK and word in (FAIL, INFO) and type(value) is not int and freeze(value) not in self._written:
+            kind = INFO  # the status says only that a response came
         return (kind, value, {}) if word is None else (kind or word, None, {})
 
 

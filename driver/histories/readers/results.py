@@ -264,9 +264,10 @@ def interpret_changes(events: Events, f: Integers, calls: Integers, returns: Int
             sent, received = (list(map(events.value.__getitem__, rows)) for rows in (begun, back))
             if sent == received:
                 continue
-        ends = list(zip(begun, back, strict=True))
+        ends: Ends = list(zip(begun, back, strict=True))
         if name in _REFUSED:
             _refuse_false(events, ends)
+        does, ends = _interpret_removals(events, f, name, calls[f[calls] == code], ends)
         if does in _CHANGES:
             rows = np.flatnonzero(f[calls] == code).tolist()
             _as_compare_and_sets(events, f, does, [(int(calls[row]), int(returns[row])) for row in rows], ends)
@@ -292,6 +293,39 @@ def _name_removals(events: Events, f: Integers, calls: Integers) -> None:
         rows = np.flatnonzero(f[calls] == names.index(name)).tolist()
         if rows and all(events.value[int(calls[row])] is not None for row in rows):
             f[calls[rows]] = events.f_names.code("remove")
+
+
+def _are_conditional_removals(events: Events, ends: Ends) -> bool:
+    """Whether removals of registers name a value, and return whether they removed anything."""
+    names = set(events.f_names.objects)
+    if not names & (WRITES | SWAPPING | doing("create", "replace")) or names & {"add", "append"}:
+        return False
+
+    arguments = [events.value[call] for call, _ in ends]
+    if not any(arguments) or any(isinstance(argument, bool) for argument in arguments):
+        return False  # Go writes "" or 0 into a field that it does not use
+    results = [events.value[back] for _, back in ends]
+    return results != arguments and all(result in (False, True) for result in results)
+
+
+def _interpret_removals(events: Events, f: Integers, name: str, calls: Integers, ends: Ends) -> tuple[str, Ends]:
+    """Return a function's effect, and the ``ends`` that remain to be interpreted.
+
+    ``remove(key, value)`` is conditional, as in Java's maps. The value of a ``delete`` may or may not be a condition,
+    so its result false states only that the key did not have that value.
+    """
+    does = VOCABULARY[name].does
+    if name not in _TAKE_OUT or not _are_conditional_removals(events, ends):
+        return does, ends
+    if does == "remove" and all(events.value[call] is not None for call in calls):
+        return "withdraw", ends
+
+    refused = [(call, back) for call, back in ends if events.value[call] is not None and not events.value[back]]
+    for call, back in refused:
+        events.put(call, [events.value[call], None])
+        _refuse(events, back, None, known=False)
+        f[[call, back]] = events.f_names.code("cas")
+    return does, [(call, back) for call, back in ends if events.type[back] == OK]
 
 
 def _in_words(events: Events) -> None:

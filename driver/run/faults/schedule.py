@@ -185,7 +185,8 @@ def _from_toml(path: Path, kind_of: Callable[[str], FaultKind], run_s: float) ->
             raise InputError(f"--fault {what}: it has a trigger and a time: leave out when and for, or start and stop")
         usual = _spread(number - 1, len(entries), run_s, kind_of(str(entry["name"])))
         options = {k: str(v) for k, v in entry.items() if k not in ("name", "start", "stop", "when", "for")}
-        planned.append(_planned(entry["name"], options, entry, usual, run_s, what))
+        times = {name: str(value) for name, value in entry.items()}  # so that the number 0 counts as given
+        planned.append(_planned(entry["name"], options, times, usual, run_s, what))
     return planned
 
 

@@ -299,7 +299,7 @@ def place_file(path: Path, *, transparent: bool, spares: int = 0) -> Placement:
         _known(entry, _TABLES["link"], what)
         for link in _between(entry, {**{name: [name] for name in of_host}, **sites}, what):
             if link in qualities:
-                qualities[link] = _quality(entry, qualities[link], what)
+                qualities[link] = _quality(entry, qualities[link], what, _TABLES["link"])
     rules, client_traffic = link_rules(topology, qualities)
     return Placement(topology, rules, client_traffic, of_host)
 
@@ -348,11 +348,11 @@ def _between(entry: Mapping[str, Any], hosts: Mapping[str, list[str]], what: str
     return links if entry.get("one_way") else [*links, *(link.reverse for link in links)]
 
 
-def _quality(table: Any, base: Quality, what: str) -> Quality:
-    """Return ``base`` with the values that a table overrides."""
+def _quality(table: Any, base: Quality, what: str, names: tuple[str, ...] = (*_QUALITY,)) -> Quality:
+    """Return ``base`` with the values that a table overrides. The table may only have these ``names``."""
     if not isinstance(table, Mapping):
         raise InputError(f"--topology {what}: write a table with {', '.join(_QUALITY)}")
-    _known(table, (*_QUALITY, "from", "to", "one_way"), what)
+    _known(table, names, what)
     try:
         return replace(
             base, **{field: parse(table[name]) for name, (field, parse) in _QUALITY.items() if name in table}

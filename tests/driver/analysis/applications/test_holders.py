@@ -1,0 +1,122 @@
+"""From the lines that instances print to the verdict on them, and to the timeline."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from raftmon.driver.analysis.applications.events import (
+    APPLICATIONS,
+    ApplicationEvent,
+    EventKind,
+    LineTimes,
+    parse_report,
+)
+from raftmon.driver.analysis.applications.timeline import list_application_lines
+from raftmon.driver.analysis.applications.verdict import check_applications, check_holders
+from raftmon.driver.analysis.report.report import write_report
+from raftmon.setup.errors import InputError
+from tests.browsing import browser
+
+__all__ = ["browser"]
+
+SAMPLE = Path(__file__).with_name("format-1")
+SECOND_NS = 10**9
+
+
+def parse_script(script, delay_ns=1000):
+    """Parse ``INSTANCE REPORT; ...``. Line N is printed at second N, and read ``delay_ns`` later."""
+    events = []
+    for second, step in enumerate(script.split("; "), 1):
+        instance, report = step.split(" ", 1)
+        time_ns = second * SECOND_NS
+        if report == "started":
+            events.append(ApplicationEvent(EventKind.STARTED, instance, time_ns))
+        else:
+            events.append(parse_report(f"raftmon: {report}", instance, LineTimes(0, time_ns, time_ns + delay_ns, 0)))
+    return events
+
+
+@pytest.mark.parametrize(
+    ("script", "verdict"),
+    [
+        ("a holder x; a holder x; b holder x", "valid"),
+        ("a holder x; b holder x; a holder x", "invalid"),
+        ("a holder x; b holder y; a holder x", "valid"),
+        ("a holder x; b holder x; a released x; a holder x; a holder x", "valid"),
+        ("a holder x; b holder x; a started; a holder x; a holder x", "valid"),
+        ("a holder x id=p; b holder x id=p; a holder x id=q; a holder x id=q", "valid"),
+        ("a holder x id=p; a holder x id=q; a holder x id=p", "invalid"),
+        ("a holder x token=0; b holder x token=1; a holder x token=2", "valid"),
+        ("a holder x token=0; b holder x token=1; a holder x token=0", "invalid"),
+        ("b holder x token=2; a holder x token=1", "invalid"),
+        ("a holder x token=1; b holder x token=1", "invalid"),
+        ("a holder x token=1; a started; a holder x token=1", "valid"),
+        ("a holder x token=1; b holder x token=2; a holder x token=1 since=1.5", "valid"),
+        ("a holder x token=1; b holder x token=2; a holder x token=1 since=2.5", "invalid"),
+        ("b holder x token=2; a holder x token=1 since=0.5; b holder x token=2", "valid"),
+        ("a holder x; b holder x", "unknown"),
+        ("a released x", "unknown"),
+        ("a holder x; a released; b holder x; a holder x", "unknown"),
+        ("a holder x token=1; a holder x tokn=1", "unknown"),
+        ("a holder x token=1; a holder x token=0x1f", "unknown"),
+        ("a holder x token=1; a holder x token=1 since=2000", "unknown"),
+    ],
+)
+def test_the_verdict_on_holders(script, verdict):
+    assert check_holders(parse_script(script)).valid == verdict
+
+
+def test_lines_that_were_read_late_prove_no_order():
+    events = parse_script("a holder x; b holder x; a holder x", delay_ns=5 * SECOND_NS)
+    assert check_holders(events).valid == "valid"
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "2026/01/02 03:04:05 raftmon: holder x token=7\r",
+        '{"level":"info","msg":"raftmon: holder x token=7","ts":1}',
+        'level=INFO msg="raftmon: holder x token=7" pid=4',
+        "INFO:root:raftmon: holder 'x' token=7",
+    ],
+)
+def test_a_report_is_found_in_a_log_line(line):
+    event = parse_report(line, "c1", LineTimes(0, 0, 1, 0))
+    assert (event.kind, event.lock, event.token) == (EventKind.HOLDER, "x", 7)
+
+
+def test_the_stored_sample_keeps_its_verdict():
+    assert [result.valid for result in check_applications(SAMPLE)] == ["valid", "invalid"]
+    broken = [text for _, origin, text in list_application_lines(SAMPLE, verbose=False) if origin == "BROKEN"]
+    assert broken == ["two holders: c2 (token 2) acted as the holder of ledger 4.215 s after c1 (token 7) took over"]
+
+
+def test_a_truncated_file_is_unknown(tmp_path):
+    lines = (SAMPLE / APPLICATIONS).read_text().splitlines()
+    (tmp_path / APPLICATIONS).write_text("\n".join(lines[:7])[:-5])
+    assert [result.valid for result in check_applications(tmp_path)] == ["unknown", "unknown"]
+
+
+def test_a_newer_format_is_refused(tmp_path):
+    (tmp_path / APPLICATIONS).write_text('{"format":2}\n')
+    with pytest.raises(InputError, match="format 2"):
+        check_applications(tmp_path)
+
+
+@pytest.mark.browser
+def test_the_report_leads_to_the_two_holders(tmp_path, browser):
+    shutil.copy(SAMPLE / APPLICATIONS, tmp_path)
+    page = browser.new_page()
+    page.goto(write_report(tmp_path).as_uri())
+    moment = page.inner_text("#moment option:last-child")
+    assert moment.endswith("two holders")
+    page.evaluate(
+        "t => { raftmonStory.view({ from: t - 1, span: 5 }); raftmonStory.draw(); }", float(moment.split()[0])
+    )
+
+    labels_width = 118
+    width = page.evaluate("document.getElementById('rows').clientWidth") - labels_width
+    page.hover("#rows", position={"x": labels_width + width / 5, "y": 33})  # that moment, in the lane of c2
+    assert page.inner_text("#tip").startswith("two holders: c2 (token 2)")
+    page.close()
