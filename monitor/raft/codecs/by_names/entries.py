@@ -1,0 +1,71 @@
+"""Finds the operations of clients in log entries of an unknown format."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from functools import lru_cache
+from typing import Any
+
+from raftmon.monitor.raft.message import CONDITIONAL, NO_EFFECT, WRITE, LoggedOperation
+from raftmon.setup.util.marked_values import find_marked
+
+_EXPECTED = re.compile(rb'(?i)"(expect|from|old|prev|compare)\w*\\*": ?\\*"rm[0-9a-f]*x[0-9a-f]+z')
+_MAX_VALUES = 100_000
+_CACHED_ENTRIES = 1024
+_MAELSTROM_EFFECTS = {"write": WRITE, "cas": CONDITIONAL}
+
+
+def encode_entry(entry: object) -> bytes:
+    """Return an entry as JSON that is the same on every node."""
+    return json.dumps(entry, sort_keys=True, separators=(",", ":"), default=_format_bytes).encode()
+
+
+def _format_bytes(value: object) -> str:
+    return value.decode("latin-1") if isinstance(value, bytes) else repr(value)
+
+
+class EntryReader:
+    """``read`` is the ``Entry.reader`` for the results of ``encode_entry``."""
+
+    def __init__(self) -> None:
+        self._first_entries: dict[tuple[bytes, bytes], int] = {}  # a marked value -> the hash of its first entry
+        self.read = lru_cache(maxsize=_CACHED_ENTRIES)(self._read)
+
+    def _read(self, _type: int, data: bytes) -> tuple[LoggedOperation, ...]:
+        without_expected, conditions = _EXPECTED.subn(b"", data)
+        values = list(dict.fromkeys(find_marked(without_expected)))
+        if not values:
+            return (_read_unmarked(data),)
+
+        # The value that a compare-and-set expects was written by an earlier entry.
+        new_values = [value for value in values if self._first_entries.setdefault(value, hash(data)) == hash(data)]
+        while len(self._first_entries) > _MAX_VALUES:
+            del self._first_entries[next(iter(self._first_entries))]
+
+        if not conditions and len({key for key, _ in values}) == len(values):
+            return tuple(LoggedOperation("put", key, value, effect=WRITE) for key, value in values)
+        return tuple(LoggedOperation("cas", key, value, effect=CONDITIONAL) for key, value in new_values or values[-1:])
+
+
+def _read_unmarked(data: bytes) -> LoggedOperation:
+    for command in _nested_objects(json.loads(data)):
+        key = command.get("key")
+        if key is None or key == "":
+            continue
+
+        name = (f"k{key}" if isinstance(key, int) else str(key)).encode(errors="replace")
+        function = str(command.get("type"))
+        if function in _MAELSTROM_EFFECTS:
+            value = command.get("to" if function == "cas" else "value")
+            return LoggedOperation(function, name, json.dumps(value).encode(), effect=_MAELSTROM_EFFECTS[function])
+        return LoggedOperation("other", name, effect=NO_EFFECT)
+    return LoggedOperation("other", effect=NO_EFFECT)
+
+
+def _nested_objects(value: Any) -> Iterator[dict[str, Any]]:
+    if isinstance(value, dict):
+        yield {name.lower(): part for name, part in value.items()}
+        for part in value.values():
+            yield from _nested_objects(part)

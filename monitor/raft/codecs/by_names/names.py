@@ -1,0 +1,250 @@
+"""Recognises a Raft message and its fields by their names. Letter case and separators do not matter."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import lru_cache
+from typing import Any
+
+import orjson
+
+from raftmon.setup.plugins.raft_wire import IGNORE, WireSettings
+
+VOTE = "RequestVote"
+PRE_VOTE = "PreVote"
+APPEND = "AppendEntries"
+HEARTBEAT = "Heartbeat"
+SNAPSHOT = "InstallSnapshot"
+TIMEOUT_NOW = "TimeoutNow"
+RESPONSE = "Response"
+ENTRY = "entry"
+
+_SPELLINGS = (("idx", "index"), ("previous", "prev"), ("committed", "commit"), ("commited", "commit"))
+_TERM = r"(cur|curr|current|leaders?|candidates?|follower|voter|sender|my|reply|response|c)?(term|epoch)(id|num|number)?"
+_COMMON = {
+    "term": _TERM,
+    "type": r"(msg|message|rpc|request)?(type|kind)|method|rpc|action|tag",
+    "group": r"(raft)?(group|shard|partition|region)(id|name)?|gid",
+    "requestId": r"(msg|message|req|request|rpc|call|correlation)id|seq",
+    "inReplyTo": r"inreplyto",
+}
+_PRE_VOTE = r"(is)?pre(vote|election)?"
+_YES = r"(is)?(success(ful)?|succeeded|ok|accept(ed)?|result|status)"
+_NO = r"(is)?reject(ed)?"
+_VOTE = {
+    "lastLogIndex": r"(candidate)?(last(log|entry|logentry)?|log)index",
+    "logLength": r"(c|candidate)?log(length|len|size)",
+    "lastLogTerm": r"(c|candidate)?(last(log|entry|logentry)?|log)term",
+    "preVote": _PRE_VOTE,
+}
+_VOTED = {"voteGranted": rf"(is)?(pre)?(vote)?grant(ed)?|voted?|{_YES}", "reject": _NO, "preVote": _PRE_VOTE}
+_APPEND = {
+    "prevLogIndex": r"(leader)?prev?(log|entry)?index|prefixlen(gth)?|loglength|lastlogindex",
+    "prevLogTerm": r"(leader)?prev?(log|entry)?term|prefixterm|(last)?logterm",
+    "leaderCommit": r"(leaders?|last)?commit(index|length|id)?",
+    "entries": r"(log|new)?entr(ies|y)|suffix|logs?",
+}
+_APPENDED = {"success": _YES, "reject": _NO, "matchIndex": r"match(ed)?(index)?|ack(ed)?(length|index)?"}
+_PATTERNS: Mapping[str, Mapping[str, str]] = {
+    VOTE: _VOTE,
+    PRE_VOTE: _VOTE,
+    VOTE + RESPONSE: _VOTED,
+    PRE_VOTE + RESPONSE: _VOTED,
+    APPEND: _APPEND,
+    HEARTBEAT: _APPEND,
+    APPEND + RESPONSE: _APPENDED,
+    HEARTBEAT + RESPONSE: _APPENDED,
+    SNAPSHOT: {
+        "lastIncludedIndex": r"(last)?(included?|snapshot|log)?index",
+        "lastIncludedTerm": r"(last(included?|snapshot|log)?|snapshot)term",
+        "done": r"(is)?done",
+    },
+    SNAPSHOT + RESPONSE: _APPENDED,
+    ENTRY: {
+        "term": rf"{_TERM}|(log|entry|received)term|termreceived",
+        "index": r"(log|entry)?index",
+        IGNORE: r"(is)?(commit|applied|replicated|persisted)|acks?(count)?|votes",  # each node keeps its own
+    },
+}
+_ADDRESSING = re.compile(
+    r"(leader|candidate|follower|voter|node|server|peer|sender|source|src|from|to|target|dest|dst|cluster)?"
+    r"(id|name|addr|address|url|host|port)?|(is)?heartbeat|jsonrpc|time(stamp)?|error"
+)
+_LABELS = (
+    (SNAPSHOT, r"snapshot"),
+    (TIMEOUT_NOW, r"timeoutnow"),
+    (PRE_VOTE, r"pre(request)?vote"),
+    (VOTE, r"vote|election"),
+    (APPEND, r"append|replicate|^log(request|response)"),
+    (HEARTBEAT, r"heartbeat"),
+)
+_ANSWERS = re.compile(r"reply|respon|(res|resp|rsp|results?|ok|ack|voted|appended)$")
+_ENVELOPES = frozenset({"payload", "body", "data", "args", "params", "msg", "message"})
+_CONTENTS = frozenset({"data", "state", "store", "kv", "command"})
+_MAX_DEPTH = 4
+_CACHED = 4096
+
+
+@lru_cache(maxsize=_CACHED)
+def normalise(name: str) -> str:
+    """Return a name in lower case, without separators, and in the usual spelling."""
+    name = re.sub(r"[^a-z0-9]", "", name.lower())
+    for other, usual in _SPELLINGS:
+        name = name.replace(other, usual)
+    return name
+
+
+@lru_cache(maxsize=_CACHED)
+def _usual_role(rpc: str, name: str) -> str | None:
+    for role, pattern in {**_COMMON, **_PATTERNS.get(rpc, {})}.items():
+        if re.fullmatch(pattern, name):
+            return role
+    return IGNORE if rpc != ENTRY and _ADDRESSING.fullmatch(name) else None
+
+
+@dataclass(slots=True)
+class Fields:
+    """The fields of a message: ``values`` and ``names`` by role, and the values of ``unknown`` ones by name."""
+
+    values: dict[str, Any] = field(default_factory=dict)
+    names: dict[str, str] = field(default_factory=dict)
+    unknown: dict[str, Any] = field(default_factory=dict)
+
+    def number(self, role: str) -> int:
+        """Return a numeric field, or 0 if it was left out. Raises ValueError if it is not a number."""
+        value = self.values.get(role) or 0
+        if isinstance(value, bool) or not isinstance(value, int | float | str):
+            raise ValueError(f"the field {self.names[role]} is not a number")
+        number = int(value)
+        return -1 if number in (2**32 - 1, 2**64 - 1) else number  # an unsigned "length - 1" of an empty log
+
+
+class Vocabulary:
+    """The usual names, and a user's corrections."""
+
+    def __init__(self, settings: WireSettings) -> None:
+        self._fields = {normalise(name): role for name, role in settings.fields.items()}
+        self._messages = {normalise(last_part(name)): rpc for name, rpc in settings.messages.items()}
+
+    def is_corrected(self, name: str) -> bool:
+        """Whether the user gave the meaning of a field."""
+        return normalise(name) in self._fields
+
+    def role_of(self, rpc: str, name: str) -> str | None:
+        """Return what a field means in a kind of message, or None."""
+        name = normalise(name)
+        role = self._fields.get(name)
+        if role is None:
+            return _usual_role(rpc, name)
+        if role == IGNORE or role in _COMMON or role in _PATTERNS.get(rpc, ()):
+            return role
+
+        # One name may serve requests for votes and appends alike.
+        for first, second in (("prevLog", "lastLog"), ("voteGranted", "success")):
+            for counterpart in (role.replace(first, second), role.replace(second, first)):
+                if counterpart in _PATTERNS.get(rpc, ()):
+                    return counterpart
+        return _usual_role(rpc, name)
+
+    def assign(self, rpc: str, content: Mapping[str, Any]) -> Fields:
+        """Return the fields of a flattened message by their roles. A role that several fit equally well has none."""
+        fields = Fields()
+        candidates: dict[str, list[str]] = {}
+        for name, value in content.items():
+            role = self.role_of(rpc, name)
+            if role is None:
+                fields.unknown[name] = value
+            elif role != IGNORE:
+                candidates.setdefault(role, []).append(name)
+
+        for role, names in candidates.items():
+            corrected = [name for name in names if self.is_corrected(name)]
+            as_in_paper = [name for name in names if normalise(name) == normalise(role)]
+            best = corrected or as_in_paper or names
+            if len(best) == 1:
+                fields.names[role] = best[0]
+                fields.values[role] = content[best[0]]
+            else:
+                fields.unknown.update((name, content[name]) for name in best)
+        return fields
+
+    def flatten(self, content: Mapping[Any, Any], labels: list[str], depth: int = 0) -> dict[str, Any]:
+        """Return a message's fields with those of its envelopes. Names that may state its kind are added to labels."""
+        outer: dict[str, Any] = {}
+        inner: dict[str, Any] = {}
+        has_term = any(self.role_of("", str(name)) == "term" for name in content)
+        for key, value in content.items():
+            name = str(key)
+            plain = normalise(name)
+            role = self.role_of(APPEND, name)
+            nested = _open_envelope(value) if plain in _ENVELOPES and not has_term else value
+            is_content = role == "entries" or (has_term and plain in _CONTENTS)
+
+            if not isinstance(nested, dict) or is_content or depth >= _MAX_DEPTH:
+                outer[name] = value
+                if role == "type" and isinstance(value, str | int):
+                    labels.append(str(value))
+            elif plain.startswith(("prev", "last")):
+                inner.update((f"{name}.{part}", number) for part, number in nested.items())
+            else:
+                labels.append(name)
+                inner.update(self.flatten(nested, labels, depth + 1))
+        return inner | outer
+
+    def recognise(self, labels: Iterable[str], content: Mapping[str, Any]) -> str | None:
+        """Return the kind of a flattened message (one of ``MESSAGE_ROLES``), or None."""
+        names = [normalise(last_part(label)) for label in labels]
+        for name in names:
+            if name in self._messages:
+                return self._messages[name]
+
+        for name in names:
+            for rpc, pattern in _LABELS:
+                if re.search(pattern, name):
+                    return self._choose_side(rpc, name, content)
+        return self._recognise_fields(content)
+
+    def _choose_side(self, rpc: str, label: str, content: Mapping[str, Any]) -> str | None:
+        asks = self.assign(rpc, content).names.keys()
+        answers = self.assign(rpc + RESPONSE, content).names.keys()
+        own_roles = asks - {*_COMMON, "preVote"}
+        if _ANSWERS.search(label) or (answers & {"voteGranted", "success"} and not own_roles):
+            return rpc + RESPONSE if answers & {"term", "voteGranted", "matchIndex", "success"} else None
+        return rpc if "term" in asks or own_roles else None  # a client's "append" has neither
+
+    def _recognise_fields(self, content: Mapping[str, Any]) -> str | None:
+        names = {normalise(self._fields.get(normalise(name), name)) for name in content}
+        signs = {
+            APPEND: {"prevlogindex", "leadercommit"},
+            SNAPSHOT: {"lastincludedindex"},
+            VOTE: {"candidateid", "lastlogterm"},
+            VOTE + RESPONSE: {"votegranted"},
+            APPEND + RESPONSE: {"success"},
+        }
+        fitting = [rpc for rpc, typical in signs.items() if typical & names]
+        return fitting[0] if len(fitting) == 1 and "term" in self.assign("", content).names else None
+
+
+def last_part(label: str) -> str:
+    """Return a method without its service, or a path without its folders and trailing ids."""
+    parts = [part for part in re.split(r"[/.]", label) if part]
+    while len(parts) > 1 and re.fullmatch(r"[a-z]{0,4}-?\d+", parts[-1]):
+        parts.pop()
+    if len(parts) > 1 and parts[-1].lower() in ("request", "response", "reply"):
+        return "/".join(parts[-2:])
+    return parts[-1] if parts else label
+
+
+def _open_envelope(value: Any) -> Any:
+    """Return the object in a list of one, or in a text with JSON or its base64. Other values are unchanged."""
+    if isinstance(value, list) and len(value) == 1:
+        return value[0]
+    if not isinstance(value, str | bytes):
+        return value
+    try:
+        return orjson.loads(base64.b64decode(value) if value[:2] == "ey" else value)
+    except ValueError:
+        return value

@@ -1,0 +1,386 @@
+"""Turns named fields into Raft messages, whatever their transport. It pairs responses with their requests."""
+
+from __future__ import annotations
+
+import re
+from collections import OrderedDict, deque
+from collections.abc import Hashable, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from raftmon.monitor.raft.inferences import Inferences
+from raftmon.monitor.raft.codecs.by_names import doubts, names
+from raftmon.monitor.raft.codecs.by_names.entries import EntryReader, encode_entry
+from raftmon.monitor.raft.codecs.by_names.names import RESPONSE, Fields, Vocabulary
+from raftmon.monitor.raft.codecs.by_names.numbering import Numbering
+from raftmon.monitor.raft.message import Entry
+from raftmon.setup.plugins.raft_wire import IGNORE, WireSettings
+
+_MAX_CALLS = 20_000
+_MAX_UNANSWERED = 32  # of one link, if nothing identifies the request of a response
+_MAY_BE_GROUP = re.compile(r"group|shard|partition|region|tablet|^ring|^range")
+_TRUTHS = {
+    **dict.fromkeys((True, "true", "ok", "success", "granted", "accepted", "yes"), True),
+    **dict.fromkeys((False, None, "false", "fail", "failed", "failure", "denied", "rejected", "no"), False),
+}
+_VOTES = (names.VOTE, names.PRE_VOTE)
+
+
+@dataclass(frozen=True, slots=True)
+class Envelope:
+    """What a transport knows about a message.
+
+    ``label`` is its method or path. ``ends`` are its sender and its receiver. ``call`` is the same for requests and
+    the responses that follow in their order. ``answers``: the side that accepted the connection sent it. ``typed``:
+    the content has all fields of its type, so none was left out for being zero.
+    """
+
+    transport: str
+    label: str
+    ends: tuple[str, str]
+    call: Hashable
+    answers: bool
+    typed: bool = False
+
+
+@dataclass(slots=True)
+class Reading:
+    """The kind of a message, and its fields for ``made_message``."""
+
+    kind: str
+    fields: dict[str, Any] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class _Request:
+    """``end`` is the index that an acceptance acknowledges, or None if it acknowledges no entry."""
+
+    rpc: str
+    term: int
+    group: str
+    previous: int = 0
+    end: int | None = None
+    answered: bool = False
+
+
+class NamedReader:
+    """Reads the messages of one cluster, and reports to ``inferences`` what it inferred and what it doubts."""
+
+    def __init__(self, settings: WireSettings, inferences: Inferences) -> None:
+        self._vocabulary = Vocabulary(settings)
+        self._numbering = Numbering(settings.first_index)
+        self._entries = EntryReader()
+        self._inferences = inferences
+        self._requests: OrderedDict[Hashable, deque[_Request]] = OrderedDict()
+        self._roles_seen: set[tuple[str, str]] = set()
+        self._entry_offset: int | None = None
+
+    def read(self, envelope: Envelope, message: object) -> Reading | None:
+        """Return a message's reading, or None if it is not one of Raft. Raises ValueError for a wrong value."""
+        if not isinstance(message, dict):
+            return None
+        labels = [envelope.label] if envelope.label and not envelope.answers else []
+        content = self._vocabulary.flatten(message, labels)
+        common = self._vocabulary.assign("", content)
+        if "id" in message and message.keys() & {"method", "result"}:  # JSON-RPC
+            common.values["requestId"] = message["id"]
+        if "term" not in common.names and (content.get("error") or "error" in labels):
+            return None
+
+        rpc = self._vocabulary.recognise(labels, content)
+        if rpc == IGNORE:
+            return None
+        is_call_result = envelope.answers and not labels
+        if rpc is not None and not rpc.endswith(RESPONSE) and not is_call_result:
+            return self._read_request(rpc, envelope, content, common)
+
+        waiting = self._find_requests(None if is_call_result else rpc, envelope, common)
+        if waiting or (rpc is not None and not is_call_result):
+            return self._read_response(rpc or "", envelope, content, waiting)
+        if common.values.get("term") and not envelope.answers:
+            self._doubt_message(labels, content)
+        return None
+
+    def _doubt_message(self, labels: list[str], content: Mapping[str, Any]) -> None:
+        label = names.last_part(labels[-1]) if labels else "NAME"
+        self._inferences.doubt(
+            doubts.OF_UNKNOWN_MESSAGES,
+            f"the message {label} with the fields {', '.join(content)} is not understood",
+            f'give its meaning, such as messages."{label}" = "AppendEntries" or "ignore"',
+        )
+
+    # Requests.
+
+    def _read_request(self, rpc: str, envelope: Envelope, content: Mapping[str, Any], common: Fields) -> Reading:
+        fields = self._vocabulary.assign(rpc, content)
+        if fields.values.get("preVote"):
+            rpc = names.PRE_VOTE
+        self._describe(rpc, envelope, fields)
+        self._require(rpc, fields, ["term"], is_certain=envelope.typed)
+
+        request = _Request(rpc, fields.number("term"), str(fields.values.get("group") or ""))
+        if rpc in _VOTES:
+            reading = self._read_vote(request, fields, typed=envelope.typed)
+        elif rpc == names.SNAPSHOT:
+            reading = self._read_snapshot(request, fields)
+        elif rpc == names.TIMEOUT_NOW:
+            reading = Reading("MsgTimeoutNow")
+        else:
+            reading = self._read_append(request, fields, typed=envelope.typed)
+
+        self._remember(request, envelope, common)
+        reading.fields.update(term=request.term, group=request.group)
+        return reading
+
+    def _read_vote(self, request: _Request, fields: Fields, *, typed: bool) -> Reading:
+        role = "logLength" if "logLength" in fields.names and "lastLogIndex" not in fields.names else "lastLogIndex"
+        last = fields.number(role)
+        last_term = max(0, fields.number("lastLogTerm"))
+        self._require(request.rpc, fields, ["lastLogTerm"], is_certain=typed or last > 1)
+        if role == "lastLogIndex":
+            self._require(request.rpc, fields, [role], is_certain=typed)
+
+        if not last_term:
+            self._numbering.learn_empty_vote(last)
+            index = 0
+        elif role == "logLength":
+            index = self._numbering.convert_length(last)
+        else:
+            index = self._numbering.convert(last)
+            name = fields.names.get(role, role)
+            if self._numbering.votes_differ and not self._vocabulary.is_corrected(name):
+                self._inferences.doubt(
+                    doubts.OF_LOG_ENDS,
+                    f"the field {name} of {request.rpc} may be an index or a length",
+                    f'give fields.{name} = "lastLogIndex" or "logLength"',
+                )
+
+        kind = "MsgVote" if request.rpc == names.VOTE else "MsgPreVote"
+        return Reading(kind, {"index": index, "log_term": last_term})
+
+    def _read_snapshot(self, request: _Request, fields: Fields) -> Reading:
+        self._require(request.rpc, fields, ["lastIncludedIndex"], is_certain=True)
+        index = self._numbering.convert(fields.number("lastIncludedIndex"))
+        if fields.values.get("done", True):
+            request.end = index
+        return Reading("MsgSnap", {"snapshot_index": index, "snapshot_term": max(0, fields.number("lastIncludedTerm"))})
+
+    def _read_append(self, request: _Request, fields: Fields, *, typed: bool) -> Reading:
+        previous = fields.number("prevLogIndex")
+        previous_term = max(0, fields.number("prevLogTerm"))
+        commit = fields.number("leaderCommit")
+        contents = fields.values.get("entries") or []
+        if not isinstance(contents, list):
+            contents = [contents]
+
+        if request.rpc == names.APPEND or contents:
+            self._require(request.rpc, fields, ["prevLogIndex", "entries", "leaderCommit"], is_certain=typed)
+            self._require(request.rpc, fields, ["prevLogTerm"], is_certain=typed or previous > 1)
+
+        entries = [self._read_entry(content, index) for index, content in enumerate(contents, previous + 1)]
+        if entries and not entries[0].term and not previous_term and previous < 1:  # the log's dummy entry
+            del entries[0]
+            previous += 1
+
+        self._numbering.learn_append(previous, previous_term, commit, has_entries=bool(entries))
+        for entry in entries:
+            entry.index = self._numbering.convert(entry.index)
+        if entries:
+            self._inferences.note("first index", str(self._numbering.first_index))
+        if entries and not entries[0].index:
+            reason = "an append has entries before the first index"
+            self._inferences.doubt(doubts.OF_LOGS, reason, "give first_index = 0 or 1")
+
+        if entries or previous_term or "prevLogTerm" not in fields.names:
+            request.previous = self._numbering.convert(previous)
+        if request.rpc == names.APPEND or "prevLogIndex" in fields.names:
+            request.end = request.previous + len(entries)
+        position = {"index": request.previous, "log_term": previous_term if request.previous else 0}
+        log = {"commit": self._numbering.convert_commit(commit), "entries": entries}
+        return Reading("MsgApp" if entries else "MsgHeartbeat", position | log)
+
+    def _read_entry(self, content: object, index: int) -> Entry:
+        """Return an entry with the server's own index."""
+        if not isinstance(content, dict):
+            self._inferences.doubt(doubts.OF_LOGS, "entries have no named fields")
+            return Entry(0, index, encode_entry(content), 0, self._entries.read)
+
+        fields = self._vocabulary.assign(names.ENTRY, content)
+        if index > 1:  # a dummy entry may have no term
+            self._require("an entry", fields, ["term"], is_certain=True, rules=doubts.OF_LOGS)
+        if own_index := fields.number("index"):
+            if self._entry_offset not in (None, own_index - index):
+                advice = f'if it is not their position in the log, give fields.{fields.names["index"]} = "ignore"'
+                self._inferences.doubt(doubts.OF_LOGS, "the indexes of entries do not follow prevLogIndex", advice)
+            self._entry_offset = own_index - index
+
+        shared = {name: part for name, part in content.items() if self._vocabulary.role_of(names.ENTRY, name) != IGNORE}
+        return Entry(max(0, fields.number("term")), index, encode_entry(shared), 0, self._entries.read)
+
+    # Responses.
+
+    def _remember(self, request: _Request, envelope: Envelope, common: Fields) -> None:
+        """File a request under each key by which its response may look for it."""
+        keys: list[Hashable] = [("call", envelope.call), ("link", envelope.ends, request.rpc in _VOTES)]
+        if (identifier := common.values.get("requestId")) is not None:
+            keys += [("id", scope, str(identifier)) for scope in (envelope.ends, envelope.call)]
+
+        for key in keys:
+            self._requests.setdefault(key, deque(maxlen=_MAX_UNANSWERED)).append(request)
+            self._requests.move_to_end(key)
+        while len(self._requests) > _MAX_CALLS:
+            self._requests.popitem(last=False)
+
+    def _find_requests(self, rpc: str | None, envelope: Envelope, common: Fields) -> list[_Request]:
+        """Return the requests that a message may answer, the most likely first."""
+        ends = envelope.ends[::-1]
+        identifier = common.values.get("inReplyTo")
+        if identifier is not None:
+            return list(self._requests.get(("id", ends, str(identifier)), ()))[-1:]
+
+        identifier = common.values.get("requestId")
+        if identifier is not None and envelope.answers:
+            if identified := self._requests.get(("id", envelope.call, str(identifier))):
+                return [identified[-1]]
+            if rpc is None and "term" not in common.names:
+                return []
+
+        is_vote = rpc is not None and rpc.removesuffix(RESPONSE) in _VOTES
+        requests = self._requests.get(("call", envelope.call)) if envelope.answers else None
+        if requests is not None and envelope.typed:  # the responses of a stream come in the order of its requests
+            return [request for request in requests if not request.answered][:1]
+        if requests is None and rpc is not None:
+            requests = self._requests.get(("link", ends, is_vote))
+
+        waiting = [request for request in reversed(requests or ()) if not request.answered]
+        if rpc is not None:
+            waiting = [request for request in waiting if (request.rpc in _VOTES) == is_vote]
+        return [request for request in waiting if request.term == common.values.get("term")] or waiting
+
+    def _read_response(
+        self, rpc: str, envelope: Envelope, content: Mapping[str, Any], waiting: list[_Request]
+    ) -> Reading | None:
+        request = waiting[0] if waiting else _Request(rpc.removesuffix(RESPONSE), 0, "")
+        is_paired = len(waiting) == 1 and (envelope.answers or "inReplyTo" in self._vocabulary.assign("", content).names)
+        asked = request.rpc if is_paired or not rpc else rpc.removesuffix(RESPONSE)
+        fields = self._vocabulary.assign(asked + RESPONSE, content)
+        if envelope.answers and "term" not in fields.names and self._is_receipt(fields):
+            return None
+
+        request.answered = True
+        self._describe(asked + RESPONSE, envelope, fields)
+        term = max(0, fields.number("term")) if "term" in fields.names else request.term
+        accepts = self._accepts(asked, fields, is_current=term <= request.term, typed=envelope.typed)
+        if accepts and is_paired:
+            term = max(term, request.term)  # some servers fill in the response before they adopt the request's term
+
+        reading = Reading("MsgAppResp", {"term": term, "reject": not accepts})
+        reading.fields["group"] = str(fields.values.get("group") or request.group)
+        if not accepts and term <= request.term:
+            reading.fields["extra"] = {"request_term": True}  # it may be a copy, and not the term of the sender
+
+        if asked in _VOTES:
+            is_pre_vote = asked == names.PRE_VOTE or fields.values.get("preVote", request.rpc == names.PRE_VOTE)
+            reading.kind = "MsgPreVoteResp" if is_pre_vote else "MsgVoteResp"
+        elif asked == names.TIMEOUT_NOW:
+            reading.kind = "MsgTimeoutNowResp"
+        elif request.end is None and asked != names.APPEND:
+            reading.kind = "MsgHeartbeatResp"
+        elif accepts:
+            reading.fields["index"] = self._find_acknowledged(fields, waiting, is_paired=is_paired)
+        elif term == request.term:  # the refusal of an old term says nothing about the log
+            reading.fields["index"] = request.previous
+        return reading
+
+    @staticmethod
+    def _is_receipt(fields: Fields) -> bool:
+        """Whether a result without a term only confirms the delivery, and the response comes as a call of its own."""
+        name = fields.names.get("voteGranted") or fields.names.get("success") or ""
+        has_unknown_flag = any(isinstance(value, bool) for value in fields.unknown.values())
+        return names.normalise(name) in ("", "ok", "status") and not has_unknown_flag
+
+    def _accepts(self, asked: str, fields: Fields, *, is_current: bool, typed: bool) -> bool:
+        role = "voteGranted" if asked in _VOTES else "success"
+        if role not in fields.names:
+            if "reject" in fields.names:
+                return not fields.values["reject"]
+            if asked not in (*_VOTES, names.APPEND):
+                return is_current
+        self._require(asked + RESPONSE, fields, [role], is_certain=typed)
+
+        value = fields.values.get(role)
+        truth = _TRUTHS.get(value.lower().rpartition("_")[2] if isinstance(value, str) else value)
+        is_code = type(value) is int and names.normalise(fields.names[role]) in ("status", "result")
+        if truth is None or (is_code and not self._vocabulary.is_corrected(fields.names[role])):
+            reason = f"the field {fields.names[role]} of {asked}{RESPONSE} is {value!r}, neither true nor false"
+            self._inferences.doubt(doubts.BY_ROLE[role], reason)
+        return bool(truth)
+
+    def _find_acknowledged(self, fields: Fields, waiting: list[_Request], *, is_paired: bool) -> int:
+        if not is_paired and "matchIndex" in fields.names:
+            return self._numbering.convert(fields.number("matchIndex"))
+        if len({request.end for request in waiting}) != 1:
+            reason = "a response to AppendEntries has no matchIndex and no id, and fits several requests"
+            self._inferences.doubt(doubts.OF_ACKS, reason)
+        return (waiting[0].end or 0) if waiting else 0
+
+    # What is reported.
+
+    def _require(
+        self, rpc: str, fields: Fields, roles: Iterable[str], *, is_certain: bool, rules: Iterable[str] = ()
+    ) -> None:
+        """Doubt the rules that rely on missing fields. Unless ``is_certain``, they may be left out for being zero."""
+        for role in roles:
+            if role in fields.names:
+                self._roles_seen.add((rpc, role))
+                self._inferences.withdraw((rpc, role))
+                continue
+            if (rpc, role) in self._roles_seen:
+                continue
+
+            affected = rules or doubts.BY_ROLE[role]
+            suspects = [name for name, value in fields.unknown.items() if _may_have_role(value, role)]
+            if suspects:
+                reason = f"{rpc} has no field known as {role}, and {', '.join(suspects)} is not understood"
+                advice = f'give its meaning, such as fields.{suspects[0]} = "{role}" or "ignore"'
+                self._inferences.doubt(affected, reason, advice, subject=(rpc, role))
+            elif is_certain:
+                self._inferences.doubt(affected, f"{rpc} has no {role}", subject=(rpc, role))
+
+    def _describe(self, rpc: str, envelope: Envelope, fields: Fields) -> None:
+        """Report how a message was read, and doubt what an unknown field of it may change."""
+        note = self._inferences.note
+        note("transport", envelope.transport)
+        if not rpc.endswith(RESPONSE):
+            label = names.last_part(str(fields.values.get("type") or envelope.label or rpc))
+            note("messages", rpc if names.normalise(label) == names.normalise(rpc) else f"{label} as {rpc}")
+        for role, name in fields.names.items():
+            if names.normalise(name) != names.normalise(role):
+                note("fields", f"{name} as {role}")
+
+        if rpc.startswith(names.SNAPSHOT):
+            return  # its other fields are the state machine's data
+        for name, value in fields.unknown.items():
+            note("not used", name)
+            if value and (affected := _find_affected(rpc, names.normalise(name), value)):
+                advice = f'give fields.{name} = "ignore" if it does not change what the message means, or its meaning'
+                self._inferences.doubt(affected, f"the field {name} of {rpc} is not understood", advice)
+
+
+def _may_have_role(value: object, role: str) -> bool:
+    if role == "entries":
+        return isinstance(value, list | bytes)
+    if role in ("voteGranted", "success"):
+        return isinstance(value, int | str)
+    return type(value) is int or (isinstance(value, str) and value.isdecimal())
+
+
+def _find_affected(rpc: str, name: str, value: object) -> tuple[str, ...]:
+    """Return the rules that an unknown field may affect if it is set. Hints and ids affect none."""
+    if _MAY_BE_GROUP.search(name):
+        return doubts.ALL
+    if rpc == names.VOTE and (value is True or name in ("phase", "mode", "stage") or name.endswith("type")):
+        return doubts.OF_VOTES
+    if rpc == names.APPEND and (value is True or "snapshot" in name or "included" in name):
+        return doubts.OF_LOGS
+    return ()

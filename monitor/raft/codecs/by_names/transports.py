@@ -1,0 +1,147 @@
+"""Passes the messages of gRPC, net/rpc, HTTP and streams of JSON to a ``NamedReader``."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from typing import Any
+from urllib.parse import parse_qsl
+
+import orjson
+
+from raftmon.monitor.packets.tcp_table import Flow
+from raftmon.monitor.raft.codecs.base import Output
+from raftmon.monitor.raft.codecs.by_names.reader import Envelope, NamedReader
+from raftmon.monitor.raft.codecs.framings import CodecTap, JsonStreamTap, LengthPrefixedTap, made_message
+from raftmon.monitor.raft.codecs.grpc_calls import GrpcCalls, GrpcMessage
+from raftmon.monitor.raft.codecs.http import HttpCalls, Request, Response, unpacked
+from raftmon.monitor.raft.codecs.net_rpc import NetRpcCall, NetRpcTap
+from raftmon.monitor.raft.message import Channel
+from raftmon.setup.plugins.raft_wire import NAME
+
+GRPC = "gRPC"
+NET_RPC = "net/rpc"
+HTTP = "HTTP"
+JSON_LINES = "JSON lines"
+PREFIXED_JSON = "JSON after a length"
+RESULTS = "results"
+"""The channel of the results of calls. A node creates them while it is connected, so they show its current term."""
+
+_FIRST_ERROR_STATUS = 300
+
+
+class _NamedMessages:
+    """Emits what the reader makes of a transport's messages. Each capture has subclasses with its own ``reader``."""
+
+    codec = NAME
+    transport: str
+    reader: NamedReader
+    out: Output
+
+    def _wrap(self, channel: Channel, label: str, call: Hashable, *, answers: bool) -> Envelope:
+        if answers and self.transport in (GRPC, NET_RPC, HTTP):
+            channel.name = RESULTS
+        source = channel.source or channel.source_address.rpartition(":")[0]
+        target = channel.target or channel.target_address.rpartition(":")[0]
+        return Envelope(self.transport, label, (source, target), call, answers, self.transport in (GRPC, NET_RPC))
+
+    def _pass_on(self, envelope: Envelope, content: object, channel: Channel, *position: Any) -> None:
+        """``position`` is the message's bytes, its first packet and its last packet."""
+        reading = self.reader.read(envelope, content)
+        if reading is not None:
+            self.out.message(made_message(self.out, channel, reading.kind, *position, **reading.fields))
+
+
+class NamedGrpc(_NamedMessages, GrpcCalls):
+    """Reads unary and streaming calls."""
+
+    transport = GRPC
+
+    def read(self, call: GrpcMessage, raw: bytes, channel: Channel, first: int, mark: int) -> None:
+        envelope = self._wrap(channel, call.method, (self.requests.stream, call.stream), answers=not call.request)
+        self._pass_on(envelope, _convert_protobuf(call.message), channel, raw, first, mark)
+
+    def skip(self, method: str) -> None:
+        self.out.taps.inferences.note("gRPC methods that no given .proto describes", method)
+
+
+def _convert_protobuf(message: Any) -> dict[str, Any]:
+    """Return all fields of a protobuf message, including those that are zero."""
+    content: dict[str, Any] = {}
+    for field in message.DESCRIPTOR.fields:
+        value = getattr(message, field.name)
+        if field.message_type is not None and field.message_type.GetOptions().map_entry:
+            content[field.name] = sorted((key, str(item)) for key, item in value.items())
+        elif hasattr(value, "extend"):
+            content[field.name] = [_convert_value(field, item) for item in value]
+        elif field.message_type is None or message.HasField(field.name):
+            content[field.name] = _convert_value(field, value)
+        else:
+            content[field.name] = None
+    return content
+
+
+def _convert_value(field: Any, value: Any) -> Any:
+    if field.message_type is not None:
+        return _convert_protobuf(value)
+    if field.enum_type is not None and value in field.enum_type.values_by_number:
+        return field.enum_type.values_by_number[value].name
+    return value
+
+
+class NamedHttp(_NamedMessages, HttpCalls):
+    """Reads bodies with JSON, and the parameters of requests without one."""
+
+    transport = HTTP
+
+    def __init__(self, out: Output, client: Flow, server: Flow, *, joined: bool) -> None:
+        super().__init__(out, client, server, joined=joined)
+        self._calls = 0
+
+    def read(self, head: Request | Response, body: bytes, channel: Channel, first: int, mark: int) -> None:
+        if head.headers.get("content-encoding") == "gzip":
+            body = unpacked(body, self.max_message)
+        content = orjson.loads(body) if body.lstrip().startswith(b"{") else {}
+
+        path = ""
+        if isinstance(head, Request):
+            self._calls += 1
+            path, _, query = head.path.partition("?")
+            content = content or dict(parse_qsl(query))
+        elif head.status >= _FIRST_ERROR_STATUS and b"term" not in body.lower():
+            return
+
+        envelope = self._wrap(channel, path, (self.requests.stream, self._calls), answers=isinstance(head, Response))
+        self._pass_on(envelope, content, channel, body, first, mark)
+
+
+class NamedNetRpc(_NamedMessages, NetRpcTap):
+    """Takes the names of fields from gob's definitions of types."""
+
+    transport = NET_RPC
+    with_zeros = True
+
+    def read(self, call: NetRpcCall, raw: bytes, first: int, mark: int) -> None:
+        if not call.error:
+            opener = self if call.request else self.peer
+            identity = (opener.channel.stream, call.seq)
+            envelope = self._wrap(self.channel, call.method, identity, answers=not call.request)
+            self._pass_on(envelope, call.body, self.channel, raw, first, mark)
+
+
+class _NamedJson(_NamedMessages, CodecTap):
+    def read(self, content: Any, raw: bytes, first: int, mark: int) -> None:
+        opener = self if self.dials else self.peer
+        envelope = self._wrap(self.channel, "", opener.channel.stream, answers=not self.dials)
+        self._pass_on(envelope, content, self.channel, raw, first, mark)
+
+
+class NamedLines(_NamedJson, JsonStreamTap):
+    """Reads consecutive JSON objects."""
+
+    transport = JSON_LINES
+
+
+class NamedPrefixed(_NamedJson, LengthPrefixedTap):
+    """Reads JSON objects that follow their length of four bytes."""
+
+    transport = PREFIXED_JSON
