@@ -17,6 +17,7 @@ from raftmon.adapters.options import Options
 from raftmon.adapters.outcomes import Row, judge, raise_outcome
 from raftmon.adapters.polling import ask_until
 from raftmon.adapters.raft_traits import RaftTraits
+from raftmon.setup.plugins.raft_wire import raft_by_names
 from raftmon.setup.topology import Host, Topology
 
 __all__ = [
@@ -37,6 +38,7 @@ __all__ = [
     "Topology",
     "ask_until",
     "judge",
+    "raft_by_names",
     "raise_outcome",
     *capabilities.__all__,
 ]

@@ -24,6 +24,7 @@ from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.monitor.recorder.message_sink import decode_capture
 from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.raft_wire import names_raft_codec
 
 _RECORD = "messages.sqlite"
 _PACKETS = "packets.pcapng"
@@ -106,7 +107,10 @@ def names_of_run(folder: Path) -> dict[str, str]:
 
 def codecs_of_run(folder: Path, given: Iterable[str]) -> tuple[Codec, ...]:
     """Return all codecs, those of ``given`` files too, in the order in which the run's own recorder asked them."""
-    system = _monitor_config(folder).get("decode")
+    config = _monitor_config(folder)
+    system = config.get("decode")
+    if isinstance(config.get("codecs"), list):  # settings are data, so they need no trust
+        given = [*filter(names_raft_codec, config["codecs"]), *given]
     return asked_first(system if isinstance(system, str) else None, all_codecs(given))
 
 

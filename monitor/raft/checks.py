@@ -10,6 +10,7 @@ from typing import Any
 from raftmon.monitor.raft.conformance.checker import ConformanceChecker
 from raftmon.monitor.raft.conformance.rules import RULES, UNSEEN, WHOLE_RECORD, Variant
 from raftmon.monitor.raft.directory import Incarnations
+from raftmon.monitor.raft.inferences import describe_doubts, list_doubted
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.raft.steady import Steady
 from raftmon.monitor.raft.tracker import ClusterChange, Tracker
@@ -33,7 +34,7 @@ def list_never_at_stake(summary: Mapping[str, Any]) -> list[str]:
     """
     conformance = summary.get("conformance") or {}
     rows = {**(summary.get("invariants") or {}), **conformance.get("rules", {})}
-    not_asked = (conformance.get("not_asked") or {}).get("rules", ())
+    not_asked = {*(conformance.get("not_asked") or {}).get("rules", ()), *list_doubted(summary)}
     return [name for name, row in rows.items() if row.get("at_stake") == 0 and name not in not_asked]
 
 
@@ -41,6 +42,7 @@ def describe_coverage(summary: Mapping[str, Any]) -> list[str]:
     """Return clauses about the rules of which a recording proves nothing. See ``list_never_at_stake``."""
     excused = (summary.get("conformance") or {}).get("excused", {})
     clauses = [f"{rule} was not judged after {reason}" for rule, reason in excused.items()]
+    clauses += describe_doubts(summary)
     if never_at_stake := list_never_at_stake(summary):
         clauses.append(f"never at stake: {', '.join(never_at_stake)}")
     return clauses

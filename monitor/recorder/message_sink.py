@@ -184,6 +184,16 @@ class MessageRecord:
         for violation in violations:
             self.store.add_violation(violation)
 
+    def _withdraw_doubted(self) -> None:
+        """Remove the violations of rules that rely on something which the codec does not understand."""
+        inferences = self.decoder.taps.inferences
+        if not inferences.doubts:
+            return
+        violations = self.checks.conformance.violations
+        for violation in [violation for violation in violations if inferences.is_doubted(violation.invariant)]:
+            violations.remove(violation)
+            self.store.remove_violation(violation)
+
     def flush(self) -> None:
         """Write all messages so far to the file."""
         decoder = self.decoder
@@ -203,7 +213,8 @@ class MessageRecord:
             decoder.events.clear()
         if decoder.now_ns >= self._counters_due_ns:
             self._counters_due_ns = decoder.now_ns + _COUNTERS_EVERY_NS
-            self.store.set_meta({"counters": self._counters()})
+            self.store.set_meta({"counters": self._counters(), **decoder.taps.inferences.to_meta()})
+        self._withdraw_doubted()
         self.store.flush()
         if len(self._channels) > _MAX_CHANNELS:
             for key in list(self._channels)[: _MAX_CHANNELS // 2]:
@@ -226,6 +237,7 @@ class MessageRecord:
                 self.store.remove_violation(violation)
         self.store.add_states(self.decoder.now_ns, self.checks.tracker)
         self._ask_of_the_whole()
+        self._withdraw_doubted()
         result = self.summary()
         self.store.set_meta(
             {
@@ -233,6 +245,7 @@ class MessageRecord:
                 "invariants": result["invariants"],
                 "conformance": result["conformance"],
                 "finished": True,
+                **self.decoder.taps.inferences.to_meta(),
             }
         )
         self.flush()
@@ -260,7 +273,7 @@ class MessageRecord:
 
     def summary(self) -> dict[str, Any]:
         """Return the decoder's counters, and the results of all checks (``MessageChecks.summary``)."""
-        return {**self._counters(), **self.checks.summary()}
+        return {**self._counters(), **self.checks.summary(), **self.decoder.taps.inferences.to_meta()}
 
 
 class MessageSink:

@@ -18,6 +18,7 @@ IGNORE = "ignore"
 FIELD_ROLES = (
     "term",
     "lastLogIndex",
+    "logLength",
     "lastLogTerm",
     "voteGranted",
     "prevLogIndex",
@@ -34,6 +35,7 @@ FIELD_ROLES = (
     "group",
     "type",
     "requestId",
+    "inReplyTo",
     IGNORE,
 )
 """What a field can mean. Most names are those of figures 2 and 13 in the Raft paper."""

@@ -31,6 +31,7 @@ from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.inferences import describe_doubts, describe_inferred, list_doubted
 from raftmon.monitor.raft.message import CONDITIONAL, WRITE, effect_of
 from raftmon.monitor.raft.violations import INVARIANTS
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -251,6 +252,10 @@ class Invariants:
             "not_asked": not_asked,
             "never_at_stake": list_never_at_stake(meta),
         }
+        if "inferred" in meta:
+            details |= {"inferred": describe_inferred(meta), "unchecked": sorted(list_doubted(meta))}
+        corrections = dict.fromkeys(doubt["advice"] for doubt in meta.get("doubts", ()) if doubt["advice"])
+
         silent, valid = f"; {not_asked}" if not_asked else "", Valid.UNKNOWN
         if rows:
             valid, name = Valid.NO, rows[0]["invariant"]
@@ -260,6 +265,8 @@ class Invariants:
             sentence = f"the record is not whole, and as far as it goes {found[0]['sentence']}"
         elif not messages:
             sentence = "no Raft message was seen on the wire"
+        elif corrections:
+            sentence = f"{'; '.join(describe_doubts(meta))}. {SAID}{'; '.join(corrections)} (docs/raft-by-names.md)"
         elif self._raised:  # an exception of the codec ends the checks
             why = "" if self._raised in silent else f"; the codec raised {self._raised}"
             sentence = (
@@ -313,6 +320,8 @@ def unread_wire(counters: Mapping[str, Any] | None, system: str) -> str | None:
             "the nodes talk TLS, so no Raft message was read and Raft's invariants were not checked; raftmon does not "
             "terminate TLS, because a proxy would hide the handshakes, resets and buffering that TLS adds"
         )
+    if clauses := [*filter(None, [describe_inferred(messages)]), *describe_doubts(messages)]:
+        return f"0 Raft messages were recognised: {'; '.join(clauses)} (docs/raft-by-names.md)"
     unread = sum(int(messages.get(name) or 0) for name in _UNREAD)
     known = SYSTEMS.get(system)
     if known is not None and known.raft_is_read:
@@ -346,7 +355,8 @@ def wire_results(folder: RunFolder, history: History, workload: str, *, live: bo
         why = str(seen.get("unparsed_first") or "")
         checkers: list[Checker] = [Invariants(connection, unread_bytes=unread_bytes, lossy=lossy, raised=why)]
         has_puts = WRITE in operation_effects(connection).values()
-        if workload in ("register", "uniform", "reads") and has_puts:
+        knows_commits = "state_machine_safety" not in list_doubted(read_meta(connection))
+        if workload in ("register", "uniform", "reads") and has_puts and knows_commits:
             # Long values are truncated and cannot be compared, so a missing write proves nothing.
             cut = connection.execute("SELECT 1 FROM entries WHERE length(value) != value_size LIMIT 1").fetchone()
             unpack = hooks(make_workload(workload)).unpacked

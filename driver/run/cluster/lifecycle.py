@@ -134,8 +134,9 @@ class StartedCluster(LeaderFinder):
         if self.options.monitored:
             codec = spoken_codec(self.adapter, self.options.codecs)
             read = self.adapter.name if codec is None else codec.name
+            settings = "" if codec is None else codec.settings
             # The monitor's start takes as long as the network's.
-            self._monitor_process.launch(self.topology, read, tls=hooks(self.adapter).peers_use_tls)
+            self._monitor_process.launch(self.topology, read, tls=hooks(self.adapter).peers_use_tls, settings=settings)
         try:
             # pyroute2 takes a tenth of a second to import, in which the monitor starts
             from raftmon.setup.network.namespaces import Network

@@ -57,10 +57,16 @@ class MonitorProcess:
         self._ended = threading.Event()
         self._beating = threading.Thread(target=self._beat, name="heartbeat", daemon=True)
 
-    def launch(self, topology: Topology, system: str, *, tls: bool = False) -> None:
-        """Start the process, which needs no network yet. ``system`` is the system or codec that it decodes."""
+    def launch(self, topology: Topology, system: str, *, tls: bool = False, settings: str = "") -> None:
+        """Start the process, which needs no network yet. ``system`` is the system or codec that it decodes.
+
+        ``settings`` are those of the codec (``Codec.settings``).
+        """
         path = self._folder.path / "monitor-config.json"
-        path.write_bytes(replace(self._config(topology, system), tls=tls).to_json())
+        config = replace(self._config(topology, system), tls=tls)
+        if settings:
+            config = replace(config, codecs=(settings, *config.codecs))
+        path.write_bytes(config.to_json())
         self._beats = Heartbeats.new()
         shared = self._beats.descriptor
         with self._log_file.open("ab") as errors:

@@ -15,6 +15,7 @@ from raftmon.monitor.packets.tcp_table import Budget, Consumer, Flow
 from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.directory import Directory
+from raftmon.monitor.raft.inferences import Inferences
 from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.setup.plugins.user_code import short_place
 
@@ -32,6 +33,7 @@ class TapCounters:
     - ``skipped``: bytes before a message boundary was found, at the start of the capture or after a hole
     - ``foreign``: bytes of connections with other content; ``tls``: those of them that are TLS
     - ``why``: the first error of a codec's own code, and its source location
+    - ``inferences``: what a codec inferred, and the rules that its doubts exclude
     """
 
     unparsed: int = 0
@@ -39,6 +41,7 @@ class TapCounters:
     foreign: int = 0
     why: str = ""
     tls: int = 0
+    inferences: Inferences = field(default_factory=Inferences)
 
     def not_understood(self, size: int, error: Exception) -> None:
         """Count a message of ``size`` bytes for which a codec raised ``error``."""
@@ -137,6 +140,8 @@ class Codec:
       log_term, commit and reject, ``like`` is the last unit of the stream. Raises Malformed if that is impossible
     - ``forged_after(kind, unit)``: whether ``forge`` can create this kind after this unit (default: always)
     - ``rewriter``: writes fields of a unit. Without it, ``rewrite`` is refused
+
+    ``settings`` is the text from which other processes create the codec ``raft``. It is empty for all others.
     """
 
     name: str
@@ -166,6 +171,7 @@ class Codec:
     packets: str = ""
     heads: str = ""
     rewriter: UnitRewriter | None = None
+    settings: str = ""
 
     def can_forge(self, kind: str, unit: bytes) -> bool:
         """Whether a message of this kind can be forged after this unit. False before the stream's first unit."""

@@ -118,6 +118,9 @@ class GrpcCalls(Calls):
         """Decode a message and call ``emit(channel, …)``. Raises Malformed if it is not a message of the protocol."""
         raise NotImplementedError
 
+    def skip(self, method: str) -> None:
+        """Note a message of a method that the descriptor lacks."""
+
 
 class _CallTap(FramedTap):
     def __init__(self, calls: GrpcCalls, stream: int, method: str, request: bool) -> None:
@@ -144,6 +147,7 @@ class _CallTap(FramedTap):
         types = self._calls.types.get(self._method)
         if types is None:
             self.out.taps.foreign += len(raw)
+            self._calls.skip(self._method)
         else:
             self._calls.understood(self._read, raw, types[not self._request], raw, first, mark)
         return 0

@@ -59,8 +59,17 @@ def gob_message(data: bytes | bytearray, place: int, most: int) -> int:
     return start + size if start + size <= len(data) else -1
 
 
+class Continued(Malformed):
+    """A value continues in the next message. gob ends a message after it has defined the type in an interface."""
+
+
+_ZEROS = {_BOOL: False, _INT: 0, _UINT: 0, _FLOAT: 0.0, _BYTES: b"", _STRING: ""}
+
+
 class _Reader:
-    def __init__(self, data: bytes, place: int, types: dict[int, _Type]) -> None:
+    def __init__(self, data: bytes, place: int, types: dict[int, _Type], *, with_zeros: bool = False) -> None:
+        self.definitions: list[tuple[int, int, int]] = []  # in interfaces: start, end, and where the value resumes
+        self._with_zeros = with_zeros
         self.data, self.place, self.end = data, place, len(data)
         self._types = types
         self._items = 0
@@ -108,7 +117,10 @@ class _Reader:
         if found is None:
             raise Malformed(f"type {kind} was not described")
         if found.kind == "struct":
-            return self._struct(found, depth)
+            values = self._struct(found, depth)
+            if self._with_zeros and kind >= _FIRST_OWN:
+                return {name: _ZEROS.get(part) for name, part in found.parts} | values
+            return values
         if found.kind == "map":
             key, value = found.parts
             return {_hashable(self.value(key, depth + 1)): self.value(value, depth + 1) for _ in range(self.count())}
@@ -131,14 +143,44 @@ class _Reader:
     def _interface(self, depth: int) -> Any:
         if not self.text():
             return None
-        kind = self.signed()
+
+        start = self.place
+        while (kind := self.signed()) < 0:
+            self.define(-kind)
+            end = self.place
+            if end == self.end:
+                raise Continued("a value is cut off after the definition of a type")
+            self.unsigned()  # the size of the next part
+            self.definitions.append((start, end, self.place))
+            start = self.place
+
+        defined = len(self.definitions)
         stop = self.unsigned() + self.place
-        if stop > self.end or kind < 0:
+        if stop > self.end:
             raise Malformed("an interface's value is cut off")
         value = self.top(kind, depth + 1)
-        if self.place != stop:
+        if self.place != stop and len(self.definitions) == defined:
             raise Malformed("an interface's value has another size")
         return value
+
+    def define(self, kind: int) -> None:
+        """Read the definition of a type."""
+        wire = self.value(16)
+        if kind < _FIRST_OWN or len(self._types) >= _MAX_TYPES or len(wire) != 1:
+            raise Malformed("no description of a type")
+        ((what, body),) = wire.items()
+        name = body.get("CommonType", {}).get("Name", "")
+        if what == "StructT":
+            parts = tuple((field.get("Name", ""), field.get("Id", 0)) for field in body.get("Field", []))
+            made = _Type("struct", name, parts)
+        elif what == "MapT":
+            made = _Type("map", name, (body.get("Key", 0), body.get("Elem", 0)))
+        elif what in ("SliceT", "ArrayT"):
+            made = _Type("slice", name, (body.get("Elem", 0),))
+        else:
+            made = _Type("opaque", name, ())
+        if self._types.setdefault(kind, made) != made:
+            raise Malformed(f"type {kind} is described twice, differently")
 
     def top(self, kind: int, depth: int = 0) -> Any:
         """Return a top-level value. A zero byte precedes it unless it is a struct."""
@@ -192,8 +234,10 @@ _WIRE: dict[int, _Type] = {
 class GobTypes:
     """The types that a stream has described. ``read`` takes the stream's messages in their order."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, with_zeros: bool = False) -> None:
         self._types = dict(_WIRE)
+        self._with_zeros = with_zeros
+        self.inner_definitions: list[tuple[int, int, int]] = []  # of the last value: start, end, where it resumes
 
     def forget(self) -> None:
         """Forget the types, because another stream begins. After a hole, the types are still valid."""
@@ -207,13 +251,15 @@ class GobTypes:
     def read(self, raw: bytes) -> tuple[str, Any] | None:
         """Return the type name and value of a message, or None if it describes a type. Raises Malformed.
 
-        Structs are dicts without the fields that are zero. Slices and arrays are lists, maps are dicts.
+        Structs are dicts, by default without the fields that are zero. Slices and arrays are lists, maps are dicts.
+        After ``Continued``, call this again with the next message appended.
         """
         _, place = gob_uint(raw, 0, len(raw))
-        reader = _Reader(raw, place, self._types)
+        reader = _Reader(raw, place, self._types, with_zeros=self._with_zeros)
+        self.inner_definitions = reader.definitions
         kind = reader.signed()
         if kind < 0:
-            self._describe(-kind, reader.value(16))
+            reader.define(-kind)
             if reader.place != reader.end:
                 raise Malformed("a type's description has another size")
             return None
@@ -222,23 +268,6 @@ class GobTypes:
             raise Malformed("a value has another size than its message")
         found = self._types.get(kind)
         return (found.name if found is not None else str(kind), value)
-
-    def _describe(self, kind: int, wire: dict[str, Any]) -> None:
-        if kind < _FIRST_OWN or len(self._types) >= _MAX_TYPES or len(wire) != 1:
-            raise Malformed("no description of a type")
-        ((what, body),) = wire.items()
-        name = body.get("CommonType", {}).get("Name", "")
-        if what == "StructT":
-            parts = tuple((field.get("Name", ""), field.get("Id", 0)) for field in body.get("Field", []))
-            made = _Type("struct", name, parts)
-        elif what == "MapT":
-            made = _Type("map", name, (body.get("Key", 0), body.get("Elem", 0)))
-        elif what in ("SliceT", "ArrayT"):
-            made = _Type("slice", name, (body.get("Elem", 0),))
-        else:
-            made = _Type("opaque", name, ())
-        if self._types.setdefault(kind, made) != made:
-            raise Malformed(f"type {kind} is described twice, differently")
 
 
 _FIELDS = {"ServiceMethod", "Seq", "Error"}
@@ -310,16 +339,19 @@ class NetRpcTap(CodecTap):
     """
 
     max_message = _MAX_MESSAGE
+    with_zeros = False  # whether a call's body also has the fields that are zero
     rule_unit = ResumableUnit(_measure_call, _split_call)
 
     def __init__(self, out: Output, flow: Flow, *, joined: bool) -> None:
         super().__init__(out, flow, joined=joined)
-        self._types = GobTypes()
+        self._types = GobTypes(with_zeros=self.with_zeros)
+        self._unfinished = b""
         self._header: tuple[str, dict[str, Any], bytes, int] | None = None
         self._begins = not joined
 
     def lost(self) -> None:
         self._header = None
+        self._unfinished = b""
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
         """See ``FramedTap``. A connection by ``rpc.DialHTTP`` begins with an HTTP request and response."""
@@ -352,8 +384,16 @@ class NetRpcTap(CodecTap):
             self._begins = False
             if raw.endswith(b"\n\n") and _opens(raw[:8]):
                 return 0
+
+        raw = self._unfinished + raw
+        self._unfinished = b""
         try:
             found = self._types.read(raw)
+        except Continued:
+            if len(raw) > self.max_message:
+                raise
+            self._unfinished = raw
+            return 0
         except (AttributeError, TypeError, KeyError) as error:
             raise Malformed(f"not understood: {error}") from error
         if found is None:

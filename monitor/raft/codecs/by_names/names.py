@@ -23,7 +23,9 @@ RESPONSE = "Response"
 ENTRY = "entry"
 
 _SPELLINGS = (("idx", "index"), ("previous", "prev"), ("committed", "commit"), ("commited", "commit"))
-_TERM = r"(cur|curr|current|leaders?|candidates?|follower|voter|sender|my|reply|response|c)?(term|epoch)(id|num|number)?"
+_TERM = r"(curr?|current|leaders?|candidates?|follower|voter|sender|my|reply|response|c)?(term|epoch)(id|num|number)?"
+    r"(cur|curr|current|leaders?|candidates?|follower|voter|sender|my|reply|response|c)?(term|epoch)(id|num|number)?"
+)
 _COMMON = {
     "term": _TERM,
     "type": r"(msg|message|rpc|request)?(type|kind)|method|rpc|action|tag",
@@ -35,14 +37,14 @@ _PRE_VOTE = r"(is)?pre(vote|election)?"
 _YES = r"(is)?(success(ful)?|succeeded|ok|accept(ed)?|result|status)"
 _NO = r"(is)?reject(ed)?"
 _VOTE = {
-    "lastLogIndex": r"(candidate)?(last(log|entry|logentry)?|log)index",
+    "lastLogIndex": r"last|(candidate)?(last(log|entry|logentry)?|log)index",
     "logLength": r"(c|candidate)?log(length|len|size)",
     "lastLogTerm": r"(c|candidate)?(last(log|entry|logentry)?|log)term",
     "preVote": _PRE_VOTE,
 }
 _VOTED = {"voteGranted": rf"(is)?(pre)?(vote)?grant(ed)?|voted?|{_YES}", "reject": _NO, "preVote": _PRE_VOTE}
 _APPEND = {
-    "prevLogIndex": r"(leader)?prev?(log|entry)?index|prefixlen(gth)?|loglength|lastlogindex",
+    "prevLogIndex": r"prev|(leader)?prev?(log|entry)?index|prefixlen(gth)?|loglength|lastlogindex",
     "prevLogTerm": r"(leader)?prev?(log|entry)?term|prefixterm|(last)?logterm",
     "leaderCommit": r"(leaders?|last)?commit(index|length|id)?",
     "entries": r"(log|new)?entr(ies|y)|suffix|logs?",

@@ -8,11 +8,11 @@ from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftmon.monitor.raft.inferences import Inferences
 from raftmon.monitor.raft.codecs.by_names import doubts, names
 from raftmon.monitor.raft.codecs.by_names.entries import EntryReader, encode_entry
 from raftmon.monitor.raft.codecs.by_names.names import RESPONSE, Fields, Vocabulary
 from raftmon.monitor.raft.codecs.by_names.numbering import Numbering
+from raftmon.monitor.raft.inferences import Inferences
 from raftmon.monitor.raft.message import Entry
 from raftmon.setup.plugins.raft_wire import IGNORE, WireSettings
 
@@ -261,7 +261,9 @@ class NamedReader:
         self, rpc: str, envelope: Envelope, content: Mapping[str, Any], waiting: list[_Request]
     ) -> Reading | None:
         request = waiting[0] if waiting else _Request(rpc.removesuffix(RESPONSE), 0, "")
-        is_paired = len(waiting) == 1 and (envelope.answers or "inReplyTo" in self._vocabulary.assign("", content).names)
+        is_paired = len(waiting) == 1 and (
+            envelope.answers or "inReplyTo" in self._vocabulary.assign("", content).names
+        )
         asked = request.rpc if is_paired or not rpc else rpc.removesuffix(RESPONSE)
         fields = self._vocabulary.assign(asked + RESPONSE, content)
         if envelope.answers and "term" not in fields.names and self._is_receipt(fields):

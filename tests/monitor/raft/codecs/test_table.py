@@ -266,5 +266,5 @@ def test_an_adapter_names_the_codec_of_its_nodes() -> None:
     etcd = codec_of("etcd", BUILT_IN, speaks="hashicorp-raft")
     assert etcd is not None
     assert etcd.name == "etcd", "a codec that knows the system comes first"
-    with pytest.raises(InputError, match="the adapter my-store has speaks = 'raft', which names no codec: there are"):
-        codec_of("my-store", BUILT_IN, speaks="raft")
+    with pytest.raises(InputError, match="the adapter my-store has speaks = 'paxos', which names no codec: there are"):
+        codec_of("my-store", BUILT_IN, speaks="paxos")
