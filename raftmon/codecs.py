@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from raftmon.monitor.packets.tcp_table import Consumer, Flow
 from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, Output, PairTaps, TapCounters
+from raftmon.monitor.raft.codecs.calls.http import HTTP_ROW
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed
 from raftmon.monitor.raft.codecs.framings import (
     CodecTap,
@@ -28,6 +29,7 @@ from raftmon.setup.old_names import renamed
 
 __all__ = [
     "GRPC_ROW",
+    "HTTP_ROW",
     "KINDS",
     "MAX_SNIFFED",
     "MORE",

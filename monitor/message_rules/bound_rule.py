@@ -195,6 +195,7 @@ class MessageTable:
 
     def __init__(self, deliver: Callable[[KeptMessage], None]) -> None:
         self._deliver = deliver
+        self.on_lost: Callable[[KeptMessage], None] = lambda _message: None
         self._send: Send | None = None
         self._group = ""
         self._takes = True
@@ -267,6 +268,7 @@ class MessageTable:
         for number in list(self._kept) if numbers is None else numbers:
             if (message := self._kept.pop(number, None)) is not None:
                 message.lost = True
+                self.on_lost(message)
         return before - len(self._kept)
 
     def _tell(self, line: bytes) -> None:

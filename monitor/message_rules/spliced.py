@@ -9,11 +9,11 @@ others. If the messages of a protocol cannot be edited, each rule on them is ref
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from raftmon.monitor.message_rules.bound_rule import HOLDS_TOO_MANY, BoundRule, KeptMessage
-from raftmon.monitor.message_rules.comments import HELD, FieldChange
+from raftmon.monitor.message_rules.calls import CallRules
 from raftmon.monitor.message_rules.interest import KINDS_WITH_WRITES, kinds_matched
 from raftmon.monitor.message_rules.spliced_connection import (
     MAX_WAITING,
@@ -22,15 +22,15 @@ from raftmon.monitor.message_rules.spliced_connection import (
     QueuedUnit,
     SplicedConnection,
     UnitFate,
-    UnitReader,
     head_of,
 )
-from raftmon.monitor.message_rules.stage import MessageRules, PacketAtHand
-from raftmon.monitor.packets.view import ACK, SYN, TCP, Connection, PacketView
+from raftmon.monitor.message_rules.splicing import SplicingRules
+from raftmon.monitor.message_rules.stage import MessageRules
+from raftmon.monitor.packets.view import ACK, SYN, Connection, PacketView
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
-from raftmon.monitor.rules.actions.decision import ActionEffect, Decision
+from raftmon.monitor.rules.actions.decision import ActionEffect
 from raftmon.monitor.rules.actions.effects import draw_delay_ns
 from raftmon.monitor.rules.actions.kinds import Accept, Action, Delay, Duplicate, Forge, Hold, RewriteMessage
 from raftmon.monitor.rules.rule import RuleSet
@@ -46,46 +46,19 @@ _QUEUED = UnitFate(lost=True)
 """The fate of a unit that waits in the order of its stream."""
 
 
-class SplicedRules(MessageRules):
+class SplicedRules(SplicingRules):
     """Carries out rules on messages by splicing, by the codec's ``unit``. ``send`` takes delivery addresses."""
 
     def __init__(self, codec: Codec, send: Callable[[bytes], object], **options: Any) -> None:
         """``options`` are those of ``MessageRules``."""
-        super().__init__(**options)
+        super().__init__(codec, **options)
         assert codec.unit is not None
-        self.codec, self.unit, self.reader = codec, codec.unit, UnitReader(codec)
+        self.unit = codec.unit
         self._connections: OrderedDict[Connection, SplicedConnection] = OrderedDict()
         self._back = PutBack(self._connections, lambda packet: send(self._present(packet)), moves=not codec.in_order)
         self._active = False  # whether any rule is on messages
         self._unit: tuple[EditedDirection, bytes] | None = None  # the unit for which the rules are evaluated
         self._whole: KeptMessage | None = None  # the last that was kept
-
-    def refuse(self, action: Action, whose: str, *, snapshot: bool) -> None:
-        """See ``MessageRules.refuse``. The protocol may not support the action."""
-        codec, word = self.codec, type(action).__name__.lower()
-        if (why := codec.refuses.get(word)) is not None:
-            raise InputError(f"{whose}: {word} is impossible with {codec.name}: {why}; hold or cut the link instead")
-        if isinstance(action, Forge) and action.kind not in codec.forges:
-            possible = ", ".join(sorted(codec.forges)) or "none"
-            raise InputError(f"{whose}: a {action.kind} of {codec.name} cannot be forged (possible: {possible})")
-
-    def refuse_rewrite(self, action: RewriteMessage, kinds: Collection[str], whose: str) -> None:
-        codec = self.codec
-        if codec.rewriter is None:
-            raise InputError(
-                f"{whose}: rewrite is impossible with {codec.name}, since this codec cannot encode messages; "
-                'to replace bytes of equal length, use the packet rule rewrite "old" to "new"'
-            )
-
-        for name, _ in action.changes:
-            able = [kind for kind, locations in codec.rewriter.locations.items() if name in locations]
-            if not able:
-                writable = sorted({field for locations in codec.rewriter.locations.values() for field in locations})
-                raise InputError(f"{whose}: {codec.name} cannot rewrite {name} (possible: {', '.join(writable)})")
-            if not set(kinds) <= set(able):
-                raise InputError(
-                    f"{whose}: {codec.name} can rewrite {name} only in {', '.join(able)}; name one of these kinds"
-                )
 
     def check_taking(self, *, in_order: bool) -> None:
         if self.codec.in_order and not in_order:
@@ -129,9 +102,6 @@ class SplicedRules(MessageRules):
         head = MessageHead(action.kind, "spliced", None, None, action.term, action.log_term, action.index, 0)
         self._back.give(KeptMessage(self._packet.now_ns, link, head, (direction, unit)))
 
-    def _can_deliver(self, head: MessageHead) -> bool:
-        return True
-
     def _when_whole(self, link: Link, head: MessageHead, do: Callable[[KeptMessage], None]) -> None:
         self._whole = KeptMessage(self._packet.now_ns, link, head, self._unit)
         do(self._whole)  # the message is already complete
@@ -152,37 +122,6 @@ class SplicedRules(MessageRules):
         """Return the same effect for all links, as splicing needs both directions, or None if none is needed."""
         asked = self._active or self.watch.waiting or self.table.open
         return self._apply if asked or self._connections else None
-
-    def _apply(self, decision: Decision) -> bool:
-        """Carry out the rules on the messages in a packet. Return whether a rule acted, or the packet was changed."""
-        view = decision.view
-        if view.protocol != TCP or view.malformed or view.is_fragment or view.link is None:
-            return False
-        one = self._connection(view)
-        if one is None:
-            return False
-        packet = self._packet = PacketAtHand(decision.now_ns)
-        data = view.data if decision.data is None else decision.data
-        direction = one.directions[view.link != one.directions[0].link]
-        unread = direction.unread
-        direction.began_unit = False
-        outcome = one.splicer.packet(direction.forth, data, decision.now_ns)
-        if direction.unread > unread:
-            self.reach[direction.link].passed(direction.unread - unread, known=direction.carries)
-        comments = packet.comments
-        if direction.began_unit:  # so that the recorder assigns a later packet's comment to this message
-            comments.append(HELD)
-        decision.rules += packet.acted
-        decision.inject = (*decision.inject, *(self._present(packet) for packet in outcome.extra))
-        if outcome.packet is None:
-            decision.lose(", ".join(comments) or "spliced: comes again in order, or says nothing new")
-            return True
-        if outcome.packet is not data:
-            decision.data = outcome.packet
-            decision.comments.append(", ".join(comments) or "spliced")
-            return True
-        decision.comments += comments
-        return bool(packet.acted or outcome.extra)
 
     def _connection(self, view: PacketView) -> SplicedConnection | None:
         link, key = view.link, view.connection
@@ -283,21 +222,6 @@ class SplicedRules(MessageRules):
             return self._drop(bound, message.head, unit)
         return UnitFate(lost=True)
 
-    def _rewrite(self, bound: BoundRule, action: RewriteMessage, head: MessageHead, unit: bytes) -> UnitFate:
-        assert self.codec.rewriter is not None
-        changes = [FieldChange(name, getattr(head, name, None) or type(new)(), new) for name, new in action.changes]
-        changes = [change for change in changes if change.old != change.new]
-        if not changes:
-            return UnitFate()
-
-        try:
-            rewritten = self.codec.rewriter.rewrite(unit, head.kind, dict(action.changes))
-        except Exception as error:  # a user's codec may raise anything, and the stream must stay complete
-            bound.gate.could_not_act(f"the codec could not encode the message ({error})")
-            return UnitFate()
-        self._note_rewrite(bound.gate, head, changes)
-        return UnitFate(lost=True, instead=rewritten)
-
     def _drop(self, bound: BoundRule, head: MessageHead, unit: bytes) -> UnitFate:
         if self.codec.instead_of is None:
             return UnitFate(lost=True)
@@ -311,12 +235,6 @@ class SplicedRules(MessageRules):
         if head.reject:  # it is already the refusal that would replace it
             return UnitFate()
         return self._pass_instead(bound, "the codec has no replacement for the dropped message")
-
-    def _pass_instead(self, bound: BoundRule, reason: str) -> UnitFate:
-        """Let a message pass against its rule. Its comment is withdrawn, as checks of the recording rely on that."""
-        bound.gate.could_not_act(reason)
-        self._packet.comments.pop()
-        return UnitFate()
 
 
 UNREAD = "nobody reads what these nodes say to each other (--codec FILE.py teaches it: docs/raft.md)"
@@ -337,6 +255,8 @@ def message_rules(
     The rest is that of ``MessageRules``.
     """
     options: dict[str, Any] = {"present": present, "nodes": nodes, "clients": clients}
+    if codec is not None and codec.calls is not None:
+        return CallRules(codec, send, **options)
     if codec is not None and codec.unit is not None:
         return SplicedRules(codec, send, **options)
     if codec is not None and codec.editable:

@@ -108,7 +108,7 @@ def units_read_the_same(codec: Codec, capture: Path) -> tuple[bool, str]:
 
 def said_of_rules(codec: Codec) -> str:
     """Describe whether rules can act on single messages of a protocol, and why not."""
-    if codec.editable or codec.unit is not None:
+    if codec.takes_rules:
         return "rules can act on its single messages"
     why = f" ({codec.why_not})" if codec.why_not else ""
     return f"rules cannot act on its single messages{why}; where they may be cut out of a stream, give the row a unit"

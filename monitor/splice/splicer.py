@@ -12,7 +12,7 @@ and acknowledgement numbers, SACK blocks and windows of both directions are tran
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from raftmon.monitor.packets.view import ACK, FIN, PSH, RST, SYN
@@ -48,10 +48,13 @@ class Splicer:
     """Edits one connection. ``forth`` decides about the first end's bytes, ``back`` about the other's.
 
     ``dropped`` counts segments that left a gap, ``refused`` edits that the limits or a FIN did not allow.
+    While ``delays_end(forth)`` is true, a FIN is withheld, so that bytes can still be inserted before it.
     """
 
     def __init__(self, forth: EditPolicy, back: EditPolicy) -> None:
         self._ways = (Direction(back), Direction(forth))
+        self.delays_end: Callable[[bool], bool] = lambda _forth: False
+        self._withheld_ends: dict[bool, bytes] = {}
         self.closed = False
         self.edited = False
         self.dropped = self.refused = 0
@@ -85,6 +88,24 @@ class Splicer:
         if self.closed or direction.finished or direction.template is None or not self._insert(direction, data):
             return None
         return self._pump(forth, now_ns)
+
+    def is_ending(self, forth: bool) -> bool:
+        """Whether a direction's FIN is withheld."""
+        return forth in self._withheld_ends
+
+    def resume_end(self, forth: bool, now_ns: int) -> list[bytes]:
+        """Return the packets that deliver a withheld FIN, if it need not wait any longer."""
+        if self.closed or not self.is_ending(forth) or self.delays_end(forth):
+            return []
+        outcome = self.packet(forth, self._withheld_ends.pop(forth), now_ns)
+        return [packet for packet in (outcome.packet, *outcome.extra) if packet is not None]
+
+    def reset(self) -> list[bytes]:
+        """End the connection, and return a RST for each end."""
+        if self.closed:
+            return []
+        self.closed = True
+        return [self._make(forth, self._ways[forth].map.edited_next, b"", RST | ACK) for forth in (False, True)]
 
     def tick(self, now_ns: int) -> list[bytes]:
         """Return packets that repeat inserted bytes whose acknowledgement is overdue."""
@@ -217,6 +238,10 @@ class Splicer:
         if end > direction.map.next and not direction.finished:
             direction.mss = max(direction.mss, len(segment.payload))
             self._apply(direction, direction.policy.feed(segment.payload[direction.map.next - start :]), end)
+        if fin and not direction.finished and self.delays_end(forth):
+            self._withheld_ends[forth] = packet
+            self.edited = True
+            fin = False
         if fin and end == direction.map.next and not direction.finished:
             self._apply(direction, direction.policy.finish(), end)
             direction.finished = True

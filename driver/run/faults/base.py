@@ -288,7 +288,7 @@ class PlannedCluster:
     @property
     def followed(self) -> bool:
         """Whether messages are decoded as they pass, so that triggers can wait for them, and rules can act on them."""
-        return self.codec is not None and (self.codec.editable or self.codec.unit is not None)
+        return self.codec is not None and self.codec.takes_rules
 
 
 @dataclass(frozen=True, slots=True)

@@ -57,6 +57,7 @@ class TestRaft(SteeredNetwork):
             self.expect(ASKS)
             self.settle()
 
+        self._learn_transport()
         self._unread = self._count_unread()
         self._step_ns = self.now()
 

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.message import MessageHead
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -93,6 +94,10 @@ class MessageLog:
         query = "SELECT max(log_index) FROM entries WHERE message = ? AND instr(key, ?)"
         index: int | None = self._database.execute(query, (append.id, key)).fetchone()[0]
         return index
+
+    def list_doubts(self) -> list[str]:
+        """Return the reasons for which the codec doubts its reading of the messages."""
+        return [doubt["reason"] for doubt in read_meta(self._database).get("doubts", ())]
 
     def close(self) -> None:
         """Close the database."""

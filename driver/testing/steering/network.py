@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import NoReturn, TypeVar
 
@@ -13,6 +14,7 @@ from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
 from raftmon.driver.testing.steering.messages import Message, MessageLog
+from raftmon.monitor.message_rules.calls import NO_COPIES
 from raftmon.monitor.message_rules.stage import reach_of
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.conformance.rules import Variant
@@ -39,7 +41,7 @@ def why_not_steerable(codec: Codec | None) -> str | None:
         return "no codec reads this system's messages (--codec FILE.py)"
     if codec.variant is not None and not codec.variant.is_raft:
         return f"{codec.name} is not Raft"
-    if (codec.unit is None and not codec.editable) or "drop" in codec.refuses:
+    if not codec.takes_rules or "drop" in codec.refuses:
         return f"single messages of {codec.name} cannot be dropped"
     return None
 
@@ -52,6 +54,7 @@ class SteeredNetwork:
 
     ``patience_s`` limits each wait for something that must happen. ``quiet_s`` is how long a test watches for
     something that must not. ``may_exit`` has the nodes that may end by themselves, such as removed members.
+    ``has_calls`` is whether each message belongs to a call, which ends with its connection.
     """
 
     def __init__(self, cluster: TestCluster, monitor: TestMonitor) -> None:
@@ -67,6 +70,7 @@ class SteeredNetwork:
         self.variant = codec.variant or Variant()
         self.traits = traits_of(inner.adapter)
         self.group = ""
+        self.has_calls = False
         self.may_exit: set[str] = set()
         self.quiet_s = max(1.0, self.traits.election_timeout_s[0])
         self.patience_s = max(_LEAST_PATIENCE_S, _PATIENCE_TIMEOUTS * self.traits.election_timeout_s[1])
@@ -173,7 +177,17 @@ class SteeredNetwork:
     def broken(self, text: str, *evidence: Message | None) -> NoReturn:
         """End the test because the rule was broken. Raises NotSetUp instead if messages escaped the steering."""
         self._check_steering()
+        doubts = self._log.list_doubts()
+        self.need(not doubts, f"the messages may be misread ({'; '.join(doubts)}). They suggest: {text}")
         raise RuleBroken(_with_evidence(text, evidence))
+
+    def _learn_transport(self) -> None:
+        """Find out what the transport allows. A codec with several transports knows that only from the traffic."""
+        self.has_calls = not self.monitor.stats()["messages"].get("one_way", True)
+        if self.has_calls:
+            self.codec = replace(
+                self.codec, refuses={"duplicate": NO_COPIES, "replay": NO_COPIES, **self.codec.refuses}
+            )
 
     def _check_steering(self) -> None:
         escaped = self._count_unread() - self._unread

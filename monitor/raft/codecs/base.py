@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from typing import Literal, Protocol
+from typing import TYPE_CHECKING, Literal, Protocol
 
 from raftmon.monitor.packets.tcp_table import Budget, Consumer, Flow
 from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
@@ -18,6 +18,9 @@ from raftmon.monitor.raft.directory import Directory
 from raftmon.monitor.raft.inferences import Inferences
 from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.setup.plugins.user_code import short_place
+
+if TYPE_CHECKING:
+    from raftmon.monitor.raft.codecs.calls.editor import ChooseEditor
 
 MAX_SNIFFED = 4 << 10
 """The number of first bytes of a direction after which a codec must have accepted or rejected the connection."""
@@ -141,6 +144,9 @@ class Codec:
     - ``forged_after(kind, unit)``: whether ``forge`` can create this kind after this unit (default: always)
     - ``rewriter``: writes fields of a unit. Without it, ``rewrite`` is refused
 
+    ``calls()`` takes the place of ``unit`` if callers wait for responses, as in ``GRPC_ROW`` and ``HTTP_ROW``. It is
+    called once per monitor, and returns the function that chooses the ``CallEditor`` of each connection.
+
     ``settings`` is the text from which other processes create the codec ``raft``. It is empty for all others.
     """
 
@@ -172,6 +178,12 @@ class Codec:
     heads: str = ""
     rewriter: UnitRewriter | None = None
     settings: str = ""
+    calls: Callable[[], ChooseEditor] | None = None
+
+    @property
+    def takes_rules(self) -> bool:
+        """Whether rules can act on single messages."""
+        return self.editable or self.unit is not None or self.calls is not None
 
     def can_forge(self, kind: str, unit: bytes) -> bool:
         """Whether a message of this kind can be forged after this unit. False before the stream's first unit."""

@@ -383,7 +383,7 @@ def unit_of(tap: type[FramedTap]) -> Callable[[bytes | bytearray], int | None]:
     if not (isinstance(tap, type) and issubclass(tap, FramedTap)) or tap.end_of is FramedTap.end_of:
         raise InputError(
             f"unit_of takes the class of a tap that says where a message ends (end_of), not {tap!r}: subclass one of "
-            "raftmon.codecs' framings, or write unit(data) yourself (docs/raft.md)"
+            "raftmon.codecs' framings, or write unit(data) yourself; over HTTP, give **HTTP_ROW (docs/raft.md)"
         )
     if issubclass(tap, CodecTap) and tap.rule_unit is not None:
         return tap.rule_unit

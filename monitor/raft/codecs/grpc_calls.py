@@ -17,6 +17,7 @@ from google.protobuf.message import DecodeError
 
 from raftmon.monitor.packets.tcp_table import Consumer, Flow
 from raftmon.monitor.raft.codecs.base import Output, PairTaps, never
+from raftmon.monitor.raft.codecs.calls.grpc import choose_grpc
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap
 from raftmon.monitor.raft.codecs.http import Calls, unpacked
 from raftmon.monitor.raft.codecs.http2 import PREFACE, Http2Streams, Http2Tap, frame_unit
@@ -38,12 +39,13 @@ GRPC_ROW: Mapping[str, Any] = {
     "why_not": "its messages are cut out of their streams, not changed in place",
     "unit": frame_unit,
     "unit_begins": never,  # a call's method is in its first frame, and header fields refer to earlier ones
-    "in_order": True,
-    "refuses": dict.fromkeys(("drop", "duplicate", "replay", "forge"), _COUNTED),
+    "in_order": False,
+    "calls": lambda: choose_grpc,
+    "refuses": dict.fromkeys(("duplicate", "replay", "forge"), _COUNTED),
 }
 """The common fields of all codecs over gRPC.
 
-Rules can delay and hold single messages, on connections that are opened while there is a rule on messages.
+With them, rules can drop, delay and hold single messages.
 """
 
 

@@ -15,7 +15,7 @@ from typing import Any, Protocol
 
 from raftmon.monitor.packets.tcp_table import Consumer, Flow
 from raftmon.monitor.raft.codecs.base import Output, PairTaps, TapCounters
-from raftmon.monitor.raft.codecs.framings import made_message
+from raftmon.monitor.raft.codecs.framings import JsonEnd, made_message
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.message import Channel
 
@@ -169,9 +169,14 @@ class HttpTap:
             self._state = _SIZE
             return place + 2
         if state == _TRAILER:
+            if isinstance(self._body, _Whole):
+                self._body.feed(payload, place, place, mark)  # the message ends in this packet
             return self._trailer(payload, place)
         if state == _CLOSE:
             self._body.feed(payload, place, len(payload), mark)
+            if isinstance(self._body, _Whole) and self._body.has_complete_json():
+                self._body.finish()
+                self._body = IGNORED
             return len(payload)
         return self._join(payload, place, mark)
 
@@ -362,8 +367,10 @@ class HttpCalls(Calls):
 
     Bodies may be chunked, have a length, or end with the connection. If a capture begins in mid-stream, or after a
     hole, decoding starts at the next segment that begins with a header. The ``request`` of a response is None if it was
-    not seen.
+    not seen. With ``single_json``, a body without a length ends with its JSON object, so that rules can act on it.
     """
+
+    single_json = False
 
     def __init__(self, out: Output, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(out, client, server, joined=joined)
@@ -398,6 +405,12 @@ class _Whole:
         self._calls, self._head, self._channel = calls, head, channel
         self._held = bytearray()
         self._first = self._last = mark
+        self._json_end = JsonEnd()
+
+    def has_complete_json(self) -> bool:
+        """Whether a body that ends with its connection is known to be complete."""
+        is_json = getattr(self._calls, "single_json", False) and self._held.startswith(b"{")
+        return is_json and self._json_end.feed(self._held, 0) >= 0
 
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
         budget = self._calls.out.buffers

@@ -61,9 +61,11 @@ class Rivals:
     """Candidates of one ``term``, whose requests reach a voter one by one. The voter is in an earlier term.
 
     The requests are held. If the protocol lets no message arrive late, the candidates themselves are kept back.
+    So they are if the voter ``restarts``, and a held call would end with its connection.
     """
 
-    def __init__(self, raft: TestRaft, voter: str, *candidates: str) -> None:
+    def __init__(self, raft: TestRaft, voter: str, *candidates: str, restarts: bool = False) -> None:
+        can_hold = not raft.codec.in_order and not (restarts and raft.has_calls)
         self._raft = raft
         self._voter = voter
         self._holds: dict[str, str] = {}
@@ -71,13 +73,13 @@ class Rivals:
         raft.stand(*raft.nodes)
         if raft.has_pre_vote:
             self.term = raft.newest_term() + 1
-            if not raft.codec.in_order:
+            if can_hold:
                 self._hold_requests(candidates)
             return
 
         with raft.paused(voter):
             self.term = raft.newest_term() + _TERMS_AHEAD
-            if raft.codec.in_order:
+            if not can_hold:
                 self._pause_before_term(candidates)
             else:
                 self._hold_requests(candidates)

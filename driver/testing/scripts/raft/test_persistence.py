@@ -102,7 +102,7 @@ def _check_term(raft: TestRaft, node: str, message: Message) -> None:
 def test_vote_is_durable(raft: TestRaft) -> None:
     """A node stores its vote before it responds, so that it cannot vote again in that term after a restart (3.8)."""
     voter, first, second = raft.nodes
-    _check_vote(raft, Rivals(raft, voter, first, second))
+    _check_vote(raft, Rivals(raft, voter, first, second, restarts=True))
 
 
 def test_vote_in_known_term_is_durable(raft: TestRaft) -> None:
@@ -110,6 +110,8 @@ def test_vote_in_known_term_is_durable(raft: TestRaft) -> None:
     require_pre_vote(raft)
     require_late_delivery(raft)
     voter, first, second = raft.nodes
+    if raft.has_calls:
+        not_applicable("a held call does not outlast the restart of its server")
     rivals = Rivals(raft, voter, first, second)
 
     # The voter learns the term from a candidate that refuses it a pre-vote.

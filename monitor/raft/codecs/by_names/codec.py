@@ -10,7 +10,12 @@ from raftmon.monitor.packets.tcp_table import Consumer, Flow
 from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, Output, PairTaps
 from raftmon.monitor.raft.codecs.by_names import transports
 from raftmon.monitor.raft.codecs.by_names.reader import NamedReader
-from raftmon.monitor.raft.codecs.framings import taps_of
+from raftmon.monitor.raft.codecs.calls.editor import CallEditor
+from raftmon.monitor.raft.codecs.calls.grpc import GrpcEditor
+from raftmon.monitor.raft.codecs.calls.http import REQUEST_START, HttpEditor
+from raftmon.monitor.raft.codecs.calls.json_stream import Habits, JsonEditor
+from raftmon.monitor.raft.codecs.calls.net_rpc import NetRpcEditor
+from raftmon.monitor.raft.codecs.framings import JsonStreamTap, LengthPrefixedTap, taps_of, unit_of
 from raftmon.monitor.raft.codecs.grpc_calls import grpc_taps_of
 from raftmon.monitor.raft.codecs.http import http_taps_of
 from raftmon.monitor.raft.conformance.rules import Variant
@@ -19,7 +24,7 @@ from raftmon.setup.plugins.raft_wire import NAME, WireSettings, parse_settings
 _BEGINNINGS = {
     transports.GRPC: re.compile(rb"PRI \* HT"),
     transports.NET_RPC: re.compile(rb"CONNECT |.{2,3}\x03\x01\x01\x07R", re.DOTALL),  # gob defines the type Request
-    transports.HTTP: re.compile(rb"(POST|PUT|GET|PATCH|DELETE|HEAD) /"),
+    transports.HTTP: REQUEST_START,
     transports.JSON_LINES: re.compile(rb'\{\s*"'),
     transports.PREFIXED_JSON: re.compile(rb'\x00...\{\s*"', re.DOTALL),
 }
@@ -50,7 +55,23 @@ def named_codec(text: str) -> Codec:
             sends_connected=(transports.RESULTS,),
         ),
         settings=text,
+        calls=lambda: partial(_choose_editor, Habits()),
     )
+
+
+def _choose_editor(habits: Habits, start: bytes) -> CallEditor | None:
+    match find_transport(start):
+        case transports.GRPC:
+            return GrpcEditor()
+        case transports.NET_RPC:
+            return NetRpcEditor()
+        case transports.HTTP:
+            return HttpEditor()
+        case transports.JSON_LINES:
+            return JsonEditor(unit_of(JsonStreamTap), habits)
+        case transports.PREFIXED_JSON:
+            return JsonEditor(unit_of(LengthPrefixedTap), habits)
+    return None
 
 
 def _configure(base: type, **attributes: object) -> Any:

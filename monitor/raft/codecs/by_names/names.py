@@ -24,8 +24,6 @@ ENTRY = "entry"
 
 _SPELLINGS = (("idx", "index"), ("previous", "prev"), ("committed", "commit"), ("commited", "commit"))
 _TERM = r"(curr?|current|leaders?|candidates?|follower|voter|sender|my|reply|response|c)?(term|epoch)(id|num|number)?"
-    r"(cur|curr|current|leaders?|candidates?|follower|voter|sender|my|reply|response|c)?(term|epoch)(id|num|number)?"
-)
 _COMMON = {
     "term": _TERM,
     "type": r"(msg|message|rpc|request)?(type|kind)|method|rpc|action|tag",

@@ -43,5 +43,5 @@ class Numbering:
     def convert_commit(self, commit: int) -> int:
         """Return the paper's commit index. If 0 means both nothing and the first entry, this is the lower reading."""
         if self.first_index == 0 and not self._commits_from_minus_one:
-            return commit
+            return max(0, commit)
         return self.convert(commit)

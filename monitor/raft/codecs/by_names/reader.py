@@ -173,6 +173,9 @@ class NamedReader:
         if not isinstance(contents, list):
             contents = [contents]
 
+        if previous < -1 and not contents:  # such an index marks a heartbeat that says nothing about the log
+            request.rpc = names.HEARTBEAT
+            return Reading("MsgHeartbeat", {"commit": self._numbering.convert_commit(commit)})
         if request.rpc == names.APPEND or contents:
             self._require(request.rpc, fields, ["prevLogIndex", "entries", "leaderCommit"], is_certain=typed)
             self._require(request.rpc, fields, ["prevLogTerm"], is_certain=typed or previous > 1)

@@ -92,6 +92,7 @@ class NamedHttp(_NamedMessages, HttpCalls):
     """Reads bodies with JSON, and the parameters of requests without one."""
 
     transport = HTTP
+    single_json = True
 
     def __init__(self, out: Output, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(out, client, server, joined=joined)

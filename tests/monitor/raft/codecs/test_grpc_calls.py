@@ -146,12 +146,16 @@ def test_it_keeps_the_contract(codec: Codec, tmp_path: Path) -> None:
     assert broken_promises(codec, TALK, tmp_path) == []
 
 
-def test_rules_delay_a_single_message_and_what_comes_behind_it() -> None:
+def test_rules_delay_a_single_message_and_other_frames_overtake_it() -> None:
     opening, asked, *_ = [payload for side, payload in TALK if side == "client"]
     vote = frame(0, 1, 1, grpc(Ask(term=2, address="10.77.2.2:7000")))
     ping = frame(6, 0, 0, bytes(8))
-    bench = Bench("n1->n2 MsgVote delay 50ms", codec=RULED)
-    assert bench >> opening << opening >> asked + ping << asked.removesuffix(vote) >> 60 * MS << vote + ping
+    bench = Bench("n1->n2 MsgVote delay 5ms", codec=RULED)
+    assert bench >> opening << opening
+    passed = bench.play(asked + ping)
+    assert passed.endswith(ping)
+    assert vote not in passed
+    assert bench >> 6 * MS << vote
     assert bench >> ping << ping
 
 
@@ -159,17 +163,18 @@ def test_rules_act_on_a_connection_whose_server_speaks_first() -> None:
     opening, asked, *_ = [payload for side, payload in TALK if side == "client"]
     vote = frame(0, 1, 1, grpc(Ask(term=2, address="10.77.2.2:7000")))
     settings = frame(4, 0, 0, bytes(6))
-    bench = Bench("n1->n2 MsgVote delay 50ms", codec=RULED)
+    bench = Bench("n1->n2 MsgVote delay 5ms", codec=RULED)
 
     bench.packet(1, 501, 101, settings)
 
-    assert bench >> opening << opening >> asked << asked.removesuffix(vote) >> 60 * MS << vote
+    assert bench >> opening << opening
+    assert vote not in bench.play(asked)
+    assert bench >> 6 * MS << vote
 
 
-def test_rules_can_lose_or_copy_no_message() -> None:
-    for action in ("drop", "duplicate"):
-        with pytest.raises(InputError, match="HTTP/2 counts the bytes"):
-            Bench(f"MsgVote {action}", codec=RULED)
+def test_rules_can_copy_no_message() -> None:
+    with pytest.raises(InputError, match="HTTP/2 counts the bytes"):
+        Bench("MsgVote duplicate", codec=RULED)
 
 
 @pytest.mark.parametrize("gone", range(3, 26))
@@ -222,9 +227,11 @@ def test_what_follows_a_taken_message_comes_with_it() -> None:
     """A call's last frame says that it is over: it may not overtake the message."""
     opening, asked, *_ = [payload for side, payload in TALK if side == "client"]
     vote = frame(0, 1, 1, grpc(Ask(term=2, address="10.77.2.2:7000")))
-    over = frame(3, 0, 1, bytes(4))
+    over = frame(0, 1, 1, b"")
     bench = Bench("MsgSnap delay 1ms", codec=RULED)
     bench.stage.table.begin(len, b"{}\n")
-    assert bench >> opening << opening >> asked << asked.removesuffix(vote) >> over << b""
+    assert bench >> opening << opening
+    assert vote not in bench.play(asked)
+    assert bench >> over << b""
     bench.stage.table.give(1)
     assert bench >> 0 << vote + over >> over << over

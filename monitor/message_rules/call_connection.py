@@ -1,0 +1,203 @@
+"""One TCP connection with calls. A message that waits holds back only the rest of its own lane (``Piece``)."""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from raftmon.monitor.packets.tcp_table import Flow
+from raftmon.monitor.raft.codecs.base import MAX_SNIFFED
+from raftmon.monitor.raft.codecs.calls.editor import CallEditor, Piece
+from raftmon.monitor.raft.codecs.framings import UnitProgress
+from raftmon.monitor.raft.codecs.protobuf import Malformed
+from raftmon.monitor.raft.message import RaftMessage
+from raftmon.monitor.splice.direction import Edit, Insert, Keep, Remove
+from raftmon.monitor.splice.splicer import Splicer
+from raftmon.setup.topology import Link
+
+if TYPE_CHECKING:
+    from raftmon.monitor.message_rules.calls import CallRules
+
+_MAX_UNIT = 64 << 20
+_MAX_LOST_LANES = 1024
+_LEAST_BEGINNING = 8  # bytes that identify a transport
+
+
+@dataclass(slots=True, eq=False)
+class WaitingPiece:
+    """A piece of a direction. It is ``blocked`` while a rule or a program keeps it."""
+
+    direction: CallDirection
+    piece: Piece
+    blocked: bool = False
+
+
+class CallDirection:
+    """One direction of a connection, and the splicer's edit policy for it.
+
+    Until a rule first concerns the connection, bytes are only read. From the next unit on, each is withheld until it is
+    complete. ``outbox`` has the bytes that are to be inserted between two units.
+    """
+
+    def __init__(self, owner: CallRules, connection: CallConnection, link: Link, *, forth: bool) -> None:
+        self.connection = connection
+        self.link = link
+        self.forth = forth
+        self.lanes: dict[int, deque[WaitingPiece]] = {}
+        self.outbox = bytearray()
+        self.carries = False  # whether messages were read
+        self.unread = 0
+        self.began_unit = False  # whether the last bytes may belong to a message that is not complete
+        self._owner = owner
+        self._buffer = bytearray()
+        self._progress = UnitProgress()
+        self._is_editing = False
+        self._lost_lanes: deque[int] = deque(maxlen=_MAX_LOST_LANES)
+
+    @property
+    def reverse(self) -> CallDirection:
+        """The other direction of the connection."""
+        return self.connection.directions[self.forth]
+
+    @property
+    def ended(self) -> bool:
+        """Whether the connection was reset, or the receiver was told of the direction's end."""
+        return self.connection.splicer.has_ended(self.forth)
+
+    @property
+    def between_units(self) -> bool:
+        """Whether the receiver has no part of a unit, so that bytes can be inserted."""
+        return self._is_editing or not self._buffer
+
+    def feed(self, data: bytes) -> list[Edit]:
+        connection = self.connection
+        if not self._buffer and (self.forth or connection.editor is not None):
+            self._is_editing |= self._owner.is_wanted(self.link)
+        self._buffer += data
+
+        passing = bytearray()
+        try:
+            if self.forth:
+                connection.identify(self._buffer)
+            self._take_units(passing)
+        except Exception as error:  # a user's codec may raise anything, and the stream must stay complete
+            if not isinstance(error, Malformed):
+                self._owner.failed(error)
+            connection.is_foreign = True
+
+        if connection.is_foreign:
+            self.unread += len(self._buffer) if self._is_editing else 0
+            passing += self._buffer
+            self._buffer.clear()
+        self.began_unit = self._is_editing and (self.began_unit or bool(self._buffer))
+        if not self._is_editing or passing == data:
+            return [Keep(len(data))]
+        return [Insert(bytes(passing)), Remove(len(data))]
+
+    def finish(self) -> list[Edit]:
+        """See ``EditPolicy.finish``. It inserts the beginning of a unit that never became complete."""
+        rest = bytes(self._buffer)
+        self._buffer.clear()
+        return [Insert(rest)] if self._is_editing else []
+
+    def catch_up(self) -> None:
+        """Read the bytes that passed before the transport was known."""
+        self._take_units(bytearray())
+
+    def _take_units(self, passing: bytearray) -> None:
+        editor = self.connection.editor
+        while self._buffer and editor is not None and not self.connection.is_foreign:
+            size = editor.measure(self.forth, self._buffer, self._progress)
+            if size is None or size > len(self._buffer):
+                break
+
+            unit = bytes(self._buffer[:size])
+            messages = self.connection.read(self.forth, unit)
+            piece = editor.detach(self.forth, unit, editable=self._is_editing, is_message=bool(messages))
+            self.carries |= bool(messages)
+            self.began_unit = not messages and not unit.isspace()
+            if self._is_editing:
+                passing += piece.shared + self._route(piece, messages)
+            del self._buffer[:size]
+            self._progress.resume = None
+
+        if len(self._buffer) > (MAX_SNIFFED if editor is None else _MAX_UNIT):
+            raise Malformed("a unit is too large")
+
+    def _route(self, piece: Piece, messages: list[RaftMessage]) -> bytes:
+        """Return the bytes of a piece if it passes now. Otherwise it waits in its lane, or is discarded."""
+        waiting = WaitingPiece(self, piece)
+        if piece.lane in self._lost_lanes:
+            self._owner.note_lost(messages)
+        else:
+            self._owner.decide(waiting, messages)
+
+        if piece.lane in self._lost_lanes:
+            self._discard(piece)
+        elif not waiting.blocked and piece.lane not in self.lanes:
+            return waiting.piece.data
+        elif not piece.cancels:
+            self.lanes.setdefault(piece.lane, deque()).append(waiting)
+        return b""
+
+    def unblock(self, waiting: WaitingPiece) -> None:
+        """Move a piece and its followers to the outbox, as soon as no earlier piece of the lane is blocked."""
+        waiting.blocked = False
+        lane = self.lanes.get(waiting.piece.lane)
+        while lane and not lane[0].blocked:
+            self.outbox += lane.popleft().piece.data
+        if not lane:
+            self.lanes.pop(waiting.piece.lane, None)
+
+    def lose(self, lane: int) -> None:
+        """Discard the waiting and the later pieces of a lane."""
+        self._lost_lanes.append(lane)
+        for waiting in self.lanes.pop(lane, ()):
+            self._discard(waiting.piece)
+
+    def _discard(self, piece: Piece) -> None:
+        assert self.connection.editor is not None
+        self.reverse.outbox += self.connection.editor.refund(piece)
+
+
+class CallConnection:
+    """A splicer with its two directions, the opener's first. A ``joined`` connection cannot be read."""
+
+    def __init__(self, owner: CallRules, link: Link, ports: tuple[int, int], *, joined: bool) -> None:
+        self.editor: CallEditor | None = None
+        self.is_foreign = joined
+        self.server_port = ports[1]
+        self.directions = (
+            CallDirection(owner, self, link, forth=True),
+            CallDirection(owner, self, Link(link.target, link.source), forth=False),
+        )
+        self.splicer = Splicer(*self.directions)
+        self.splicer.delays_end = self._has_waiting
+
+        flow = Flow(link.source, ports[0], link.target, ports[1], True, not joined)
+        self._owner = owner
+        self._taps = owner.reader.taps_for(owner.codec, flow, flow.reverse)
+
+    def _has_waiting(self, forth: bool) -> bool:
+        direction = self.directions[not forth]
+        return bool(direction.lanes or direction.outbox)
+
+    def identify(self, start: bytearray) -> None:
+        """Choose the editor by the opener's first bytes, unless that was done."""
+        if self.editor is None and not self.is_foreign and (len(start) >= _LEAST_BEGINNING or start.endswith(b"\n")):
+            self.editor = self._owner.choose_editor(bytes(start[:MAX_SNIFFED]))
+            self.is_foreign = self.editor is None
+            self.directions[1].catch_up()
+
+    def read(self, forth: bool, unit: bytes) -> list[RaftMessage]:
+        """Decode one unit, and return its messages."""
+        reader = self._owner.reader
+        reader.read.clear()
+        self._taps[not forth].data(unit, 0)
+        return list(reader.read)
+
+    def close(self) -> None:
+        """Release the buffers of the codec."""
+        for tap in self._taps:
+            tap.end()

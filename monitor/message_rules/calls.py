@@ -1,0 +1,255 @@
+"""Carries out rules on the messages of calls, for codecs with ``calls``.
+
+All connections are read from their first byte, because gRPC and gob cannot be joined later. A dropped message makes
+its call fail, since many callers have no timeout. A delayed or held one is overtaken by other calls.
+"""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+from collections import OrderedDict, deque
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from raftmon.monitor.message_rules.bound_rule import HOLDS_TOO_MANY, BoundRule, KeptMessage
+from raftmon.monitor.message_rules.call_connection import CallConnection, CallDirection, WaitingPiece
+from raftmon.monitor.message_rules.comments import describe
+from raftmon.monitor.message_rules.spliced_connection import MAX_WAITING, head_of
+from raftmon.monitor.message_rules.splicing import SplicingRules
+from raftmon.monitor.packets.view import ACK, SYN, Connection, PacketView
+from raftmon.monitor.raft.codecs.base import Codec
+from raftmon.monitor.raft.message import MessageHead, RaftMessage
+from raftmon.monitor.rules.actions.decision import ActionEffect
+from raftmon.monitor.rules.actions.effects import draw_delay_ns
+from raftmon.monitor.rules.actions.kinds import Action, Delay, Drop, Duplicate, Hold, RewriteMessage
+from raftmon.setup.errors import InputError
+from raftmon.setup.topology import Link
+
+_MAX_CONNECTIONS = 4096
+_FAILURE_NS = 20_000_000  # until the call of a dropped message fails; some callers try again without a pause
+_RETRY_NS = 20_000_000
+_REDIAL_NS = 10_000_000_000  # how long a one-way message waits for its link's next connection
+NO_COPIES = "a call has exactly one request and one response"
+
+
+class CallRules(SplicingRules):
+    """``send`` takes packets with delivery addresses. ``options`` are those of ``MessageRules``."""
+
+    def __init__(self, codec: Codec, send: Callable[[bytes], object], **options: Any) -> None:
+        super().__init__(codec, **options)
+        assert codec.calls is not None
+        self.choose_editor = codec.calls()
+        self.table.on_lost = self._lose_taken
+        self.send = send
+        self._connections: OrderedDict[Connection, CallConnection] = OrderedDict()
+        self._touched: set[CallConnection] = set()  # these may have bytes to insert, or to send again
+        self._timers: list[tuple[int, int, Callable[[], None]]] = []
+        self._order = itertools.count()
+        self._given: deque[KeptMessage] = deque()
+        self._current: WaitingPiece | None = None
+        self._now_ns = 0
+        self._is_one_way = False
+
+    def is_wanted(self, link: Link) -> bool:
+        """Whether a rule, a trigger or a program may act on the messages of a link."""
+        return bool(self._rules.get(link) or self.watch.waiting or self.table.open)
+
+    def check_taking(self, *, in_order: bool) -> None:
+        """Do nothing, because calls may arrive in any order."""
+
+    def deliver_again(self, message: RaftMessage, target: str, now_ns: int) -> None:
+        raise InputError(
+            f"a recorded message of {self.codec.name} cannot be delivered again: hold it with a rule instead"
+        )
+
+    def stats(self) -> dict[str, Any]:
+        """See ``MessageRules.stats``. ``one_way`` is ``CallEditor.is_one_way`` for the latest message."""
+        return super().stats() | {"one_way": self._is_one_way}
+
+    def _effect(self, link: Link) -> ActionEffect:
+        return self._apply
+
+    def _connection(self, view: PacketView) -> CallConnection:
+        link = view.link
+        key = view.connection
+        assert link is not None
+        assert key is not None
+
+        connection = self._connections.get(key)
+        opens = (view.flags or 0) & (SYN | ACK) == SYN
+        if connection is None or (
+            opens and connection.splicer.followed_by(link == connection.directions[0].link, view.seq or 0)
+        ):
+            if len(self._connections) >= _MAX_CONNECTIONS:
+                self._forget_connection()
+            connection = CallConnection(self, link, (view.source_port or 0, view.target_port or 0), joined=not opens)
+            self._connections[key] = connection
+
+        self._connections.move_to_end(key)
+        self._touched.add(connection)
+        return connection
+
+    def _forget_connection(self) -> None:
+        """Forget the oldest connection that has ended, or else the one that was silent for the longest time."""
+        ended = (key for key, connection in self._connections.items() if connection.directions[0].ended)
+        connection = self._connections.pop(next(ended, next(iter(self._connections))))
+        connection.splicer.closed = True
+        connection.close()
+
+    # Decisions.
+
+    def decide(self, waiting: WaitingPiece, messages: list[RaftMessage]) -> None:
+        """Evaluate the rules for the messages that a piece completes. The first that a rule decides counts for all."""
+        link = waiting.direction.link
+        editor = waiting.direction.connection.editor
+        assert editor is not None
+        self._current = waiting
+        for message in messages:
+            self._is_one_way = editor.is_one_way
+            head = head_of(message)
+            decision = self._ask(link, head)
+            if decision is None:
+                continue
+
+            bound, action = decision
+            if bound is None:  # the table has taken it
+                waiting.blocked = True
+            else:
+                self._carry_out(bound, action, KeptMessage(self._packet.now_ns, link, head, waiting))
+            return
+
+    def note_lost(self, messages: list[RaftMessage]) -> None:
+        """Record that messages are lost because their call has failed."""
+        self._packet.comments += [describe("drop", head_of(message)) for message in messages]
+
+    def _when_whole(self, link: Link, head: MessageHead, do: Callable[[KeptMessage], None]) -> None:
+        do(KeptMessage(self._packet.now_ns, link, head, self._current, gate=self._acting))
+
+    def _carry_out(self, bound: BoundRule, action: Action, message: KeptMessage) -> None:
+        waiting: WaitingPiece = message.item
+        now_ns = self._packet.now_ns
+        if isinstance(action, Delay | Duplicate) and len(self._timers) >= MAX_WAITING:
+            self._pass_instead(bound, "too many messages were waiting for their delivery")
+        elif isinstance(action, Hold) and len(bound.held) >= MAX_WAITING:
+            self._pass_instead(bound, HOLDS_TOO_MANY)
+        elif isinstance(action, Duplicate) and not self._is_one_way:
+            self._pass_instead(bound, NO_COPIES)
+        elif isinstance(action, Duplicate):
+            for number in range(1, action.copies + 1):
+                self._schedule(now_ns + int(number * action.gap_ms * 1e6), partial(self._deliver, message))
+        elif isinstance(action, Delay):
+            waiting.blocked = True
+            delay_ns = draw_delay_ns(action, bound.gate.rng, bound.gate.drawn)
+            self._schedule(now_ns + delay_ns, partial(self._deliver, message))
+        elif isinstance(action, Hold):
+            waiting.blocked = True
+            bound.held.append(message)
+        elif isinstance(action, Drop):
+            self._drop(waiting)
+        elif isinstance(action, RewriteMessage):
+            fate = self._rewrite(bound, action, message.head, waiting.piece.data)
+            waiting.piece = replace(waiting.piece, data=fate.instead or waiting.piece.data)
+
+    def _drop(self, waiting: WaitingPiece) -> None:
+        waiting.direction.lose(waiting.piece.lane)
+        self._schedule(self._packet.now_ns + _FAILURE_NS, partial(self._fail_call, waiting))
+
+    def _lose_taken(self, message: KeptMessage) -> None:
+        if message.item.blocked and message not in self._given:
+            self._drop(message.item)
+
+    # Delivery.
+
+    def deliver_kept(self, message: KeptMessage) -> None:
+        """See ``MessageRules.deliver_kept``. Can be called on any thread."""
+        self._given.append(message)
+
+    @property
+    def due_ns(self) -> int | None:
+        times = [self._timers[0][0]] if self._timers else []
+        for connection in list(self._touched):
+            if any(direction.outbox and direction.between_units for direction in connection.directions):
+                return 0
+            if connection.splicer.closed or (due_ns := connection.splicer.due_ns) is None:
+                self._touched.discard(connection)
+            else:
+                times.append(due_ns)
+        return 0 if self._given else min(times, default=None)
+
+    def tick(self, now_ns: int) -> None:
+        self._now_ns = now_ns
+        while self._given:
+            self._deliver(self._given.popleft())
+        while self._timers and self._timers[0][0] <= now_ns:
+            heapq.heappop(self._timers)[2]()
+
+        for connection in self._touched:
+            for direction in connection.directions:
+                self._flush(direction)
+            self._send_all(connection.splicer.tick(now_ns))
+
+    def _schedule(self, due_ns: int, act: Callable[[], None]) -> None:
+        heapq.heappush(self._timers, (due_ns, next(self._order), act))
+
+    def _deliver(self, message: KeptMessage) -> None:
+        """Deliver a message that waits, or a copy of one that has arrived."""
+        waiting: WaitingPiece = message.item
+        direction = waiting.direction
+        editor = direction.connection.editor
+        assert editor is not None
+        self._touched.add(direction.connection)
+
+        is_copy = not waiting.blocked
+        has_lane = waiting.piece.lane in direction.lanes
+        direction.unblock(waiting)
+        if editor.is_one_way and (is_copy or direction.ended):
+            self._deliver_on_any(waiting, self._now_ns + _REDIAL_NS)
+        elif is_copy and message.gate is not None:
+            message.gate.could_not_act(NO_COPIES)
+        elif not is_copy and (direction.ended or not has_lane):
+            # A response to a caller that has given up is too late on any network.
+            self.undeliverable += direction.forth
+
+    def _deliver_on_any(self, waiting: WaitingPiece, until_ns: int) -> None:
+        """Deliver a one-way message on its own connection, or else on the newest one of its link."""
+        own = waiting.direction
+        others = (connection.directions[not own.forth] for connection in reversed(self._connections.values()))
+        for direction in itertools.chain([own], others):
+            is_alike = direction.link == own.link and direction.connection.server_port == own.connection.server_port
+            if is_alike and not direction.ended and direction.connection.editor is not None:
+                direction.outbox += waiting.piece.data
+                self._touched.add(direction.connection)
+                return
+
+        if self._now_ns < until_ns:
+            self._schedule(self._now_ns + _RETRY_NS, partial(self._deliver_on_any, waiting, until_ns))
+        else:
+            self.undeliverable += 1
+
+    def _fail_call(self, waiting: WaitingPiece) -> None:
+        connection = waiting.direction.connection
+        assert connection.editor is not None
+        failure = connection.editor.fail(waiting.piece)
+        requests, responses = connection.directions
+        requests.outbox += failure.to_server
+        if not connection.splicer.is_ending(forth=True):  # a closed socket would answer with a reset
+            responses.outbox += failure.to_caller
+        if failure.reset:
+            self._send_all(connection.splicer.reset())
+        self._touched.add(connection)
+
+    def _flush(self, direction: CallDirection) -> None:
+        splicer = direction.connection.splicer
+        if direction.outbox and direction.between_units:
+            packets = splicer.insert(direction.forth, bytes(direction.outbox), self._now_ns)
+            self.undeliverable += packets is None and not direction.ended
+            direction.outbox.clear()
+            self._send_all(packets or [])
+        self._send_all(splicer.resume_end(direction.forth, self._now_ns))
+
+    def _send_all(self, packets: list[bytes]) -> None:
+        for packet in packets:
+            self.send(self._present(packet))

@@ -1,0 +1,117 @@
+"""What all stages share that pass connections through a ``Splicer``."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any
+
+from raftmon.monitor.message_rules.bound_rule import BoundRule
+from raftmon.monitor.message_rules.call_connection import CallConnection
+from raftmon.monitor.message_rules.comments import HELD, FieldChange
+from raftmon.monitor.message_rules.spliced_connection import (
+    SplicedConnection,
+    UnitFate,
+    UnitReader,
+)
+from raftmon.monitor.message_rules.stage import MessageRules, PacketAtHand
+from raftmon.monitor.packets.view import TCP, PacketView
+from raftmon.monitor.raft.codecs.base import Codec
+from raftmon.monitor.raft.message import MessageHead
+from raftmon.monitor.rules.actions.decision import Decision
+from raftmon.monitor.rules.actions.kinds import Action, Forge, RewriteMessage
+from raftmon.setup.errors import InputError
+
+
+class SplicingRules(MessageRules):
+    """Passes each packet to its connection's splicer, and refuses the actions that the codec cannot carry out."""
+
+    def __init__(self, codec: Codec, **options: Any) -> None:
+        super().__init__(**options)
+        self.codec = codec
+        self.reader = UnitReader(codec)
+
+    def _connection(self, view: PacketView) -> SplicedConnection | CallConnection | None:
+        """Return the connection of a packet, or None if it is not followed."""
+        raise NotImplementedError
+
+    def refuse(self, action: Action, whose: str, *, snapshot: bool) -> None:
+        """See ``MessageRules.refuse``. The protocol may not support the action."""
+        codec, word = self.codec, type(action).__name__.lower()
+        if (why := codec.refuses.get(word)) is not None:
+            raise InputError(f"{whose}: {word} is impossible with {codec.name}: {why}; hold or cut the link instead")
+        if isinstance(action, Forge) and action.kind not in codec.forges:
+            possible = ", ".join(sorted(codec.forges)) or "none"
+            raise InputError(f"{whose}: a {action.kind} of {codec.name} cannot be forged (possible: {possible})")
+
+    def refuse_rewrite(self, action: RewriteMessage, kinds: Collection[str], whose: str) -> None:
+        codec = self.codec
+        if codec.rewriter is None:
+            raise InputError(
+                f"{whose}: rewrite is impossible with {codec.name}, since this codec cannot encode messages; "
+                'to replace bytes of equal length, use the packet rule rewrite "old" to "new"'
+            )
+
+        for name, _ in action.changes:
+            able = [kind for kind, locations in codec.rewriter.locations.items() if name in locations]
+            if not able:
+                writable = sorted({field for locations in codec.rewriter.locations.values() for field in locations})
+                raise InputError(f"{whose}: {codec.name} cannot rewrite {name} (possible: {', '.join(writable)})")
+            if not set(kinds) <= set(able):
+                raise InputError(
+                    f"{whose}: {codec.name} can rewrite {name} only in {', '.join(able)}; name one of these kinds"
+                )
+
+    def _can_deliver(self, head: MessageHead) -> bool:
+        return True
+
+    def _apply(self, decision: Decision) -> bool:
+        """Carry out the rules on the messages in a packet. Return whether a rule acted, or the packet was changed."""
+        view = decision.view
+        if view.protocol != TCP or view.malformed or view.is_fragment or view.link is None:
+            return False
+        one = self._connection(view)
+        if one is None:
+            return False
+        packet = self._packet = PacketAtHand(decision.now_ns)
+        data = view.data if decision.data is None else decision.data
+        direction = one.directions[view.link != one.directions[0].link]
+        unread = direction.unread
+        direction.began_unit = False
+        outcome = one.splicer.packet(direction.forth, data, decision.now_ns)
+        if direction.unread > unread:
+            self.reach[direction.link].passed(direction.unread - unread, known=direction.carries)
+        comments = packet.comments
+        if direction.began_unit:  # so that the recorder assigns a later packet's comment to this message
+            comments.append(HELD)
+        decision.rules += packet.acted
+        decision.inject = (*decision.inject, *(self._present(packet) for packet in outcome.extra))
+        if outcome.packet is None:
+            decision.lose(", ".join(comments) or "spliced: comes again in order, or says nothing new")
+            return True
+        if outcome.packet is not data:
+            decision.data = outcome.packet
+            decision.comments.append(", ".join(comments) or "spliced")
+            return True
+        decision.comments += comments
+        return bool(packet.acted or outcome.extra)
+
+    def _rewrite(self, bound: BoundRule, action: RewriteMessage, head: MessageHead, unit: bytes) -> UnitFate:
+        assert self.codec.rewriter is not None
+        changes = [FieldChange(name, getattr(head, name, None) or type(new)(), new) for name, new in action.changes]
+        changes = [change for change in changes if change.old != change.new]
+        if not changes:
+            return UnitFate()
+
+        try:
+            rewritten = self.codec.rewriter.rewrite(unit, head.kind, dict(action.changes))
+        except Exception as error:  # a user's codec may raise anything, and the stream must stay complete
+            bound.gate.could_not_act(f"the codec could not encode the message ({error})")
+            return UnitFate()
+        self._note_rewrite(bound.gate, head, changes)
+        return UnitFate(lost=True, instead=rewritten)
+
+    def _pass_instead(self, bound: BoundRule, reason: str) -> UnitFate:
+        """Let a message pass against its rule. Its comment is withdrawn, as checks of the recording rely on that."""
+        bound.gate.could_not_act(reason)
+        self._packet.comments.pop()
+        return UnitFate()

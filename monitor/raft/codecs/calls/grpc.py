@@ -1,0 +1,130 @@
+"""Takes single messages out of gRPC's connections (RFC 9113, RFC 7541).
+
+A rule acts on the DATA frame that completes a message. Earlier frames pass, so flow control never waits for withheld
+bytes. A dropped message resets its stream. Header fields refer to earlier ones, so they are encoded again without
+such references, and a call's trailers can wait with its response.
+"""
+
+from __future__ import annotations
+
+from hpack import Decoder, HPACKError
+from hpack.hpack import encode_integer
+
+from raftmon.monitor.raft.codecs.calls.editor import CallEditor, Failure, Piece
+from raftmon.monitor.raft.codecs.framings import UnitProgress
+from raftmon.monitor.raft.codecs.http2 import PREFACE, frame_unit
+from raftmon.monitor.raft.codecs.protobuf import Malformed
+
+_DATA = 0
+_HEADERS = 1
+_RST_STREAM = 3
+_WINDOW_UPDATE = 8
+_CONTINUATION = 9
+
+_END_STREAM = 1
+_END_HEADERS = 4
+_PADDED = 8
+_PRIORITY = 0x20
+
+_HEAD = 9
+_PRIORITY_BYTES = 5
+_MAX_PAYLOAD = 1 << 14
+_MAX_TABLE = 1 << 20
+_INTERNAL_ERROR = (2).to_bytes(4, "big")
+_CANCEL = (8).to_bytes(4, "big")
+_EMPTY_TABLE = b"\x20"  # sets the size of the dynamic table to 0
+_LENGTH_BITS = 7
+
+
+class GrpcEditor(CallEditor):
+    """The lanes are the streams of HTTP/2."""
+
+    def __init__(self) -> None:
+        self._decoders = (Decoder(_MAX_TABLE), Decoder(_MAX_TABLE))
+        for decoder in self._decoders:
+            decoder.max_allowed_table_size = _MAX_TABLE
+
+    def measure(self, forth: bool, data: bytearray, progress: UnitProgress) -> int | None:
+        """Return the size of a frame, or of a header block with its continuations."""
+        start = 0
+        while len(data) - start >= _HEAD:
+            size = frame_unit(data[start : start + _HEAD])
+            assert size is not None
+            if data[start + 3] not in (_HEADERS, _CONTINUATION) or data[start + 4] & _END_HEADERS:
+                return start + size
+            start += size
+        return None
+
+    def detach(self, forth: bool, unit: bytes, *, editable: bool, is_message: bool) -> Piece:
+        kind = unit[3]
+        if unit == PREFACE or kind not in (_DATA, _HEADERS, _RST_STREAM):
+            return Piece(unit, 0)
+
+        stream = int.from_bytes(unit[5:_HEAD], "big")
+        if kind != _HEADERS:
+            return Piece(unit, stream, cancels=forth and kind == _RST_STREAM)
+
+        try:
+            fields = self._decoders[forth].decode(_join_block(unit), raw=True)
+        except (HPACKError, IndexError) as error:
+            raise Malformed("header fields that cannot be read") from error
+        if not editable:
+            return Piece(unit, stream)
+
+        # With a deadline, the server would discard a request that is held. The caller still cancels its call in time.
+        literals = [b"\0" + _encode(name) + _encode(value) for name, value in fields if name != b"grpc-timeout"]
+        return Piece(_frame_block(_EMPTY_TABLE + b"".join(literals), unit[4] & _END_STREAM, stream), stream)
+
+    def fail(self, piece: Piece) -> Failure:
+        return Failure(
+            to_caller=_frame(_RST_STREAM, 0, piece.lane, _INTERNAL_ERROR),
+            to_server=_frame(_RST_STREAM, 0, piece.lane, _CANCEL),
+        )
+
+    def refund(self, piece: Piece) -> bytes:
+        size = len(piece.data) - _HEAD
+        if piece.data[3] != _DATA or not size:
+            return b""
+        return _frame(_WINDOW_UPDATE, 0, 0, size.to_bytes(4, "big"))
+
+
+def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+    return len(payload).to_bytes(3, "big") + bytes((kind, flags)) + stream.to_bytes(4, "big") + payload
+
+
+def _encode(text: bytes) -> bytes:
+    return bytes(encode_integer(len(text), _LENGTH_BITS)) + text
+
+
+def _join_block(frames: bytes) -> bytes:
+    """Return the header block of a HEADERS frame and its continuations."""
+    payloads = []
+    start = 0
+    while start < len(frames):
+        end = start + _HEAD + int.from_bytes(frames[start : start + 3], "big")
+        payloads.append(frames[start + _HEAD : end])
+        start = end
+
+    first = payloads[0]
+    if frames[4] & _PADDED:
+        first = first[1 : len(first) - first[0]]
+    if frames[4] & _PRIORITY:
+        first = first[_PRIORITY_BYTES:]
+    return first + b"".join(payloads[1:])
+
+
+def _frame_block(block: bytes, flags: int, stream: int) -> bytes:
+    frames = []
+    kind = _HEADERS
+    for start in range(0, len(block), _MAX_PAYLOAD):
+        if start + _MAX_PAYLOAD >= len(block):
+            flags |= _END_HEADERS
+        frames.append(_frame(kind, flags, stream, block[start : start + _MAX_PAYLOAD]))
+        kind = _CONTINUATION
+        flags = 0
+    return b"".join(frames)
+
+
+def choose_grpc(start: bytes) -> GrpcEditor | None:
+    """See ``ChooseEditor``."""
+    return GrpcEditor() if PREFACE.startswith(start[: len(PREFACE)]) else None
