@@ -112,6 +112,6 @@ def _run(argv: Sequence[str] | None) -> int:
             return EXIT_USAGE
         else:
             traceback.print_exc()
-            advice = "this is a fault of raftmon itself; please report it with the text above"
+            advice = "this is a bug in raftmon itself; please report it with the text above"
             print(f"raftmon {name}: {advice}", file=sys.stderr)
         return EXIT_INTERNAL

@@ -54,7 +54,7 @@ _BEGINNING = b"<!doctype html>"
 
 @command(__doc__)
 def parser(made: CommandParser) -> None:
-    made.add("--releases LIST", "releases that known bugs are played on: nats@2.12.5,nats@2.12.6")
+    made.add("--releases LIST", "releases that known bugs are tried on: nats@2.12.5,nats@2.12.6")
     made.add("--scenarios LIST", "of these bugs, by name or file (default: all of those systems)")
     made.add(
         "--systems LIST",

@@ -1,13 +1,13 @@
 r"""Find the release that introduced, and the one that fixed, what a scenario shows: one answer for each line of
 releases.
 
-Or find the commit (--git), or judge a checkout for git bisect run (--here).
+Or find the commit (--git), or test a checkout for git bisect run (--here).
 
-Attempts are repeated until chance is no explanation. They are kept in the store, so the same command goes on where
+Attempts are repeated until chance is no explanation. They are kept in the store, so the same command continues where
 it was interrupted.
 
-Exit status: 0 there is an answer, 2 a line has none. With --here 0 as the old commits, 1 as the new, 125 nobody can
-say, 128 the call itself is wrong.
+Exit status: 0 there is an answer, 2 a line has none. With --here 0 as the old commits, 1 as the new, 125 undecided,
+128 wrong arguments.
 
 raftmon bisect nats-late-ack --from 2.12 --to 2.14
 raftmon bisect ./mine.py --releases nats@2.12.5,nats@2.12.6
@@ -162,7 +162,7 @@ def parser(made: CommandParser) -> None:
     made.add("--git DIR", "a repository; it is built in a worktree of its own", Path)
     made.add("--good REV", "a commit that is free of the bug, before or after the bad one")
     made.add("--bad REV", "a commit that has it")
-    made.add("--here", "judge the checkout in this folder, for git bisect run")
+    made.add("--here", "test the checkout in this folder, for git bisect run")
     made.add("--fixed --mended", "with --here: the new commits are those free of the bug", dest="mended")
     made.add("--build CMD", "the shell command that builds the server")
     made.add(

@@ -41,7 +41,7 @@ GROUPS = (
         "raftmon run --nodes 5 --fault halves@5s..10s",
         {
             "run": "run a cluster with a client workload and faults, and check the recorded history",
-            "test": "run the test scripts against a system: sanity, multi-client, restart, partition",
+            "test": "run the test scripts against a system: sanity, multi-client, restart, partition, raft",
             "monitor": "attach to an existing cluster: monitor, filter and record its traffic",
             "exec": "run a command on a node of a live run",
             "ctl": "change the rules of a live run, or watch its monitor",
@@ -68,7 +68,7 @@ GROUPS = (
         "raftmon search --system etcd --minutes 10",
         {
             "search": "search for bugs: programs over the whole API, orders of messages, faults in time",
-            "explore": "look for violations: mutate schedules of faults that reached new states",
+            "explore": "search for bugs: mutate schedules of faults that reached new states",
             "sweep": "run every combination of systems, workloads, faults and seeds, in one table",
             "step": "debug a cluster whose time stands still: its messages are delivered one by one",
         },
@@ -80,7 +80,7 @@ GROUPS = (
             "reproduce": "reproduce known bugs, with a control version",
             "scenario": "begin a scenario of your own: a file that runs as it is",
             "shrink": "shrink an invalid run to a scenario of a few lines",
-            "replay": "run a recorded plan again, in the same order of messages, and list what differed",
+            "replay": "run a recorded plan again, with each fault after the same message, and list what differed",
         },
     ),
     CommandGroup(

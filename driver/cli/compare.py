@@ -2,8 +2,8 @@
 
 Without options it runs the experiment of HAOC 2021: a partial partition, with and without pre-vote.
 
-With --scenarios it plays published experiments on each system (etcd, or etcd@3.5.30) and prints how long clients
-had no answer, and what the wire shows of terms and elections.
+With --scenarios it runs published experiments on each system (etcd, or etcd@3.5.30) and prints how long clients
+had no response, and what the messages show of terms and elections.
 
 raftmon compare --repeat 5
 raftmon compare --list

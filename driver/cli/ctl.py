@@ -5,7 +5,7 @@ raftmon ctl add 'n1->n2 delay 50ms'
 raftmon ctl heal
 raftmon ctl watch
 raftmon ctl release r1        # the oldest message that rule r1 holds
-raftmon ctl deliver 512 to n3 # message 512 of the record once more
+raftmon ctl deliver 512 to n3 # message 512 of the recording once more
 raftmon ctl words     # the conditions and actions of rules; needs no run
 """
 
@@ -23,6 +23,7 @@ from typing import Any
 import orjson
 
 from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
+from raftmon.driver.checkers.availability.rule_windows import format_rule_count
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.quantities import counted
 from raftmon.driver.storage.run_folder import find_run, live_socket
@@ -105,7 +106,8 @@ def _describe_rules(rules: list[dict[str, Any]], counters: Mapping[str, Any]) ->
     for rule in rules:
         more = "".join(f", {key} {value}" for key, value in rule.items() if key not in ("name", "match", "action"))
         counts = counters["rules"].get(rule["name"], {})
-        hits = f"matched {counts.get('packets', 0):,}, acted on {counts.get('hits', 0):,}"
+        matches = format_rule_count(counters, rule["name"], counts.get("packets", 0))
+        hits = f"matched {matches}, acted on {counts.get('hits', 0):,} of them"
         lines.append(f"{rule['name']}: {rule.get('match', '')} {rule.get('action', '')}{more}  ({hits})")
 
     warnings = [f"warning: {shortfall.sentence}" for shortfall in find_rule_shortfalls(counters)]

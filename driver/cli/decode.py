@@ -23,7 +23,7 @@ from raftmon.setup.errors import InputError
 @command(__doc__)
 def parser(made: CommandParser) -> None:
     made.add("file", "a pcap or pcapng file, packed or not; - is standard input", Path, metavar="FILE")
-    made.add("-o --output FILE", "the record to write (default: NAME.messages.sqlite beside NAME.pcapng)", Path)
+    made.add("-o --output FILE", "the database to write (default: NAME.messages.sqlite beside NAME.pcapng)", Path)
     add_capture_options(made)
     made.share("json")
 

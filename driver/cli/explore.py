@@ -1,5 +1,5 @@
-"""Look for violations: play schedules of faults on a warm cluster, keep and mutate those that reached states nobody
-had seen on the wire, until the minutes are over or a violation was found.
+"""Search for bugs with schedules of faults on a running cluster. Schedules that reached a new state of the cluster are
+kept and mutated. The search ends after its minutes, or at the first violation.
 
 Exit status: 1 a violation was found, 0 none.
 

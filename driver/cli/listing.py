@@ -50,8 +50,8 @@ def _systems() -> Iterator[str]:
         yield from _row(name, kind.summary, *((f"server {kind.server}",) if kind.server else ()))
 
 
-def _folded_faults() -> dict[str, FaultKind]:
-    """The faults, with one row for each verb that there is for every choice of nodes (kill-leader, kill-one, …)."""
+def fold_faults() -> dict[str, FaultKind]:
+    """Return the faults, with one row for all that differ only in their nodes (kill-leader, kill-one, …)."""
     of_nodes = node_kinds(())
     found: dict[str, FaultKind] = {}
     for name, kind in fault_kinds().items():
@@ -59,18 +59,29 @@ def _folded_faults() -> dict[str, FaultKind]:
     return found
 
 
+def summarize_fault(name: str, kind: FaultKind) -> str:
+    """Return the summary of a row of ``fold_faults``."""
+    return kind.summary.rpartition(":")[0] if name.endswith(_NODES) else kind.summary
+
+
+def list_fault_needs(kind: FaultKind) -> list[str]:
+    """Return what a fault requires of a cluster."""
+    needs = {
+        f"{kind.least_nodes} nodes or more": kind.least_nodes > 2,
+        "a host beyond the nodes": kind.spares,
+        "clients' traffic through the monitor": kind.client_traffic,
+        "disks that raftmon serves": kind.disks,
+        "a system whose messages can be edited (docs/raft.md)": kind.messages,
+    }
+    return [need for need, applies in needs.items() if applies]
+
+
 def _faults() -> Iterator[str]:
     yield f"{_NODES} is {', '.join(SELECTORS)} or a node's name: kill-leader, pause-n1"
-    for name, kind in _folded_faults().items():
-        needs = [
-            *([f"{kind.least_nodes} nodes or more"] if kind.least_nodes > 2 else []),
-            *(["a host beyond the nodes"] if kind.spares else []),
-            *(["clients' traffic through the monitor"] if kind.client_traffic else []),
-            *(["disks that raftmon serves"] if kind.disks else []),
-            *(["a system whose messages can be edited (docs/raft.md)"] if kind.messages else []),
-        ]
+    for name, kind in fold_faults().items():
+        needs = list_fault_needs(kind)
         options = [_option(option, known.default, known.help) for option, known in kind.options.items()]
-        summary = kind.summary.rpartition(":")[0] if name.endswith(_NODES) else kind.summary
+        summary = summarize_fault(name, kind)
         yield from _row(name, summary, *options, *([f"needs {', '.join(needs)}"] if needs else []))
 
 
@@ -111,7 +122,7 @@ def _words(on_packets: Sequence[Word[object]], on_messages: Sequence[Word[object
 
 LISTS: dict[str, _Listed] = {
     "systems": (system_kinds, _systems),
-    "faults": (_folded_faults, _faults),
+    "faults": (fold_faults, _faults),
     "checkers": (checker_kinds, checker_lines),
     "workloads": (workload_kinds, _workloads),
     "topologies": (topology_kinds, _topologies),

@@ -1,7 +1,6 @@
-"""Run a recorded run's plan again and list what differed. Where messages are followed as they pass, each fault
-waits for the message that came before it in the recording, so that faults keep their place in the order of
-deliveries; elsewhere, and with --by-time, they come at their recorded times. The steps of a schedule that raftmon
-search found (FILE.py) are played ten times.
+"""Run a recorded run's plan again and list what differed. If messages are decoded live, each fault waits for the
+message that came before it in the recording. Otherwise, and with --by-time, faults begin at their recorded times. The
+order of the messages is not enforced. The steps of a schedule that raftmon search found (FILE.py) run ten times.
 
 Exit status: that of the new run.
 
@@ -33,7 +32,7 @@ from raftmon.setup.errors import EXIT_INVALID, InputError
 @command(__doc__)
 def parser(made: CommandParser) -> None:
     made.add("run", "a run's folder or a part of its name (default: the newest)", nargs="?", metavar="RUN|FILE.py")
-    made.add("--by-time", "faults at their recorded times, even where messages are followed")
+    made.add("--by-time", "faults at their recorded times, even if messages are decoded live")
     made.share("json")
     made.add_trust()
     made.add_store()

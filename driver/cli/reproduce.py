@@ -58,11 +58,11 @@ def parser(made: CommandParser) -> None:
     made.add("--list", "list every scenario")
     made.add("--all", "every scenario")
     made.add("--system NAME", "with --list and --all: of this system only")
-    made.add("--resume", "go on with the same call where it was interrupted: what it played counts")
+    made.add("--resume", "continue the same command after an interruption; its earlier attempts count")
     made.add("--affected SPEC", "another version to show it on (etcd@3.5.1)")
     made.add("--control SPEC", "another version to compare with; none leaves it out")
     made.add("--only", "attempts on one version only", choices=(AFFECTED, CONTROL))
-    made.add("--recorded", "play nothing: count the attempts that are in the store (with --all)")
+    made.add("--recorded", "run nothing: count the attempts that are in the store (with --all)")
     made.add(
         "--markdown FILE",
         "also write the table of results as Markdown; rows of other scenarios that are in the file stay",

@@ -1,7 +1,7 @@
-"""Look for faults of stock servers, in three ways that share the time. Programs over the server's whole API are played
-under faults, and what the nodes hold afterwards is compared with the documentation. Orders of messages: every message
-between three nodes is delivered one at a time. Faults in time: as raftmon explore. What shows something wrong is played
-again, made short, and written as a scenario file.
+"""Search for bugs in stock servers, in three ways that share the time. Programs over the server's whole API run under
+faults, and what the nodes hold afterwards is compared with the documentation. Orders of messages: every message between
+three nodes is delivered one at a time. Faults in time: as raftmon explore. A finding is repeated, shortened, and
+written as a scenario file.
 
 Exit status: 1 something was found, 0 nothing, 2 only what did not show again, or it ended before its time.
 
@@ -168,7 +168,7 @@ def parser(made: CommandParser) -> None:
     made.add("--seed N", "of all that is drawn (default: a new one, which is printed)", int)
     made.add(
         "--jobs N",
-        "clusters side by side (default: one a processor, at most 8; two to eight a processor for programs, at most "
+        "clusters side by side (default: one per CPU, at most 8; two to eight per CPU for programs, at most "
         "16; for orders of messages 1 with --seed)",
         int,
     )

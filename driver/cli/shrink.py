@@ -32,7 +32,7 @@ from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, InputError
 def parser(made: CommandParser) -> None:
     made.add("run", "a run's folder or a part of its name (default: the newest)", nargs="?", metavar="RUN|FILE.py")
     made.add("-o --output FILE.py", "the scenario file (default: shrunk-NAME-TIME.py)", Path)
-    made.add("--trials N", "how often the scenario is played at the end", int, default=5)
+    made.add("--trials N", "how often the scenario is run at the end", int, default=5)
     made.share("dask", "json", minutes=15.0)
     made.add_trust()
     made.add_store()

@@ -2,7 +2,7 @@
 back, and clusters with a past (members that joined as learners, authentication, leases, a compacted and
 defragmented store), each with working clients. Then programs over the whole API, with nodes of both versions.
 
-Exit status: 0 no fault found, 1 not safe, 2 not known.
+Exit status: 0 no bug found, 1 not safe, 2 not known.
 
 raftmon upgrade-check --from etcd@3.5.36 --to etcd@3.6.17
 raftmon upgrade-check --from nats@2.12.6 --to ./nats-server -- --workload set
@@ -48,7 +48,7 @@ class UpgradeVerdict(enum.StrEnum):
     @property
     def words(self) -> str:
         """The result in words, which promise no more than was tried."""
-        return "no fault found" if self is UpgradeVerdict.SAFE else str(self)
+        return "no bug found" if self is UpgradeVerdict.SAFE else str(self)
 
 
 _PAST = ("join-as-learners", "compact", "defragment", "enable-authentication")
@@ -206,7 +206,7 @@ def played_programs(system: str, arguments: argparse.Namespace) -> dict[str, Any
     if result["interrupted"] or missing:
         why = "interrupted" if result["interrupted"] else f"not confirmed: {missing[0]}"
         return {"answer": UpgradeVerdict.OPEN, "why": why, "run": None}
-    why = f"no fault of the new version in {result['programs']} programs"
+    why = f"no bug of the new version in {result['programs']} programs"
     return {"answer": UpgradeVerdict.SAFE, "why": why, "run": None}
 
 

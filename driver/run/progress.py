@@ -5,7 +5,8 @@ from __future__ import annotations
 PHASES = {
     "starting the cluster": "at most 60 s until the monitor is ready, and --start-timeout more for the nodes",
     "connecting clients": "at most 20 s until there is a leader, and 25 s for the clients",
-    "healing": "at most 60 s for the faults, then the operations' time-out",
+    "healing": "at most 60 s for the faults, then the operations' timeout",
+    "stopping clients": "at most the operations' timeout",
     "last reads": "at most 20 s until there is a leader, --start-timeout more for nodes that a fault restarted, "
     "15 s for the reads and 10 s for the stores",
     "taking the cluster down": "at most 90 s, and more after long runs, whose records are completed",

@@ -222,7 +222,7 @@ class Run:
             self._progress.event(f"interrupted: the run ends within {END_S:g} s; once more, and it is given up at once")
             fleet.stop()
         finally:
-            self._progress.phase("healing")
+            self._progress.phase("healing" if self._plan.faults else "stopping clients")
             workers.end(HURRY_S if facts.interrupted else 60.0, hurry=facts.interrupted)
             stats = fleet.end_within(HURRY_S) if facts.interrupted else fleet.join()
             facts.clients = dataclasses.asdict(stats)

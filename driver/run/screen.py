@@ -58,7 +58,7 @@ class RunScreen:
 
     def work(self, done_s: float, whole_s: float, stats: dict[str, Any]) -> None:
         """Advance the bar. In a log file, print a line for every tenth of the work."""
-        counts = " ".join(f"{stats.get(name, 0)} {name}" for name in ("ok", "fail", "info"))
+        counts = f"{stats.get('ok', 0):,} ok, {stats.get('fail', 0):,} fail, {stats.get('info', 0):,} unknown"
         if not self._console.is_terminal:
             if done_s >= self._next_line_s:
                 self._line(f"{done_s:5.1f} of {whole_s:g} s  {counts}")

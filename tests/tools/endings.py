@@ -137,7 +137,7 @@ def end(command: Long, how: str, top: Path) -> Ended:
     found.wrong += ["it had to be killed"] if killed else []
     if how != "disk" and found.seconds > BOUND_S + _ROOM_S:
         found.wrong.append(f"it took {found.seconds:.0f} s")
-    if "Traceback" in found.said or "fault of raftmon itself" in found.said or not found.said.strip():
+    if "Traceback" in found.said or "bug in raftmon itself" in found.said or not found.said.strip():
         found.wrong.append("it does not say why in words")
     found.wrong += leftovers.settled(before, token, 10.0)
     if command.name in _IN_MEMORY:  # another command may be removing its own at this moment

@@ -26,7 +26,7 @@ from raftmon.driver.analysis.diagnosis.evidence import (
     led_together,
 )
 from raftmon.driver.analysis.diagnosis.known_bugs import looks_like
-from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS
+from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS, format_rule_count
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.wire.checker import written_value
 from raftmon.driver.histories.history import History
@@ -430,7 +430,7 @@ def tampered(folder: Path) -> list[str]:
 def _ruled(counters: Mapping[str, Any]) -> Iterator[str]:
     for name, counts in (counters.get("rules") or {}).items():
         if counts.get("hits") and not name.startswith(RULES_OF_FAULTS):
-            yield f"rule {name} acted on {counts['hits']:,} packets"
+            yield f"rule {name} acted on {format_rule_count(counters, name, counts['hits'])}"
 
 
 @contextlib.contextmanager

@@ -15,7 +15,7 @@ from rich.text import Text
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
 from raftmon.driver.analysis.results.statistics import work_ended_ns
-from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS, in_force_ns
+from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS, format_rule_count, in_force_ns
 from raftmon.driver.checkers.base import Valid, what_to_do
 from raftmon.driver.checkers.coverage import UNDERSTOOD, judged_words
 from raftmon.monitor.message_rules.stage import what_rules_missed
@@ -132,8 +132,9 @@ def rule_lines(results: Results, *, listed: Collection[str] = ()) -> list[Text]:
     for name, counts in (counters.get("rules") or {}).items():
         if name.startswith(RULES_OF_FAULTS) or (name in listed and not counts.get("errors")):
             continue
-        saw = "was asked about" if counts.get("scripted") else "matched"
-        did = f"{saw} {counts['packets']:,}, acted on {counts.get('hits', 0):,}" if counts.get("packets") else ""
+        saw = "was called for" if counts.get("scripted") else "matched"
+        matches = format_rule_count(counters, name, counts.get("packets", 0))
+        did = f"{saw} {matches}, acted on {counts.get('hits', 0):,} of them" if counts.get("packets") else ""
         lines.append(Text(f"{name}{' (removed)' * counts.get('removed', False)}: {did or 'matched nothing'}"))
         if counts.get("errors"):
             words = f"{name}: your code raised {counts['errors']:,} times, and the packets passed; see monitor.log"

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from raftmon.driver.quantities import counted
+
 RULES_OF_FAULTS = ("fault-", "dead-")
 """Prefixes of the names of rules that belong to faults. Faults have their own rows."""
 
@@ -22,6 +24,16 @@ def by_one_clock(results: Mapping[str, Any]) -> dict[str, Any]:
         return dict(results)
     rows = [{**fault, "start_ns": in_force_ns(fault)} if isinstance(fault, dict) else fault for fault in faults]
     return {**results, "faults": rows}
+
+
+def format_rule_count(counters: Mapping[str, Any], rule: str, count: int) -> str:
+    """Return a count of a rule with its unit, ``3 packets`` or ``3 messages``. ``counters`` is ``monitor.json``.
+
+    The unit is left out for older runs, which did not record it.
+    """
+    if "message_rules" not in counters:
+        return f"{count:,}"
+    return counted(count, "message" if rule in counters["message_rules"] else "packet")
 
 
 def rule_windows(
@@ -49,10 +61,12 @@ def rule_windows(
         throughout = throughout and not (lasting_cuts and one["links"])
         if one["name"].startswith(RULES_OF_FAULTS) or outside or throughout:
             continue
+
+        hits = format_rule_count(monitor or {}, one["name"], one["hits"])
         found.append(
             {
                 "name": f"rule {one['name']}",
-                "did": f"rule {one['name']}: {one['rule']} (acted on {one['hits']:,})",
+                "did": f"rule {one['name']}: {one['rule']} (acted on {hits})",
                 "start_ns": one["start_ns"],
                 "stop_ns": stop_ns,
                 "links": list(one["links"]),

@@ -264,7 +264,7 @@ FAULTS: dict[str, FaultKind] = {
         "lets a node run only a share of the time (control group, else SIGSTOP and SIGCONT ten times a second)",
         {
             "node": FaultOption("one", "the nodes", "nodes"),
-            "share": FaultOption("20%", "of the processor", parse=part),
+            "share": FaultOption("20%", "of the CPU time", parse=part),
             "by": FaultOption("auto", "cgroup (a quota; where one can be made), signals, or auto"),
         },
     ),
@@ -286,7 +286,7 @@ FAULTS: dict[str, FaultKind] = {
     ),
     "clock-shift": FaultKind(
         clock_jump,
-        "the same for the whole run, by little: a node whose clock is wrong",
+        "shifts a node's clock a little, for the whole run",
         {**CLOCK_NODE, "by": FaultOption("500ms", "how far; back with -"), "clock": WHICH_CLOCK},
         window=(0.0, 1.0),
         hard=UNCLEAR,

@@ -88,7 +88,7 @@ class RanScript(NamedTuple):
         """What the script did, as the predicate of a sentence."""
         if not self.finished:
             return "failed before it had a result"
-        return "showed the fault" if self.shows else "did not show the fault this time, which may be a race"
+        return "showed the bug" if self.shows else "did not show the bug this time, which may be a race"
 
 
 def script_of(api: Api, program: Program, first: int = 1, options: Mapping[str, Any] | None = None) -> str:

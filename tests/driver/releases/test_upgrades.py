@@ -154,7 +154,7 @@ def test_one_unsafe_run_makes_the_upgrade_unsafe(pool, monkeypatch, tmp_path, ca
         "programs over the API",
     ]
     assert [one["what"] for one in found["stages"]] == tried
-    assert found["sentence"] == (f"no fault found in: {'; '.join(tried)}" if bad is None else f"not safe: {bad}")
+    assert found["sentence"] == (f"no bug found in: {'; '.join(tried)}" if bad is None else f"not safe: {bad}")
 
 
 def test_servers_that_fail_for_a_full_disk_do_not_make_the_upgrade_unsafe(pool, monkeypatch, tmp_path, capfd):
@@ -170,7 +170,7 @@ def test_people_are_told_what_was_tried_and_never_that_it_is_safe(pool, tmp_path
     command = ["upgrade-check", "--from", "etcd@3.5.30", "--to", "etcd@3.5.36", "--store", str(tmp_path)]
     assert main([*command, "--", "--workload", "set"]) == 0
     said = "".join(capfd.readouterr())
-    assert "etcd@3.5.30 to etcd@3.5.36: no fault found in: mixed versions; " in said
+    assert "etcd@3.5.30 to etcd@3.5.36: no bug found in: mixed versions; " in said
     assert "authentication" in said
     assert "leases" not in said  # the workload is the user's
     assert "safe" not in said

@@ -65,6 +65,19 @@ def test_removed_rules_keep_their_line_and_rules_of_faults_have_none():
     assert "r8: your code raised 2 times" in shown(rules=rules)
 
 
+def test_the_counts_of_a_rule_have_its_unit():
+    counts = {"packets": 1200, "hits": 4}
+    text = shown(rules={"slow": counts, "votes": counts}, message_rules=["votes"])
+    assert "slow: matched 1,200 packets, acted on 4 of them" in text
+    assert "votes: matched 1,200 messages, acted on 4 of them" in text
+
+
+def test_progress_names_outcomes_as_the_summary_does():
+    console = Console(width=100, file=io.StringIO(), force_terminal=False)
+    RunScreen(console).work(5.0, 10.0, {"ok": 1200, "fail": 2, "info": 3})
+    assert "1,200 ok, 2 fail, 3 unknown" in console.file.getvalue()
+
+
 def test_a_phase_that_lasts_says_for_how_long_it_has_and_may(monkeypatch):
     monkeypatch.setattr(screen_module, "FIRST_S", 0.01)
     monkeypatch.setattr(screen_module, "EVERY_S", 0.01)

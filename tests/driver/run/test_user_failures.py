@@ -59,7 +59,7 @@ def test_a_client_host_that_the_adapter_breaks(run):
     assert status == 64
     assert "AttributeError" in said.err
     assert f"({path}, line {line_of(path, 'folder.nothing')}, in use_folder)" in said.err
-    assert "fault of raftmon" not in said.err
+    assert "bug in raftmon" not in said.err
     assert "use_folder" in json.loads((folder / "results.json").read_text())["error"]
 
 

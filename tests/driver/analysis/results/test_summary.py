@@ -155,7 +155,7 @@ def test_a_rule_of_a_part_of_the_run_is_told_once_and_among_the_faults():
     assert text.index("rule r: n1->* drop (acted on 9)") < text.index("cut n1<->n2")  # in the order of time
     assert "r: matched 9" not in text
     assert "other: matched 4, acted on 4" in text
-    assert "mine: was asked about 7, acted on 2" in text
+    assert "mine: was called for 7, acted on 2" in text
 
 
 def test_an_outage_in_a_fault_is_not_divided_where_no_part_can_be_seen():

@@ -221,7 +221,7 @@ def test_a_report_says_what_the_script_printed_and_whether_to_publish(
     assert text.startswith("# It is lost (nats 2.15.3)\n\n**Do not publish this.**")
     assert "```text\n8 of 8 are wrong\n```" in text
     assert "| nats@2.15.3 | 8 of 8 |" in text
-    assert "The script showed the fault." in text
+    assert "The script showed the bug." in text
     for finished, said in ((True, "may be a race"), (False, "The script failed before it had a result.")):
         monkeypatch.setattr(script, "run_script", lambda text, _server, end=finished: RanScript(text, "", False, end))
         report.write_report(tmp_path / "r.md", own, "nats@2.15.3", {}, "seen")
