@@ -1,8 +1,7 @@
 """Writes what a program can write of the docs: ``python -m tests.tools.pages`` (``make docs``).
 
-The anomalies in ``docs/checkers.md`` from the examples of the tests, and in ``docs/faults.md`` what was not confirmed
-when every fault was tried. What is known of bugs, in ``README.md`` and ``docs/atlas*.md``, is made in
-``tests/tools/bug_tables.py``.
+``tests/tools/reference`` generates ``docs/reference/``. The pages in ``MADE`` have generated parts: the faults that
+were not confirmed, the rules of Raft, and the tables of bugs.
 """
 
 from __future__ import annotations
@@ -10,20 +9,19 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.driver.checkers.scenarios import document
 from tests.tools import bug_tables, faults_table, raft_rules_table
+from tests.tools.reference.pages import write_reference
 
 ROOT = Path(__file__).parents[2]
 
 
 def faults(page: str) -> str:
-    """``docs/faults.md`` with today's list."""
+    """``docs/faults-tried.md`` with today's list."""
     return faults_table.written(page, faults_table.read_seen(faults_table.SEEN), faults_table.rows())
 
 
 MADE: dict[str, Callable[[str], str]] = {
-    "checkers.md": document.written,
-    "faults.md": faults,
+    "faults-tried.md": faults,
     "raft-tests.md": raft_rules_table.write_rules,
     "atlas.md": bug_tables.atlas,
     "atlas-bugs.md": bug_tables.reproduced,
@@ -38,6 +36,8 @@ def main() -> None:
     for name, made in MADE.items():
         page = ROOT / "docs" / name
         page.write_text(made(page.read_text()))
+
+    write_reference()
 
 
 if __name__ == "__main__":

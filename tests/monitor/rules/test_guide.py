@@ -52,8 +52,8 @@ def test_python_is_a_rules_file_that_does_what_is_said(number: int, tmp_path: Pa
     path.write_text(SCRIPTS[number])
     outcomes = replay(path, [BIG, SMALL, "n2->n1"])
     gone = [index for index, outcome in enumerate(outcomes) if outcome.dropped]
-    delayed = [outcome.delays_ms[0] for outcome in outcomes if outcome.delays_ms]
-    expected = [([0], 0.0), ([], 14.4), ([0], 0.0)]
+    delayed = [outcome.delays_ms[-1] for outcome in outcomes if outcome.delays_ms]
+    expected = [([0], 0.0), ([], 14.4), ([], 30.0), ([0], 0.0)]
     assert (gone, max(delayed)) == expected[number]
 
 

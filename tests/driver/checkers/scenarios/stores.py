@@ -21,7 +21,7 @@ SETS = [
     ),
     scenario(
         "never-read",
-        "Nobody read after the element was acknowledged: nothing is known of it. No fault in itself.",
+        "Nobody read after the element was acknowledged: nothing is known of it. Not a violation.",
         *steps("1 read []; 0 add 1"),
     ),
     scenario("duplicated", "An element is twice in one read.", *steps("0 add 1; 1 read [1, 1]")),

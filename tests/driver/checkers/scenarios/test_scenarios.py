@@ -5,7 +5,7 @@ import pytest
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
 from tests.driver.checkers.making import found
-from tests.driver.checkers.scenarios.document import GROUPS
+from tests.driver.checkers.scenarios.groups import GROUPS
 
 ALL = [(group, factory, one) for group, factory, scenarios in GROUPS for one in scenarios]
 HARMLESS = {"never-read": Valid.UNKNOWN, "compacted-apart": Valid.UNKNOWN, "no-answer": Valid.UNKNOWN}

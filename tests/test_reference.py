@@ -1,0 +1,70 @@
+"""The generated reference matches the code, and the manual leads to every page."""
+
+from __future__ import annotations
+
+import re
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+from raftmon.driver.cli.commands import COMMANDS, command_module
+from raftmon.driver.scenarios.experiments.published import EXPERIMENTS
+from tests.tools.reference.commands import describe_command
+from tests.tools.reference.markdown import format_docstring, format_table
+from tests.tools.reference.pages import FOLDER, PAGES, generate_page
+
+DOCS = FOLDER.parent
+
+
+@pytest.mark.parametrize("name", PAGES)
+def test_a_generated_page_matches_the_code(name: str) -> None:
+    assert (FOLDER / name).read_text().splitlines() == generate_page(name).splitlines(), "run: make docs"
+
+
+def test_the_index_links_to_every_page() -> None:
+    index = (DOCS / "README.md").read_text()
+    pages = {str(page.relative_to(DOCS)) for page in DOCS.rglob("*.md")} - {"README.md"}
+    assert {page for page in pages if f"]({page})" not in index} == set(), "add them to docs/README.md"
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_every_option_of_the_help_has_a_row(command: str) -> None:
+    parser = import_module(command_module(command)).parser()
+    in_help = set(re.findall(r"^  (--[\w-]+)", parser.format_help(), re.MULTILINE))
+    in_rows = set(re.findall(r"^\| `(--[\w-]+)", "\n".join(describe_command(parser)), re.MULTILINE))
+    assert in_rows == in_help
+
+
+def test_a_class_lists_inherited_members_and_no_private_ones() -> None:
+    target = generate_page("python-faults.md").partition("## Target\n")[2].partition("\n## ")[0]
+    assert "- `kill(" in target
+    assert not re.search(r"^- `_[a-z]", target, re.MULTILINE)
+
+
+def test_an_action_is_explained_by_its_class() -> None:
+    delay = generate_page("python-rules.md").partition("## delay\n")[2].partition("\n## ")[0]
+    assert "- `jitter_ms: float" in delay
+
+
+def test_definitions_and_examples_of_a_docstring_become_markdown() -> None:
+    docstring = "Use::\n\n    f(<x>)\n\n``size``\n    in bytes,\n    of <file>\n``name``\n    see docs/rules.md"
+    assert format_docstring(docstring) == (
+        "Use:\n\n```text\nf(<x>)\n```\n\n- `size`: in bytes, of \\<file>\n- `name`: see [rules.md](../rules.md)"
+    )
+
+
+def test_a_cell_cannot_break_its_row() -> None:
+    assert format_table(["option"], [["`a|b`\nc"]]).splitlines()[2] == r"| `a\|b`<br>c |"
+
+
+def test_every_published_experiment_is_described() -> None:
+    page = (DOCS / "experiments.md").read_text()
+    rows = [f"| `{experiment.name}` | {experiment.nodes} | {experiment.title} |" for experiment in EXPERIMENTS]
+    assert [row for row in rows if row not in page] == []
+
+
+def test_every_example_of_a_rule_is_listed() -> None:
+    page = (DOCS / "custom-rules.md").read_text()
+    examples = (Path(__file__).parents[1] / "examples" / "rules").glob("*.py")
+    assert [example.name for example in examples if example.name not in page] == []

@@ -1,0 +1,183 @@
+"""The reference of the public Python modules.
+
+It is read from the source, because compiled modules have no signatures, and constants have no docstrings at run time.
+"""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import textwrap
+from collections.abc import Iterator, Sequence
+from functools import cache
+from importlib import import_module
+from itertools import zip_longest
+from pathlib import Path
+from typing import NamedTuple
+
+from tests.tools.reference.markdown import format_code, format_contents, format_docstring
+
+_ROOT = Path(__file__).parents[3]
+_LONGEST_VALUE = 80
+PUBLIC_MODULES = sorted(path.stem for path in (_ROOT / "raftmon").glob("[a-z]*.py"))
+_NOT_EXPORTED = {"systems": {"AdapterHooks": "raftmon.adapters.hooks"}}
+"""By public module: classes that document a part of its interface, but that users never import."""
+
+
+class Definition(NamedTuple):
+    """The statement that defines a class, function, constant or field."""
+
+    module: str
+    statement: ast.stmt
+    docstring: str
+
+
+def describe_module(name: str) -> Iterator[str]:
+    """Yield the paragraphs of the page on ``raftmon.NAME``. Raises LookupError if a name has no source."""
+    module = import_module(f"raftmon.{name}")
+    origins = dict.fromkeys(module.__all__, module.__name__) | _NOT_EXPORTED.get(name, {})
+    names = sorted(sorted(origins), key=str.lower)
+
+    yield f"# `{module.__name__}`"
+    yield format_docstring(inspect.getdoc(module) or "")
+    yield format_contents(names)
+
+    for public_name in names:
+        definition = find_definition(origins[public_name], public_name)
+        if definition is None:
+            raise LookupError(f"the source of {module.__name__}.{public_name} was not found")
+
+        members = _collect_members(definition)
+        yield f"## {public_name}"
+        yield format_code(_format_signature(public_name, definition.statement), "python")
+        yield format_docstring(definition.docstring)
+        yield "\n".join(_format_member(member_name, member) for member_name, member in members.items())
+
+
+def find_definition(module: str, name: str) -> Definition | None:
+    """Return the definition of a module's name, following imports. Returns None if it is outside raftmon."""
+    statements = _parse_module(module)
+    if definition := _collect_definitions(module, statements).get(name):
+        return _follow_alias(name, definition)
+
+    for statement in statements:
+        if not isinstance(statement, ast.ImportFrom) or not (statement.module or "").startswith("raftmon"):
+            continue
+        for alias in statement.names:
+            if (alias.asname or alias.name) == name:
+                return find_definition(statement.module, alias.name)
+            if alias.name == "*" and name in import_module(statement.module).__all__:
+                return find_definition(statement.module, name)
+    return None
+
+
+def _follow_alias(name: str, definition: Definition) -> Definition | None:
+    """Return the class's definition for an assignment such as ``delay = kinds.Delay``, else the same definition."""
+    if isinstance(definition.statement, ast.Assign):
+        value = getattr(import_module(definition.module), name)
+        if isinstance(value, type) and value.__module__.startswith("raftmon") and value.__name__ != name:
+            return find_definition(value.__module__, value.__name__)
+    return definition
+
+
+@cache
+def _parse_module(module: str) -> list[ast.stmt]:
+    path = _ROOT.joinpath(*module.split("."))
+    source = path / "__init__.py" if path.is_dir() else path.with_suffix(".py")
+    return ast.parse(source.read_text()).body
+
+
+def _collect_definitions(module: str, statements: Sequence[ast.stmt]) -> dict[str, Definition]:
+    definitions: dict[str, Definition] = {}
+    for statement, following in zip_longest(statements, statements[1:]):
+        if isinstance(statement, ast.ClassDef | ast.FunctionDef):
+            # The first one counts, since a property's setter has the same name.
+            definitions.setdefault(statement.name, Definition(module, statement, ast.get_docstring(statement) or ""))
+        if isinstance(statement, ast.If):
+            definitions |= _collect_definitions(module, statement.orelse)  # the else of "if TYPE_CHECKING"
+        for name in _list_assigned_names(statement):
+            definitions[name] = Definition(module, statement, _read_string(following))
+    return definitions
+
+
+def _list_assigned_names(statement: ast.stmt) -> list[str]:
+    match statement:
+        case ast.Assign(targets=[ast.Name(id=name)]) | ast.AnnAssign(target=ast.Name(id=name)):
+            return [name]
+        case ast.Assign(targets=[ast.Tuple(elts=targets)]):
+            return [ast.unparse(target) for target in targets]
+    return []
+
+
+def _read_string(statement: ast.stmt | None) -> str:
+    match statement:
+        case ast.Expr(value=ast.Constant(value=str(text))):
+            return inspect.cleandoc(text)
+    return ""
+
+
+def _collect_members(definition: Definition) -> dict[str, Definition]:
+    """Return the constructor and the public members of a class, also inherited ones."""
+    if not isinstance(definition.statement, ast.ClassDef):
+        return {}
+
+    members: dict[str, Definition] = {}
+    for base in reversed(definition.statement.bases):
+        if parent := find_definition(definition.module, ast.unparse(base).partition("[")[0]):
+            members |= _collect_members(parent)
+
+    for name, member in _collect_definitions(definition.module, definition.statement.body).items():
+        if name.startswith("_") and name != "__init__":
+            continue
+        inherited = members[name].docstring if name in members else ""
+        members[name] = member._replace(docstring=member.docstring or _read_property(definition, name) or inherited)
+    return members
+
+
+def _read_property(owner: Definition, name: str) -> str:
+    """Return the docstring of a class's property, which a function may have created. Empty for other members."""
+    member = vars(getattr(import_module(owner.module), owner.statement.name)).get(name)
+    return (member.__doc__ or "") if isinstance(member, property) else ""
+
+
+def _format_member(name: str, member: Definition) -> str:
+    signature = f"- `{_format_signature(name, member.statement)}`"
+    if not member.docstring:
+        return signature
+    return f"{signature}<br>\n{textwrap.indent(format_docstring(member.docstring), '  ')}"
+
+
+def _format_signature(name: str, statement: ast.stmt) -> str:
+    match statement:
+        case ast.ClassDef(bases=[]):
+            return f"class {name}"
+        case ast.ClassDef(bases=bases):
+            return f"class {name}({', '.join(map(ast.unparse, bases))})"
+        case ast.FunctionDef():
+            return _format_function(name, statement)
+        case ast.AnnAssign(annotation=annotation, value=value):
+            return f"{name}: {ast.unparse(annotation)}{_format_value(value)}"
+        case ast.Assign(targets=[ast.Name()], value=value):
+            return name + _format_value(value)
+    return name
+
+
+def _format_function(name: str, function: ast.FunctionDef) -> str:
+    result = ast.unparse(function.returns) if function.returns else "Any"
+    if any(ast.unparse(decorator).endswith("property") for decorator in function.decorator_list):
+        return f"{name}: {result}"
+
+    parameters = ast.unparse(function.args)
+    first, _, others = parameters.partition(", ")
+    if first in ("self", "cls"):
+        parameters = others
+    return f"{name}({parameters}) -> {result}"
+
+
+def _format_value(value: ast.expr | None) -> str:
+    if value is None:
+        return ""
+    text = ast.unparse(value)
+    if text.startswith("_"):
+        return ""  # a private name means nothing to the reader
+    return f" = {text}" if len(text) <= _LONGEST_VALUE else " = ..."

@@ -1,0 +1,75 @@
+"""The reference of faults, checkers, anomalies and workloads, from their tables in the code."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from raftmon.driver.checkers.registry import CHECKERS
+from raftmon.driver.cli.listing import fold_faults, list_fault_needs, summarize_fault
+from raftmon.driver.run.faults.base import SELECTORS
+from raftmon.driver.workloads.registry import WORKLOADS
+from tests.driver.checkers.scenarios.groups import GROUPS
+from tests.tools.reference.markdown import format_code, format_names, format_table
+
+
+def describe_faults() -> Iterator[str]:
+    """Yield the paragraphs of the page on faults."""
+    yield "# All faults"
+    yield format_code("raftmon run --fault 'stutter(node=leader,most=2s)@5s..15s'", "sh")
+    yield "[The guide](../faults.md) explains schedules and triggers. `raftmon list faults` prints this table."
+    yield f"NODES is a node's name, or one of {format_names(SELECTORS)}."
+
+    rows = []
+    for name, kind in sorted(fold_faults().items()):
+        options = [f"`{key}={option.default}`: {option.help}" for key, option in kind.options.items()]
+        rows.append((f"`{name}`", summarize_fault(name, kind), "\n".join(options), ", ".join(list_fault_needs(kind))))
+    yield format_table(("fault", "what it does", "options and their defaults", "needs"), rows)
+
+
+def describe_checkers() -> Iterator[str]:
+    """Yield the paragraphs of the page on checkers."""
+    yield "# All checkers"
+    yield format_code("raftmon check history.edn --checker queue:order=any", "sh")
+    yield (
+        "[The guide](../checkers.md) explains how they decide, and [anomalies](anomalies.md) what they report. "
+        "`raftmon list checkers` prints this table."
+    )
+
+    rows = []
+    for name, kind in sorted(CHECKERS.items()):
+        functions = format_names(sorted([*(kind.functions or ()), *kind.aliases]))
+        options = [f"`{option}`: {meaning}" for option, meaning in kind.options.items()]
+        rows.append((f"`{name}`", kind.summary, functions, "\n".join(options)))
+    yield format_table(("checker", "what it checks", "functions that it understands", "options"), rows)
+
+
+def describe_anomalies() -> Iterator[str]:
+    """Yield the paragraphs of the page on anomalies. The texts are those of the checkers' test histories."""
+    yield "# Anomalies"
+    yield (
+        "These names appear in the findings of [checkers](checkers.md). Those of transactions are from Adya (1999) and "
+        "Elle, and registers share most of them with lists. The endings `-process` and `-realtime` mean that a cycle "
+        "also needs the order of one process's transactions, or real time."
+    )
+
+    for title, _, examples in GROUPS:
+        rows = [
+            (f"`{example.title}`", example.text)
+            for example in examples
+            if not example.facts.get("quiet") and not example.title.endswith(("-process", "-realtime"))
+        ]
+        yield f"## {title}"
+        yield format_table(("anomaly", "example"), rows)
+
+
+def describe_workloads() -> Iterator[str]:
+    """Yield the paragraphs of the page on workloads."""
+    yield "# Options of workloads"
+    yield format_code("raftmon run --workload bank --workload-option accounts=20", "sh")
+    yield "[The guide](../workloads.md) explains the workloads. `raftmon list workloads` prints this table."
+
+    rows = []
+    for name, kind in WORKLOADS.items():
+        options = [f"`{key}={parameter.default}`: {kind.options[key]}" for key, parameter in kind.parameters().items()]
+        rows.append((f"`{name}`", kind.summary, "\n".join(options)))
+    yield format_table(("workload", "what clients do", "options and their defaults"), rows)
