@@ -13,7 +13,7 @@ import orjson
 
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import free_memory
-from raftmon.setup.topology import Link, Topology
+from raftmon.setup.topology import CLIENT_NET, Link, Topology
 
 MODES = ("presented", "transparent", "attach")
 
@@ -167,3 +167,10 @@ def _check_host(host: MonitoredHost) -> None:
         raise InputError(f"the address of {host.name} is wrong: {error}") from error
     if host.port is not None and not 1 <= host.port <= 65_535:
         raise InputError(f"the port of {host.name} is 1 to 65535, not {host.port}")
+
+
+def find_client_hosts(config: MonitorConfig) -> dict[str, str]:
+    """Return the address of each client host by its name. An attached monitor has none."""
+    if config.mode == "attach":
+        return {}
+    return {host.name: host.address for host in config.hosts if host.address.startswith(f"{CLIENT_NET}.")}

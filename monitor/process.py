@@ -13,7 +13,7 @@ from typing import Any
 
 import orjson
 
-from raftmon.monitor.config import MonitorConfig
+from raftmon.monitor.config import MonitorConfig, find_client_hosts
 from raftmon.monitor.control.node_signals import NodeSignals
 from raftmon.monitor.control.operations import Control
 from raftmon.monitor.control.server import ControlServer
@@ -42,7 +42,6 @@ from raftmon.monitor.rules.scripts import Scripts, Watchdog
 from raftmon.monitor.rules.verdict import Task
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.speedups import loader
-from raftmon.setup.topology import CLIENT_NET
 from raftmon.setup.util.eventlog import UNRECORDED, open_event_log
 
 _MOST_ACTS = 50  # that monitor.json names
@@ -81,11 +80,7 @@ class Monitor:
             on_act=lambda act: self._log.warning(f"node-{act.what}-by-rule", **asdict(act)),
         )
         self._raw = RawSender()
-        clients = {
-            host.name: host.address
-            for host in config.hosts
-            if host.address.startswith(f"{CLIENT_NET}.") and config.mode != "attach"
-        }
+        clients = find_client_hosts(config)
         ours: dict[str, Any] = {"present": self._book.present, "nodes": self.nodes}
         self.messages = self._make_message_stage(clients)
         self.messages.on_first_forge = lambda kind: self._log.info(UNRECORDED, how=FORGED, kind=kind)

@@ -292,7 +292,9 @@ class MessageSink:
         wall_offset_ns: int = 0,
         codecs: Sequence[Codec] = BUILT_IN,
         clock_ns: Callable[[], int] = time.monotonic_ns,
+        skipped_hosts: Collection[str] = (),
     ) -> None:
+        self._skipped_hosts = frozenset(skipped_hosts)
         self.record = MessageRecord(
             path,
             names,
@@ -309,7 +311,11 @@ class MessageSink:
         self.lag_ns = Histogram()
 
     def packet(self, packet: RecordedPacket) -> None:
-        """Decode one packet."""
+        """Decode one packet, unless it is from or to one of the ``skipped_hosts``."""
+        link = packet.link
+        if link.source in self._skipped_hosts or link.target in self._skipped_hosts:
+            return
+
         record = self.record
         found = record.packet(packet.number, packet.time_ns, packet.data, packet.verdict_comment, packet.delivered)
         if found:

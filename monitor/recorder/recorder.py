@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from raftmon.monitor.config import MonitorConfig, names_by_address
+from raftmon.monitor.config import MonitorConfig, find_client_hosts, names_by_address
 from raftmon.monitor.fidelity import Histogram
 from raftmon.monitor.packets.addresses import AddressBook
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
@@ -68,6 +68,8 @@ def default_sink(config: MonitorConfig) -> MessageSink | None:
         Path(config.folder) / "messages.sqlite",
         names_by_address(config.hosts),
         wall_offset_ns=config.wall_offset_ns,
+        # Clients' packets are recorded only while a rule names them. Their gaps would count as gaps between nodes.
+        skipped_hosts=find_client_hosts(config) if config.wanted_clients else (),
         codecs=asked_first(config.decode, all_codecs(config.codecs)),
     )
 

@@ -94,7 +94,11 @@ def client_outages(
     for outage in outages(history, facts.began_ns, work_ended_ns(config, facts), least_ms):
         start_ns = (facts.began_ns or 0) + outage["start_s"] * 1e9
         stop_ns = start_ns + outage["ms"] * 1e6
-        asked = columns.call_ns[(columns.call_ns < stop_ns) & (until_ns > start_ns)]
+        is_waiting = (columns.call_ns < stop_ns) & (until_ns > start_ns)
+        if config.get("programs"):  # unlike raftmon's clients, an application may be idle after a quick success
+            is_slow = until_ns - columns.call_ns >= least_ms * 1e6
+            is_waiting &= is_slow | (columns.outcome != OUTCOMES.index(Outcome.OK))
+        asked = columns.call_ns[is_waiting]
         if len(asked) and stop_ns - max(start_ns, float(asked.min())) >= least_ms * 1e6:
             found.append(outage)
     return found

@@ -147,3 +147,9 @@ def test_the_ends_of_a_link_are_not_dropped_from_a_misspelt_table(tmp_path):
     path.write_text('[[site]]\nnodes = 3\nclients = 1\n[links]\nfrom = "n1"\nto = "n2"\nlatency = "5ms"\n')
     with pytest.raises(InputError, match="unknown 'from'"):
         place_file(path, transparent=False)
+
+
+def test_a_pasted_space_is_named(tmp_path):
+    (tmp_path / "faults.toml").write_text('[[fault]]\nname =\u00a0"halves"\n', "utf-8")
+    with pytest.raises(InputError, match=r"line 2.*no-break space"):
+        plan_faults(str(tmp_path / "faults.toml"), fault_kind, 30)

@@ -7,9 +7,16 @@ import sys
 
 import pytest
 
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.statistics import client_outages
 from raftmon.driver.cli import main
 from raftmon.driver.cli.run import config_of, parser
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.run.replay import options_of
+from raftmon.monitor.recorder.message_sink import MessageSink
+from raftmon.monitor.recorder.pipe import RecordedPacket
+from raftmon.setup.topology import Link
 from tests.command_line import raftmon
 
 PROGRAM = """
@@ -116,3 +123,19 @@ def test_options_select_instances_and_their_limit(line, commands, timeout_s):
     assert config.instance_commands == list(commands)
     assert config.client_timeout_s == timeout_s
     assert config_of(parser().parse_args(options_of(config))) == config
+
+
+@pytest.mark.parametrize(("latency_ms", "outage_count"), [(5, 0), (2000, 1)])
+def test_an_idle_application_has_no_outage(latency_ms, outage_count):
+    millisecond_ns = 10**6
+    first = Operation(0, "write", "x", 1, 0, 1_000_400, Outcome.OK)
+    second = Operation(0, "read", "x", 1, (3000 - latency_ms) * millisecond_ns, 3000 * millisecond_ns, Outcome.OK)
+    facts = RunFacts(began_ns=0, ended_ns=3000 * millisecond_ns)
+    assert len(client_outages(History([first, second]), {"programs": ["app"]}, facts)) == outage_count
+
+
+def test_a_cut_client_leaves_no_gap_between_nodes(tmp_path):
+    sink = MessageSink(tmp_path / "messages.sqlite", skipped_hosts=["c1"])
+    for link in (Link("c1", "n1"), Link("n1", "c1"), Link("n1", "n2")):
+        sink.packet(RecordedPacket(1, 1, link, bytes(40), "", True, None))
+    assert sink.close()["packets"] == 1
