@@ -42,6 +42,8 @@ _LAST_RTO_NS = 2_000_000_000
 _USUAL_SCALE = 7
 """Linux's window scale, if the handshake was not seen. What the receiver drops is sent again."""
 _BURST = 32
+_MAX_IN_FLIGHT = 64 << 10
+"""Each segment causes an acknowledgement that the monitor must handle. Without a limit, retransmissions swamp it."""
 
 
 class Splicer:
@@ -349,17 +351,18 @@ class Splicer:
         return build(direction.template, segment)
 
     def _pump(self, forth: bool, now_ns: int, *, probe: bool = False) -> list[bytes]:
-        """Return packets with inserted bytes, as far as the receiver's window and the burst limit allow."""
+        """Return packets with inserted bytes, as far as the receiver's window and the limits allow."""
         direction = self._ways[forth]
         if not direction.map.owned or self.closed or direction.template is None:
             return []
         out: list[bytes] = []
+        edge = min(direction.right, direction.acked + _MAX_IN_FLIGHT)
         for edit in direction.map.edits:
             if not edit.inserted:
                 continue
             place = max(edit.edited, direction.sent, direction.acked)
-            while place < edit.edited_end and place < direction.right and len(out) < _BURST:
-                size = min(direction.mss, edit.edited_end - place, direction.right - place)
+            while place < edit.edited_end and place < edge and len(out) < _BURST:
+                size = min(direction.mss, edit.edited_end - place, edge - place)
                 at = place - edit.edited
                 out.append(self._make(forth, place, edit.inserted[at : at + size], ACK | PSH))
                 place += size

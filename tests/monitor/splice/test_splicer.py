@@ -103,6 +103,18 @@ def test_a_message_is_put_in_at_once_where_nobody_knows_by_what_the_window_is_mu
     assert b"".join(parse(one).payload for one in talk.splicer.tick(10**12)) == b"x" * 406
 
 
+def test_duplicate_acknowledgements_cause_no_flood_of_inserted_bytes():
+    talk = _Talk()
+    talk.say(False, 5000, 1000, window=60_000)
+    talk.splicer.insert(True, bytes(3_000_000), 0)
+
+    def count_sent(ack):
+        return sum(len(segment.payload) for _, segment in talk.say(False, 5000, ack, window=60_000))
+
+    assert sum(count_sent(1000) for _ in range(50)) < 100_000
+    assert count_sent(6000) == 5000
+
+
 def test_a_reset_bears_the_number_that_the_receiver_expects_and_nothing_is_sent_after_it():
     talk = _Talk()
     talk.splicer.insert(True, b"new", 0)
