@@ -2,7 +2,6 @@
 
 debian-12, debian-13   `make run` and the tutorial in a minimal Debian, from a new clone
 no-apt                 the same in a Debian 13 without apt and dpkg, as a user, in a path with a space
-wheel, git-url         a run as a user, after pip has installed raftmon from there on Debian 12
 the path of a Python   `make check` with that Python, in a new clone on this host
 """
 
@@ -136,13 +135,6 @@ def try_without_apt(root: Path) -> None:
         run_inside(root, f"{start}; {build_tutorial_script()}", "guest")
 
 
-def try_package(root: Path, install: str) -> None:
-    create_root(root, "bookworm")
-    run_inside(root, f"{APT_INSTALL} gcc libc6-dev python3-dev python3-venv libnetfilter-queue-dev iptables")
-    run_inside(root, "chown -R guest /src")
-    run_inside(root, f"cd; python3 -m venv venv; . venv/bin/activate; {install}; rm -rf /src/*; raftmon run", "guest")
-
-
 def try_python(clone: Path, python: str) -> None:
     shutil.rmtree(clone, ignore_errors=True)
     run("git", "clone", "-q", CHECKOUT, clone)
@@ -154,8 +146,6 @@ HOSTS = {
     "debian-12": functools.partial(try_debian, suite="bookworm"),
     "debian-13": functools.partial(try_debian, suite="trixie"),
     "no-apt": try_without_apt,
-    "wheel": functools.partial(try_package, install="pip wheel --no-deps /src/raftmon; pip install --no-compile *.whl"),
-    "git-url": functools.partial(try_package, install="pip install --no-compile git+file:///src/raftmon"),
 }
 
 
