@@ -214,10 +214,13 @@ class Stage:
 
         self.until(done, f"a write through {node}", timeout_s)
 
-    def read(self, node: str, key: str, timeout_s: float = 30.0) -> None:
-        """Read through a node until an attempt is answered. Raises CouldNotSetUp if none is within the time."""
+    def read(self, node: str, key: str, timeout_s: float = 30.0) -> Any:
+        """Return the key's value, read through a node. Raises CouldNotSetUp if no attempt succeeds within the time."""
         client = self.client(node)
-        self.until(lambda: [client.read(key)], f"a read through {node}", timeout_s)
+
+        # The list is true even if the value is None or 0.
+        (value,) = self.until(lambda: [client.read(key)], f"a read through {node}", timeout_s)
+        return value
 
     def nobody_answers(self, seconds: float = 60.0, key: str = "x") -> str | None:
         """Return None as soon as a node answers a read, or after ``seconds`` a message with the last error of each.

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
 from pathlib import Path
 
@@ -61,7 +62,13 @@ def _in_words(cell: AtlasCell) -> str:
 
 def releases(page: str) -> str:
     """``docs/atlas-releases.md``: its introduction, then a table for each system whose releases were measured."""
-    return _FIRST_TABLE.split(page)[0] + markdown([table for table in tables() if table.system])
+    return _FIRST_TABLE.split(page)[0] + markdown([_summarize_machines(table) for table in tables() if table.system])
+
+
+def _summarize_machines(table: AtlasTable) -> AtlasTable:
+    """Return the table with each kind of hardware once. The dates and kernels remain in ``atlas.json``."""
+    hardware = dict.fromkeys(re.sub(r"^[\d-]+, Linux \S+, ", "", machine) for machine in table.measured if machine)
+    return dataclasses.replace(table, measured=(f"Hardware: {'; '.join(hardware)}",))
 
 
 def reproduced(page: str) -> str:
