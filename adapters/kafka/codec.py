@@ -222,7 +222,13 @@ class KafkaTap(LengthPrefixedTap):
         self.agreed: dict[str, tuple[int, int]] = {}  # group -> the term in which both logs agreed, up to which index
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
-        """See ``FramedTap``: where a request begins; answers show nothing of themselves."""
+        """See ``FramedTap``: where a request begins, or a response with the number of a request that was seen."""
+        number = data[place + _SIZE : place + 2 * _SIZE]
+        if len(number) == _SIZE and int.from_bytes(number, "big") in self.peer.asked:
+            return place
+        if self.peer.asked:
+            return -1  # this direction has the responses
+
         for at in range(place, min(len(data) - _START + 1, place + (1 << 16))):
             if begins_request(data[at : at + _START]):
                 return at
@@ -301,6 +307,8 @@ class KafkaTap(LengthPrefixedTap):
         for group, part in self._groups(reader.read(LAYOUTS[api][2], version)):
             asks = asked.get(group)
             if asks is None:
+                if api == FETCH and group and not part["error"]:
+                    self._emit_unrequested(group, part, raw, first, mark)
                 continue
             if api == VOTE:
                 kind = "MsgPreVoteResp" if asks.get("pre") else "MsgVoteResp"
@@ -312,6 +320,15 @@ class KafkaTap(LengthPrefixedTap):
                 self.emit("MsgSnap", raw, first, mark, term=max(0, asks["epoch"]), **snapshot)
             elif api == FETCH and not part["error"] and _SNAPSHOT not in part["tags"]:
                 self._copied(group, asks, part, raw, first, mark)
+
+    def _emit_unrequested(self, group: str, part: dict[str, Any], raw: bytes, first: int, mark: int) -> None:
+        """Emit the append to a partition that the follower last named before the connection was joined.
+
+        A request of a fetch session names only what has changed (KIP-227). The leader's term is therefore unknown.
+        """
+        if entries := entries_of(part["records"], metadata=False):
+            index = entries[0].index - 1
+            self.emit("MsgApp", raw, first, mark, term=0, index=index, entries=entries, group=group)
 
     def _copied(
         self, group: str, asks: dict[str, Any], part: dict[str, Any], raw: bytes, first: int, mark: int

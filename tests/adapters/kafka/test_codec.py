@@ -115,6 +115,14 @@ def test_a_capture_that_begins_in_the_middle_says_nothing_wrong() -> None:
         assert [violation for message in messages for violation in invariants.feed(message)] == []
 
 
+def test_the_first_append_of_a_joined_fetch_session_is_read() -> None:
+    def describe_appends(messages: list[RaftMessage]) -> set[tuple[int, int, int]]:
+        return {(append.time_ns, append.index, len(append.entries)) for append in messages if append.entries}
+
+    without_term = [message for drop in (615, 3300, 3430) for message in decoded(drop)[1] if not message.term]
+    assert set() < describe_appends(without_term) <= describe_appends(decoded()[1])
+
+
 def entry(index: int, data: bytes, term: int = 1) -> Entry:
     return Entry(term, index, data)
 

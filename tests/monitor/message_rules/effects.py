@@ -30,6 +30,7 @@ from tests.command_line import command_line
 PATIENCE_S = 60
 WRITE_TIMEOUT_S = 15
 BLOCKED_S = 3  # how long a write must remain without an acknowledgement
+LONG_POLL_S = 3
 DELAY_MS = 400
 COPIES = 8
 LATER_TERM = 1000
@@ -191,9 +192,12 @@ def check_case(case: Case, folder: Path) -> None:
         monitor = stack.enter_context(wait_until_ready(output / "monitor.sock", "test", PATIENCE_S))
         if not initial:
             monitor.add_all(rules)
+        if case.system == "kafka":
+            time.sleep(LONG_POLL_S)  # the response to a fetch from before the rule cannot be read
 
         check(Experiment(cluster, monitor, output / "messages.sqlite", VALUE_BYTES[case.size]))
 
         stats = monitor.stats()
+        assert stats["rules"][RULE]["hits"], "the effect has another cause, such as a slow client"
         assert "unable" not in stats["rules"][RULE], "the action took effect, but is reported as failed"
         assert not stats["messages"]["codec_failure"]
