@@ -13,6 +13,7 @@ from typing import Any
 
 from raftmon.adapters.hooks import CRASH
 from raftmon.driver.analysis.diagnosis.evidence import RECOVERY
+from raftmon.driver.analysis.diagnosis.explain import repeats_rule
 from raftmon.driver.analysis.results.experiment import check_experiment
 from raftmon.driver.analysis.results.recovery import LAST_READS_NAME
 from raftmon.driver.analysis.results.results import Results, RunFacts
@@ -173,9 +174,12 @@ def describe_verdict(results: Results) -> str:
         if result["checker"] == RECOVERY:
             sentence = sentence.partition(f". {SAID}")[0]  # its advice is an option of ``raftmon run``
         lines.append(sentence)
+        if result["checker"] == Invariants.name:
+            for violation in result["details"].get("violations", ())[:1]:
+                lines += [f"{sent['sentence']} [packet {sent['first_packet']}]" for sent in violation["witnesses"]]
     if results.valid is Valid.UNKNOWN:
         lines += [f"unknown: {reason}" for reason in results.reasons]
 
     causes = [explanation["blame"] for explanation in results.explanations] + results.facts.deaths
-    lines += [f"cause: {cause}" for cause in dict.fromkeys(causes)]
+    lines += [f"cause: {cause}" for cause in dict.fromkeys(causes) if not repeats_rule(cause)]
     return "\n".join(lines)

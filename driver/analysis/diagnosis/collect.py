@@ -7,6 +7,7 @@ import re
 import sqlite3
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 import orjson
@@ -17,22 +18,28 @@ from raftmon.driver.analysis.diagnosis.evidence import (
     LedTogether,
     LogEntry,
     NodeRestart,
+    Succession,
     ViolatingMessage,
     Witnessed,
     entry_name,
     successions,
 )
+from raftmon.driver.analysis.diagnosis.origins import find_origin
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.wire.checker import written_value
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation
 from raftmon.driver.storage.run_folder import NODE_ENDS
 from raftmon.monitor.raft.conformance.rules import RULES, SENT_ALL
+from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.inferences import list_doubted
 from raftmon.monitor.raft.violations import INVARIANTS
+from raftmon.setup.util.eventlog import OTHER_DATA
 
 MOST_OPERATIONS = 12
 _MOST_ENTRIES = 50
 _MOST_READ = 2000
+_APPLY_NS = 50_000_000  # a node may answer its client this long before it answers the append
 _LED = "kind IN ('MsgApp', 'MsgHeartbeat', 'MsgSnap')"
 _POWER_CUT = re.compile(r"(?:^|[:;] )(n\d+|[A-Za-z][\w.-]*) lost (?!nothing)(.+?)(?=; |$)")
 _OF_KEY = """(e.key IN (SELECT value FROM json_each(?4))
@@ -78,6 +85,12 @@ def collect(
     group = None if most is None else groups[most]
     of_key = history.by_key().get(key, []) if key is not None else []
     unsent = () if wire is None else wire.execute("SELECT sentence FROM violations WHERE invariant = ?", (SENT_ALL,))
+    witnesses = tuple(
+        ViolatingMessage(witness["time_ns"], witness["first_packet"], witness["sentence"])
+        for witness in violation.get("witnesses", ())
+    )
+    changes = [event for event in events if event.get("event") == OTHER_DATA]
+
     return Evidence(
         checker=result.checker,
         sentence=result.sentence,
@@ -85,10 +98,7 @@ def collect(
         operations=tuple(map(Witnessed, named[:MOST_OPERATIONS]) if most is None else seen[most]),
         rule=rule,
         broken=violation.get("sentence", ""),
-        messages=tuple(
-            ViolatingMessage(one["time_ns"], one["first_packet"], one["sentence"])
-            for one in violation.get("witnesses", ())
-        ),
+        messages=witnesses,
         means=RULES.get(rule, INVARIANTS.get(rule, "")) if rule else "",
         restarts=tuple(_restarts(events, group)),
         stores={**_last_reads(of_key), **(stores if key is None or result.checker == "stores" else {})},
@@ -102,7 +112,16 @@ def collect(
         successions=tuple(successions(events)),
         unsent={str(sentence).partition(" ")[0]: str(sentence) for (sentence,) in unsent},
         ignored=None if group is None else _ignored(group, key, of_key, named),
+        origin="" if wire is None else find_origin(wire, rule, witnesses),
+        first_violation=None if wire is None else _find_first_violation(wire),
+        changed_data=tuple((int(event["time_ns"]), str(event["node"])) for event in changes),
+        logged_values=frozenset() if group is None else group.list_values(key),
     )
+
+
+def _find_first_violation(wire: sqlite3.Connection) -> tuple[int, str] | None:
+    row = wire.execute("SELECT time_ns, invariant FROM violations ORDER BY time_ns, id LIMIT 1").fetchone()
+    return None if row is None else (row[0], row[1])
 
 
 def _ignored(
@@ -202,10 +221,34 @@ class RecordedGroup(NamedTuple):
     def witnessed(self, operation: Operation) -> Witnessed:
         """Return what the messages contain about an operation."""
         if operation.f == "read":
-            return self._served(operation)
+            return replace(self._served(operation), deposed=self._find_deposal(operation))
         entries = tuple(self._entries(operation, written_value(operation)))
         grows = operation.f in ("add", "append")  # later writes of a set or list may contain the value, too
-        return Witnessed(operation, entries[:1] if grows else entries)
+        return Witnessed(operation, entries[:1] if grows else entries, deposed=self._find_deposal(operation))
+
+    def list_values(self, key: object) -> frozenset[bytes]:
+        """Return the values that decoded entries write to a key."""
+        rows = self.wire.execute("SELECT DISTINCT value FROM entries WHERE key = ? AND length(value)", (str(key),))
+        return frozenset(_bytes(row).strip(b'"') for row in rows)
+
+    def _find_deposal(self, operation: Operation) -> Succession | None:
+        """Return when the leader that an operation waited at first accepted an append of its successor, or None."""
+        node = operation.node
+        if node is None or operation.return_ns is None or operation.return_ns - operation.call_ns < _APPLY_NS:
+            return None
+
+        newest = "SELECT max(term) FROM messages WHERE grp = ?1 AND source = ?2 AND time_ns <= ?3"
+        term = self.value(f"{newest} AND {_LED}", node, operation.call_ns)
+        if term is None or self.value(newest, node, operation.call_ns) > term:
+            return None
+
+        follows = """
+            SELECT target, time_ns FROM messages
+            WHERE grp = ?1 AND source = ?2 AND kind = 'MsgAppResp' AND NOT reject AND term > ?3 AND time_ns <= ?4
+            ORDER BY id LIMIT 1
+        """
+        rows = self.rows(follows, node, term, operation.return_ns + _APPLY_NS)
+        return Succession(node, *rows[0]) if rows else None
 
     def _entries(self, operation: Operation, value: Any) -> Iterator[LogEntry]:
         """Yield the log entries with an operation's value that were first sent after its call.
@@ -232,10 +275,14 @@ class RecordedGroup(NamedTuple):
             SELECT 1 FROM messages
             WHERE grp = ?1 AND kind = 'MsgAppResp' AND NOT reject AND target = ?2 AND log_index > 0 LIMIT 1
         """
+        is_doubted = "commit_majority" in list_doubted(read_meta(self.wire))
         for row in (list(same.values()) or again)[:_MOST_ENTRIES]:
             index, leader, sent_ns = row["log_index"], row["source"], row["time_ns"]
             at_ns = self.quorum_ns(time for (time,) in self.rows(acknowledged, leader, index, sent_ns))
             known = at_ns is not None or self.value(answers, leader) is not None
+            if is_doubted:
+                at_ns = None
+                known = False
             yield LogEntry(
                 *(index, row["term"], str(leader), sent_ns, at_ns, row["first_packet"], known),
                 *(self.replaced(row), self.number(row)),

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from raftmon.driver.histories.operation import Operation
+from raftmon.driver.histories.operation import NEVER, Operation
 from raftmon.driver.storage.run_folder import NODE_ENDS
 
 _SPOKEN_NS = 1_000_000_000
@@ -199,12 +199,14 @@ class Witnessed:
 
     ``entries`` are those of a write, in the order of the log. ``leader`` is the node that served a read as the leader.
     ``served_without_quorum_ns`` is when that leader last heard from a quorum, if it is known to have lost it.
+    ``deposed`` is set if the operation's node led at the call, and followed another leader by the response.
     """
 
     operation: Operation
     entries: tuple[LogEntry, ...] = ()
     leader: str | None = None
     served_without_quorum_ns: int | None = None
+    deposed: Succession | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -255,6 +257,10 @@ class Evidence:
     nodes that led at the same time. ``ruled`` describes on how many packets the user's rules acted. ``unsent`` says
     which committed entries a node was never sent, by its name. ``ignored`` is a compare-and-set of the key during these
     operations whose condition did not hold.
+
+    ``origin`` describes the mistake behind ``rule``. ``first_violation`` is the time and the rule of the run's first
+    violation. ``changed_data`` has when a fault changed the data of which node. ``logged_values`` are the values that
+    the log has for the key, as JSON without quotes.
     """
 
     checker: str
@@ -277,6 +283,17 @@ class Evidence:
     successions: tuple[Succession, ...] = ()
     unsent: Mapping[str, str] = field(default_factory=dict)
     ignored: IgnoredCondition | None = None
+    origin: str = ""
+    first_violation: tuple[int, str] | None = None
+    changed_data: tuple[tuple[int, str], ...] = ()
+    logged_values: frozenset[bytes] = frozenset()
+
+    @property
+    def complete_ns(self) -> int:
+        """The time by which the anomaly had happened, so that nothing later caused it. NEVER if that is unknown."""
+        times = [message.time_ns for message in self.messages]
+        times += [witnessed.operation.return_ns or witnessed.operation.call_ns for witnessed in self.operations]
+        return max(times, default=NEVER)
 
     def at(self, time_ns: int | None) -> str:
         """Format a time as seconds since the start of the clients' work: ``+1.250 s``."""

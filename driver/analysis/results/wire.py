@@ -235,7 +235,7 @@ class Invariants:
 
         The extent counts messages, and bytes that were passed over.
         """
-        found = self._connection.execute("SELECT * FROM violations ORDER BY id").fetchall()
+        found = self._connection.execute("SELECT * FROM violations ORDER BY time_ns, id").fetchall()
         rows = [row for row in found if not (self._lossy and row["invariant"] in WHOLE_RECORD)]
         (messages,) = self._connection.execute("SELECT count(*) FROM messages").fetchone()
         not_asked = rules_not_asked(self._connection)
