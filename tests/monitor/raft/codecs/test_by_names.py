@@ -1,0 +1,177 @@
+"""The codec ``raft`` reads the usual names and envelopes, and leaves rules unchecked if it is in doubt."""
+
+import base64
+import contextlib
+import json
+
+import pytest
+
+from raftmon.driver.analysis.results.wire import Invariants
+from raftmon.driver.checkers.base import Valid
+from raftmon.driver.histories.history import History
+from raftmon.monitor.packets.view import ACK, SYN
+from raftmon.monitor.raft.codecs.by_names.entries import EntryReader, encode_entry
+from raftmon.monitor.raft.codecs.table import all_codecs, codec_of, load_named_codec
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.recorder.message_sink import MessageRecord
+from raftmon.setup.errors import InputError
+from raftmon.setup.util.marked_values import mark_value
+from raftmon.systems import raft_by_names
+from tests.monitor.raft.codecs.talks import broken_promises, decoded
+from tests.monitor.raft.wire import Wire
+
+VOTE = {"term": 3, "candidateId": 1, "lastLogIndex": 0, "lastLogTerm": 0}
+ACCEPTED = {"term": 3, "success": True}
+
+
+def append(previous=0, previous_term=0, terms=(3,), commit=0, **more):
+    entries = [{"term": term, "command": "x"} for term in terms]
+    position = {"prevLogIndex": previous, "prevLogTerm": previous_term, "leaderCommit": commit}
+    return {"term": 3, **position, "entries": entries, **more}
+
+
+def asks(content):
+    return "client", json.dumps(content).encode() + b"\n"
+
+
+def answers(content):
+    return "server", asks(content)[1]
+
+
+def post(path, request, response):
+    starts = (f"POST {path} HTTP/1.1", "HTTP/1.1 200 OK")
+    return [
+        (side, f"{start}\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body)
+        for start, (side, body) in zip(starts, (asks(request), answers(response)), strict=True)
+    ]
+
+
+def read(talk, **settings):
+    decoder, messages = decoded(load_named_codec(raft_by_names(**settings)), talk)
+    assert not decoder.taps.unparsed, decoder.taps.why
+    return messages, decoder.taps.inferences
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        VOTE,
+        {"type": "request_vote", "current_term": "3", "last_log_idx": 0, "last_log_term": 0},
+        {"src": "n1", "dest": "n2", "body": {"type": "request_vote", "msg_id": 1, **VOTE}},
+        {"RequestVote": {"Term": 3}},
+        {"type": 1, "payload": base64.b64encode(json.dumps(VOTE).encode()).decode()},
+        {"method": "Raft.RequestVote", "params": [VOTE], "id": 0},
+        {"kind": "VoteRequest", "term": 3, "last_log": {"index": 0, "term": 0}},
+    ],
+)
+def test_a_request_is_found_in_its_envelope(content):
+    messages, inferences = read([asks(content)])
+    assert [(message.kind, message.term) for message in messages] == [("MsgVote", 3)]
+    assert not inferences.doubts
+
+
+@pytest.mark.parametrize("first", [0, 1, 2])
+def test_the_first_index_is_learned_and_a_response_gets_the_index_of_its_request(first):
+    talk = post("/append", append(0, terms=()), ACCEPTED)  # a heartbeat whose fields are not filled in
+    talk += post("/append", append(first - 1, commit=first - 1), ACCEPTED)
+    talk += post("/append", append(first, 3, (3, 3), commit=first), ACCEPTED)
+    messages, inferences = read(talk)
+    assert [(message.index, message.commit) for message in messages[2:]] == [(0, 0), (1, 0), (1, 1), (3, 0)]
+    assert inferences.facts["first index"] == [str(first)]
+
+
+def test_responses_with_ids_may_come_in_any_order():
+    talk = [asks(append(msg_id=1)), asks(append(terms=(3, 3), msg_id=2))]
+    talk += [answers({**ACCEPTED, "in_reply_to": number}) for number in (1, 2)]
+    messages, inferences = read(talk)
+    assert [message.index for message in messages[2:]] == [1, 2]
+    assert not inferences.doubts
+
+
+@pytest.mark.parametrize(("more", "is_doubted"), [({}, True), ({"matchIndex": 1}, False)])
+def test_a_response_that_fits_several_requests_needs_an_index(more, is_doubted):
+    _, inferences = read([asks(append()), asks(append(terms=(3, 3))), answers(ACCEPTED | more)])
+    assert inferences.is_doubted("commit_majority") == is_doubted
+    assert not inferences.is_doubted("one_vote")
+
+
+def test_pre_votes_and_groups_are_no_ordinary_votes():
+    messages, _ = read(post("/vote", VOTE | {"pre_vote": True, "group_id": 7}, {"term": 2, "granted": True}))
+    assert [(message.kind, message.group) for message in messages] == [("MsgPreVote", "7"), ("MsgPreVoteResp", "7")]
+
+
+def test_receipts_and_requests_of_clients_are_no_messages():
+    talk = post("/append", {"key": "k", "value": "v"}, {"success": True}) + post("/vote", VOTE, {"ok": True})
+    messages, inferences = read(talk)
+    assert [message.kind for message in messages] == ["MsgVote"]
+    assert not inferences.doubts
+
+
+def test_unknown_names_are_read_after_a_correction():
+    talk = post("/poll", {"term": 3, "upto": 0, "lastLogTermX": 0}, {"term": 3, "aye": True})
+    assert read(talk)[1].is_doubted("leader_majority")
+
+    fields = {"upto": "lastLogIndex", "lastLogTermX": "lastLogTerm", "aye": "voteGranted"}
+    messages, inferences = read(talk, fields=fields, messages={"/poll": "RequestVote"})
+    assert [(message.kind, message.reject) for message in messages] == [("MsgVote", False), ("MsgVoteResp", False)]
+    assert not inferences.doubts
+
+
+def check(talk, folder, **settings):
+    codec = load_named_codec(raft_by_names(**settings))
+    record = MessageRecord(folder / "m.sqlite", {"10.77.1.2": "n1", "10.77.2.2": "n2"}, live=False, codecs=(codec,))
+    wire = Wire()
+    packets = [wire.packet("client", b"", SYN, 999), wire.packet("server", b"", SYN | ACK, wire.seq["server"] - 1)]
+    for side, payload in talk:
+        packets.append(wire.packet(side, payload))
+        wire.seq[side] += len(payload)
+    for number, packet in enumerate(packets, 1):
+        record.packet(number, number, packet, None, True)
+    record.finish()
+    with contextlib.closing(open_store(folder / "m.sqlite")) as connection:
+        return Invariants(connection).check(History([]))
+
+
+@pytest.mark.parametrize(
+    ("response", "fields", "valid", "text"),
+    [
+        ({"voteGranted": True}, {}, Valid.YES, "no Raft invariant violated"),
+        ({"voteGranted": False}, {}, Valid.NO, "leader_majority"),
+        ({"aye": True}, {}, Valid.UNKNOWN, 'fields.aye = "voteGranted"'),
+        ({"aye": True}, {"aye": "voteGranted"}, Valid.YES, "no Raft invariant violated"),
+    ],
+)
+def test_a_field_that_is_not_understood_breaks_no_rule(tmp_path, response, fields, valid, text):
+    talk = post("/vote", VOTE, {"term": 3, **response}) + post("/append", append(), ACCEPTED)
+    result = check(talk, tmp_path, fields=fields)
+    assert result.valid is valid
+    assert text in result.sentence
+    assert "transport: HTTP; messages: vote as RequestVote" in result.details["inferred"]
+
+
+@pytest.mark.parametrize("flag", [False, True])
+def test_an_unknown_flag_matters_once_it_is_set(flag):
+    assert read([asks(VOTE | {"dryRun": flag})])[1].is_doubted("one_vote") == flag
+
+
+def test_the_new_value_of_a_compare_and_set_is_found_in_any_order():
+    reader = EntryReader()
+    first, second, third = (mark_value("k", number) for number in (1, 2, 3))
+    commands = [base64.b64encode(f"put {first}".encode()), f"cas {first} {second}", f"cas {third} {second}"]
+    operations = [operation for text in commands for operation in reader.read(0, encode_entry({"command": text}))]
+    assert [(each.name, each.value) for each in operations] == [("put", b"1"), ("cas", b"2"), ("cas", b"3")]
+
+
+def test_an_adapter_selects_the_codec_with_its_settings():
+    speaks = raft_by_names(first_index=0)
+    assert codec_of("mine", all_codecs(), speaks).settings == speaks
+    assert codec_of("mine", all_codecs(["raft"])).name == "raft"
+    assert codec_of("mine", all_codecs()) is None
+    with pytest.raises(InputError, match=r"fields\.x is 'prevIndex'; did you mean"):
+        raft_by_names(fields={"x": "prevIndex"})
+
+
+@pytest.mark.slow
+def test_it_keeps_the_contract(tmp_path):
+    talk = post("/vote", VOTE, {"term": 3, "voteGranted": True}) + post("/append", append(), ACCEPTED)
+    assert broken_promises(load_named_codec(), talk, tmp_path) == []
