@@ -20,7 +20,7 @@ from raftmon.driver.run.faults.registry import fault_kinds
 from raftmon.driver.run.topologies.registry import topology_kinds
 from raftmon.driver.workloads.registry import workload_kinds
 from raftmon.monitor.message_rules.triggers import TRIGGERS
-from raftmon.monitor.raft.codecs.table import all_codecs
+from raftmon.monitor.raft.codecs.table import all_codecs, load_named_codec
 from raftmon.monitor.rules.language.action_words import PACKET_ACTIONS
 from raftmon.monitor.rules.language.condition_words import PACKET_CONDITIONS
 from raftmon.monitor.rules.language.cursor import Word
@@ -127,8 +127,8 @@ LISTS: dict[str, _Listed] = {
     "workloads": (workload_kinds, _workloads),
     "topologies": (topology_kinds, _topologies),
     "codecs": (
-        lambda: [codec.name for codec in all_codecs()],
-        lambda: (f"{codec.name:<{_WIDTH}} {codec.summary}" for codec in all_codecs()),
+        lambda: [codec.name for codec in (*all_codecs(), load_named_codec())],
+        lambda: (f"{codec.name:<{_WIDTH}} {codec.summary}" for codec in (*all_codecs(), load_named_codec())),
     ),
     "actions": _words(PACKET_ACTIONS, MESSAGE_ACTIONS),
     "conditions": _words(PACKET_CONDITIONS, MESSAGE_CONDITIONS),

@@ -15,12 +15,15 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import orjson
+
 from raftmon.driver.analysis.diagnosis.collect import collect, copies
 from raftmon.driver.analysis.diagnosis.evidence import (
     MAJORITY,
     RECOVERY,
     Evidence,
     LedTogether,
+    LogEntry,
     NodeRestart,
     Witnessed,
     led_together,
@@ -38,6 +41,18 @@ from raftmon.setup.errors import InputError
 _ASKED_NS = 600_000_000
 """The longest delay until a new leader is known, because each node is asked every half second."""
 UNKNOWN = "cause unknown: nothing on the wire or in the nodes' stores singles one out"
+_RULE_ITSELF = "a server broke a rule of Raft"
+_OF_ELECTIONS = (
+    "election_safety",
+    "one_vote",
+    "vote_own",
+    "vote_asked",
+    "leader_majority",
+    "one_role",
+    "term_remembered",
+)
+_OF_ONE_NODE = ("one_vote", "vote_own", "term_remembered", "vote_log", "log_kept", "ack_kept")
+_OF_LOST_ENTRIES = ("leader_completeness", "state_machine_safety", "log_matching", "no_cut_below_commit")
 _UNCHECKED = "it does not check the condition in the order of its log"
 _OF_NODES = {
     RECOVERY: "a server ended, or did not serve again; its own log, in nodes/NAME of the run's folder, says why",
@@ -53,10 +68,23 @@ def blame(evidence: Evidence) -> str:
     if found is not None:
         return found
     if evidence.wire:
-        return f"{UNKNOWN}{_meanwhile(evidence)}"
+        return f"{UNKNOWN}{_earlier_rule(evidence)}{_meanwhile(evidence)}"
     read = f"the {evidence.read:,} Raft messages of this run carry no entries"
     why = read if evidence.read else "no Raft message of this run was decoded"
     return f"cause unknown: {why}{_meanwhile(evidence)}"
+
+
+def repeats_rule(cause: str) -> bool:
+    """Whether a result of ``blame`` says no more than the sentence about the broken rule."""
+    return cause.startswith(_RULE_ITSELF)
+
+
+def _earlier_rule(evidence: Evidence) -> str:
+    """Return a clause about the first broken rule, if that preceded an anomaly of clients."""
+    if evidence.first_violation is None or evidence.first_violation[0] > evidence.complete_ns:
+        return ""
+    time_ns, rule = evidence.first_violation
+    return f"; the first broken rule was {rule}, at {evidence.at(time_ns)}"
 
 
 def _meanwhile(evidence: Evidence) -> str:
@@ -70,11 +98,65 @@ def _names(restarts: Iterable[NodeRestart]) -> str:
 
 
 def _within(evidence: Evidence) -> list[NodeRestart]:
-    """Return the restarts between the first response and the last operation. All, if no operation is named."""
+    """Return the restarts that began after the first response, and were over before the anomaly was complete."""
     named = [one.operation for one in evidence.operations]
     first_ns = min((one.return_ns for one in named if one.return_ns is not None), default=NEVER)
-    last_ns = max((one.last_ns for one in named), default=NEVER)
-    return [one for one in evidence.restarts if not named or first_ns < one.down_ns < last_ns]
+    restarts = [restart for restart in evidence.restarts if restart.up_ns < evidence.complete_ns]
+    if evidence.rule in _OF_ONE_NODE:  # the sentences of these rules begin with the node
+        return [restart for restart in restarts if re.match(rf"{re.escape(restart.node)}\b", evidence.broken)]
+    return [restart for restart in restarts if not named or first_ns < restart.down_ns]
+
+
+def _changed_data(evidence: Evidence) -> str | None:
+    """A fault took entries from a node's disk, between their commit and the message that lacks them."""
+    if evidence.rule not in _OF_LOST_ENTRIES or not evidence.messages:
+        return None
+    first_ns = min(message.time_ns for message in evidence.messages)
+    changes = [
+        f"{node} at {evidence.at(time_ns)}"
+        for time_ns, node in evidence.changed_data
+        if first_ns < time_ns < evidence.complete_ns
+    ]
+    if not changes:
+        return None
+    return (
+        f"a fault changed the stored data of {' and '.join(changes)}, between these messages; "
+        "Raft relies on disks that keep what was synced"
+    )
+
+
+def _got_other_result(evidence: Evidence) -> str | None:
+    """A client waited at a leader that was deposed, and got a result that its own entry cannot have produced."""
+    for witnessed in _succeeded(evidence, "read", "write", "cas"):
+        deposed = witnessed.deposed
+        operation = witnessed.operation
+        if deposed is None or not evidence.logged_values:
+            continue
+
+        is_logged = orjson.dumps(written_value(operation), default=str).strip(b'"') in evidence.logged_values
+        entries = witnessed.entries
+        if operation.f == "read":
+            # A null may as well come from a store that is behind.
+            is_displaced = operation.value is not None and not is_logged
+        elif entries:
+            is_displaced = all(_was_replaced_unanswered(entry, operation) for entry in entries)
+        else:
+            is_displaced = not is_logged  # a leader that is cut off may not get to send its entry
+        if is_displaced:
+            own = f"its entry {entries[0].named()} of term {entries[0].term}" if entries else "its entry"
+            return (
+                f"a client got the result of the entry that replaced its own: process {operation.process}'s "
+                f"{_told(witnessed)} at {evidence.at(operation.return_ns)}, when {deposed.before} followed "
+                f"{deposed.after}, whose log lacks {own}. Compare the term of the applied entry, not only its index"
+            )
+    return None
+
+
+def _was_replaced_unanswered(entry: LogEntry, operation: Operation) -> bool:
+    """Whether an entry was replaced before the operation's response, and before a quorum had it."""
+    if entry.replaced is None or entry.replaced[2] > operation.last_ns:
+        return False
+    return entry.quorum_ns is None or entry.quorum_ns > entry.replaced[2]
 
 
 def _forgot_term(evidence: Evidence) -> str | None:
@@ -106,6 +188,7 @@ def _forgot_vote(evidence: Evidence) -> str | None:
         return None
     times = [one.time_ns for one in evidence.messages]
     between = [one for one in evidence.restarts if times and min(times) < one.down_ns < max(times)]
+    between = [restart for restart in between if restart.up_ns < evidence.complete_ns]
     if evidence.rule != "election_safety":  # the node that voted is the one that forgot
         between = [one for one in between if re.match(rf"{re.escape(one.node)}\b", evidence.broken)]
     if not between:
@@ -119,7 +202,7 @@ def _forgot_vote(evidence: Evidence) -> str | None:
 
 def _lost_log(evidence: Evidence) -> str | None:
     short = [one for one in _within(evidence) if one.log_after is not None and one.log_after < (one.log_before or 0)]
-    if not short:
+    if not short or evidence.rule in _OF_ELECTIONS:
         return None
     first = max(short, key=lambda one: (one.log_before or 0) - (one.log_after or 0))
     gone, ended = f"entries {(first.log_after or 0) + 1} to {first.log_before}", evidence.at(first.down_ns)
@@ -199,9 +282,14 @@ def _condition_ignored(evidence: Evidence) -> str | None:
     )
 
 
+def _may_be_cause(evidence: Evidence, time_ns: int) -> bool:
+    """Whether an event in the log came in time. An anomaly without a read may be about the log itself."""
+    return not _succeeded(evidence, "read") or time_ns <= evidence.complete_ns
+
+
 def _twice(evidence: Evidence) -> str | None:
     for one in evidence.operations:
-        if len(one.entries) > 1 and one.operation.f != "read":
+        if len(one.entries) > 1 and one.operation.f != "read" and _may_be_cause(evidence, one.entries[1].proposed_ns):
             places = " and ".join(entry.named(f"term {entry.term}") for entry in one.entries)
             what = f"{one.operation.f} {one.operation.value!r}"  # librdkafka also sends again to the next leader
             return f"it was sent twice: {what} is in the log at {places}, by the client library or a server"
@@ -281,17 +369,19 @@ def _replaced(evidence: Evidence) -> str | None:
         lost = one.entries[-1] if one.entries else None
         if lost and lost.quorum_ns is not None and lost.replaced and lost.replaced[2] >= lost.quorum_ns:
             leader, term, when_ns = lost.replaced
+            if not _may_be_cause(evidence, when_ns):
+                continue
             return (
                 f"a committed entry was lost: {_told(one)}, a quorum had it (entry {lost.named()} of term {lost.term}) "
                 f"at {evidence.at(lost.quorum_ns)}, and {leader}, leader of term {term}, put another in its place at "
-                f"{evidence.at(when_ns)}"
+                f"{evidence.at(when_ns)}{_earlier_rule(evidence)}"
             )
     return None
 
 
 def _rule(evidence: Evidence) -> str | None:
-    broken = f"a server broke a rule of Raft, {evidence.rule} ({evidence.means}): {evidence.broken}"
-    return None if evidence.rule is None else broken
+    broken = f"{_RULE_ITSELF}, {evidence.rule} ({evidence.means}): {evidence.broken}"
+    return None if evidence.rule is None else evidence.origin or broken
 
 
 def _stores(evidence: Evidence) -> str | None:
@@ -300,6 +390,8 @@ def _stores(evidence: Evidence) -> str | None:
 
 
 _SUSPICIONS: tuple[Callable[[Evidence], str | None], ...] = (
+    _got_other_result,
+    _changed_data,
     *(_forgot_term, _forgot_vote, _lost_log, _power_cut, _replaced, _rule, _stores, _never_sent, _before_quorum),
     *(partial(_both_won, applied=True), _condition_ignored, _twice, _stale_leader, _two_leaders, _another_led),
     *(partial(_both_won, applied=False), _lacks_entry),

@@ -12,6 +12,7 @@ from rich.panel import Panel
 from rich.table import Table
 from rich.text import Text
 
+from raftmon.driver.analysis.diagnosis.explain import repeats_rule
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
 from raftmon.driver.analysis.results.statistics import work_ended_ns
@@ -187,6 +188,9 @@ def _said(results: Results) -> Iterator[Text]:
     details = availability.get("details", {})
     repeated = availability["sentence"] if details.get("label") == "unknown" and not details.get("how") else None
     sentences = [one for one in results.sentences if one != repeated]  # another checker gives that reason
+    rules = results.checkers.get("invariants", {})
+    if rules.get("valid") == "invalid":  # what clients saw is usually a consequence
+        sentences.sort(key=lambda sentence: sentence != rules["sentence"])
     for sentence in sorted(sentences, key=lambda sentence: order.index(of.get(sentence, "valid"))):
         word = of.get(sentence, "valid")
         plain = _COUNTED.sub("", judged_words(sentence).removeprefix(f"{word}: "))
@@ -198,7 +202,10 @@ def _said(results: Results) -> Iterator[Text]:
             style=COLOURS[word] * (word != "valid"),
         )
         if (explained := known.get(sentence)) is not None:
-            yield Text(f"  blame: {explained['blame']}")
+            if repeats_rule(explained["blame"]):
+                yield from (Text(f"  {line}") for line in explained["wire"] if line.startswith("Msg"))
+            else:
+                yield Text(f"  blame: {explained['blame']}")
             if explained.get("known"):
                 yield Text(f"  {explained['known']}", style="bold")
 
@@ -234,6 +241,8 @@ def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str
     yield "rules", rule_lines(results, listed=() if verbose else windows)
     yield "crash", (Text(death, style="red") for death in results.facts.deaths)
     yield "leaders", leader_words(results)
+    if inferred := results.checkers.get("invariants", {}).get("details", {}).get("inferred"):
+        yield "inferred", [Text(inferred)]
     deviations = results.checkers.get("invariants", {}).get("details", {}).get("deviations", ()) if verbose else ()
     yield "protocol", (Text(f"{deviation} (allowed, not a violation)") for deviation in deviations)
     if results.disturbed:  # the verdict is still right, but the measured times are not
