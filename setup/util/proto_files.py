@@ -1,0 +1,41 @@
+"""Compiles .proto files with the protoc of grpcio-tools."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from raftmon.setup.errors import InputError
+
+_IMPORT_LEVELS = 4
+
+
+def compile_proto(*paths: str | Path) -> bytes:
+    """Return the serialized FileDescriptorSet of these files and their imports.
+
+    Imports are searched in the files' folders, and up to three folders above. Raises InputError with protoc's message.
+    """
+    files = [Path(os.path.abspath(path)) for path in paths]
+    for file in files:
+        if not file.is_file():
+            raise InputError(f"there is no file {file}: give the path of a .proto file")
+
+    folders = list(dict.fromkeys(folder for file in files for folder in file.parents[:_IMPORT_LEVELS]))
+    errors = []
+    with tempfile.NamedTemporaryFile() as output:
+        protoc = [sys.executable, "-P", "-m", "grpc_tools.protoc", "--include_imports", f"-o{output.name}"]
+
+        # The first folder determines a file's name, which must be the name by which other files import it.
+        for root in folders:
+            includes = [f"-I{folder}" for folder in (root, *folders)]
+            process = subprocess.run([*protoc, *includes, *files], capture_output=True, text=True, check=False)
+            if process.returncode == 0:
+                return Path(output.name).read_bytes()
+            errors.append(process.stderr.strip().partition("\n")[0])
+            if "already defined" not in process.stderr:
+                break
+
+    raise InputError(f"protoc cannot compile {', '.join(file.name for file in files)}: {errors[0]}")
