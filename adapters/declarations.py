@@ -84,6 +84,8 @@ class SystemKind:
         how ``raftmon search`` delivers its messages one by one, or None if it cannot
     ``promised``, ``recommended``
         what its documentation promises: by default, and with the settings that it recommends
+    ``server_is_command``
+        whether the server is the user's own command, which may have arguments
     """
 
     adapter: Callable[..., Any] | str
@@ -96,6 +98,7 @@ class SystemKind:
     searched: SearchedSystem | None = None
     promised: Documented | None = None
     recommended: Documented | None = None
+    server_is_command: bool = False
 
     def load(self) -> Callable[..., Any]:
         """Return the adapter's class."""

@@ -15,6 +15,8 @@ SURVIVES = (CRASH, CRASH_OF_MOST, POWER_CUT)
 """What a replicated system with a log on disk survives without help."""
 DAMAGE, UNCLEAR = "damage", "unclear"
 """Other faults: nodes may stop permanently, or it is unknown whether the system has to survive them."""
+LOCAL_READS = "local-reads"
+"""The checker that replaces ``register`` in the ``promises`` of a system whose reads may be stale."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +58,8 @@ class AdapterHooks:
         whether that traffic is encrypted; everything that needs to read it is refused before any node starts
     ``environment_prefix``
         how the names of the environment variables begin that configure the server (``raftmon.adapters.environment``)
+    ``cas_creates``
+        False if a cas cannot expect a missing key; tests of that are not applicable
     """
 
     nodes_needed: bool = True
@@ -74,6 +78,7 @@ class AdapterHooks:
     peers_use_tls: bool = False
     clients_use_tls: bool = False
     environment_prefix: str = ""
+    cas_creates: bool = True
 
 
 def hooks(adapter: object) -> AdapterHooks:
@@ -85,3 +90,8 @@ def hooks(adapter: object) -> AdapterHooks:
 def nodes_needed(adapter: object) -> bool:
     """Whether the system has nodes to start. ``memory`` has none."""
     return bool(hooks(adapter).nodes_needed)
+
+
+def has_local_reads(adapter: object) -> bool:
+    """Whether the system promises no more than that a read returns the node's own state."""
+    return hooks(adapter).promises.get("register") == LOCAL_READS

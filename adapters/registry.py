@@ -1,4 +1,4 @@
-"""Registry of systems: the built-in ones, entry points of ``raftmon.systems``, and ``.py`` files.
+"""Registry of systems: the built-in ones, entry points of ``raftmon.systems``, ``.py`` and ``.toml`` files.
 
 To add a system, write its folder and a row in ``raftmon.setup.plugins.names.FOLDERS``.
 """
@@ -6,14 +6,16 @@ To add a system, write its folder and a row in ``raftmon.setup.plugins.names.FOL
 from __future__ import annotations
 
 import inspect
+import shlex
 from collections.abc import Mapping
 from typing import Any
 
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.declarations import SystemKind
+from raftmon.adapters.user_programs import locate_server
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
-from raftmon.setup.plugins.names import declared, of_system, plain_spec, servers_of
+from raftmon.setup.plugins.names import by_name, declared, of_system, plain_spec, servers_of
 from raftmon.setup.plugins.registry import kinds_of
 from raftmon.setup.plugins.user_code import with_place
 
@@ -41,12 +43,15 @@ def system_kinds() -> dict[str, SystemKind]:
 
 
 def system_kind(name_or_path: str) -> SystemKind:
-    """Return the row of a system, by name or ``.py`` path. Raises InputError with the available names."""
-    return _KINDS.find(name_or_path, SYSTEMS, ", or the path of a .py file")
+    """Return the row of a system, by name or path. Raises InputError with the available names."""
+    if name_or_path.endswith(".toml"):
+        described: SystemKind = by_name("raftmon.adapters.described.loader:load_system")(name_or_path)
+        return described
+    return _KINDS.find(name_or_path, SYSTEMS, ", or the path of a .py file or a .toml file")
 
 
 def system(name_or_path: str, options: Mapping[str, Any] | None = None) -> Adapter:
-    """Return the adapter of a system, by name or ``.py`` path. Raises InputError with the available names."""
+    """Return the adapter of a system, by name or path. Raises InputError with the available names."""
     kind = system_kind(name_or_path)
     return _checked(_made(kind.load(), options, kind.fixed, name_or_path))
 
@@ -81,7 +86,9 @@ def with_server(system: str, spec: str | None, options: Mapping[str, Any]) -> di
     elif kind.server is not None and spec is not None and "/" not in spec:
         result["server"] = str(resolve(spec).path.parents[1])  # a version of the library
     elif spec is not None:
-        result["server"] = spec
+        result["server"] = shlex.join(locate_server(spec)) if kind.server_is_command else spec
+    elif kind.server_is_command and system in SYSTEMS and "server" not in result:
+        raise InputError(f"the system {system} runs your program: give --server PROGRAM")
     return result
 
 
@@ -90,6 +97,8 @@ def with_servers(system: str, spec: str | None, options: Mapping[str, Any]) -> t
 
     ``spec`` may be mixed: ``n1=etcd@3.5.16,etcd@3.5.21``. Raises InputError if there is no such server.
     """
+    if spec is not None and " " in spec and system_kind(system).server_is_command:
+        return with_server(system, spec, options), {}  # an equals sign belongs to an argument
     rest, servers = servers_of(spec)
     return with_server(system, rest or next(iter(servers.values()), None), options), node_servers(system, servers)
 

@@ -66,7 +66,7 @@ def parser(made: CommandParser) -> None:
 def add_run_options(made: CommandParser) -> None:
     """The options that make a RunConfig, for every command that runs clusters."""
     made.group("cluster")
-    systems = f"{', '.join(system_names())} or a .py file (default: that of --server, or etcd)"
+    systems = f"{', '.join(system_names())}, a .py or a .toml file (default: that of --server, or etcd)"
     made.add("--system NAME", systems, default="etcd")
     made.add(
         "--server SPEC",

@@ -50,7 +50,7 @@ from raftmon.setup.process.clocks import why_not_clocks
 from raftmon.setup.process.freezer.freezer import Freezer
 from raftmon.setup.topology import Topology
 
-_SYSTEMS = ("etcd", "nats", "pysyncobj", "zookeeper", "ovsdb", "dqlite", "hashicorp-raft")
+_SYSTEMS = ("etcd", "nats", "pysyncobj", "zookeeper", "ovsdb", "dqlite", "hashicorp-raft", "maelstrom")
 _PATIENCE_S = 60.0
 """How long a session whose output is captured waits for a page."""
 _LENGTH_S = 60.0
@@ -67,7 +67,9 @@ _PROCESSES = 1000  # of one schedule in the history
 def parser(made: CommandParser) -> None:
     made.add("file", "a scenario of raftmon search, or of save: step walks its steps", nargs="?", metavar="FILE.py")
     made.add(
-        "--system SYSTEM", f"{', '.join(_SYSTEMS)}, or an adapter of your own, FILE.py (default: etcd)", default="etcd"
+        "--system SYSTEM",
+        f"{', '.join(_SYSTEMS)}, or an adapter of your own, FILE.py or FILE.toml (default: etcd)",
+        default="etcd",
     )
     made.add("--codec CODEC", "reads your own system's messages: a name or FILE.py", many=True)
     made.add("--server SPEC", "its server: etcd@3.5.16, or a path (default: the file's, or the system's own)")

@@ -118,7 +118,7 @@ class RunConfig:
     @property
     def system_name(self) -> str:
         """The system, without the folder and suffix of a ``.py`` path."""
-        return self.system.rsplit("/", 1)[-1].removesuffix(".py")
+        return self.system.rsplit("/", 1)[-1].removesuffix(".py").removesuffix(".toml")
 
     def adapter_options(self) -> dict[str, Any]:
         """Return the options of the adapter, without those that were not given."""

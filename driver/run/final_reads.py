@@ -16,10 +16,11 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
-from typing import Any
+from typing import Any, NoReturn
 
 import orjson
 
+from raftmon.adapters.base import Definite
 from raftmon.adapters.capabilities import Hash, Inspect, capability
 from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.checkers.stores_agree import differing_keys
@@ -27,6 +28,7 @@ from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.run.clients.worker import Session
 from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.driver.run.progress import progress_line
 from raftmon.driver.storage.run_folder import STORES, RunFolder
 from raftmon.driver.workloads.base import Call, Workload, hooks
@@ -74,12 +76,15 @@ def read_back(
     if many:
         (random or Random(0)).shuffle(calls)
         say(f"last reads: up to {len(calls):,} through each node, for at most {most_s:g} s")
+    lagging = await_settled(cluster, most_s)
     deadline = time.monotonic() + most_s
     events = EventWriter(history, FIRST_PROCESS)
     readers = []
     for number, node in enumerate(nodes):
         connect = functools.partial(compatible_call, adapter.connect, node, op_timeout_s, topology=topology)
         where = {"node": node.name, "host": "driver"}
+        if node.name in lagging:
+            connect = functools.partial(_refuse_stale_node, node.name)
         session = Session(connect, workload, events, FIRST_PROCESS + number, len(nodes), where)
         readers.append(_NodeReader(node.name, session))
 
@@ -112,6 +117,11 @@ def read_back(
     by_node = {reader.node: len(reader.answered) for reader in readers}
     error = next((reader.error for reader in readers if reader.error), "")[:_MOST_ERROR]
     return FinalReads(len(calls), min(by_node.values()), len(_unanswered(calls, readers)), by_node, error)
+
+
+def _refuse_stale_node(node: str) -> NoReturn:
+    """Fail a final read, because the local state of a node that is behind proves no loss."""
+    raise Definite(f"{node} has not applied the last write")
 
 
 def _of_used_keys(calls: Sequence[Call], history: Path) -> Sequence[Call]:

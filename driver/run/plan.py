@@ -18,7 +18,7 @@ import orjson
 
 from raftmon.adapters import environment
 from raftmon.adapters.base import Adapter
-from raftmon.adapters.hooks import hooks
+from raftmon.adapters.hooks import CRASH, hooks
 from raftmon.adapters.registry import SYSTEMS, system, with_server
 from raftmon.driver.run.cluster.options import ClusterOptions, first_rules, spoken_codec
 from raftmon.driver.run.config import DEFAULT_FAULTS, RunConfig
@@ -106,6 +106,7 @@ def make_plan(config: RunConfig, adapter: Adapter | None = None) -> RunPlan:
     variables = environment.choose_variables(hooks(adapter).environment_prefix, config.options)
     if variables and config.system in SYSTEMS:  # recorded as an option, so that a replay has them too
         config = replace(config, options={**config.options, environment.OPTION: variables})
+    config = _omit_missing_cas(config, adapter)
     check_needs(workload(config.workload, config.workload_parameters()), adapter)
     placement = _place(config)
     if not has_nodes:
@@ -133,6 +134,16 @@ def make_plan(config: RunConfig, adapter: Adapter | None = None) -> RunPlan:
     return RunPlan(config, placement.topology, tuple(faults), client_traffic, placement, disks)
 
 
+def _omit_missing_cas(config: RunConfig, adapter: Adapter) -> RunConfig:
+    """Return the configuration without cas if the system has none, unless the user has asked for it."""
+    client_class = hooks(adapter).client_class()
+    if config.workload != "register" or client_class is None or hasattr(client_class, "cas"):
+        return config
+    if any(option.partition("=")[0].strip() == "cas" for option in config.workload_options):
+        return config
+    return replace(config, workload_options=(*config.workload_options, "cas=0"))
+
+
 def provide(plan: RunPlan) -> None:
     """Install what a run needs and its sandbox cannot download: servers of upgrades, and checkers of other packages.
 
@@ -155,14 +166,19 @@ _ON_ANY_NODE = {"partial-partition": "full-partition-one", "kill-leader": "kill-
 def _faults(config: RunConfig, cluster: PlannedCluster) -> tuple[list[PlannedFault], dict[str, FaultKind]]:
     """Return the faults that ``--fault`` requests, and the row of each by name.
 
-    If the leader cannot be determined, default and random faults affect any node.
+    If the leader cannot be determined, default and random faults affect any node. They include no crash unless the
+    system promises to survive one.
     """
     nodes = cluster.topology.node_names()
     kind_of = functools.partial(fault_kind, nodes=nodes)
     drawn = [name for name in random_faults() if not (cluster.leaderless and fault_kind(name).asks_for_leader({}))]
+    survives_crash = CRASH in hooks(cluster.adapter).survives
+    drawn = [name for name in drawn if survives_crash or fault_kind(name).hard != CRASH]
     planned = plan_faults(
         config.faults, kind_of, config.duration_s, seed=config.seed, mtbf_s=config.mtbf_s, random_from=drawn
     )
+    if config.faults == DEFAULT_FAULTS and not survives_crash:
+        planned = [fault for fault in planned if kind_of(fault.name).hard != CRASH]
     if config.faults == DEFAULT_FAULTS and not nodes:
         planned = []
     elif config.faults == DEFAULT_FAULTS and cluster.leaderless:

@@ -104,8 +104,9 @@ def code_of(config: RunConfig) -> list[str]:
     kinds = (*config.codecs, config.system, config.workload, config.topology)
     found = [*config.programs, *config.scripts, *(name for name in kinds if is_file(name))]
     found += [name.strip() for name in _FAULT_FILE.findall(config.faults)]
+    is_command = config.system in SYSTEMS and SYSTEMS[config.system].server_is_command
     for server in (config.adapter_options().get("server"), *config.servers.values()):
-        if server is not None and not Path(server).resolve().is_relative_to(cache_folder().resolve()):
+        if server is not None and (is_command or not Path(server).resolve().is_relative_to(cache_folder().resolve())):
             found.append(str(server))
     options = [value for name, value in config.options.items() if name != "server"]
     given = [word for value in options for word in (value if isinstance(value, list) else [value])]

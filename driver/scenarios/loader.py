@@ -60,7 +60,7 @@ class Loaded:
 
 def _plain_name(system: str) -> str:
     """``redis_sentinel`` of ``./redis_sentinel.py``."""
-    return system.rsplit("/", 1)[-1].partition(".py")[0]
+    return system.rsplit("/", 1)[-1].partition(".py")[0].removesuffix(".toml")
 
 
 def _loaded(module: ModuleType, where: str, name: str, system: str = "") -> Loaded:

@@ -14,6 +14,7 @@ from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.quantities import counted
 from raftmon.driver.run.cluster.leadership import LeaderSeen, log_statuses
 from raftmon.driver.run.cluster.options import spoken_codec
+from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.driver.run.faults.base import Effect, PlannedCluster, Unavailable
 from raftmon.driver.run.faults.links import PARTITIONS
 from raftmon.driver.run.faults.registry import fault_kind
@@ -60,6 +61,13 @@ def register_options(cluster: TestCluster) -> dict[str, Any]:
     return {} if has_operation(cluster, "cas") else {"cas": 0}
 
 
+def require_settled(cluster: TestCluster) -> None:
+    """If reads are local, wait until all nodes have applied the acknowledged writes. Raises RuleBroken if not."""
+    patience_s = start_limit_s(cluster.inner.options.start_timeout_s)
+    if lagging := await_settled(cluster.inner, patience_s):
+        raise RuleBroken(f"{', '.join(lagging)} did not apply a new write within {patience_s:.0f} s")
+
+
 @contextlib.contextmanager
 def under_load(cluster: TestCluster, clients: TestClients) -> Iterator[Load]:
     """Let clients work through every node during a block.
@@ -82,6 +90,7 @@ def under_load(cluster: TestCluster, clients: TestClients) -> Iterator[Load]:
 
         load.await_recovery()
         writers.stop()
+        require_settled(cluster)
         if lost := writers.find_lost(load.patience_s):
             total = len(writers.acknowledged_since(0))
             first = lost[0]

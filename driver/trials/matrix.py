@@ -19,6 +19,7 @@ import orjson
 
 from raftmon.driver.quantities import parts_of, toml_table
 from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.registry import FILE_SUFFIXES
 
 MOST_CELLS = 100_000
 LISTS = ("systems", "workloads", "faults", "topologies", "nodes")
@@ -43,14 +44,14 @@ class AskedSystem:
 
 def asked_system(text: str) -> AskedSystem:
     """Parse ``nats@2.12.6(sync_interval=always)``. Version and settings are optional. Raises InputError if invalid."""
-    if text.endswith(".py"):
+    if text.endswith(FILE_SUFFIXES):
         return AskedSystem(text)
     spec, opened, rest = text.partition("(")
     settings = tuple(word.strip() for word in rest[:-1].split(",")) if opened else ()
     if opened and (not rest.endswith(")") or not all(word.partition("=")[0] and "=" in word for word in settings)):
         raise InputError(f"the system {text!r} cannot be read: write its settings as {spec}(NAME=VALUE,NAME=VALUE)")
     name, version, _ = spec.partition("@")
-    has_server = bool(version) and not spec.endswith(".py")
+    has_server = bool(version) and not spec.endswith(FILE_SUFFIXES)
     return AskedSystem(name if has_server else spec, spec if has_server else None, settings)
 
 

@@ -71,7 +71,7 @@ def servers_of(text: str | None) -> tuple[str | None, dict[str, str]]:
 
 FOLDERS = (
     "etcd", "pysyncobj", "nats", "zookeeper", "ovsdb", "hashicorp", "consul", "dqlite", "rabbitmq", "kafka", "redis",
-    "galera", "antietcd", "memory",
+    "galera", "antietcd", "maelstrom", "memory",
 )  # fmt: skip
 """The folders of ``adapters/`` that contain a system, in the order of ``raftmon list systems``."""
 

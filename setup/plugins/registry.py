@@ -20,6 +20,8 @@ from raftmon.setup.util.notices import notify_once
 
 Row = TypeVar("Row")
 
+FILE_SUFFIXES = (".py", ".toml")
+
 _FEW = 6
 """The message about an unknown name lists all known names if there are at most this many."""
 
@@ -40,8 +42,8 @@ def unknown(noun: str, name: str, known: Iterable[str], also: str = "", where: s
 
 
 def is_file(name: str) -> bool:
-    """Whether a name has the form ``FILE.py`` or ``FILE.py:NAME``."""
-    return name.endswith(".py") or ".py:" in name
+    """Whether a name has the form ``FILE.py``, ``FILE.py:NAME`` or ``FILE.toml``."""
+    return name.endswith(FILE_SUFFIXES) or ".py:" in name
 
 
 def whole_path(name: str, folder: Path | None = None) -> str:
@@ -51,7 +53,7 @@ def whole_path(name: str, folder: Path | None = None) -> str:
     """
     if not is_file(name):
         return name
-    file, colon, attribute = (name, "", "") if name.endswith(".py") else name.rpartition(":")
+    file, colon, attribute = (name, "", "") if name.endswith(FILE_SUFFIXES) else name.rpartition(":")
     there = folder is not None and (folder / file).is_file()
     return os.path.abspath(folder / file if there and folder is not None else file) + colon + attribute
 
@@ -132,7 +134,7 @@ class Kinds(Generic[Row]):
             ) from error
 
     def _from_file(self, name: str) -> Any:
-        text, _, attribute = (name, "", "") if name.endswith(".py") else name.rpartition(":")
+        text, _, attribute = (name, "", "") if name.endswith(FILE_SUFFIXES) else name.rpartition(":")
         path = Path(text)
         if not path.is_file():
             raise InputError(f"the {self.noun} {name!r} cannot be loaded: there is no file {path}")

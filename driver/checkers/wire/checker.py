@@ -20,10 +20,11 @@ from heapq import heappop, heappush
 from itertools import accumulate
 from typing import Any
 
+from raftmon.adapters.hooks import LOCAL_READS
 from raftmon.driver.checkers.base import SAID, Result
 from raftmon.driver.checkers.findings import Findings
 from raftmon.driver.histories.history import History, is_pair
-from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
 
 _PARTS = 1 << 20
 
@@ -172,6 +173,7 @@ class Wire:
     ``initial`` is the value of keys before the first entry. ``unsaid`` are operations in the log whose effect is not
     defined. They may have changed any key, so only writes are then compared. ``not_understood`` describes the first
     unreadable message. ``details``: ``entries``, ``writes``, ``reads``, ``repeated`` (pairs left out), ``unsaid``.
+    If the run's system promises local reads, only the final reads must be up to date.
     """
 
     name = "wire"
@@ -214,7 +216,8 @@ class Wire:
         mine: dict[int, tuple[list[Operation], list[Operation]]] = {id(log): ([], []) for log in logs}
         for operation in (*writes, *reads):
             mine[id(of_key.get(same_text(operation.key), longest))][operation.f == "read"].append(operation)
-        repeated = sum(self._compare(log, *mine[id(log)], found) for log in logs)
+        local_reads = (history.meta.config.get("promises") or {}).get("register") == LOCAL_READS
+        repeated = sum(self._compare(log, *mine[id(log)], found, local_reads=local_reads) for log in logs)
         entries = sum(len(log.entries) for log in logs)
         missing = ("acked-not-committed", "read-never-committed")
         doubtful = [] if self._whole else [name for name in missing if name in found.counts]
@@ -234,7 +237,9 @@ class Wire:
             unknown=unknown,
         )
 
-    def _compare(self, log: Log, writes: list[Operation], reads: list[Operation], found: Findings) -> int:
+    def _compare(
+        self, log: Log, writes: list[Operation], reads: list[Operation], found: Findings, *, local_reads: bool
+    ) -> int:
         """Check the operations on the keys of one log. Return the number of (key, value) pairs that were left out."""
         writers: dict[tuple[Any, Any], list[Operation]] = {}
         for operation in writes:
@@ -255,6 +260,8 @@ class Wire:
                 entry = log.entries[places[0]]
                 sentence = f"{key} = {value} was committed at index {entry.index}, and no client wrote it"
                 found.add("phantom-commit", sentence, key=key, at_ns=entry.time_ns)
+        if local_reads:
+            reads = [read for read in reads if int(read.process) in LAST_READS]
         if self._whole:
             check_order(log.entries, writes, reads, repeated, self._initial, found)
         return len(repeated)

@@ -75,6 +75,10 @@ class RegistersApi(Api):
         self._exact = "register" not in of_adapter.promises  # else reads may be older than the last write
         self._topology: Topology | None = None
 
+        client_class = of_adapter.client_class()
+        if not of_adapter.cas_creates or (client_class is not None and not hasattr(client_class, "cas")):
+            self.requests = {name: kind for name, kind in self.requests.items() if name != "cas"}
+
     def options(self, settings: Mapping[str, Any]) -> dict[str, Any]:
         """Return no options, because no settings are drawn."""
         return {}
@@ -146,11 +150,15 @@ def declared_api(name: str) -> Api:
 
 def plays_programs(name: str) -> bool:
     """Whether a system has an API. An adapter file needs a declaration."""
+    if system_kind(name).server_is_command:
+        return False
     return find_api(name) is not None or (not is_file(name) and has_registers(system(name)))
 
 
 def find_api(name: str) -> Api | None:
     """Return the declaration of a system or adapter file (``API``), or None. Raises InputError if its type is wrong."""
+    if name.endswith(".toml"):
+        return None
     if is_file(name):
         file = name if name.endswith(".py") else name.rpartition(":")[0]
         found = getattr(load_module(Path(file), "system"), "API", None)

@@ -125,11 +125,15 @@ class Recorded:
 
 
 class Player:
-    """Runs schedules, each on a new key. ``played`` is the current or last schedule."""
+    """Runs schedules, each on a new key. ``played`` is the current or last schedule.
 
-    def __init__(self, network: ControlledNetwork, prefix: str = "s") -> None:
+    With ``local_reads``, only the reads after a schedule must be up to date.
+    """
+
+    def __init__(self, network: ControlledNetwork, prefix: str = "s", *, local_reads: bool = False) -> None:
         self._network = network
         self._prefix = prefix
+        self._local_reads = local_reads
         self._number = 0
         self.played = ScheduleResult()
         self._quiet = Quiet(on_disk=network.on_disk)
@@ -172,7 +176,8 @@ class Player:
         if died or any(step.startswith(KILL) for step in played.steps):
             self._quiet.watch(self._network.pids())
         played.ends = self._network.ends(key)
-        broken = (*died, _wrong_history([*played.asked, *played.ends]), _wrong_ends(played.ends))
+        checked = [request for request in played.asked if not (self._local_reads and request.f == "read")]
+        broken = (*died, _wrong_history([*checked, *played.ends]), _wrong_ends(played.ends))
         played.wrong = next(filter(None, broken), None)
         now_ns = time.monotonic_ns()
         played.seconds, played.reset_s = (now_ns - played.began_ns) / 1e9, (now_ns - ended_ns) / 1e9

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from raftmon.adapters.hooks import has_local_reads
 from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.operation import LAST_READS, Outcome
@@ -29,7 +30,7 @@ def played_steps(stage: Stage, steps: str | Iterable[str], times: int) -> Iterab
     row = searched_system(stage.inner.system, stage.inner.options.codecs)
     listed = checked(steps, stage.nodes)
     network = row.take(stage.inner)
-    player = Player(network)
+    player = Player(network, local_reads=has_local_reads(stage.inner.adapter))
     broken = new_violations(stage.inner.folder.path)
     history = EventWriter(stage.inner.folder.history)
     try:

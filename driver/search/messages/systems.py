@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.declarations import SearchedSystem
+from raftmon.adapters.hooks import CRASH, hooks
 from raftmon.adapters.registry import SYSTEMS, system_kind, with_server
 from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.setup.errors import InputError
@@ -33,7 +34,9 @@ def searched_system(name: str, codecs: Iterable[str] = ()) -> SearchedSystem:
                 f"the messages of {name} cannot be delivered one by one: {'its' if spoken else 'no'} codec {why} "
                 "(docs/raft.md)"
             )
-        return _OWN if spoken is None or not spoken.in_order else _OWN_IN_ORDER
+        row = _OWN if spoken is None or not spoken.in_order else _OWN_IN_ORDER
+        survives = hooks(adapter).survives
+        return replace(row, crashes=False) if isinstance(survives, tuple | list) and CRASH not in survives else row
     if name not in SEARCHED:
         raise InputError(
             f"the messages of {name} cannot be delivered one by one: {', '.join(SEARCHED)} can be searched, and an "
@@ -54,7 +57,7 @@ class Subject:
     @property
     def name(self) -> str:
         """Return the server as the user gave it, or the system, for messages and file names."""
-        return Path(self.server or self.system).name.removesuffix(".py")
+        return Path(self.server or self.system).name.removesuffix(".py").removesuffix(".toml")
 
     @property
     def affected(self) -> str:

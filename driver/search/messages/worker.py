@@ -18,6 +18,7 @@ from random import Random
 from typing import Any
 
 from raftmon.adapters.declarations import SearchedSystem
+from raftmon.adapters.hooks import has_local_reads
 from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.search.messages.controlled_network import ControlledNetwork
@@ -42,7 +43,10 @@ def _playing(
         keep_to_one(order["seed"])
     with Cluster.star(folder, settings, 3) as cluster:
         tell(f"three nodes of {Path(order['system']).stem} after {time.monotonic() - began:.0f} s")
-        with contextlib.closing(row.take(cluster)) as network, contextlib.closing(Player(network)) as player:
+        with (
+            contextlib.closing(row.take(cluster)) as network,
+            contextlib.closing(Player(network, local_reads=has_local_reads(cluster.adapter))) as player,
+        ):
             yield network, player
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.driver.testing.load import has_operation, register_options
+from raftmon.adapters.hooks import hooks
+from raftmon.driver.testing.load import has_operation, register_options, require_settled
 from raftmon.testing import Definite, NotSetUp, RuleBroken, eventually, not_applicable, note
 
 pytestmark = pytest.mark.cluster(shared=True)
@@ -17,6 +18,8 @@ def require(cluster, operation):
 
 
 def expect_value(cluster, node, key, expected):
+    require_settled(cluster)
+
     # A read may be refused during an election. The list makes every response count, even None.
     (value,) = eventually(lambda: [cluster.client(node).read(key)], f"a response of {node} to a read")
     if value != expected:
@@ -64,6 +67,9 @@ def test_cas_changes_a_value_only_if_it_is_the_expected_one(cluster):
 @title("cas of a missing key")
 def test_cas_creates_a_key_that_is_expected_to_be_missing(cluster):
     require(cluster, "cas")
+    if not hooks(cluster.inner.adapter).cas_creates:
+        not_applicable("the system's cas cannot create a key")
+
     node = cluster.nodes[0]
     client = cluster.client(node)
     client.cas("new", None, 1)

@@ -21,8 +21,8 @@ VERSIONS = {"etcd": ("etcd@3.4.23", "etcd@3.5.1"), "ovsdb": ("ovsdb@3.1.0",)}
 """The servers to test, of systems that are not tested on the default one."""
 OPTIONS = {"antietcd": {"use_locks": False}}
 """With its locks, a change of leader can end a node of antietcd (the known bug ``antietcd-locks``)."""
-WITHOUT = {"memory", "nothing", "rabbitmq"}
-"""Systems that the contract is not about: two have no nodes, and RabbitMQ has queues only."""
+WITHOUT = {"memory", "nothing", "rabbitmq", "maelstrom"}
+"""Systems that the contract is not about: two have no nodes, RabbitMQ has queues only, and one has no server."""
 
 
 def servers():

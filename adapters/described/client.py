@@ -1,0 +1,170 @@
+"""The client of a described system. It asks another node only after a refusal, so nothing is executed twice."""
+
+from __future__ import annotations
+
+import base64
+import itertools
+import json
+import re
+import secrets
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.clients.leader_search import find_writable_node
+from raftmon.adapters.described.templates import Words
+from raftmon.adapters.described.transports import Request, Response
+from raftmon.setup.topology import Host
+from raftmon.setup.util.marked_values import find_marked, mark_value
+
+_SHOWN_CHARACTERS = 200
+_MAX_CLIENT_ID = 2**31 - 1
+_PROMPT_REFUSAL_S = 1.0
+"""A later refusal may come from a deposed leader that has appended the write."""
+
+
+@dataclass(frozen=True, slots=True)
+class ClientProtocol:
+    """The requests ``put``, ``get`` and ``cas``, and the patterns that classify their responses."""
+
+    requests: Mapping[str, Request]
+    patterns: Mapping[str, re.Pattern[str]]
+    only_leader_answers: bool = False
+
+
+class DescribedClient:
+    """Reads and writes through ``node``. ``served_by`` is the node that received the last request."""
+
+    def __init__(self, protocol: ClientProtocol, node: Host, members: Mapping[Host, Words], timeout_s: float) -> None:
+        self.served_by = node.name
+        self._protocol = protocol
+        self._node = node
+        self._members = members
+        self._timeout_s = timeout_s
+        self._leader: Host | None = None
+        self._channels: dict[str, Any] = {}
+        self._id = 1 + secrets.randbelow(_MAX_CLIENT_ID)
+        self._sequence = itertools.count(1)
+
+    def read(self, key: str) -> Any:
+        try:
+            response = self._request("get", key=key)
+        except Indefinite as error:
+            raise Definite(str(error)) from error
+
+        marks = find_marked(response.text.encode()) if self._is_success(response) else []
+        for marked_key, value in marks:
+            if marked_key == key.encode():
+                return _parse_value(value)
+        if self._matches("missing", response):
+            return None
+        if marks:
+            # No client wrote this text, so the checkers report the read.
+            other_key, value = marks[0]
+            return f"the value {_parse_value(value)} of {other_key.decode(errors='replace')}"
+
+        self._leader = None
+        raise Definite(f"{self._quote('get', response)}, which has no value and matches neither missing nor not_leader")
+
+    def write(self, key: str, value: Any) -> None:
+        self._require_success("put", self._request("put", key=key, value=mark_value(key, value)))
+
+    def close(self) -> None:
+        while self._channels:
+            self._channels.popitem()[1].close()
+
+    def _matches(self, pattern: str, response: Response) -> bool:
+        return self._protocol.patterns[pattern].search(response.text) is not None
+
+    def _is_success(self, response: Response) -> bool:
+        return response.succeeded and not self._matches("failed", response)
+
+    def _is_refusal(self, response: Response) -> bool:
+        return response.redirect is not None or self._matches("not_leader", response)
+
+    def _quote(self, operation: str, response: Response) -> str:
+        return f"{self.served_by} answered {operation} with {response.text[:_SHOWN_CHARACTERS]!r}"
+
+    def _require_success(self, operation: str, response: Response) -> None:
+        if not self._is_success(response):
+            self._leader = None
+            raise Indefinite(f"{self._quote(operation, response)}, which does not match not_leader")
+
+    def _request(self, operation: str, **data: str) -> Response:
+        encoded = {f"{name}_base64": base64.b64encode(text.encode()).decode() for name, text in data.items()}
+        words = {**data, **encoded, "client": self._id, "seq": next(self._sequence)}
+        if self._protocol.only_leader_answers:
+            return self._ask_leader(operation, words)
+        return self._ask_in_turn(operation, words)
+
+    def _send(self, operation: str, node: Host, words: Words, timeout_s: float) -> Response:
+        self.served_by = node.name
+        return self._protocol.requests[operation].send({**self._members[node], **words}, timeout_s, self._channels)
+
+    def _ask_in_turn(self, operation: str, words: Words) -> Response:
+        """Return the first response that is not a refusal. The client's own node is always asked first."""
+        deadline_s = time.monotonic() + self._timeout_s
+        # A random order keeps a paused node from blocking every client.
+        candidates = secrets.SystemRandom().sample(list(self._members), len(self._members))
+        candidates.sort(key=lambda node: (node != self._node, node != self._leader))
+        self._leader = None
+        refusal = "the time was up"
+
+        while candidates and (sent_s := time.monotonic()) < deadline_s:
+            node = candidates.pop(0)
+            try:
+                response = self._send(operation, node, words, deadline_s - sent_s)
+            except Definite:
+                if node == self._node:
+                    raise
+                continue
+            if not self._is_refusal(response):
+                self._leader = node
+                return response
+
+            refusal = self._quote(operation, response)
+            if operation != "get" and time.monotonic() - sent_s > _PROMPT_REFUSAL_S:
+                raise Indefinite(f"{refusal}, but so late that it may have appended the write")
+            hint = response.redirect
+            candidates.sort(key=lambda other: hint not in (other.address, other.name))
+
+        self.served_by = self._node.name
+        raise Definite(f"no leader: {refusal}")
+
+    def _ask_leader(self, operation: str, words: Words) -> Response:
+        """Ask only a node that has acknowledged a write. Its refusal leaves the outcome unknown."""
+        direct = replace(self._protocol, only_leader_answers=False)
+        leader = self._leader or find_writable_node(
+            list(self._members),
+            lambda node: DescribedClient(direct, node, {node: self._members[node]}, self._timeout_s),
+        )
+
+        self._leader = None
+        response = self._send(operation, leader, words, self._timeout_s)
+        if self._is_refusal(response):
+            raise Indefinite(self._quote(operation, response))
+        self._leader = leader
+        return response
+
+
+class DescribedCasClient(DescribedClient):
+    """The client of a file that has the key ``cas``."""
+
+    def cas(self, key: str, expected: Any, new: Any) -> None:
+        if expected is None:
+            raise Definite("this system's cas cannot create a key, nothing was sent")
+
+        response = self._request("cas", key=key, expected=mark_value(key, expected), value=mark_value(key, new))
+        if self._matches("mismatch", response) or self._matches("missing", response):
+            raise Definite(self._quote("cas", response))
+        self._require_success("cas", response)
+
+
+def _parse_value(content: bytes) -> Any:
+    """Return the value of a mark. A damaged one is returned as text, which the checkers report."""
+    try:
+        return json.loads(content)
+    except ValueError:
+        return f"damaged: {content!r}"

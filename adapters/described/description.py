@@ -1,0 +1,201 @@
+"""Reads and checks the TOML file that describes a system."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import re
+import tomllib
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import Any
+
+from raftmon.adapters.described import templates
+from raftmon.adapters.hooks import SURVIVES
+from raftmon.adapters.raft_traits import READS, RaftTraits
+from raftmon.setup.errors import InputError, suggestion
+from raftmon.setup.plugins.raft_wire import raft_by_names
+from raftmon.setup.util.proto_files import compile_proto
+
+KEYS: dict[str, tuple[type | tuple[type, ...], str]] = {
+    "node": (str, '"./server --id {i} --peers {others}"'),
+    "peer": (str, '"{host}:7000"'),
+    "separator": (str, '","'),
+    "files": (dict, '{"cluster.conf" = "{all}"}'),
+    "put": (str, '"PUT http://{host}:8000/kv/{key} {value}"'),
+    "get": (str, '"GET http://{host}:8000/kv/{key}"'),
+    "cas": (str, '"PUT http://{host}:8000/kv/{key}?if={expected} {value}"'),
+    "headers": (dict, '{Accept = "text/plain"}'),
+    "not_leader": (str, '"^503"'),
+    "missing": (str, '"^404"'),
+    "mismatch": (str, '"^409"'),
+    "failed": (str, '"timeout"'),
+    "maelstrom": (str, '"./node"'),
+    "only_leader_answers": (bool, "true"),
+    "reads": (str, '"local"'),
+    "survives": (list, '["crash"]'),
+    "election_timeout_ms": (list, "[150, 300]"),
+    "traits": (dict, "{check_quorum = true}"),
+    "peers_speak": (str, '"http"'),
+    "proto": ((str, list), '"raft.proto"'),
+    "descriptor": (str, '"raft.binpb"'),
+    "fields": (dict, '{prevIdx = "prevLogIndex"}'),
+    "messages": (dict, '{Replicate = "AppendEntries"}'),
+    "first_index": (int, "1"),
+}
+"""The type of each key, and an example."""
+
+_DEFAULT_PATTERNS = {
+    "not_leader": r'(?i)(not|wrong)[ _-]?(the |a )?leader\b(?!": ?(false|null))',
+    "missing": r"(?i)^(404|NOT_FOUND)\b|key[ _]?not[ _]?found|no[ _]?(such[ _])?key",
+    "mismatch": r"^(409|412)\b",
+    "failed": r'(?i)"(ok|success)": ?false|"err(or)?": ?"(?!ok"|")|^OK -?ERR',
+}
+_NEVER = "(?!)"
+_REQUIRED = ("node", "put", "get")
+_NOT_WITH_MAELSTROM = (*_REQUIRED, *_DEFAULT_PATTERNS, "cas", "peer", "separator", "files", "headers")
+_TRANSPORTS = ("grpc", "net/rpc", "http", "lines")
+_PLACEHOLDERS = {
+    "node": (templates.NODE_WORDS, ()),
+    "maelstrom": (("here",), ()),
+    "peer": (templates.MEMBER_WORDS, ()),
+    "get": (templates.GET_WORDS, ("key",)),
+    "put": (templates.PUT_WORDS, ("key", "value")),
+    "cas": (templates.CAS_WORDS, ("key", "expected", "value")),
+}
+"""The known and the required placeholders of each template."""
+_TRAIT_TYPES: dict[str, type] = {
+    **{field.name: bool for field in dataclasses.fields(RaftTraits) if isinstance(field.default, bool)},
+    **dict.fromkeys(("append_entries", "append_bytes", "snapshot_writes"), int),
+}
+
+
+def _check_choice(value: object, choices: Collection[str]) -> None:
+    if value not in choices:
+        raise InputError(f"{value!r} is unknown; {suggestion(str(value), choices)}(available: {', '.join(choices)})")
+
+
+class Description:
+    """A checked file. Raises InputError with the line of the first mistake.
+
+    ``values`` are the keys as written, ``patterns`` classify responses, and ``speaks`` configures the codec.
+    """
+
+    def __init__(self, path: Path, text: str) -> None:
+        self.path = path
+        self._lines = text.splitlines()
+        try:
+            self.values: dict[str, Any] = tomllib.loads(text)
+        except tomllib.TOMLDecodeError as error:
+            advice = "put a text that contains \" or \\ into 'single quotes'"
+            raise InputError(f"{path} is not valid TOML: {error}; {advice}") from error
+
+        for key, value in self.values.items():
+            with self.locating(key):
+                self._check_type(key, value)
+                self._check_value(key, value)
+
+        for key in _REQUIRED:
+            if key not in self.values and "maelstrom" not in self.values:
+                raise InputError(f"{path} lacks {key}: add a line such as {key} = {KEYS[key][1]}")
+
+        self.patterns = {key: self._compile_pattern(key) for key in _DEFAULT_PATTERNS}
+        self.descriptor = self._read_descriptor()
+        corrections = {key: self.values.get(key) for key in ("fields", "messages", "first_index")}
+        self.speaks = raft_by_names(descriptor=self.descriptor, **corrections)
+
+    @contextlib.contextmanager
+    def locating(self, key: str) -> Iterator[None]:
+        """Add the file, the line and the key to an InputError of the block."""
+        try:
+            yield
+        except InputError as error:
+            definition = re.compile(rf"""\s*\[*["']?{re.escape(key)}["']?\s*[=.\]]""")
+            number = next((number for number, line in enumerate(self._lines, 1) if definition.match(line)), 1)
+            raise InputError(f"{self.path}, line {number}, {key}: {error}") from error
+
+    def apply_traits(self, defaults: RaftTraits) -> RaftTraits:
+        """Return ``defaults`` with the traits that the file declares."""
+        traits = {**self.values.get("traits", {}), "reads": self.values.get("reads", defaults.reads)}
+        if timeouts_ms := self.values.get("election_timeout_ms"):
+            traits["election_timeout_s"] = tuple(timeout_ms / 1000 for timeout_ms in timeouts_ms)
+        with self.locating("traits"):
+            return dataclasses.replace(defaults, **traits)
+
+    def _check_type(self, key: str, value: Any) -> None:
+        if key not in KEYS:
+            raise InputError(f"unknown key; {suggestion(key, KEYS)}(available: {', '.join(KEYS)})")
+        if key in _NOT_WITH_MAELSTROM and "maelstrom" in self.values:
+            raise InputError("this key has no meaning for a Maelstrom node: remove it")
+
+        expected, example = KEYS[key]
+        is_right = isinstance(value, expected)
+        if is_right and key in ("files", "headers"):
+            is_right = all(isinstance(text, str) for text in value.values())
+        elif is_right and key == "proto":
+            is_right = bool(value) and all(isinstance(path, str) for path in value)
+        elif is_right and key == "election_timeout_ms":
+            is_right = [type(number) for number in value] == [int, int] and 0 < value[0] <= value[1]
+        if not is_right:
+            raise InputError(f"{value!r} has the wrong form: write it like {key} = {example}")
+
+    def _check_value(self, key: str, value: Any) -> None:
+        if key in _PLACEHOLDERS:
+            templates.check_placeholders(value, *_PLACEHOLDERS[key])
+        elif key in ("fields", "messages", "first_index"):
+            raft_by_names(**{key: value})
+        elif key == "reads":
+            _check_choice(value, READS)
+        elif key == "peers_speak":
+            _check_choice(value, _TRANSPORTS)
+            if value == "grpc" and not self.values.keys() & {"proto", "descriptor"}:
+                raise InputError('gRPC sends no names of fields: add proto = "FILE.proto"')
+        elif key == "survives":
+            for fault in value:
+                _check_choice(fault, SURVIVES)
+        elif key == "traits":
+            for name, setting in value.items():
+                _check_choice(name, _TRAIT_TYPES)
+                if type(setting) is not _TRAIT_TYPES[name]:
+                    raise InputError(f"{name} is {setting!r}: give a value of the type {_TRAIT_TYPES[name].__name__}")
+        elif key == "headers":
+            for template in value.values():
+                templates.check_placeholders(template, templates.GET_WORDS)
+        elif key == "files":
+            for name, template in value.items():
+                if Path(name).is_absolute() or ".." in Path(name).parts or not Path(name).name:
+                    raise InputError(f"{name!r} is not inside the node's data folder: give a relative name")
+                templates.check_placeholders(f"{name} {template}", templates.NODE_WORDS)
+
+    def _compile_pattern(self, key: str) -> re.Pattern[str]:
+        with self.locating(key):
+            try:
+                return re.compile(self.values.get(key, _DEFAULT_PATTERNS[key]) or _NEVER, re.DOTALL)
+            except re.error as error:
+                raise InputError(f"this is not a regular expression ({error}): escape special characters") from error
+
+    def _resolve(self, name: str) -> Path:
+        here = self.path.parent
+        return here / templates.fill(templates.expand_variables(name), {"here": here})
+
+    def _read_descriptor(self) -> bytes:
+        if names := self.values.get("proto"):
+            with self.locating("proto"):
+                if "descriptor" in self.values:
+                    raise InputError("descriptor is given too: remove one of them")
+                return compile_proto(*map(self._resolve, [names] if isinstance(names, str) else names))
+        if "descriptor" not in self.values:
+            return b""
+
+        from raftmon.adapters.described.grpc_request import list_methods  # importing gRPC is slow
+
+        with self.locating("descriptor"):
+            path = self._resolve(self.values["descriptor"])
+            if path.suffix == ".proto":
+                return compile_proto(path)
+            try:
+                descriptor = path.read_bytes()
+            except OSError as error:
+                raise InputError(f"{path} cannot be read ({error.strerror}): check the path") from error
+            list_methods(descriptor)
+            return descriptor

@@ -1,0 +1,63 @@
+"""Turns a TOML file into a row of the table of systems."""
+
+from __future__ import annotations
+
+import functools
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from raftmon.adapters.declarations import SystemKind
+from raftmon.adapters.described.adapter import DescribedAdapter
+from raftmon.adapters.described.description import Description
+from raftmon.adapters.described.templates import parse_command
+from raftmon.adapters.hooks import LOCAL_READS
+from raftmon.adapters.maelstrom.adapter import MaelstromAdapter
+from raftmon.setup.errors import InputError
+
+
+class DescribedMaelstromAdapter(MaelstromAdapter):
+    """A Maelstrom node whose program and claims are in a file."""
+
+    description: Description
+
+    def __init__(self, options: Mapping[str, Any] | None = None) -> None:
+        only_leader_answers = self.description.values.get("only_leader_answers")
+        super().__init__({"only_leader_answers": only_leader_answers, **(options or {})})
+        self.locate_node()
+
+    def locate_node(self) -> list[str]:
+        template = "$SERVER" if self.server else self.description.values["maelstrom"]
+        with self.description.locating("maelstrom"):
+            return parse_command(template, self.description.path.parent, self.server)
+
+
+def load_system(name: str) -> SystemKind:
+    """Return the system that a file describes. Raises InputError if the file is missing or wrong."""
+    path = Path(os.path.abspath(name))
+    try:
+        text = path.read_text(encoding="utf-8-sig")
+    except FileNotFoundError as error:
+        raise InputError(f"the system {name!r} cannot be loaded: there is no file {path}") from error
+    except (OSError, UnicodeDecodeError) as error:
+        raise InputError(f"{path} cannot be read ({error}): give a TOML file in UTF-8") from error
+    return _make_system(path, text)
+
+
+@functools.lru_cache(maxsize=16)
+def _make_system(path: Path, text: str) -> SystemKind:
+    description = Description(path, text)
+    base = DescribedMaelstromAdapter if "maelstrom" in description.values else DescribedAdapter
+    traits = description.apply_traits(base.raft_traits)
+
+    # Searches read these from the class, before they make an adapter.
+    attributes = {
+        "name": path.name,
+        "description": description,
+        "speaks": description.speaks,
+        "raft_traits": traits,
+        "survives": tuple(description.values.get("survives", base.survives)),
+        "promises": {"register": LOCAL_READS} if traits.reads == "local" else {},
+    }
+    return SystemKind(type(base.__name__, (base,), attributes), f"described by {path.name}", server_is_command=True)

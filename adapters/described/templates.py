@@ -1,0 +1,109 @@
+"""Templates with placeholders such as ``{key}``. Inserted text is escaped, and never expanded again."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Callable, Collection, Mapping, Sequence
+from pathlib import Path
+from urllib.parse import quote
+
+from raftmon.adapters.user_programs import locate_program, locate_server, split_command
+from raftmon.setup.errors import InputError, suggestion
+from raftmon.setup.topology import Host
+
+Words = Mapping[str, object]
+
+MEMBER_WORDS = ("name", "host", "i", "i0")
+CLUSTER_WORDS = (*MEMBER_WORDS, "all", "others", "n", "here")
+NODE_WORDS = (*CLUSTER_WORDS, "data")
+GET_WORDS = (*CLUSTER_WORDS, "key", "key_base64", "client", "seq")
+PUT_WORDS = (*GET_WORDS, "value", "value_base64")
+CAS_WORDS = (*PUT_WORDS, "expected", "expected_base64")
+
+_PLACEHOLDER = re.compile(r"(?<!\$)\{([A-Za-z_]\w*)\}")
+_VARIABLE = re.compile(r"\$(?:\$|([A-Z_][A-Z0-9_]*)|\{(\w+)\})")
+_JSON_START = re.compile(r"""\s*(\[|\{\s*(["'}]|\w+\s*:))""")
+_FORM_START = re.compile(r"(\w+|\{key\})=")
+
+
+def check_placeholders(template: str, known: Collection[str], required: Collection[str] = ()) -> None:
+    """Raise InputError if the template has an unknown placeholder, or lacks a required one."""
+    used = _PLACEHOLDER.findall(template)
+    for name in used:
+        if name not in known:
+            raise InputError(
+                f"unknown placeholder {{{name}}}; {suggestion(name, known)}(available: {', '.join(known)})"
+            )
+    for name in required:
+        if name not in used and f"{name}_base64" not in used:
+            raise InputError(f"the template lacks {{{name}}}: add it")
+
+
+def fill(template: str, words: Words, escape: Callable[[str], str] = str) -> str:
+    """Return the template with its placeholders replaced. Those that ``words`` lacks stay."""
+    return _PLACEHOLDER.sub(lambda match: escape(str(words[match[1]])) if match[1] in words else match[0], template)
+
+
+def fill_url(template: str, words: Words) -> str:
+    """Return a filled URL or form."""
+    return fill(template, words, lambda text: quote(text, safe=""))
+
+
+def fill_text(template: str, words: Words) -> str:
+    """Return a filled body or argument, escaped as JSON or as a URL if the template is one."""
+    if is_json(template):
+        return fill(template, words, lambda text: json.dumps(text)[1:-1])
+    if template.startswith(("http://", "https://")):
+        return fill_url(template, words)
+    return fill(template, words)
+
+
+def is_json(template: str) -> bool:
+    """Whether a template begins like a JSON object or array."""
+    return _JSON_START.match(template) is not None
+
+
+def is_form(template: str) -> bool:
+    """Whether a template begins like ``name=value``."""
+    return _FORM_START.match(template) is not None
+
+
+def expand_variables(text: str) -> str:
+    """Replace ``$NAME`` from the environment, and ``$$`` by ``$``. Raises InputError if a variable is not set."""
+
+    def look_up(match: re.Match[str]) -> str:
+        name = match[1] or match[2]
+        if name is None:
+            return "$"
+        if not os.environ.get(name):
+            advice = "give --server PROGRAM" if name == "SERVER" else "export it, or write $$ for a dollar sign"
+            raise InputError(f"${name} is not set: {advice}")
+        return os.environ[name]
+
+    return _VARIABLE.sub(look_up, text)
+
+
+def parse_command(template: str, here: Path, server: str | None) -> list[str]:
+    """Return the template of each word of a command. ``server`` replaces ``$SERVER``. Raises InputError."""
+    words = []
+    for word in split_command(template):
+        if word in ("$SERVER", "${SERVER}"):
+            words += locate_server(server or expand_variables(word))
+        else:
+            words.append(fill(expand_variables(word), {"here": here}))
+    return locate_program(words, here)
+
+
+def describe_members(nodes: Sequence[Host], peer: str, separator: str, here: Path) -> dict[Host, Words]:
+    """Return the ``CLUSTER_WORDS`` of each node. ``peer`` is the template of a member in lists."""
+    members: dict[Host, Words] = {
+        node: {"name": node.name, "host": node.address, "i": index + 1, "i0": index} for index, node in enumerate(nodes)
+    }
+    peers = {node: fill(peer, words) for node, words in members.items()}
+    shared = {"all": separator.join(peers.values()), "n": len(nodes), "here": here}
+    return {
+        node: {**words, **shared, "others": separator.join(peers[other] for other in nodes if other != node)}
+        for node, words in members.items()
+    }

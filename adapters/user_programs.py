@@ -1,0 +1,77 @@
+"""Starts a user's program as a node, in the node's data folder."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import shutil
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from raftmon.adapters.base import NodeCommand
+from raftmon.setup.errors import InputError
+
+_ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
+_SHELL_OPERATORS = ("|", "||", "&", "&&", ";", "<", ">", ">>", "2>&1")
+_SCRIPT_SUFFIXES = (".py", ".js", ".mjs", ".ts", ".rb", ".jar", ".java", ".sh", ".pl", ".exs", ".clj", ".dll", ".php")
+
+# Faults may replace or empty the data folder, so every start prepares it.
+_START_SCRIPT = """\
+folder=$(dirname "$0")
+mkdir -p "$folder/data" && cd "$folder/data" && cp -R "$folder/files/." . && exec env "$@"
+"""
+
+
+def split_command(text: str) -> list[str]:
+    """Return the words of a command. Raises InputError if it is empty, or needs a shell."""
+    try:
+        words = shlex.split(text)
+    except ValueError as error:
+        raise InputError(f"the command cannot be split into words ({error}): check its quotes") from error
+
+    if all(_ASSIGNMENT.match(word) for word in words):
+        raise InputError("the command has no program: give the program and its arguments")
+    for word in words:
+        if word in _SHELL_OPERATORS:
+            raise InputError(f"the command has {word}, but no shell runs it: write sh -c '...', or a script")
+    return words
+
+
+def locate_program(words: Sequence[str], folder: Path) -> list[str]:
+    """Return a command whose program and scripts have absolute paths, if they are relative to ``folder``.
+
+    Raises InputError if the program cannot be executed.
+    """
+    located = list(words)
+    first = next((index for index, word in enumerate(words) if not _ASSIGNMENT.match(word)), 0)
+    for index, word in enumerate(words):
+        if (index == first or word.endswith(_SCRIPT_SUFFIXES)) and os.path.isfile(folder / word):
+            located[index] = os.path.abspath(folder / word)
+
+    program = located[first]
+    if "{" in program or shutil.which(program):
+        return located
+    if os.path.isfile(program):
+        raise InputError(f"{program} is not executable: use chmod +x, or put its interpreter before it")
+    raise InputError(f"there is no program {program} in {folder} or on PATH: build it, or give its path")
+
+
+def locate_server(server: str) -> list[str]:
+    """Return the words of ``--server``, which is a path or a command. Raises InputError if it cannot be executed."""
+    words = [server] if os.path.isfile(server) else split_command(server)
+    return locate_program(words, Path.cwd())
+
+
+def start_in_data_folder(argv: Sequence[str], folder: Path, files: Mapping[str, str]) -> NodeCommand:
+    """Return the command that runs ``argv`` in ``folder/data``, with these files in it."""
+    folder = folder.absolute()
+    (folder / "files").mkdir(parents=True, exist_ok=True)
+    for name, content in files.items():
+        path = folder / "files" / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(content)
+
+    script = folder / "start.sh"
+    script.write_text(_START_SCRIPT)
+    return NodeCommand(["sh", str(script), *argv], folder / "data", {"PYTHONUNBUFFERED": "1"})

@@ -1,0 +1,54 @@
+"""Waits until nodes with local reads have applied every acknowledged write."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+from functools import partial
+
+from raftmon.adapters.base import Client
+from raftmon.adapters.hooks import has_local_reads
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.setup.plugins.user_code import compatible_call
+from raftmon.setup.util.waiting import attempt, until
+
+_MARKER_KEY = "raftmon-settle"
+_OPERATION_S = 2.0
+_POLL_S = 0.2
+_MARKERS = itertools.count(1)
+
+
+def await_settled(cluster: Cluster, patience_s: float) -> list[str]:
+    """Write a marker, and return the nodes that do not return it within ``patience_s``.
+
+    A node that returns the marker has applied all earlier entries. Nothing is done unless reads are local.
+    """
+    if not has_local_reads(cluster.adapter):
+        return []
+
+    topology = cluster.topology
+    marker = next(_MARKERS)
+    lagging = list(topology.node_names())
+    writers = itertools.cycle(topology.node_names())
+
+    def connect(node: str) -> contextlib.closing[Client]:
+        host = topology.host(node)
+        return contextlib.closing(compatible_call(cluster.adapter.connect, host, _OPERATION_S, topology=topology))
+
+    def write_marker() -> None:
+        with connect(next(writers)) as client:
+            client.write(_MARKER_KEY, marker)
+
+    def has_marker(node: str) -> bool:
+        with connect(node) as client:
+            return bool(client.read(_MARKER_KEY) == marker)
+
+    def have_settled() -> bool:
+        # The write is repeated until a node has it, because a faulty system may lose it.
+        if len(lagging) == len(topology.nodes):
+            attempt(write_marker)
+        lagging[:] = [node for node in lagging if not attempt(partial(has_marker, node))[0]]
+        return set(lagging).isdisjoint(cluster.alive())
+
+    until(have_settled, patience_s, _POLL_S)
+    return lagging
