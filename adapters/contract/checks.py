@@ -22,7 +22,7 @@ from raftmon.adapters.contract.operations import (
     acknowledged_writes_survive_a_restart,
     dead_or_stopped_node_fails_in_time,
 )
-from raftmon.adapters.hooks import hooks
+from raftmon.adapters.hooks import CRASH, has_local_reads, hooks
 from raftmon.adapters.outcomes import must_be_done
 from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.topology import Host, Topology
@@ -348,6 +348,24 @@ def _with_deaths(context: Context, sentence: str) -> str:
     return "; ".join((sentence, *(context.cluster.deaths() if isinstance(context.cluster, ContractCluster) else ())))
 
 
+_NEED_CAS = (cas_sets_what_it_expects_and_nothing_else, cas_from_none_creates, cas_is_atomic, lost_answer_is_unknown)
+_ALLOW_STALE_READS = (ready_node_says_so, key_never_written_reads_none, close_never_raises)
+
+
+def _skip_unclaimed(check: Check, context: Context) -> None:
+    """Raise Skipped if a check needs what the system does not claim."""
+    declared = hooks(context.adapter)
+    client_class = declared.client_class()
+    if check in _NEED_CAS and client_class is not None and not hasattr(client_class, "cas"):
+        raise Skipped("the system's clients have no cas")
+    if check is cas_from_none_creates and not declared.cas_creates:
+        raise Skipped("the system's cas cannot create a key")
+    if check is acknowledged_writes_survive_a_restart and CRASH not in declared.survives:
+        raise Skipped("the system does not promise to survive a crash")
+    if check not in _ALLOW_STALE_READS and has_local_reads(context.adapter):
+        raise Skipped("the system's reads may be stale; raftmon test sanity allows for that")
+
+
 def run_contract(
     context: Context, on_result: Callable[[CheckResult], None] = lambda _: None, checks: Sequence[Check] = CHECKS
 ) -> list[CheckResult]:
@@ -357,6 +375,7 @@ def run_contract(
         name = check.__name__
         promise = (check.__doc__ or name).strip()
         try:
+            _skip_unclaimed(check, context)
             check(context)
             result = CheckResult(name, promise, True)
         except Skipped as reason:

@@ -153,7 +153,11 @@ class Description:
         elif key == "survives":
             for fault in value:
                 _check_choice(fault, SURVIVES)
-        elif key == "traits":
+        elif isinstance(value, dict):
+            self._check_table(key, value)
+
+    def _check_table(self, key: str, value: dict[str, Any]) -> None:
+        if key == "traits":
             for name, setting in value.items():
                 _check_choice(name, _TRAIT_TYPES)
                 if type(setting) is not _TRAIT_TYPES[name]:

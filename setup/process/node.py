@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import shlex
 import signal
 import subprocess
 import threading
@@ -214,7 +215,7 @@ class NodeProcess:
             if not self.alive:
                 ended = f"ended with exit code {self.exit_codes[-1]}" if self.exit_codes else "was never started"
                 ended += " before it was ready" + (_DAEMON if self.exit_codes[-1:] == [0] else "")
-                raise NodeStartError(f"{self.name} {ended}; {self.log} ends:\n{self.tail()}")
+                raise NodeStartError(f"{self.name} {ended}; {self._describe_start()}")
             for name, code in self.fallen().items():
                 if code:
                     log = self.log_of(name)
@@ -226,9 +227,15 @@ class NodeProcess:
                 return
             if self._clock() >= deadline:
                 raise NodeStartError(
-                    f"{self.name} was not ready after {timeout_s:.3g} s{advice()}; {self.log} ends:\n{self.tail()}"
+                    f"{self.name} was not ready after {timeout_s:.3g} s{advice()}; {self._describe_start()}"
                 )
             pause.wait(poll_s)
+
+    def _describe_start(self) -> str:
+        """Return the end of the log, and the command unless those lines have it."""
+        tail = self.tail()
+        command = "" if _START in tail else f"its command is `{shlex.join(self._argv)}`; "
+        return f"{command}{self.log} ends:\n{tail}"
 
     def tail(self, beside: str | None = None, lines: int = _TAIL_LINES) -> str:
         """Return the last lines of the node's log, or of that of one of the further programs."""

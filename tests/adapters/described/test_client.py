@@ -1,0 +1,184 @@
+"""The client of a described system, against small servers on the loopback interface."""
+
+import contextlib
+import http.server
+import json
+import socketserver
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
+from typing import NamedTuple
+from urllib.parse import unquote
+
+import grpc
+import pytest
+
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.registry import system
+from raftmon.setup.errors import InputError
+from raftmon.setup.util.marked_values import mark_value
+
+ODD_KEY = 'a "b"/c?d&e={value} $(f)\n'
+
+
+class Node(NamedTuple):
+    name: str
+    address: str
+
+
+NODES = [Node(f"n{number}", f"127.0.0.{number}") for number in (1, 2, 3)]
+
+
+def connect(folder, **keys):
+    path = folder / "mine.toml"
+    path.write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in {"node": "true", **keys}.items()))
+    return system(str(path)).connect(NODES[0], 30.0, SimpleNamespace(nodes=NODES))
+
+
+@contextlib.contextmanager
+def serving(address, handler):
+    with socketserver.TCPServer(address, handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        yield server
+        server.shutdown()
+
+
+class Scripted(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.server.requests.append((self.path, self.rfile.read(int(self.headers["Content-Length"]))))
+        status, text = self.server.response
+        self.send_response_only(status)
+        self.send_header("Location", text)
+        self.end_headers()
+        self.wfile.write(text.encode())
+
+
+@pytest.fixture
+def answering(tmp_path):
+    """Return a function that starts one server per response, and returns a client and each server's requests."""
+    with contextlib.ExitStack() as stack:
+
+        def start(*responses, **keys):
+            port = 0
+            requests = []
+            for node, response in zip(NODES, responses, strict=False):
+                server = stack.enter_context(serving((node.address, port), Scripted))
+                server.response = response
+                server.requests = []
+                requests.append(server.requests)
+                port = server.server_address[1]
+
+            get = f"POST http://{{host}}:{port}/{{key}}"
+            put = get + ' {"{key}": "{value}"}'
+            return connect(tmp_path, get=get, put=put, cas=get + " {expected} {value}", **keys), requests
+
+        yield start
+
+
+def test_a_key_stays_data_in_urls_and_json(answering):
+    client, (requests,) = answering((200, '{"wrongLeader": false, "error": ""}'))
+    client.write(ODD_KEY, 7)
+
+    ((path, body),) = requests
+    assert not set(path[1:]) & set("/?& ")
+    assert unquote(path[1:]) == ODD_KEY
+    assert json.loads(body) == {ODD_KEY: mark_value(ODD_KEY, 7)}
+
+
+@pytest.mark.parametrize("refusal", [(503, "Not the leader"), (307, "http://127.0.0.3:1/"), (302, "localhost:1")])
+def test_a_refused_write_reaches_the_leader_once(answering, refusal):
+    client, requests = answering(refusal, refusal, (200, ""))
+    client.write("k", 1)
+    assert len(requests[2]) == 1
+    assert client.served_by == "n3"
+
+
+@pytest.mark.parametrize("response", [(500, "oops"), (200, '{"success": false}'), (303, "/done")])
+def test_a_write_with_an_unknown_outcome_is_not_repeated(answering, response):
+    client, requests = answering(response, (200, ""))
+    with pytest.raises(Indefinite):
+        client.write("k", 1)
+    assert [len(received) for received in requests] == [1, 0]
+
+
+def test_followers_that_refuse_unclearly_get_only_probes(answering):
+    client, requests = answering((500, "oops"), (200, ""), only_leader_answers=True)
+    client.write("k", 1)
+    assert ["/k" in dict(received) for received in requests] == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("response", "value"),
+    [((200, f"<{mark_value('k', 5)}>"), 5), ((404, ""), None), ((200, mark_value("j", 5)), "the value 5 of j")],
+)
+def test_a_read_returns_what_the_response_has(answering, response, value):
+    client, _ = answering(response)
+    assert client.read("k") == value
+
+
+def test_a_response_that_is_not_understood_is_not_a_missing_key(answering):
+    client, _ = answering((200, "busy"))
+    with pytest.raises(Definite, match=r"200 busy.*missing"):
+        client.read("k")
+
+
+@pytest.mark.parametrize(("status", "error"), [(409, Definite), (500, Indefinite)])
+def test_only_a_mismatch_fails_a_cas(answering, status, error):
+    client, _ = answering((status, ""))
+    with pytest.raises(error):
+        client.cas("k", 1, 2)
+
+
+def test_a_key_stays_one_argument_of_a_command(tmp_path):
+    (tmp_path / "put.sh").write_text('printf %s "$1" > key; echo "$2" > value')
+    client = connect(tmp_path, put="sh put.sh {key} {value}", get="sh -c 'cat value' {key}")
+    client.write(ODD_KEY, [1, "x"])
+    assert (tmp_path / "key").read_text() == ODD_KEY
+    assert client.read(ODD_KEY) == [1, "x"]
+
+
+def test_a_key_stays_one_word_of_a_line(tmp_path):
+    store = {}
+
+    class Lines(socketserver.StreamRequestHandler):
+        def handle(self):
+            _verb, key, *values = self.rfile.readline().split()
+            self.wfile.write(store.setdefault(key, *values) + b"\n")
+
+    with serving((NODES[0].address, 0), Lines) as server:
+        url = f"tcp://{{host}}:{server.server_address[1]}"
+        client = connect(tmp_path, put=url + " SET {key} {value}", get=url + " GET {key}")
+        client.write(ODD_KEY, 3)
+        assert client.read(ODD_KEY) == 3
+
+
+@pytest.mark.slow
+def test_grpc_takes_a_proto_with_imports_and_bytes(tmp_path):
+    (tmp_path / "kv.proto").write_text(
+        'syntax = "proto3"; package kv; import "google/protobuf/empty.proto";'
+        "message Pair { string key = 1; bytes value = 2; }"
+        "service Store { rpc Put(Pair) returns (google.protobuf.Empty); rpc Get(Pair) returns (Pair); }"
+    )
+    written = []
+    methods = {
+        "Put": grpc.unary_unary_rpc_method_handler(lambda pair, _: written.append(pair) or b""),
+        "Get": grpc.unary_unary_rpc_method_handler(lambda *_: written[-1]),
+    }
+    server = grpc.server(ThreadPoolExecutor(1), [grpc.method_handlers_generic_handler("kv.Store", methods)])
+    url = f"grpc://{{host}}:{server.add_insecure_port('127.0.0.1:0')}"
+    keys = {"proto": "kv.proto", "put": url + '/Put {"key": "{key}", "value": "{value}"}'}
+    client = connect(tmp_path, **keys, get=url + '/Store/Get {"key": "{key}"}')
+
+    server.start()
+    try:
+        client.write(ODD_KEY, 4)
+        assert client.read(ODD_KEY) == 4
+        assert mark_value(ODD_KEY, 4).encode() in written[0]
+    finally:
+        client.close()
+        server.stop(0).wait()
+
+    with pytest.raises(Definite, match="nothing was sent"):
+        client.write("k", 5)
+    with pytest.raises(InputError, match=r'line 4, get: .*no field named "name"'):
+        connect(tmp_path, **keys, get=url + '/Get {"name": "{key}"}')

@@ -1,0 +1,87 @@
+"""A TOML file becomes an adapter, or is refused with the place of its mistake."""
+
+import subprocess
+
+import pytest
+
+from raftmon.adapters.hooks import has_local_reads
+from raftmon.adapters.registry import system
+from raftmon.driver.run.config import RunConfig
+from raftmon.driver.run.plan import make_plan
+from raftmon.driver.run.replay import code_of
+from raftmon.setup.errors import InputError
+from raftmon.setup.topology import Topology
+
+LINES = {"node": "'true'", "put": "'PUT http://{host}:80/{key} {value}'", "get": "'GET http://{host}:80/{key}'"}
+
+
+@pytest.fixture
+def describe(tmp_path):
+    def write(**lines):
+        path = tmp_path / "mine.toml"
+        path.write_text("".join(f"{key} = {value}\n" for key, value in {**LINES, **lines}.items() if value))
+        return str(path)
+
+    return write
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "message"),
+    [
+        ("raeds", "'local'", "line 4, raeds: unknown key; did you mean reads"),
+        ("reads", "'stale'", "line 4, reads: 'stale' is unknown"),
+        ("node", "'true {hots}'", "line 1, node: unknown placeholder {hots}; did you mean host"),
+        ("node", "'./absent'", "line 1, node: there is no program"),
+        ("node", "'true && true'", "no shell runs it"),
+        ("node", "'true $RAFTMON_UNSET'", "RAFTMON_UNSET is not set"),
+        ("node", "['true']", "wrong form"),
+        ("node", "true true", "not valid TOML.*line 1"),
+        ("get", None, "lacks get"),
+        ("put", "'PUT http://{host}:80/{key}'", "line 2, put: the template lacks {value}"),
+        ("put", """'PUT http://{host}:80/ {"{key}": {value}}'""", "line 2, put: the body is not JSON"),
+        ("get", "'GET http://localhost:80/{key}'", "does not address the node"),
+        ("get", "'GET http://{host}:port/{key}'", "no valid port"),
+        ("get", "'http://{host}:80/{key}'", "unknown form"),
+        ("get", """'grpc://{host}:80/Get {"key": "{key}"}'""", "add proto"),
+        ("get", """'sh -c "echo {key}"'""", "a shell would execute"),
+        ("missing", "'('", "line 4, missing: this is not a regular expression"),
+        ("files", "{'../x' = ''}", "not inside"),
+        ("survives", "['fire']", "line 4, survives"),
+        ("election_timeout_ms", "[300, 150]", "wrong form"),
+        ("traits", "{check_quorum = 3}", "type bool"),
+        ("fields", "{mine = 'prevLogIdx'}", "line 4, fields.*prevLogIndex"),
+        ("proto", "'absent.proto'", "line 4, proto: there is no file"),
+        ("maelstrom", "'true'", "line 1, node: this key has no meaning"),
+    ],
+)
+def test_a_mistake_is_refused_with_its_place(describe, key, value, message):
+    with pytest.raises(InputError, match=f"mine.toml.*{message}"):
+        system(describe(**{key: value}))
+
+
+def test_a_node_gets_its_arguments_files_and_variables(describe, tmp_path):
+    (tmp_path / "node.sh").write_text('echo "$ID $# $1 $(cat cluster.conf) $PWD"')
+    path = describe(
+        node="'ID={i0} sh node.sh {others}'", peer="'{name}'", separator="' '", files="{'cluster.conf' = '{all}'}"
+    )
+    topology = Topology.star(3, 1)
+
+    command = system(path).command(topology.nodes[1], topology, tmp_path / "with space")
+
+    assert subprocess.check_output(command.argv, text=True) == f"1 2 n1 n1 n2 n3 {command.data}\n"
+
+
+def test_a_run_asks_only_for_what_the_file_claims(describe):
+    modest = make_plan(RunConfig(system=describe(survives="[]", reads="'local'")))
+    assert modest.workload.parameters()["cas"] == 0
+    assert [fault.name for fault in modest.faults] == ["partial-partition"]
+    assert has_local_reads(system(modest.config.system))
+
+    full = make_plan(RunConfig(system=describe(cas="'true {key} {expected} {value}'")))
+    assert full.workload.parameters()["cas"] > 0
+    assert "kill-leader" in [fault.name for fault in full.faults]
+    assert not has_local_reads(system(full.config.system))
+
+
+def test_a_stored_run_with_such_a_file_needs_trust(describe):
+    assert code_of(RunConfig(system=describe())) == [describe()]
