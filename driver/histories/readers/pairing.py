@@ -273,6 +273,8 @@ def _columns(
     key_codes, keys = _keys(events, calls, last)
     index = np.frombuffer(events.index, np.int64)[calls]
     place = np.frombuffer(events.place, np.int32)[calls].astype(np.int64)
+    rare = _rare(events, calls, last)
+    _assign_serving_nodes(events, rare, place)
     return Columns(
         process=process[calls],
         f=f[calls],
@@ -286,9 +288,18 @@ def _columns(
         index=np.where(index == MISSING, calls, index),
         place=place,
         places=events.places.objects,
-        rare=_rare(events, calls, last),
+        rare=rare,
         clients=events.clients,
     )
+
+
+def _assign_serving_nodes(events: Events, rare: dict[int, dict[str, Any]], place: Integers) -> None:
+    """Replace the node of each operation that another node served after a refusal (field ``served_by``)."""
+    for row, fields in rare.items():
+        node = (fields.get("extra") or {}).get("served_by")
+        if isinstance(node, str):
+            _, host = events.places.objects[place[row]]
+            place[row] = events.places.code((node, host))
 
 
 def _keys(events: Events, calls: Integers, last: Integers) -> tuple[Integers, Values]:

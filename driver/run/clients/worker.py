@@ -151,6 +151,9 @@ class Session:
             outcome, served, result, key = Outcome.INFO, False, asked.value, asked.key
             extra = {"error": f"the adapter returned what no history can hold: {wrong}"}
             self.raised = self.raised or f"{f}: {extra['error']}"
+        served_by = getattr(self._client, "served_by", None)  # of a client that follows refusals
+        if isinstance(served_by, str) and served_by != self._where.get("node"):
+            extra = {**extra, "served_by": served_by}
         self._put(return_ns, process, outcome.value, f, key, result, extra)
         if outcome is Outcome.INFO:
             self.close()  # a late response must not reach the next operation

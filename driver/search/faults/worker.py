@@ -82,7 +82,10 @@ class Arena:
             ]
             states = states_since(record, since, windows)
         names = cluster.topology.node_names()
-        results = judged(folder, read_history(folder.path), config.workload, names, trusted=True)
+        history = read_history(folder.path)
+        # A trial's folder has no config.json, which would have the promises.
+        history.meta.config = {**history.meta.config, "promises": dict(hooks(cluster.adapter).promises)}
+        results = judged(folder, history, config.workload, names, trusted=True)
         if trouble is not None:
             results += self._check_recovery(began_ns, final_reads)
         errors = (str(row["error"]) for row in rows if row["error"])

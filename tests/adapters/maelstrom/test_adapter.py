@@ -13,7 +13,7 @@ from raftmon.adapters.registry import with_server
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.replay import code_of
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.cache import cache_folder
+from raftmon.setup.binaries.servers import cache_folder
 from raftmon.setup.util.numbered_keys import name_key, number_key
 
 NODE = shlex.join([sys.executable, str(Path(__file__).with_name("forwarding_node.py"))])
