@@ -49,6 +49,7 @@ class DescribedClient:
         self._sequence = itertools.count(1)
 
     def read(self, key: str) -> Any:
+        """Return the value in the response. A response that is not understood fails the read."""
         try:
             response = self._request("get", key=key)
         except Indefinite as error:
@@ -69,9 +70,11 @@ class DescribedClient:
         raise Definite(f"{self._quote('get', response)}, which has no value and matches neither missing nor not_leader")
 
     def write(self, key: str, value: Any) -> None:
+        """Write the value, marked with its key."""
         self._require_success("put", self._request("put", key=key, value=mark_value(key, value)))
 
     def close(self) -> None:
+        """Close all channels."""
         while self._channels:
             self._channels.popitem()[1].close()
 

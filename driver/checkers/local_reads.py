@@ -26,6 +26,7 @@ class LocalReads:
     name = "local-reads"
 
     def check(self, history: History) -> Result:
+        """Check the local reads for their values, and all other operations for linearizability."""
         first_call_ns: dict[tuple[Any, Any], int] = {}
         for operation in history:
             if operation.f != "read" and not operation.failed:

@@ -16,7 +16,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from raftmon.adapters.registry import system
+from raftmon.adapters.hooks import CRASH, POWER_CUT, hooks
+from raftmon.adapters.registry import system, system_kind
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.registry import fault_kind
 from raftmon.driver.run.faults.schedule import PlannedFault, fault_and_options, schedule_text
@@ -246,6 +247,10 @@ def possible_pool(config: RunConfig, names: tuple[str, ...] | None = None) -> li
     adapter = system(config.system, config.adapter_options())
     kind_of = partial(fault_kind, nodes=tuple(f"n{number}" for number in range(1, config.nodes + 1)))
     wanted = POOL if names is None else [fault_and_options(name, kind_of) for name in names]
+    if names is None and system_kind(config.system).server_is_command:
+        unclaimed = {CRASH, POWER_CUT}.difference(hooks(adapter).survives)
+        wanted = [(name, options) for name, options in wanted if kind_of(name).hard not in unclaimed]
+
     found = []
     for name, options in wanted:
         fault = PlannedFault(name, 0.1, 0.2, options)

@@ -12,8 +12,8 @@ from raftmon.adapters.maelstrom import bridge
 from raftmon.adapters.registry import with_server
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.replay import code_of
-from raftmon.setup.errors import InputError
 from raftmon.setup.binaries.servers import cache_folder
+from raftmon.setup.errors import InputError
 from raftmon.setup.util.numbered_keys import name_key, number_key
 
 NODE = shlex.join([sys.executable, str(Path(__file__).with_name("forwarding_node.py"))])
