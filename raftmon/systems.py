@@ -19,6 +19,7 @@ from raftmon.adapters.polling import ask_until
 from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.setup.plugins.raft_wire import raft_by_names
 from raftmon.setup.topology import Host, Topology
+from raftmon.setup.util.proto_files import compile_proto
 
 __all__ = [
     "Adapter",
@@ -37,6 +38,7 @@ __all__ = [
     "Row",
     "Topology",
     "ask_until",
+    "compile_proto",
     "judge",
     "raft_by_names",
     "raise_outcome",

@@ -54,7 +54,7 @@ class DescribedAdapter:
                 raise InputError("--server would have no effect: write $SERVER in place of the program")
             self._argv = parse_command(self._values["node"], self._here, self._server)
 
-        requests = {}
+        requests: dict[str, Request] = {}
         for operation in ("put", "get", "cas"):
             if operation in self._values:
                 with self.description.locating(operation):

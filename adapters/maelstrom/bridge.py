@@ -121,7 +121,7 @@ class Bridge:
                 await self._node_input.drain()
 
     async def _serve_client(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        awaited_id = None
+        awaited_id: int | None = None
 
         def receive(body: dict[str, Any]) -> None:
             nonlocal awaited_id

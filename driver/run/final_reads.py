@@ -16,11 +16,11 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
-from typing import Any, NoReturn
+from typing import Any
 
 import orjson
 
-from raftmon.adapters.base import Definite
+from raftmon.adapters.base import Client, Definite
 from raftmon.adapters.capabilities import Hash, Inspect, capability
 from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.checkers.stores_agree import differing_keys
@@ -119,7 +119,7 @@ def read_back(
     return FinalReads(len(calls), min(by_node.values()), len(_unanswered(calls, readers)), by_node, error)
 
 
-def _refuse_stale_node(node: str) -> NoReturn:
+def _refuse_stale_node(node: str) -> Client:
     """Fail a final read, because the local state of a node that is behind proves no loss."""
     raise Definite(f"{node} has not applied the last write")
 

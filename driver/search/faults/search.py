@@ -249,7 +249,7 @@ def possible_pool(config: RunConfig, names: tuple[str, ...] | None = None) -> li
     wanted = POOL if names is None else [fault_and_options(name, kind_of) for name in names]
     if names is None and system_kind(config.system).server_is_command:
         unclaimed = {CRASH, POWER_CUT}.difference(hooks(adapter).survives)
-        wanted = [(name, options) for name, options in wanted if kind_of(name).hard not in unclaimed]
+        wanted = [(name, dict(options)) for name, options in wanted if kind_of(name).hard not in unclaimed]
 
     found = []
     for name, options in wanted:

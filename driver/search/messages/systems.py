@@ -28,7 +28,7 @@ def searched_system(name: str, codecs: Iterable[str] = ()) -> SearchedSystem:
         adapter = system_kind(name).load()
         called = getattr(adapter, "name", None)  # an adapter may choose its name when it is made
         spoken = spoken_codec(adapter, codecs)
-        if called is not None and (spoken is None or not (spoken.editable or spoken.unit)):
+        if called is not None and (spoken is None or not spoken.takes_rules):
             why = "has no unit" if spoken else f"reads what {called} says: give one with --codec (a name or FILE.py)"
             raise InputError(
                 f"the messages of {name} cannot be delivered one by one: {'its' if spoken else 'no'} codec {why} "

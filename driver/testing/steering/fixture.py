@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from raftmon.adapters.capabilities import Inspect, Leader
-from raftmon.adapters.hooks import POWER_CUT, hooks
+from raftmon.adapters.hooks import CRASH, POWER_CUT, hooks
 from raftmon.driver.run.faults.membership import MemberChanges
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
@@ -285,6 +285,9 @@ class TestRaft(SteeredNetwork):
     def crash(self, node: str) -> str:
         """Kill a node and start it again, without its unsynced data if ``cuts_power``. Return the name of the fault."""
         inner = self.cluster.inner
+        if CRASH not in hooks(inner.adapter).survives:
+            not_applicable(f"the system does not promise to survive {CRASH}")
+
         inner.kill(node, host=False)  # its peers see their connections close, and dial again at once
         if self.cuts_power:
             inner.disk(node).cut(CutShare(0.0, 0.0))

@@ -10,6 +10,7 @@ from typing import Any
 
 from raftmon.monitor.raft.message import CONDITIONAL, NO_EFFECT, WRITE, LoggedOperation
 from raftmon.setup.util.marked_values import find_marked
+from raftmon.setup.util.numbered_keys import name_key
 
 _EXPECTED = re.compile(rb'(?i)"(expect|from|old|prev|compare)\w*\\*": ?\\*"rm[0-9a-f]*x[0-9a-f]+z')
 _MAX_VALUES = 100_000
@@ -55,7 +56,7 @@ def _read_unmarked(data: bytes) -> LoggedOperation:
         if key is None or key == "":
             continue
 
-        name = (f"k{key}" if isinstance(key, int) else str(key)).encode(errors="replace")
+        name = (name_key(key) if isinstance(key, int) else str(key)).encode(errors="replace")
         function = str(command.get("type"))
         if function in _MAELSTROM_EFFECTS:
             value = command.get("to" if function == "cas" else "value")
