@@ -150,7 +150,7 @@ _API, _ORDERS, _FAULTS = "api", "orders", "faults"
 
 @command(__doc__)
 def parser(made: CommandParser) -> None:
-    made.add("--system NAME|FILE.py", "a system of raftmon, or an adapter of your own", default="etcd")
+    made.add("--system NAME|FILE", "a system of raftmon, or your own .toml or .py file", default="etcd")
     made.add(
         "--only",
         "search in one way: programs over the API, orders of messages, or faults in time (default: each way that the "
