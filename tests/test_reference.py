@@ -28,6 +28,10 @@ def test_the_index_links_to_every_page() -> None:
     assert {page for page in pages if f"]({page})" not in index} == set(), "add them to docs/README.md"
 
 
+def test_no_page_sends_its_reader_to_pydoc() -> None:
+    assert [page.name for page in DOCS.rglob("*.md") if re.search(r"pydoc|`help\(", page.read_text())] == []
+
+
 @pytest.mark.parametrize("command", COMMANDS)
 def test_every_option_of_the_help_has_a_row(command: str) -> None:
     parser = import_module(command_module(command)).parser()
