@@ -28,6 +28,7 @@ from raftmon.setup.errors import InputError
 
 _HEAL_S = 60.0
 _HURRIED_HEAL_S = 2.0
+_REACTION_S = 2.0
 _POLL_S = 0.1
 
 
@@ -55,6 +56,9 @@ class OwnProgram:
                 self._spawn(cluster)
                 workers.begin(facts.began_ns)
                 self._watch(cluster, timeout_s or plan.config.duration_s)
+                workers.end(_HEAL_S)
+                if timeout_s is None:
+                    _await_reactions(workers)
             except (KeyboardInterrupt, SystemExit):  # SIGTERM raises SystemExit here
                 facts.interrupted = True
             finally:
@@ -104,6 +108,12 @@ class OwnProgram:
     def _say(self, text: str, prefix: str = "") -> None:
         seconds = (time.monotonic_ns() - (self._facts.began_ns or 0)) / 1e9
         _print_line(f"{seconds:7.1f}s  {prefix}{text}")
+
+
+def _await_reactions(workers: FaultWorkers) -> None:
+    """Let services run for a while after the last heal. A deposed holder does its harm only when it is back."""
+    healed_ns = max((record.stop_ns or 0 for record in workers.records), default=0)
+    time.sleep(max(0.0, _REACTION_S - (time.monotonic_ns() - healed_ns) / 1e9))
 
 
 def _print_line(text: str) -> None:
