@@ -29,7 +29,8 @@ JAVA = "java"
 """A link to the Java runtime that it was installed with."""
 _WHEELS = ("confluent-kafka>=2.6", "jpype1>=1.5")
 _ARCHIVE = "kafka.jsa"
-_LONGEST_START_S, _LONGEST_DUMP_S = 60.0, 60.0
+_LONGEST_START_S = 300.0  # on a busy machine
+_LONGEST_DUMP_S = 60.0
 _STARTED = b"Kafka Server started"
 
 _LAUNCHER = """\
