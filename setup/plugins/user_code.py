@@ -33,11 +33,13 @@ def added(group: str) -> importlib.metadata.EntryPoints:
 
 @functools.lru_cache(32)
 def _of_group(places: _Places, group: str) -> importlib.metadata.EntryPoints:
-    return _everything(places).select(group=group)
+    selected: importlib.metadata.EntryPoints = _everything(places).select(group=group)
+    return selected
 
 
 @functools.lru_cache(1)
-def _everything(_places: _Places) -> importlib.metadata.SelectableGroups:
+def _everything(_places: _Places) -> Any:
+    """Return all entry points. Their class differs between Python 3.11 and 3.12."""
     return importlib.metadata.entry_points()
 
 
