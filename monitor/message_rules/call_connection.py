@@ -12,7 +12,7 @@ from raftmon.monitor.raft.codecs.calls.editor import CallEditor, Piece
 from raftmon.monitor.raft.codecs.framings import UnitProgress
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.message import RaftMessage
-from raftmon.monitor.splice.direction import Edit, Insert, Keep, Remove
+from raftmon.monitor.splice.direction import Edit, Insert, Keep, Overwrite, Remove
 from raftmon.monitor.splice.splicer import Splicer
 from raftmon.setup.topology import Link
 
@@ -93,7 +93,12 @@ class CallDirection:
         self.began_unit = self._is_editing and (self.began_unit or bool(self._buffer))
         if not self._is_editing or passing == data:
             return [Keep(len(data))]
-        return [Insert(bytes(passing)), Remove(len(data))]
+        if not passing:
+            return [Remove(len(data))]
+
+        # The first bytes travel in the packet itself, so that a packet rule which delays it holds back the rest too.
+        carried = bytes(passing[: len(data)])
+        return [Overwrite(carried), Insert(bytes(passing[len(data) :])), Remove(len(data) - len(carried))]
 
     def finish(self) -> list[Edit]:
         """See ``EditPolicy.finish``. It inserts the beginning of a unit that never became complete."""
@@ -116,7 +121,7 @@ class CallDirection:
             messages = self.connection.read(self.forth, unit)
             piece = editor.detach(self.forth, unit, editable=self._is_editing, is_message=bool(messages))
             self.carries |= bool(messages)
-            self.began_unit = not messages and not unit.isspace()
+            self.began_unit |= piece.is_partial
             if self._is_editing:
                 passing += piece.shared + self._route(piece, messages)
             del self._buffer[:size]

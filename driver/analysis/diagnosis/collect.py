@@ -269,7 +269,9 @@ class RecordedGroup(NamedTuple):
         again = [row for row in holding.values() if row["value"] == next(iter(holding.values()))["value"]]
         acknowledged = """
             SELECT min(time_ns) FROM messages WHERE grp = ?1 AND kind = 'MsgAppResp' AND NOT reject AND target = ?2
-                AND log_index >= ?3 AND time_ns >= ?4 AND delivered IS NOT 0 GROUP BY source ORDER BY 1
+                AND log_index >= ?3 AND time_ns >= ?4
+                AND (delivered IS NOT 0 OR verdict LIKE 'delay Msg%' OR verdict LIKE 'hold Msg%')
+            GROUP BY source ORDER BY 1
         """
         answers = """
             SELECT 1 FROM messages

@@ -19,9 +19,12 @@ from raftmon.setup.plugins.raft_wire import IGNORE, WireSettings
 _MAX_CALLS = 20_000
 _MAX_UNANSWERED = 32  # of one link, if nothing identifies the request of a response
 _MAY_BE_GROUP = re.compile(r"group|shard|partition|region|tablet|^ring|^range")
-_TRUTHS = {
-    **dict.fromkeys((True, "true", "ok", "success", "granted", "accepted", "yes"), True),
-    **dict.fromkeys((False, None, "false", "fail", "failed", "failure", "denied", "rejected", "no"), False),
+_TRUTHS: dict[object, bool] = {
+    True: True,
+    False: False,
+    None: False,
+    **dict.fromkeys(("true", "ok", "success", "granted", "accepted", "yes"), True),
+    **dict.fromkeys(("false", "fail", "failed", "failure", "denied", "rejected", "no"), False),
 }
 _VOTES = (names.VOTE, names.PRE_VOTE)
 
@@ -74,6 +77,9 @@ class NamedReader:
         self._requests: OrderedDict[Hashable, deque[_Request]] = OrderedDict()
         self._roles_seen: set[tuple[str, str]] = set()
         self._entry_offset: int | None = None
+        self._rpcs_seen: set[str] = set()
+        self._responds_separately = False
+        self._has_termless_results = False
 
     def read(self, envelope: Envelope, message: object) -> Reading | None:
         """Return a message's reading, or None if it is not one of Raft. Raises ValueError for a wrong value."""
@@ -128,6 +134,11 @@ class NamedReader:
         else:
             reading = self._read_append(request, fields, typed=envelope.typed)
 
+        if rpc in (names.APPEND, names.HEARTBEAT):
+            self._require_responses(names.VOTE, doubts.OF_VOTES)
+        if reading.fields.get("commit"):
+            self._require_responses(names.APPEND, doubts.OF_ACKS)
+
         self._remember(request, envelope, common)
         reading.fields.update(term=request.term, group=request.group)
         return reading
@@ -143,7 +154,7 @@ class NamedReader:
         if not last_term:
             self._numbering.learn_empty_vote(last)
             index = 0
-        elif role == "logLength":
+        elif role == "logLength" or self._numbering.first_index is None:
             index = self._numbering.convert_length(last)
         else:
             index = self._numbering.convert(last)
@@ -204,6 +215,11 @@ class NamedReader:
 
     def _read_entry(self, content: object, index: int) -> Entry:
         """Return an entry with the server's own index."""
+        if isinstance(content, list):  # such as Python's tuple (term, command)
+            numbers = [part for part in content if type(part) is int]
+            if len(numbers) == 1:
+                self._inferences.note("fields", "the number in an entry as term")
+                content = {"term": numbers[0], "command": content}
         if not isinstance(content, dict):
             self._inferences.doubt(doubts.OF_LOGS, "entries have no named fields")
             return Entry(0, index, encode_entry(content), 0, self._entries.read)
@@ -269,7 +285,7 @@ class NamedReader:
         )
         asked = request.rpc if is_paired or not rpc else rpc.removesuffix(RESPONSE)
         fields = self._vocabulary.assign(asked + RESPONSE, content)
-        if envelope.answers and "term" not in fields.names and self._is_receipt(fields):
+        if self._is_receipt(envelope, fields):
             return None
 
         request.answered = True
@@ -297,12 +313,20 @@ class NamedReader:
             reading.fields["index"] = request.previous
         return reading
 
-    @staticmethod
-    def _is_receipt(fields: Fields) -> bool:
+    def _is_receipt(self, envelope: Envelope, fields: Fields) -> bool:
         """Whether a result without a term only confirms the delivery, and the response comes as a call of its own."""
+        self._responds_separately |= not envelope.answers
+        if self._responds_separately and self._has_termless_results:
+            self._inferences.doubt(doubts.OF_VOTES, "the receipts of the first requests look like responses")
+        if not envelope.answers or "term" in fields.names:
+            return False
+
         name = fields.names.get("voteGranted") or fields.names.get("success") or ""
         has_unknown_flag = any(isinstance(value, bool) for value in fields.unknown.values())
-        return names.normalise(name) in ("", "ok", "status") and not has_unknown_flag
+        if self._responds_separately or (names.normalise(name) in ("", "ok", "status") and not has_unknown_flag):
+            return True
+        self._has_termless_results = True
+        return False
 
     def _accepts(self, asked: str, fields: Fields, *, is_current: bool, typed: bool) -> bool:
         role = "voteGranted" if asked in _VOTES else "success"
@@ -352,8 +376,20 @@ class NamedReader:
             elif is_certain:
                 self._inferences.doubt(affected, f"{rpc} has no {role}", subject=(rpc, role))
 
+    def _require_responses(self, rpc: str, rules: Iterable[str]) -> None:
+        """Doubt rules because requests have had their effect, and no response to any of them was recognised."""
+        response = rpc + RESPONSE
+        if rpc in self._rpcs_seen and response not in self._rpcs_seen:
+            advice = (
+                f'a response needs a term and a flag; if it has a type of its own, give messages.TYPE = "{response}"'
+            )
+            self._inferences.doubt(rules, f"no response to {rpc} was recognised", advice, subject=response)
+
     def _describe(self, rpc: str, envelope: Envelope, fields: Fields) -> None:
         """Report how a message was read, and doubt what an unknown field of it may change."""
+        self._rpcs_seen.add(rpc)
+        self._inferences.withdraw(rpc)
+
         note = self._inferences.note
         note("transport", envelope.transport)
         if not rpc.endswith(RESPONSE):

@@ -75,7 +75,7 @@ def _convert_protobuf(message: Any) -> dict[str, Any]:
             content[field.name] = [_convert_value(field, item) for item in value]
         elif field.message_type is None or message.HasField(field.name):
             content[field.name] = _convert_value(field, value)
-        else:
+        elif field.containing_oneof is None or len(field.containing_oneof.fields) == 1:
             content[field.name] = None
     return content
 

@@ -62,7 +62,8 @@ class GrpcEditor(CallEditor):
 
         stream = int.from_bytes(unit[5:_HEAD], "big")
         if kind != _HEADERS:
-            return Piece(unit, stream, cancels=forth and kind == _RST_STREAM)
+            is_partial = kind == _DATA and len(unit) > _HEAD and not is_message
+            return Piece(unit, stream, cancels=forth and kind == _RST_STREAM, is_partial=is_partial)
 
         try:
             fields = self._decoders[forth].decode(_join_block(unit), raw=True)

@@ -50,7 +50,7 @@ class HttpEditor(CallEditor):
             head = unit[:_MAX_HEAD].partition(b"\r\n\r\n")[0].lower()
             self._answers_head = head.startswith(b"head ")
             self._expecting = head if _expects(head) else b""
-        return Piece(unit, 0)
+        return Piece(unit, 0, is_partial=forth and bool(self._expecting))
 
     def fail(self, piece: Piece) -> Failure:
         return Failure(reset=True)

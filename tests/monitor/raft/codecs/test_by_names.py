@@ -107,6 +107,17 @@ def test_receipts_and_requests_of_clients_are_no_messages():
     assert not inferences.doubts
 
 
+def test_a_leader_whose_votes_are_not_recognised_is_not_accused():
+    _, inferences = read(post("/vote", VOTE, "yes") + post("/append", append(), ACCEPTED))
+    assert inferences.is_doubted("leader_majority")
+
+
+def test_an_entry_may_be_a_list_with_its_term():
+    (message,), inferences = read([asks(append() | {"entries": [[2, "x"], ["y", 3]]})])
+    assert [(entry.index, entry.term) for entry in message.entries] == [(1, 2), (2, 3)]
+    assert not inferences.doubts
+
+
 def test_unknown_names_are_read_after_a_correction():
     talk = post("/poll", {"term": 3, "upto": 0, "lastLogTermX": 0}, {"term": 3, "aye": True})
     assert read(talk)[1].is_doubted("leader_majority")
