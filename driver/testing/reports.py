@@ -27,6 +27,7 @@ class Summary:
     notes: list[str] = field(default_factory=list)
     run: str = ""
     earlier_attempts: list[str] = field(default_factory=list)
+    fails_by_verdict: bool = False  # the run is invalid, and the test's own check did not fail
 
 
 def _classify(error: BaseException) -> tuple[Ending, str]:
@@ -138,6 +139,8 @@ def summarize(reports: Sequence[Any]) -> Summary:
         if phase is None:
             return Summary(Ending.ERROR, [str(report.longrepr)])
 
+        if phase.get("is_verdict") and phase["ending"] == Ending.FAILED and summary.ending is not Ending.FAILED:
+            summary.fails_by_verdict = True
         summary.ending = gravest([summary.ending, Ending(phase["ending"])])
         summary.notes += phase["notes"]
         summary.run = phase["run"] or summary.run

@@ -43,13 +43,21 @@ def format_test(test: pytest.Item, summary: Summary, title_width: int) -> Iterat
     details = [line for lines in notes for line in lines[1:]]
     observations = [lines[0] for lines in notes]
     messages = [line for message in summary.messages for line in message.splitlines()]
+    if is_rule and summary.fails_by_verdict:
+        details = [*observations, *details]
+        observations = ["the run is invalid, although the check of this rule found no violation"]
     if messages and (summary.ending is Ending.NOT_APPLICABLE or not observations):
         observations = [messages.pop(0)]
     yield f"  {title_of(test):<{title_width}}   {word}   {', '.join(observations)}".rstrip()
 
     details += messages
     details += [f"attempt {number} was repeated: {why}" for number, why in enumerate(summary.earlier_attempts, 1)]
-    if is_rule and summary.ending is Ending.FAILED and isinstance(test, pytest.Function):
+    if (
+        is_rule
+        and summary.ending is Ending.FAILED
+        and not summary.fails_by_verdict
+        and isinstance(test, pytest.Function)
+    ):
         statement = (inspect.getdoc(test.function) or "").partition("\n\n")[0]
         details.append(f"rule: {' '.join(statement.split())}")
     if summary.run and summary.ending not in (Ending.OK, Ending.NOT_APPLICABLE):

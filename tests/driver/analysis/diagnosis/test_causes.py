@@ -1,6 +1,7 @@
 """The named cause precedes the anomaly, and is its origin and not its consequence."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -9,6 +10,8 @@ from raftmon.driver.analysis.diagnosis.evidence import NodeRestart, ViolatingMes
 from raftmon.driver.analysis.diagnosis.explain import UNKNOWN, blame, repeats_rule
 from raftmon.driver.analysis.diagnosis.origins import find_origin
 from raftmon.driver.histories.history import History
+from raftmon.driver.testing.outcomes import Ending
+from raftmon.driver.testing.reports import summarize
 from tests.driver.analysis.diagnosis import test_collect
 from tests.driver.analysis.diagnosis.test_collect import entry, message, wrong
 from tests.driver.analysis.diagnosis.test_judge import READ_LATER, WRITTEN, S, evidence, operation
@@ -87,3 +90,10 @@ def test_an_origin_lies_between_the_contradicting_messages(wire, rule, between, 
 
     message(wire, 3 * S, *between)
     assert text in find_origin(wire, rule, contradicting)
+
+
+@pytest.mark.parametrize(("own_ending", "by_verdict"), [(Ending.NOT_SET_UP, True), (Ending.FAILED, False)])
+def test_an_invalid_run_is_not_attributed_to_the_rule_of_its_test(own_ending, by_verdict):
+    phases = [{"ending": own_ending, "is_verdict": False}, {"ending": Ending.FAILED, "is_verdict": True}]
+    reports = [SimpleNamespace(raftmon={**phase, "message": "", "notes": [], "run": ""}) for phase in phases]
+    assert summarize(reports).fails_by_verdict == by_verdict
