@@ -9,6 +9,7 @@ import importlib
 import inspect
 import re
 import shlex
+import types
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
@@ -93,6 +94,8 @@ def _class(thing: type) -> dict[str, Any]:
 def _member(thing: Any) -> Any:
     if inspect.isclass(thing):
         return _class(thing)
+    if isinstance(thing, types.GenericAlias):  # such as tuple[str, int], whose signature differs between Pythons
+        return ["*arguments", "**named"]
     if callable(thing):
         return _signature(thing)
     return {str(name): "entry" for name in thing} if isinstance(thing, Mapping) else type(thing).__name__

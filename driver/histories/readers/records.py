@@ -119,7 +119,7 @@ class Answers:
             row for row, f in enumerate(fields.f) if f in TAKING and (fields.kinds is None or fields.kinds[row] == OK)
         ]
         rows = rows[:_LOOKED_AT]
-        counts = not COUNTING.keys().isdisjoint(fields.f)
+        counts = not set(COUNTING).isdisjoint(fields.f)
         best, chosen = self._fit([fields.sent[row] for row in rows], counts=counts), None
         for name in names if rows else ():
             fit = self._fit([fields.columns[name][row] for row in rows], counts=counts)

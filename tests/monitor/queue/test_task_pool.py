@@ -25,10 +25,10 @@ def test_a_task_runs_on_another_thread_and_its_result_is_kept():
 def test_a_task_that_raises_is_counted_and_its_worker_goes_on():
     pool, inbox = pool_with_inbox()
     for _ in range(6):
-        task = Task("bad", lambda: 1 // 0)
+        task = Task("bad", lambda: 1 / 0)
         pool.start(task, 0)
         pool.finish(inbox.get(timeout=5))
-    assert task.error == "ZeroDivisionError: integer division or modulo by zero"
+    assert task.error == "ZeroDivisionError: division by zero"
     assert (pool.finished, pool.failed) == (0, 6)
     pool.close()
 
