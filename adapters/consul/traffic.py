@@ -9,21 +9,51 @@ import base64
 import json
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from http import HTTPStatus
 from typing import Any, NamedTuple
 
 from raftmon.adapters.consul.adapter import OUTCOMES
 from raftmon.adapters.outcomes import Row as ErrorRow
 from raftmon.adapters.outcomes import judge
+from raftmon.driver.analysis.captures.conversation import ANY_EFFECT, NotUnderstood
+from raftmon.driver.analysis.captures.data_sets import UNCERTAIN
+from raftmon.driver.analysis.captures.effects import (
+    CAS,
+    DELETE,
+    FAIL,
+    INFO,
+    OK,
+    READ,
+    WRITE,
+    BroadEffect,
+    Effect,
+    Impact,
+    ObservedEffect,
+    Proof,
+    key_of,
+    keys_under,
+)
 from raftmon.driver.analysis.captures.http import Exchange, HttpConversation
-from raftmon.driver.analysis.captures.operations import CAS, DELETE, FAIL, INFO, OK, READ, WRITE, ObservedEffect, text
+from raftmon.driver.histories.byte_text import text
 
 _START = re.compile(
-    rb"(?:GET|PUT|POST|DELETE|HEAD) /v1/(?:kv|txn|session|agent|catalog|health|status|event|operator|snapshot)[/? ]"
+    rb"(?:GET|PUT|POST|DELETE|HEAD) /v1/"
+    rb"(?:kv|txn|session|agent|catalog|health|status|event|operator|snapshot|acl|config)[/? ]"
 )
 _KEYS, _TRANSACTIONS = "/v1/kv/", "/v1/txn"
 _ELSEWHERE = ("dc", "ns", "partition", "peer")
 """Parameters that name another datacentre or namespace. It may be that of requests without them."""
+_ELSEWHERE_HEADERS = ("x-consul-namespace", "x-consul-partition")
+_COMMON_PARAMETERS = {*_ELSEWHERE, "token", "pretty", "consistent", "stale", "index", "wait"}
+_KNOWN_PARAMETERS = {
+    "GET": _COMMON_PARAMETERS | {"recurse", "raw"},
+    "PUT": _COMMON_PARAMETERS | {"flags", "cas", "acquire", "release"},
+    "DELETE": _COMMON_PARAMETERS | {"recurse", "cas"},
+}
+_KNOWN_FIELDS = {"Verb", "Key", "Value", "Flags", "Index", "Session"}
+_HARMLESS = re.compile(r"/v1/(session|agent|catalog|event|operator|acl|config|connect|coordinate|query)\b")
+"""These change no key, except that the end of a session may delete the keys that it holds."""
 
 # A request with such an error certainly had no effect. Of all other failures, that is unknown.
 _ERRORS = (*OUTCOMES, ErrorRow("4", "", True, "refused"))
@@ -39,17 +69,17 @@ class _Command(NamedTuple):
     """Key -> its newest ModifyIndex and value, as responses have shown."""
 
 
-_Row = Callable[[_Command, Any], Iterator[ObservedEffect]]
+_Row = Callable[[_Command, Any], Iterator[Effect]]
 """(command, response or None) -> effects. The response is JSON, or bytes with ``raw``."""
 
 
-def _get(command: _Command, response: Any) -> Iterator[ObservedEffect]:
+def _get(command: _Command, response: Any) -> Iterator[Effect]:
     """Only ``consistent`` reads ask a majority: https://developer.hashicorp.com/consul/api-docs/features/consistency."""
     late = "consistent" not in command.given
     if isinstance(response, bytes):
         yield ObservedEffect(READ, command.key, text(response), may_be_late=late)
     for entry in response if isinstance(response, list) else ():
-        if isinstance(entry, dict):  # with "keys", names alone
+        if "\ufffd" not in entry["Key"]:  # JSON has this character in place of bytes that are not UTF-8
             yield _entry(entry, late=late)
     if response == [] and "recurse" not in command.given:
         yield ObservedEffect(READ, command.key, may_be_late=late)
@@ -59,30 +89,41 @@ def _entry(entry: Mapping[str, Any], *, late: bool) -> ObservedEffect:
     if not entry["ModifyIndex"]:  # an empty entry of a transaction
         return ObservedEffect(READ, _name(entry["Key"]), may_be_late=late)
     value = text(base64.b64decode(entry["Value"] or ""))
-    return ObservedEffect(READ, _name(entry["Key"]), value, version=int(entry["ModifyIndex"]), may_be_late=late)
+    return ObservedEffect(
+        READ, _name(entry["Key"]), value, version=int(entry["ModifyIndex"]), may_be_late=late, proof=_proof_of(entry)
+    )
 
 
-def _put(command: _Command, response: Any) -> Iterator[ObservedEffect]:
+def _proof_of(entry: Any) -> Proof:
+    """Return whether an entry shows that no session holds its key."""
+    return Proof.NO_EARLIER_EXPIRY if isinstance(entry, dict) and not entry.get("Session") else Proof.VALUE
+
+
+def _put(command: _Command, response: Any) -> Iterator[Effect]:
     """Set a key. With ``cas``, only if its ModifyIndex is that one, or if there is no such key (0)."""
     new, index = text(command.value), command.given.get("cas")
+    if "acquire" in command.given:  # the end of the session may delete the key
+        yield BroadEffect(Impact.EXPIRES, command.key)
+    if "acquire" in command.given or "release" in command.given:
+        index = None
     version = int(response["ModifyIndex"]) if isinstance(response, dict) else 0
     before, expected = (0, None) if not int(index or 0) else command.known.get(command.key, (0, None))
     if index is not None and before == int(index):
         yield ObservedEffect(CAS, command.key, [expected, new], version=version)
     else:
-        yield ObservedEffect(WRITE, command.key, new, version=version)
+        yield ObservedEffect(WRITE, command.key, new, version=version, proof=_proof_of(response))
 
 
-def _delete(command: _Command, _response: Any) -> Iterator[ObservedEffect]:
+def _delete(command: _Command, _response: Any) -> Iterator[Effect]:
     """Delete a key, or all that begin with it. Consul does not say whether there was one."""
     key = command.key
     if "recurse" in command.given:
-        yield ObservedEffect(DELETE, key, key[:-1] + chr(ord(key[-1]) + 1) if key else "\0")
+        yield BroadEffect(Impact.REMOVES, keys_under(key))
     else:
         yield ObservedEffect(DELETE, key)
 
 
-def _nothing(_command: _Command, _response: Any) -> Iterator[ObservedEffect]:
+def _nothing(_command: _Command, _response: Any) -> Iterator[Effect]:
     return iter(())
 
 
@@ -98,7 +139,7 @@ _READS = ("get", "get-or-empty", "get-tree")
 
 
 def _name(key: str) -> str:
-    return text(key.encode()) or ""
+    return key_of(key.encode())
 
 
 class ConsulConversation(HttpConversation):
@@ -111,59 +152,89 @@ class ConsulConversation(HttpConversation):
         return _START.match(payload) is not None
 
     def exchange(self, exchange: Exchange) -> None:
-        is_transaction = exchange.path == _TRANSACTIONS and exchange.method == "PUT"
-        row = _METHODS.get(exchange.method) if exchange.path.startswith(_KEYS) else None
-        if row is None and not is_transaction:
+        is_read = exchange.method in ("GET", "HEAD")
+        is_understood = exchange.parameters.keys() <= _KNOWN_PARAMETERS.get(exchange.method, set())
+        is_understood &= exchange.path.startswith(_KEYS) or exchange.path == _TRANSACTIONS
+        if exchange.method == "HEAD" or (is_read and not is_understood) or _HARMLESS.match(exchange.path):
             return
-        outcome, response = _result(exchange)
-        known = self.capture.shared.setdefault(self.name, {})
-        commands = _transaction(exchange, response, known) if is_transaction else []
-        if row is not None:
-            key = _name(exchange.path.removeprefix(_KEYS))
-            commands = [(row, _Command(key, exchange.body, exchange.parameters, known), response)]
-        for one, command, answer in commands:
-            if any(name in exchange.parameters for name in _ELSEWHERE):
-                if one not in (_get, _nothing) and outcome != FAIL:
-                    self.observed.begin_unknown(command.key, exchange.call_ns)
-                continue
-            if "acquire" in command.given or "Session" in command.given:  # the end of its session may delete it
-                self.observed.may_vanish(command.key, exchange.call_ns)
-            for effect in one(command, answer):
-                if effect.f != READ or outcome == OK:
-                    self.observed.add(self.client, effect, exchange.call_ns, exchange.end_ns, outcome)
-                    if outcome == OK and effect.version > command.known.get(effect.key, (0,))[0]:
-                        value = effect.value[1] if effect.f == CAS else effect.value
-                        command.known[effect.key] = (effect.version, value)
+
+        self.use_space(_space_of(exchange))
+        outcome = _outcome_of(exchange)
+        effects: Iterable[Effect] = [ANY_EFFECT._replace(impact=Impact.RENUMBERS)]  # as a restored snapshot does
+        if is_understood:
+            effects = self._read_effects(exchange, outcome)
+        name = f"{exchange.method} {'/'.join(exchange.path.split('/')[:3])}"
+        self.record(name, effects, exchange.call_ns, exchange.end_ns, outcome)
+
+    def _read_effects(self, exchange: Exchange, outcome: int) -> Iterator[Effect]:
+        data_set = (self.observed.cluster_of(self.server), _space_of(exchange))
+        known = self.capture.shared.setdefault(self.name, {}).setdefault(data_set, {})
+        response = _parse_response(exchange) if outcome == OK else None
+        if exchange.path == _TRANSACTIONS:
+            commands = _transaction(exchange, response, known)
+        else:
+            command = _Command(exchange.path.removeprefix(_KEYS), exchange.body, exchange.parameters, known)
+            commands = [(_METHODS[exchange.method], command, response)]
+
+        for row, command, result in commands:
+            for effect in row(command, result):
+                if isinstance(effect, ObservedEffect) and effect.version > known.get(effect.key, (0,))[0]:
+                    known[effect.key] = (effect.version, effect.value[1] if effect.f == CAS else effect.value)
+                yield effect
 
 
-def _result(exchange: Exchange) -> tuple[int, Any]:
-    if not exchange.status:
-        return INFO, None
-    if exchange.status == 404 and exchange.method == "GET":
-        return OK, []
-    if exchange.status != 200:
-        error = judge(_ERRORS, str(exchange.status)[0], exchange.response.decode(errors="replace"))
-        return (FAIL if error is not None and error.definite else INFO), None
-    if "raw" in exchange.parameters and exchange.method == "GET":
-        return OK, exchange.response
-    response = json.loads(exchange.response)
-    return (FAIL if response is False else OK), response  # a condition did not hold
+def _space_of(exchange: Exchange) -> str:
+    """Return the datacenter and namespace that a request names."""
+    given = {**exchange.parameters, **exchange.headers}
+    names = [f"{name}={given[name]}" for name in _ELSEWHERE + _ELSEWHERE_HEADERS if given.get(name)]
+    return UNCERTAIN + "&".join(names) if names else ""
+
+
+def _outcome_of(exchange: Exchange) -> int:
+    if exchange.method == "GET":
+        return OK if exchange.status in (HTTPStatus.OK, HTTPStatus.NOT_FOUND) else FAIL
+    if exchange.status == HTTPStatus.OK:
+        return FAIL if exchange.response.strip() == b"false" else OK  # a condition did not hold
+    error = judge(_ERRORS, str(exchange.status)[0], exchange.response.decode(errors="replace"))
+    return FAIL if exchange.status and error is not None and error.definite else INFO
+
+
+def _parse_response(exchange: Exchange) -> Any:
+    if exchange.status == HTTPStatus.NOT_FOUND:
+        return []
+    if "raw" in exchange.parameters and "recurse" not in exchange.parameters:
+        return exchange.response
+    return json.loads(exchange.response)
+
+
+def _key_operations(body: bytes) -> Iterator[dict[str, Any]]:
+    """Yield a transaction's operations on keys. Raises NotUnderstood for an unknown field."""
+    for operation in json.loads(body):
+        if not operation.keys() <= {"KV", "Node", "Service", "Check", "Session"}:
+            raise NotUnderstood
+        if fields := operation.get("KV"):
+            if any(value for name, value in fields.items() if name not in _KNOWN_FIELDS):
+                raise NotUnderstood
+            yield fields
 
 
 def _transaction(
     exchange: Exchange, response: Any, known: dict[str, tuple[int, str | None]]
 ) -> list[tuple[_Row, _Command, Any]]:
     """Return the operations of a transaction, with the result of each. Deletes have none."""
-    operations = [one["KV"] for one in json.loads(exchange.body) if "KV" in one]  # others are of the catalogue
+    operations = list(_key_operations(exchange.body))
     keys = Counter(one["Key"] for one in operations)
-    results = {one["KV"]["Key"]: one["KV"] for one in (response or {}).get("Results") or () if "KV" in one}
-    given = {"consistent": ""} if any(one["Verb"] not in _READS for one in operations) else exchange.parameters
+    results = {one["KV"]["Key"]: one["KV"] for one in (response or {}).get("Results") or () if one.get("KV")}
+    writes = any(_VERBS[operation["Verb"]] in (_put, _delete) for operation in operations)
+    given = {"consistent": ""} if writes or "consistent" in exchange.parameters else {}
+    if any(operation["Verb"] == "get-tree" for operation in operations):
+        results = {}  # its entries look like the results of the other operations
     found: list[tuple[_Row, _Command, Any]] = []
     for one in operations:
         key, verb = one["Key"], one["Verb"]
         entry = results.get(key) if keys[key] == 1 else None  # else it is unknown whose result it is
         own = {"cas": one.get("Index", 0)} if verb == "cas" else {"recurse": ""} if verb == "delete-tree" else {}
-        own |= {"Session": one["Session"]} if one.get("Session") else {}
+        own |= {"acquire": ""} if verb == "lock" else {}
         command = _Command(_name(key), base64.b64decode(one.get("Value") or ""), {**given, **own}, known)
         found.append((_VERBS[verb], command, [entry] if entry and verb in _READS else entry))
     return found

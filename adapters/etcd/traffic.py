@@ -1,7 +1,7 @@
 """Follows clients of etcd's gRPC interface in a capture (``etcdserverpb``, api/etcdserverpb/rpc.proto).
 
 If a connection began before the capture, the names of its calls are references to lost header fields. The fields of a
-call's messages then show which method it is.
+call's messages may show which method it is. Until they do, its effect is unknown.
 
 The messages of the JSON gateway (https://etcd.io/docs/v3.5/dev-guide/api_grpc_gateway/) are those of gRPC, written as
 JSON. They are translated back, so that both have one table of commands.
@@ -11,35 +11,53 @@ from __future__ import annotations
 
 import json
 import re
-from collections import Counter
-from collections.abc import Callable, Iterator
-from typing import Any
+from dataclasses import dataclass, field
+from http import HTTPStatus
+from typing import Any, NamedTuple
 
 from raftmon.adapters.etcd.outcomes import ETCD, code_name
+from raftmon.adapters.etcd.traffic_commands import (
+    GRANT,
+    HARMLESS,
+    KV,
+    METHODS,
+    REVOKE,
+    KnownRevisions,
+    Message,
+    last_field,
+    revision_of,
+)
+from raftmon.adapters.etcd.traffic_leases import CapturedLeases
+from raftmon.adapters.etcd.traffic_shapes import has_etcd_header, identify_method, possible_reach
 from raftmon.adapters.outcomes import judge
-from raftmon.driver.analysis.captures.conversation import Conversation, TappedConversation
+from raftmon.driver.analysis.captures.conversation import ANY_EFFECT, Conversation, NotUnderstood, TappedConversation
+from raftmon.driver.analysis.captures.effects import (
+    CAS,
+    FAIL,
+    INFO,
+    OK,
+    WRITE,
+    BroadEffect,
+    Effect,
+    Impact,
+    Reach,
+    TimedEffect,
+)
 from raftmon.driver.analysis.captures.http import Exchange, HttpConversation
-from raftmon.driver.analysis.captures.operations import CAS, DELETE, FAIL, INFO, OK, READ, WRITE, ObservedEffect, text
 from raftmon.driver.analysis.captures.reader import Traffic
+from raftmon.driver.histories.byte_text import text
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.http2 import PREFACE, Http2Tap
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.codecs.protobuf_message import message
 
-Message = dict[int, list[Any]]
 _LARGEST = 1 << 26
 _NEEDED = frozenset((":path", "grpc-status", "grpc-message"))
-_PARTIAL = frozenset((4, 8, 9))  # fields of a RangeRequest: an old revision, or no values
-_MOST_KEYS = 1_000_000
+_SERVICES = ("/etcdserverpb.", "/v3lockpb.", "/v3electionpb.")
+_UNNAMED = "unidentified calls"
+_MOST_HELD = 10_000  # unidentified calls
+_PREFIX_BYTES = 5  # before a message of gRPC: whether it is compressed, and its size
 _OTHER_FRAMES = (0, 4, 6, 8)  # DATA, SETTINGS, PING, WINDOW_UPDATE
-
-
-def _last(fields: Message, number: int, default: Any = 0) -> Any:
-    return fields[number][-1] if number in fields else default
-
-
-def _key(fields: Message, number: int = 1) -> str:
-    return text(_last(fields, number, b"")) or ""
 
 
 class _Call:
@@ -61,134 +79,92 @@ def _longer(held: bytes | bytearray, data: bytes) -> bytearray:
     return longer
 
 
-class _Revisions:
-    """What responses have shown of the keys: the newest revision and value of each."""
-
-    def __init__(self) -> None:
-        self.newest: dict[str, tuple[int, str | None]] = {}
-        self.leased: list[str] = []  # keys of the current request that vanish with a lease
-
-    def note(self, effect: ObservedEffect) -> None:
-        """Take an effect whose response was captured."""
-        if len(self.newest) >= _MOST_KEYS:
-            self.newest.clear()  # what a condition on a revision requires is unknown then
-        if effect.version >= self.newest.get(effect.key, (1,))[0]:
-            self.newest[effect.key] = (effect.version, effect.value[1] if effect.f == CAS else effect.value)
+def _first_message(body: bytes | bytearray) -> Message | None:
+    """Return the first message of one half of a call, or None if it is incomplete."""
+    end = _PREFIX_BYTES + int.from_bytes(body[1:_PREFIX_BYTES], "big")
+    return message(bytes(body[_PREFIX_BYTES:end])) if len(body) >= end else None
 
 
-Row = Callable[[_Revisions, Message, Message | None], Iterator[ObservedEffect]]
-"""(revisions, request, response or None) -> effects. Numbers are those of the fields in rpc.proto and kv.proto."""
+class _ParsedCall(NamedTuple):
+    """A call with its messages. ``error`` has gRPC's code and its message."""
+
+    request: Message
+    response: Message | None
+    call_ns: int
+    end_ns: int
+    error: tuple[int, str] | None
 
 
-def _range(_: _Revisions, request: Message, response: Message | None) -> Iterator[ObservedEffect]:
-    """RangeRequest: 1 key, 2 range_end, 4 revision, 7 serializable, 8 keys_only, 9 count_only."""
-    if response is None or (not _PARTIAL.isdisjoint(request) and any(_last(request, number) for number in _PARTIAL)):
-        return
-    late = bool(_last(request, 7))
-    for raw in response.get(2, ()):
-        pair = message(raw)
-        yield ObservedEffect(READ, _key(pair), text(_last(pair, 5, b"")), version=_last(pair, 3), may_be_late=late)
-    if 2 not in response and 2 not in request:
-        yield ObservedEffect(READ, _key(request), may_be_late=late)
+@dataclass(slots=True)
+class _EtcdState:
+    """What all connections to etcd have shown.
 
-
-def _put(revisions: _Revisions, request: Message, response: Message | None) -> Iterator[ObservedEffect]:
-    """PutRequest: 1 key, 2 value, 3 lease, 5 ignore_value. The revision is in the response's header."""
-    if _last(request, 3):
-        revisions.leased.append(_key(request))
-    if _last(request, 5):  # only the lease changes
-        return
-    revision = 0 if response is None else int(_last(message(_last(response, 1, b"")), 3))  # of the header
-    yield ObservedEffect(WRITE, _key(request), text(_last(request, 2, b"")), version=revision)
-
-
-def _delete_range(_: _Revisions, request: Message, response: Message | None) -> Iterator[ObservedEffect]:
-    """DeleteRangeRequest: 1 key, 2 range_end. DeleteRangeResponse: 2 deleted."""
-    if 2 in request:
-        yield ObservedEffect(DELETE, _key(request), _key(request, 2))
-    else:
-        yield ObservedEffect(DELETE, _key(request), found=None if response is None else bool(_last(response, 2)))
-
-
-def _txn(revisions: _Revisions, request: Message, response: Message | None) -> Iterator[ObservedEffect]:
-    """TxnRequest: 1 compare, 2 success, 3 failure. TxnResponse: 2 succeeded, 3 responses."""
-    expected = _expected(revisions, request)
-    if response is None:
-        branches = [(2, expected), (3, {})]
-    else:
-        branches = [(2, expected)] if _last(response, 2) else [(3, {})]
-    for branch, known in branches:
-        operations = request.get(branch, [])
-        if response is not None and branch == 2:
-            puts = {_key(message(_last(message(raw), 2))) for raw in operations if 2 in message(raw)}
-            yield from (ObservedEffect(READ, key, value) for key, value in known.items() if key not in puts)
-        responses = [None] * len(operations) if response is None else response.get(3, [])
-        for raw, answer in zip(operations, responses, strict=True):
-            for number, (body, *_) in message(raw).items():
-                inner = None if answer is None else message(_last(message(answer), number, b""))
-                if inner is not None and response is not None:
-                    inner.setdefault(1, response[1])  # the header is only in the outer response
-                for effect in _OPERATIONS[number](revisions, message(body), inner):
-                    if effect.f == WRITE and effect.key in known:
-                        yield effect._replace(f=CAS, value=[known[effect.key], effect.value])
-                    else:
-                        yield effect
-
-
-def _expected(revisions: _Revisions, request: Message) -> dict[str, str | None]:
-    """Return the values that a transaction's conditions require, by key.
-
-    Compare: 1 result (0: equal), 2 target (0 version, 1 create, 2 mod, 3 value), 3 key, 4 to 7 the expected values,
-    64 range_end.
+    ``possible_puts`` maps (key, value, revision) of unidentified calls to their connection and reference.
+    ``local_call_ns`` is the time of the last gRPC call that a server's gateway may have sent.
     """
-    expected: dict[str, str | None] = {}
-    for raw in request.get(1, ()):
-        compare = message(raw)
-        key, target = _key(compare, 3), _last(compare, 2)
-        if _last(compare, 1) or 64 in compare:
-            continue
-        if target == 3:
-            expected[key] = text(_last(compare, 7, b""))
-        elif target in (0, 1, 2) and not _last(compare, 4 + target):
-            expected[key] = None
-        elif target == 2 and revisions.newest.get(key, (0,))[0] == _last(compare, 6):
-            expected[key] = revisions.newest[key][1]
-    return expected
+
+    revisions: dict[str, KnownRevisions] = field(default_factory=dict)
+    leases: CapturedLeases = field(default_factory=CapturedLeases)
+    possible_puts: dict[tuple[bytes, str | None, int], tuple[EtcdClientConversation, str]] = field(default_factory=dict)
+    local_call_ns: int = 0
 
 
-_OPERATIONS: dict[int, Row] = {1: _range, 2: _put, 3: _delete_range, 4: _txn}
-METHODS: dict[str, Row] = {"Range": _range, "Put": _put, "DeleteRange": _delete_range, "Txn": _txn}
-_SERVICE = "/etcdserverpb.KV/"
+class _CallRecorder:
+    """Records the calls of one connection."""
 
+    def __init__(self, conversation: Conversation) -> None:
+        self._conversation = conversation
+        self.state: _EtcdState = conversation.capture.shared.setdefault("etcd", _EtcdState())
+        cluster = conversation.observed.cluster_of(conversation.server)
+        self._revisions = self.state.revisions.setdefault(cluster, KnownRevisions())
 
-def record(
-    conversation: Conversation,
-    row: Row,
-    request: Message,
-    response: Message | None,
-    call_ns: int,
-    end_ns: int,
-    error: tuple[int, str] | None = None,
-) -> None:
-    """Record the effects of a call. ``error`` has gRPC's code and its message."""
-    shared = conversation.capture.shared
-    revisions: _Revisions = shared.get("etcd") or shared.setdefault("etcd", _Revisions())
-    outcome = OK
-    if response is None:
-        outcome = INFO
-        if error is None:
+    def record(self, method: str, call: _ParsedCall, *, may_be_copy: bool = False) -> None:
+        """Record the effects of a call. With ``may_be_copy``, they may have been recorded already."""
+        request, response, call_ns, end_ns, error = call
+        conversation = self._conversation
+        outcome = OK if response is not None else _outcome_of(error)
+        row = METHODS.get(method)
+        if row is None:
+            if method == GRANT and response is not None:
+                self.state.leases.grant(last_field(response, 2), last_field(response, 3), call_ns)
+            elif method == REVOKE:
+                self.state.leases.revoke(last_field(request, 1), call_ns)
+            elif not method.startswith(HARMLESS):
+                conversation.record(method, [ANY_EFFECT], call_ns, end_ns, outcome)
+            return
+
+        if response is None and error is None:
             conversation.unanswered()
-        else:
-            code, reason = error
-            known = judge(ETCD, code_name(code), reason)
-            outcome = FAIL if known is not None and known.definite else INFO
-    for effect in row(revisions, request, response):
-        if effect.f != READ or outcome == OK:
-            conversation.observed.add(conversation.client, effect, call_ns, end_ns or call_ns, outcome)
-            if outcome == OK:
-                revisions.note(effect)
-    while revisions.leased:
-        conversation.observed.may_vanish(revisions.leased.pop(), call_ns)
+        effects = row(self._revisions, request, response)
+        conversation.record(method, map(_repeatable, effects) if may_be_copy else effects, call_ns, end_ns, outcome)
+        while self._revisions.leased:
+            key, lease_id = self._revisions.leased.pop()
+            expiry = BroadEffect(Impact.EXPIRES, key)
+            timed = conversation.observed.add_broad(conversation.client, expiry, call_ns, end_ns, outcome)
+            self.state.leases.attach(lease_id, timed)
+        if self.state.possible_puts and response is not None and method == KV + "Range":
+            self._identify_puts(response)
+
+    def _identify_puts(self, response: Message) -> None:
+        """Identify the calls whose key, value and revision a read has returned."""
+        for pair in map(message, response.get(2, ())):
+            written = (last_field(pair, 1), text(last_field(pair, 5, b"")), last_field(pair, 3))
+            if written in self.state.possible_puts:
+                conversation, reference = self.state.possible_puts.pop(written)
+                conversation.identify(reference, KV + "Put")
+
+
+def _outcome_of(error: tuple[int, str] | None) -> int:
+    """Return the outcome of a call without a response message."""
+    known = None if error is None else judge(ETCD, code_name(error[0]), error[1])
+    return FAIL if known is not None and known.definite else INFO
+
+
+def _repeatable(effect: Effect) -> Effect:
+    """Return an effect without the result that only its first execution has."""
+    if isinstance(effect, BroadEffect):
+        return effect
+    return effect._replace(f=WRITE, value=effect.value[1]) if effect.f == CAS else effect._replace(found=None)
 
 
 class _Half:
@@ -233,11 +209,16 @@ class EtcdClientConversation(TappedConversation):
     """One client of etcd."""
 
     name = "etcd"
+    is_certain = False  # other services use HTTP/2, too
 
     def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(capture, client, server, joined=joined)
         self.calls: dict[int, _Call] = {}
-        self._shapes: dict[str, Counter[str]] = {}
+        self._recorder = _CallRecorder(self)
+        self._is_local = client.source in (server.source, "127.0.0.1")
+        self._gaps = 0
+        self._methods: dict[str, str] = {}  # by reference; empty if its calls contradict each other
+        self._unidentified: dict[str, list[tuple[_ParsedCall, list[TimedEffect]]]] = {}
         self._taps = tuple(
             Http2Tap(
                 _Half(self, asks=asks),
@@ -267,83 +248,126 @@ class EtcdClientConversation(TappedConversation):
 
     def lose(self) -> None:
         """See ``Conversation``. References to header fields get other numbers, so known methods are forgotten."""
-        self._shapes.clear()
-        for stream in list(self.calls):
-            self.finish(stream)
+        self.close()
+        self._gaps += 1
+        self._methods.clear()
+        self._unidentified.clear()
 
     def close(self) -> None:
-        self.lose()
+        for stream in list(self.calls):
+            self.finish(stream)
 
     def finish(self, stream: int) -> None:
         """Record a call that has ended, or whose response is lost."""
         call = self.calls.pop(stream, None)
-        if call is None or len(call.request) < 5:
+        if call is None:
             return
-        if call.request[0] or call.response[:1] == b"\1":
+        method = call.method
+        if method.startswith(_SERVICES):
+            self.confirm()
+        elif not method.startswith("?"):
+            self.capture.counts["other services"] += 1
+            return
+        if call.request[:1] == b"\1" or call.response[:1] == b"\1":
             self.capture.taps.not_understood(len(call.request), ValueError("the messages are compressed"))
             return
-        request = message(bytes(call.request[5:]))
-        response = message(bytes(call.response[5:])) if call.response else None
-        row = METHODS.get(self._method(call.method, request, response).removeprefix(_SERVICE))
-        if row is None:
+
+        request = _first_message(call.request)
+        if request is None:
             return
         error = (call.status, call.reason) if call.status else None
-        record(self, row, request, response, call.call_ns, call.end_ns, error)
+        parsed = _ParsedCall(request, _first_message(call.response), call.call_ns, call.end_ns, error)
+        if self._is_local:
+            self._recorder.state.local_call_ns = max(call.call_ns, self._recorder.state.local_call_ns)
+        if method[0] == "?":
+            self._take_unnamed(f"{self._gaps}{method}", parsed)
+        else:
+            self._recorder.record(method, parsed)
 
-    def _method(self, named: str, request: Message, response: Message | None) -> str:
-        """Return the method of a call, or an empty text if it is unknown.
+    def identify(self, reference: str, method: str) -> None:
+        """Note the method of all calls with a reference to one lost header field, and record those that were held."""
+        if reference.endswith("?"):  # these calls have no field in common
+            return
+        if self._methods.setdefault(reference, method) != method:
+            self._methods[reference] = ""
+            return
+        for call, effects in self._unidentified.pop(reference, ()):
+            self.observed.retract_unknown(_UNNAMED, effects)
+            self._recorder.record(method, call)
 
-        References to the same lost header field are the same method. All of them must have the shape of one method.
-        """
-        if not named.startswith("?"):
-            return named
-        shapes = self._shapes.setdefault(named, Counter())
-        shape = "" if response is None else _shape(request, response)
-        if response is not None:
-            shapes[shape] += 1
-        known = [one for one in shapes if one]
-        return known[0] if len(known) == 1 and shape in ("", known[0]) else ""
+    def _take_unnamed(self, reference: str, call: _ParsedCall) -> None:
+        if call.response is not None and has_etcd_header(call.response):
+            self.confirm()
+        if method := identify_method(call.request, call.response):
+            self.identify(reference, method)
+
+        if method := method or self._methods.get(reference, ""):
+            self._recorder.record(method, call)
+        elif reaches := possible_reach(call.request, call.response):
+            self._hold(reference, call, reaches)
+        else:
+            self._recorder.record(REVOKE, call)  # the only call without a key that removes keys
+
+    def _hold(self, reference: str, call: _ParsedCall, reaches: list[Reach]) -> None:
+        """Record a call as one with an unknown effect, until its method is identified."""
+        effects = self.observed.begin_unknown(self.client, _UNNAMED, reaches, call.call_ns)
+        if call.response is not None or _outcome_of(call.error) == FAIL:
+            self.observed.end_unknown(effects, call.end_ns)
+        held = self._unidentified.setdefault(reference, [])
+        if len(held) < _MOST_HELD:
+            held.append((call, effects))
+
+        value = last_field(call.request, 2, b"")
+        if call.response is not None and has_etcd_header(call.response) and value and isinstance(value, bytes):
+            puts = self._recorder.state.possible_puts
+            puts.setdefault((last_field(call.request, 1), text(value), revision_of(call.response)), (self, reference))
+            if len(puts) > _MOST_HELD:
+                del puts[next(iter(puts))]
 
 
-def _shape(request: Message, response: Message) -> str:
-    """Return the method that has messages with these fields. An empty text if several have them, or none."""
-    try:
-        header = message(_last(response, 1, b""))
-        if not {1, 2, 3} <= set(header) <= {1, 2, 3, 4} or not all(isinstance(one[0], int) for one in header.values()):
-            return ""
-        if isinstance(_last(response, 3), bytes) or _compares(_last(request, 1, b"")):
-            return "Txn"
-    except (Malformed, TypeError):
-        return ""
-    if isinstance(_last(response, 2, b""), int):
-        return "DeleteRange"
-    if {2, 4} <= set(response) or set(request) <= {1}:
-        return "Range"
-    return "Put" if 2 in request and set(request) <= {1, 2, 3, 4, 5, 6} else ""
-
-
-def _compares(raw: bytes) -> bool:
-    """Whether these bytes are a ``Compare``."""
-    try:
-        found = message(raw)
-    except Malformed:
-        return False
-    return isinstance(_last(found, 3), bytes) and set(found) <= {1, 2, 3, 4, 5, 6, 7, 64}
-
-
-_PATH = re.compile(r"/v3(?:alpha|beta)?/kv/(range|put|deleterange|txn)")
+_VERSION = re.compile(r"^/v3(?:alpha|beta)?/")
 _START = re.compile(rb"POST /v3(?:alpha|beta)?/")
-_ROWS = {"range": "Range", "put": "Put", "deleterange": "DeleteRange", "txn": "Txn"}
+_GATEWAY_METHODS = {
+    "kv/range": KV + "Range",
+    "kv/put": KV + "Put",
+    "kv/deleterange": KV + "DeleteRange",
+    "kv/txn": KV + "Txn",
+    "lease/grant": GRANT,
+    "lease/revoke": REVOKE,
+    "kv/lease/revoke": REVOKE,
+}
+_HARMLESS_PATHS = (
+    "watch",
+    "lease/",
+    "kv/lease/",
+    "kv/compaction",
+    "cluster/",
+    "maintenance/",
+    "auth/",
+    "election/leader",
+    "election/observe",
+)
 
 
-def _from_json(text: bytes, kind: Any) -> Message:
-    """Return the fields of a message that is written as JSON. Those that its class lacks are left out."""
+def _from_json(body: bytes, name: str, *, skips_unknown: bool) -> Message:
+    """Return the fields of the message ``name``, which is written as JSON. Raises NotUnderstood."""
+    from etcd3.etcdrpc import rpc_pb2  # takes 0.3 s, and few captures have such clients
     from google.protobuf import json_format
 
     try:
-        return message(json_format.Parse(text, kind(), ignore_unknown_fields=True).SerializeToString())
+        parsed = json_format.Parse(body, getattr(rpc_pb2, name)(), ignore_unknown_fields=skips_unknown)
     except json_format.ParseError as error:
-        raise Malformed(str(error)) from error
+        raise NotUnderstood(str(error)) from error
+    return message(parsed.SerializeToString())
+
+
+def _gateway_error(exchange: Exchange) -> tuple[int, str] | None:
+    """Return gRPC's code and message, if the response has them."""
+    try:
+        body = {} if exchange.status == HTTPStatus.OK else json.loads(exchange.response)
+        return int(body["code"]), str(body.get("message", ""))
+    except (ValueError, KeyError, TypeError):
+        return None
 
 
 class EtcdGatewayConversation(HttpConversation):
@@ -356,18 +380,23 @@ class EtcdGatewayConversation(HttpConversation):
         return _START.match(payload) is not None
 
     def exchange(self, exchange: Exchange) -> None:
-        found = _PATH.fullmatch(exchange.path)
-        if found is None or exchange.method != "POST":
+        path = _VERSION.sub("", exchange.path)
+        if exchange.method in ("GET", "HEAD") or (path not in _GATEWAY_METHODS and path.startswith(_HARMLESS_PATHS)):
             return
-        from etcd3.etcdrpc import rpc_pb2  # takes 0.3 s, and few captures have such clients
 
-        method = _ROWS[found.group(1)]
-        asked, answered = (getattr(rpc_pb2, f"{method}{part}") for part in ("Request", "Response"))
-        request = _from_json(exchange.body, asked)
-        response, error = None, None
-        if exchange.status == 200:
-            response = _from_json(exchange.response, answered)
-        elif exchange.status:
-            body = json.loads(exchange.response)
-            error = (int(body.get("code", 2)), str(body.get("message", "")))
-        record(self, METHODS[method], request, response, exchange.call_ns, exchange.end_ns, error)
+        succeeded = exchange.status == HTTPStatus.OK
+        error = _gateway_error(exchange)
+        try:
+            method = _GATEWAY_METHODS[path]
+            name = method.rpartition("/")[2]
+            request = _from_json(exchange.body, f"{name}Request", skips_unknown=False)
+            response = _from_json(exchange.response, f"{name}Response", skips_unknown=True) if succeeded else None
+        except (KeyError, ValueError):
+            effects = [] if path == "kv/range" else [ANY_EFFECT]
+            self.record(path, effects, exchange.call_ns, exchange.end_ns, OK if succeeded else _outcome_of(error))
+            return
+
+        # The gateway passes each request to its own server by gRPC, and a capture on that host has both.
+        recorder = _CallRecorder(self)
+        call = _ParsedCall(request, response, exchange.call_ns, exchange.end_ns, error)
+        recorder.record(method, call, may_be_copy=recorder.state.local_call_ns >= exchange.call_ns)

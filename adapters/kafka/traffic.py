@@ -24,14 +24,15 @@ from raftmon.adapters.kafka.codec_layouts import (
     records_in,
 )
 from raftmon.driver.analysis.captures.conversation import CLIENT, SizedConversation
-from raftmon.driver.analysis.captures.logs import ObservedLogs, Record
-from raftmon.driver.analysis.captures.operations import text
+from raftmon.driver.analysis.captures.logs import TOPIC_ID, ObservedLogs, Record
 from raftmon.driver.analysis.captures.reader import Traffic
+from raftmon.driver.histories.byte_text import text
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
-_PRODUCE, _FETCH, _METADATA, _DELETE_TOPICS, _DELETE_RECORDS = 0, 1, 3, 20, 21
-_HANDSHAKES = (3, 17, 18)  # requests that begin a connection: Metadata, SaslHandshake, ApiVersions
+_PRODUCE, _FETCH, _METADATA, _DELETE_TOPICS = 0, 1, 3, 20
+_NO_ID = bytes(16)
+_LOOPBACK = ("127.0.0.1", "[::1]")
 _HEAD = 14  # of a request, up to the client's name
 _LARGEST = 1 << 27
 
@@ -63,9 +64,11 @@ COMMANDS = {
     ),
     _METADATA: _Command(13, 9, "", METADATA),
     _DELETE_TOPICS: _Command(6, 4, "names:[/0-3 topic:s ] topics:[/6 topic:s id:u ]", ""),
-    _DELETE_RECORDS: _Command(2, 2, "topics:[ topic:s parts:[ part:i offset:q ] ]", ""),
 }
-"""The requests that are read, by their number. Produce is read from version 3 on, Fetch from 4 on (Kafka 0.11)."""
+"""The requests that are read, by their number. Produce is read from version 3 on, Fetch from 4 on (Kafka 0.11).
+
+No other request changes what an offset holds. After DeleteRecords or retention, a fetch of the removed offsets fails.
+"""
 _OLDEST = {_PRODUCE: 3, _FETCH: 4}
 
 
@@ -120,7 +123,7 @@ class KafkaConversation(SizedConversation):
         super().__init__(capture, client, server, joined=joined)
         self._waiting: dict[int, _Request] = {}
         self._logs: ObservedLogs = self.observed.logs
-        self._names: dict[bytes, str] = capture.shared.setdefault(self.name, {})
+        self._cluster_by_id: dict[bytes, str] = capture.shared.setdefault(self.name, {})  # of clusters and topics
         self._offsets: dict[str, int] = {}  # from which each log is fetched, as sessions repeat only what changes
 
     @staticmethod
@@ -129,14 +132,13 @@ class KafkaConversation(SizedConversation):
         if len(payload) < _HEAD or not begins_request(payload[:_HEAD]):
             return False
         size, api, _version, _number, name = struct.unpack_from(">ihhih", payload)
-        known = _HANDSHAKES if from_start else COMMANDS
         client = payload[_HEAD : _HEAD + name]
         return (
-            api in known
+            (from_start or api in COMMANDS)
             and len(client) == name
             and client.isascii()
             and client.decode().isprintable()
-            and (size + 4 == len(payload) or not from_start)
+            and (size + 4 == len(payload) or api in COMMANDS)
         )
 
     def resumes(self, side: int, payload: bytes) -> bool:
@@ -165,8 +167,8 @@ class KafkaConversation(SizedConversation):
     def _request(self, data: bytes, call_ns: int) -> None:
         api, version, number, size = struct.unpack_from(">hhih", data)
         command = COMMANDS.get(api)
-        if api in (_DELETE_TOPICS, _DELETE_RECORDS):
-            self._delete(api, version, data, 10 + max(0, size))
+        if api == _DELETE_TOPICS:
+            self._delete(version, data, 10 + max(0, size), call_ns)
         elif command is not None:
             if not _OLDEST.get(api, 0) <= version <= command.newest:
                 raise Malformed(f"version {version} of request {api} is not known")
@@ -184,17 +186,21 @@ class KafkaConversation(SizedConversation):
             while buffers.used > buffers.limit and self._waiting:
                 self._unacknowledged(self._answered(next(iter(self._waiting))))
 
-    def _delete(self, api: int, version: int, data: bytes, place: int) -> None:
+    def _delete(self, version: int, data: bytes, place: int, call_ns: int) -> None:
         """Note which topics are deleted, or that it may be any."""
-        command = COMMANDS[api]
+        command = COMMANDS[_DELETE_TOPICS]
+        if version > command.newest:
+            self._logs.delete("", call_ns)
+            return
         try:
             reader = Reader(data, place, compact=version >= command.compact)
             reader.tags()
             content = reader.read(command.request, version)
             for topic in content.get("names") or content["topics"]:
-                self._logs.delete(topic["topic"].decode() or self._names.get(topic["id"], ""))
+                name = topic["topic"].decode() or self._logs.topic_names.get(TOPIC_ID + topic["id"].hex(), "")
+                self._logs.delete(name, call_ns)
         except (ValueError, struct.error, IndexError, KeyError):
-            self._logs.delete("")
+            self._logs.delete("", call_ns)
 
     def _response(self, request: _Request, data: bytes, end_ns: int) -> None:
         command = COMMANDS[request.api]
@@ -202,16 +208,35 @@ class KafkaConversation(SizedConversation):
         reader.tags()
         content = reader.read(command.response, request.version)
         if request.api == _METADATA:
-            self._names.update((one["id"], one["topic"].decode()) for one in content["topics"] if one.get("id"))
+            self._learn_cluster(content)
         elif request.api == _PRODUCE:
             self._produced(request, content, end_ns)
         else:
             self._fetched(request, content, end_ns)
 
+    def _learn_cluster(self, metadata: dict[str, Any]) -> None:
+        """Note the brokers and the topics' ids of a Metadata response."""
+        clusters = self._logs.clusters
+        cluster = clusters.get(self.server, self.server)
+        if cluster_id := metadata.get("cluster"):
+            cluster = self._cluster_by_id.setdefault(cluster_id, cluster)
+
+        clusters[self.server] = cluster
+        for broker in metadata["brokers"]:
+            host = broker["host"].decode()
+            for address in _LOOPBACK if host == "localhost" else (host,):
+                clusters.setdefault(f"{address}:{broker['port']}", cluster)
+        for topic in metadata["topics"]:
+            if topic.get("id", _NO_ID) != _NO_ID and topic["topic"]:
+                self._logs.topic_names[TOPIC_ID + topic["id"].hex()] = topic["topic"].decode()
+                self._cluster_by_id[topic["id"]] = cluster
+
     def _parts(self, content: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
         """Yield the partitions of a message, each with the name of its log."""
         for topic in content.get("topics", ()):
-            name = topic["topic"].decode() if "topic" in topic else self._names.get(topic["id"], topic["id"].hex())
+            name = topic["topic"].decode() if "topic" in topic else TOPIC_ID + topic["id"].hex()
+            if topic.get("id") in self._cluster_by_id:
+                self._logs.clusters.setdefault(self.server, self._cluster_by_id[topic["id"]])
             for part in topic["parts"]:
                 yield f"{name}-{part['part']}", part
 

@@ -7,41 +7,36 @@ number. Reads that any server may answer (direct gets) may be late.
 
 from __future__ import annotations
 
-import base64
 import re
-from typing import Any, NamedTuple
+from typing import Any
 
 import orjson
 
-from raftmon.driver.analysis.captures.conversation import CLIENT, SERVER, Conversation, Incomplete
-from raftmon.driver.analysis.captures.operations import DELETE, FAIL, INFO, OK, READ, WRITE, ObservedEffect, text
+from raftmon.adapters.nats.traffic_commands import (
+    BucketSettings,
+    NatsReply,
+    NatsRequest,
+    classify,
+    outcome_of,
+    parse_headers,
+    read_effects,
+)
+from raftmon.driver.analysis.captures.conversation import (
+    CLIENT,
+    Conversation,
+    Incomplete,
+)
+from raftmon.driver.analysis.captures.data_sets import UNCERTAIN
+from raftmon.driver.analysis.captures.effects import (
+    OK,
+)
 from raftmon.driver.analysis.captures.reader import Traffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
-_KEY = re.compile(r"\$KV\.[^.]+\..+")
-_DIRECT = re.compile(r"\$JS\.API\.DIRECT\.GET\.KV_[^.]+\.(\$KV\..+)")
-_GET = re.compile(r"\$JS\.API\.(DIRECT|STREAM\.MSG)\.GET\.KV_[^.]+$")
 _BEGINS = re.compile(rb"(H?PUB|H?MSG|PING|PONG|SUB|UNSUB|\+OK|-ERR|INFO)\b")
 _WITH_BODY = frozenset(("PUB", "HPUB", "MSG", "HMSG"))
-_OPERATION = "KV-Operation"
-
-
-class _Request(NamedTuple):
-    """``kind`` is put, get or direct."""
-
-    kind: str
-    key: str
-    headers: dict[str, str]
-    value: str | None
-    call_ns: int
-
-
-def _headers(raw: bytes) -> dict[str, str]:
-    """Return a message's header fields, and its status under an empty name."""
-    first, *lines = raw.decode("latin-1").split("\r\n")
-    found = {name: value.strip() for name, _, value in (line.partition(":") for line in lines) if name}
-    return {**found, "": first[8:].strip()}
+_CREDENTIALS = ("user", "nkey", "jwt", "auth_token")
 
 
 class NatsConversation(Conversation):
@@ -51,13 +46,16 @@ class NatsConversation(Conversation):
 
     def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(capture, client, server, joined=joined)
-        self._waiting: dict[str, _Request] = {}
+        self._waiting: dict[str, NatsRequest] = {}
+        self._ambiguous: set[str] = set()  # inboxes of several requests at once
+        self._account = f"{UNCERTAIN}{self.client}" if joined else ""
+        self.use_space(self._account)
 
     @staticmethod
     def recognises(payload: bytes, *, from_start: bool) -> bool:
         if from_start:
             return payload[:8].upper() == b"CONNECT "
-        return re.match(rb"H?PUB \$(KV|JS)\.", payload) is not None
+        return re.match(rb"(?:(?:UN)?SUB [^\n]*\n)*H?PUB [^\n]* \d+\r\n", payload) is not None
 
     def resumes(self, side: int, payload: bytes) -> bool:
         return _BEGINS.match(payload) is not None
@@ -67,10 +65,11 @@ class NatsConversation(Conversation):
         end = data.find(b"\r\n", offset)
         if end < 0:
             raise Incomplete
-        verb, *words = data[offset:end].decode("latin-1").split(" ")
+        verb, *words = data[offset:end].decode("latin-1").replace("\t", " ").split(" ")
+        words = [word for word in words if word]
         verb, after = verb.upper(), end + 2
         if verb not in _WITH_BODY:
-            return (verb, [], b"", b""), after
+            return (verb, [], b"", data[offset + len(verb) : end]), after
         if not words or not words[-1].isdecimal():
             raise Malformed("a message without its size")
         stop = after + int(words[-1])
@@ -80,61 +79,44 @@ class NatsConversation(Conversation):
         return (verb, words[: -2 if verb.startswith("H") else -1], data[after:head], data[head:stop]), stop + 2
 
     def take(self, side: int, message: Any, first: Any, last: Any) -> None:
-        _, subjects, head, body = message
-        if side == CLIENT and len(subjects) == 2:
-            self._request(subjects[0], subjects[1], head, body, self.capture.time_ns(last))
-        elif side == SERVER and subjects and (request := self._waiting.pop(subjects[0], None)) is not None:
-            self._response(request, head, body, self.capture.time_ns(first))
+        verb, subjects, head, body = message
+        if verb == "CONNECT":
+            self._log_in(orjson.loads(body))
+        elif side == CLIENT and subjects:
+            kind, target = classify(subjects[0])
+            if kind:
+                request = NatsRequest(kind, target, parse_headers(head), body, self.capture.time_ns(last))
+                self._send(request, subjects[1] if len(subjects) > 1 else "")
+        elif subjects and subjects[0] in self._waiting:
+            reply = NatsReply(parse_headers(head), body)
+            self._finish(self._waiting.pop(subjects[0]), reply, self.capture.time_ns(first))
 
-    def _request(self, subject: str, inbox: str, head: bytes, body: bytes, call_ns: int) -> None:
-        if direct := _DIRECT.match(subject):
-            kind, key = "direct", direct.group(1)
-        elif (asked := _GET.match(subject)) and b"last_by_subj" in body:
-            kind, key = "direct" if asked.group(1) == "DIRECT" else "get", orjson.loads(body)["last_by_subj"]
-        elif _KEY.match(subject):
-            kind, key = "put", subject
-        else:
-            return
-        self._waiting[inbox] = _Request(kind, key, _headers(head) if head else {}, text(body), call_ns)
+    def _log_in(self, options: dict[str, Any]) -> None:
+        """Take the options of CONNECT. Different users may be in different accounts, each with its own buckets."""
+        credentials = tuple(options.get(name) for name in _CREDENTIALS)
+        if any(credentials):
+            users = self.capture.shared.setdefault("nats users", {})
+            self._account = users.setdefault(credentials, f"{UNCERTAIN}user{len(users) + 1}")
+            self.use_space(self._account)
 
-    def _response(self, request: _Request, head: bytes, body: bytes, end_ns: int) -> None:
-        headers = _headers(head) if head else {}
-        if request.kind == "put":
-            if not body:  # status 503: no server took it
-                self._put(request, end_ns, FAIL, 0)
-            else:
-                response = orjson.loads(body)
-                self._put(request, end_ns, FAIL if "error" in response else OK, response.get("seq", 0))
-            return
-        if request.kind == "get":
-            response = orjson.loads(body)
-            stored = response.get("message")
-            if stored is None and response.get("error", {}).get("code") != 404:
-                return
-            headers = _headers(base64.b64decode(stored["hdrs"])) if stored and "hdrs" in stored else {}
-            version = stored["seq"] if stored else 0
-            value = text(base64.b64decode(stored.get("data", ""))) if stored else None
+    def _send(self, request: NatsRequest, inbox: str) -> None:
+        if inbox in self._waiting:
+            self._ambiguous.add(inbox)
+            self._finish(self._waiting.pop(inbox), None, 0)
+        if inbox and inbox not in self._ambiguous:
+            self._waiting[inbox] = request
         else:
-            if headers.get("", "")[:3] not in ("", "404"):
-                return
-            version = int(headers.get("Nats-Sequence", 0))
-            value = text(body) if version else None
-        if headers.get(_OPERATION):  # the mark of a deleted key
-            value, version = None, 0
-        late = request.kind == "direct"
-        effect = ObservedEffect(READ, request.key, value, version=version, may_be_late=late)
-        self.observed.add(self.client, effect, request.call_ns, end_ns)
+            self._finish(request, None, 0)
 
-    def _put(self, request: _Request, end_ns: int, outcome: int, version: int) -> None:
-        if request.headers.get(_OPERATION):
-            effect = ObservedEffect(DELETE, request.key)
-        else:
-            effect = ObservedEffect(WRITE, request.key, request.value, version=version)
-        self.observed.add(self.client, effect, request.call_ns, end_ns, outcome)
+    def _finish(self, request: NatsRequest, reply: NatsReply | None, end_ns: int) -> None:
+        if reply is None:
+            self.unanswered()
+        outcome = outcome_of(request, reply)
+        settings = self.capture.shared.setdefault(self.name, BucketSettings())
+        effects = read_effects(settings, request, reply if outcome == OK else None)
+        self.record(request.kind, effects, request.call_ns, end_ns, outcome)
 
     def close(self) -> None:
-        waiting, self._waiting = self._waiting, {}
-        for request in waiting.values():
-            self.unanswered()
-            if request.kind == "put":
-                self._put(request, request.call_ns, INFO, 0)
+        for request in self._waiting.values():
+            self._finish(request, None, 0)
+        self._waiting.clear()

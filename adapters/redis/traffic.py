@@ -8,34 +8,54 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from raftmon.adapters.redis.traffic_commands import (
-    CHANGES_ALL,
-    LOST,
-    ROWS,
-    expires_after_ns,
-    is_command,
-    key_of,
-    keys_with_unknown_effect,
-    was_refused,
+from raftmon.adapters.redis.traffic_commands import LOST, ROWS, was_refused
+from raftmon.adapters.redis.traffic_reach import NAMES, reach_of
+from raftmon.driver.analysis.captures.conversation import ANY_EFFECT, CLIENT, Conversation, Incomplete
+from raftmon.driver.analysis.captures.data_sets import UNCERTAIN
+from raftmon.driver.analysis.captures.effects import (
+    ALL_KEYS,
+    FAIL,
+    INFO,
+    OK,
+    BroadEffect,
+    Impact,
+    TimedEffect,
 )
-from raftmon.driver.analysis.captures.conversation import CLIENT, Conversation, Incomplete
-from raftmon.driver.analysis.captures.operations import FAIL, INFO, OK, WRITE
 from raftmon.driver.analysis.captures.reader import Traffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
-_COMMAND = re.compile(rb"\*\d{1,7}\r\n\$\d{1,3}\r\n([A-Za-z_]{2,20})\r\n")
-_INLINE = re.compile(rb"(?i)(PING|SET|GET|INFO|AUTH|QUIT)\b(?![^\r\n]* HTTP/1)[^\r\n]*\r?\n")
-_NOT_PAIRED = frozenset(("SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "MONITOR", "SYNC", "PSYNC", "REPLCONF"))
+_COMMAND = re.compile(rb"\*\d{1,7}\r\n\$\d{1,3}\r\n([A-Za-z_.-]{2,40})\r\n")
+_INLINE = re.compile(rb"([A-Za-z_]{2,20})\b(?![^\r\n]* HTTP/1)[^\r\n]*\r?\n")
+_INLINE_WORD = re.compile(rb"""(?=\S)([^ \t\r\n"']*)(?:"((?:\\.|[^"\\])*)"|'((?:\\'|[^'])*)')?""")
+_ESCAPE = re.compile(rb"\\(?:x([0-9a-fA-F]{2})|(.))")
+_ESCAPED = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
+_NOT_PAIRED = frozenset(
+    (
+        "SUBSCRIBE",
+        "PSUBSCRIBE",
+        "SSUBSCRIBE",
+        "UNSUBSCRIBE",
+        "PUNSUBSCRIBE",
+        "SUNSUBSCRIBE",
+        "MONITOR",
+        "SYNC",
+        "PSYNC",
+        "REPLCONF",
+    )
+)
 """After these commands, the server sends messages without a request."""
 _IDLE_TIMES = 10
 
 
 class _Error(str):
     """An error that the server returned."""
+
+
+_ABORTED = _Error("EXECABORT ")
 
 
 class _Push(list[Any]):
@@ -47,7 +67,7 @@ class _Request(NamedTuple):
     words: list[bytes]
     call_ns: int
     mark: Any
-    unknown: list[str]
+    unknown: Sequence[TimedEffect]
 
 
 _LINES: dict[int, Callable[[bytes], Any]] = {
@@ -97,6 +117,25 @@ def read_value(data: bytes, offset: int) -> tuple[Any, int]:
     return _LINES[kind](line), after
 
 
+def _split_inline(line: bytes) -> list[bytes]:
+    """Return the words of an inline command, with quotes and escapes as in Redis' ``sdssplitargs``."""
+
+    def unescape(escape: re.Match[bytes]) -> bytes:
+        return bytes([int(escape[1], 16)]) if escape[1] else _ESCAPED.get(escape[2], escape[2])
+
+    return [
+        bare + _ESCAPE.sub(unescape, double_quoted) + single_quoted.replace(b"\\'", b"'")
+        for bare, double_quoted, single_quoted in _INLINE_WORD.findall(line)
+    ]
+
+
+def _ends_pairing(name: str, words: list[bytes]) -> bool:
+    """Whether requests and responses no longer alternate after this command."""
+    if name == "CLIENT":
+        return [word.upper() for word in words] in ([b"REPLY", b"OFF"], [b"REPLY", b"SKIP"])
+    return name in _NOT_PAIRED
+
+
 class RedisConversation(Conversation):
     """One client of Redis or Valkey."""
 
@@ -108,16 +147,20 @@ class RedisConversation(Conversation):
         self._doubtful: list[tuple[_Request, Any, int]] | None = [] if joined else None
         self._idle = 0
         self._queued: list[_Request] | None = None  # since MULTI
-        self._database = 0
-        self._followed = True
+        self._is_paired = True
+        if joined:
+            self._forget_database()
 
     @staticmethod
     def recognises(payload: bytes, *, from_start: bool) -> bool:
         """See ``Conversation``. In the middle, a response may have the form of a command."""
         command = _COMMAND.match(payload)
         if from_start:
-            return command is not None or _INLINE.match(payload) is not None
-        return command is not None and is_command(command.group(1).decode().upper())
+            if command is not None:
+                return True
+            command = _INLINE.match(payload)
+        name = "" if command is None else command[1].decode().upper()
+        return name in ROWS or name in NAMES
 
     def resumes(self, side: int, payload: bytes) -> bool:
         return payload[:1] in (b"*" if side == CLIENT else b"+-:$*_#,(=!~>%|")
@@ -127,12 +170,12 @@ class RedisConversation(Conversation):
             end = data.find(b"\n", offset)
             if end < 0:
                 raise Incomplete
-            return data[offset:end].split(), end + 1
+            return _split_inline(data[offset:end]), end + 1
+        if side != CLIENT and not self._is_paired:  # it may be a replica's copy of the data, which is not RESP
+            return _Push(), len(data)
         return read_value(data, offset)
 
     def take(self, side: int, message: Any, first: Any, last: Any) -> None:
-        if not self._followed:
-            return
         if side == CLIENT:
             if message:
                 self._request(message, last)
@@ -141,23 +184,23 @@ class RedisConversation(Conversation):
 
     def _request(self, words: list[bytes], mark: Any) -> None:
         name, rest = words[0].decode("latin-1").upper(), words[1:]
-        if name in _NOT_PAIRED or (name == "CLIENT" and rest and rest[0].upper() == b"REPLY"):
-            self.lose()
-            self._followed = False
-            return
         call_ns = self.capture.time_ns(mark)
-        unknown = [self._key(key) for key in keys_with_unknown_effect(name, rest)]
-        if name in CHANGES_ALL:
-            unknown = self.observed.known_keys()
-        for key in unknown:
-            self.observed.begin_unknown(key, call_ns)
-        expires_ns = expires_after_ns(name, rest)
-        if expires_ns is not None:
-            self.observed.may_vanish(self._key(key_of(rest[0])), call_ns + expires_ns)
-        self._waiting.append(_Request(name, rest, call_ns, mark, unknown))
+        unknown: Sequence[TimedEffect] = ()
+        if name not in ROWS:
+            if reaches := reach_of(name, rest):
+                unknown = self.observed.begin_unknown(self.client, name, reaches, call_ns)
+            elif _ends_pairing(name, rest):
+                self.lose()
+                self._is_paired = False
 
-    def _key(self, key: str) -> str:
-        return f"{self._database}/{key}" if self._database else key
+        request = _Request(name, rest, call_ns, mark, unknown)
+        if self._is_paired:
+            self._waiting.append(request)
+        else:
+            self._record(request, LOST, call_ns, call_ns)
+
+    def _forget_database(self) -> None:
+        self.use_space(f"{UNCERTAIN}{self.client}")
 
     def _response(self, value: Any, mark: Any) -> None:
         if not self._waiting:  # its request came before the capture, or is missing
@@ -211,33 +254,55 @@ class RedisConversation(Conversation):
     def _done(self, request: _Request, value: Any, end_ns: int) -> None:
         """Take a request with its response. Inside MULTI, the effects come with EXEC."""
         name = request.name
-        if name == "MULTI":
+        if value == "QUEUED" and self._queued is None and name in ROWS:  # MULTI is not in the capture
             self._queued = []
-        elif name == "DISCARD":
-            self._settle(self._queued or [], LOST if value is LOST else end_ns)
-            self._queued = None
-        elif name == "EXEC":
-            queued, self._queued = self._queued or [], None
-            refused = [_Error("EXECABORT ") if value is not LOST else LOST] * len(queued)
-            values = value if isinstance(value, list) and len(value) == len(queued) else refused
-            for one, answer in zip(queued, values, strict=True):
-                self._record(one, answer, request.call_ns, end_ns)
-            self._settle(queued, LOST if value is LOST else end_ns)
-        elif self._queued is not None and name != "WATCH" and (value == "QUEUED" or value is LOST):
-            self._queued.append(request)
-        else:
-            if name == "SENTINEL" and type(value) is list:
-                self._learn_masters(request.words, value)
-            if name == "SELECT" and value == "OK":
-                self._database = int(request.words[0])
-            self._record(request, value, request.call_ns, end_ns)
-            self._settle([request], LOST if value is LOST else end_ns)
 
-    def _settle(self, requests: list[_Request], end_ns: Any) -> None:
-        """Note that requests with an unknown effect have ended, unless their response is lost."""
-        for request in requests if end_ns is not LOST else ():
-            for key in request.unknown:
-                self.observed.end_unknown(key, end_ns)
+        if name == "EXEC":
+            self._execute(request, value, end_ns)
+        elif name == "MULTI":
+            if value == "OK":
+                self._queued = []
+        elif self._queued is None or isinstance(value, _Error):
+            self._record(request, value, request.call_ns, end_ns)
+        elif name in ("DISCARD", "RESET"):
+            self._end_transaction([_ABORTED] * len(self._queued), request.call_ns, end_ns)
+            self._record(request, value, request.call_ns, end_ns)
+        else:
+            self._queued.append(request)
+
+    def _execute(self, request: _Request, value: Any, end_ns: int) -> None:
+        """Record the commands of a transaction with the response to its EXEC."""
+        size = len(self._queued or ())
+        if isinstance(value, list) and len(value) == size:
+            self._end_transaction(value, request.call_ns, end_ns)
+        elif isinstance(value, list):  # some of its commands are not in the capture, and SELECT may be among them
+            self._end_transaction([_ABORTED] * size, request.call_ns, end_ns)
+            self.record("EXEC", [ANY_EFFECT], request.call_ns, end_ns)
+            self._forget_database()
+        elif value is None or (isinstance(value, _Error) and was_refused(value)):
+            self._end_transaction([_ABORTED] * size, request.call_ns, end_ns)
+        else:
+            self._end_transaction([LOST] * size, request.call_ns, end_ns)
+
+    def _end_transaction(self, values: list[Any], call_ns: int, end_ns: int) -> None:
+        for request, value in zip(self._queued or (), values, strict=True):
+            self._record(request, value, call_ns, end_ns)
+        self._queued = None
+
+    def _follow_state(self, request: _Request, value: Any) -> None:
+        """Take a command that was not refused, and that may change the state of the connection or the server."""
+        name = request.name
+        if name == "SELECT" and value == "OK":
+            self.use_space(str(int(request.words[0]) or ""))
+        elif name == "RESET" and value == "RESET":
+            self.use_space("")
+        elif name in ("SELECT", "RESET"):
+            self._forget_database()
+        elif name == "SENTINEL" and type(value) is list:
+            self._learn_masters(request.words, value)
+        elif name == "CONFIG" and _enables_eviction(request.words):
+            eviction = BroadEffect(Impact.EXPIRES, ALL_KEYS, all_spaces=True, is_lasting=True)
+            self.record(name, [eviction], request.call_ns, request.call_ns)
 
     def _learn_masters(self, words: list[bytes], value: list[Any]) -> None:
         """Take a sentinel's response. The masters of one name have the same data, one after the other."""
@@ -252,20 +317,24 @@ class RedisConversation(Conversation):
     def _record(self, request: _Request, value: Any, call_ns: int, end_ns: int) -> None:
         row = ROWS.get(request.name)
         if row is None:
+            if value is not LOST:  # even an error may come after a change, as in a script
+                self.observed.end_unknown(request.unknown, end_ns)
+            if not isinstance(value, _Error):
+                self._follow_state(request, value)
             return
+
         outcome = INFO if value is LOST else OK
         if isinstance(value, _Error):
             outcome, value = FAIL if was_refused(value) else INFO, LOST
-        for effect in row(request.words, value):
-            key = effect.key  # or an empty text, for all keys
-            if self._database and key:
-                key = self._key(key)
-                effect = effect._replace(key=key)
-            if effect.f == WRITE and effect.value is None:  # a counter, whose new value is unknown
-                if outcome != FAIL:
-                    self.observed.begin_unknown(key, call_ns)
-            else:
-                self.observed.add(self.client, effect, call_ns, end_ns, outcome)
+        self.record(request.name, row(request.words, value), call_ns, end_ns, outcome)
+
+
+def _enables_eviction(words: list[bytes]) -> bool:
+    """Whether the arguments of CONFIG set a limit on the memory, or a policy that removes keys at the limit."""
+    settings = {name.lower(): value.lower() for name, value in zip(words[1::2], words[2::2], strict=False)}
+    is_limited = settings.get(b"maxmemory", b"0") != b"0"
+    evicts = settings.get(b"maxmemory-policy", b"noeviction") != b"noeviction"
+    return (is_limited or evicts) and words[0].upper() == b"SET"
 
 
 _TEXTS = frozenset(("GET", "HGET", "GETSET", "GETDEL"))

@@ -1,218 +1,328 @@
-"""The effects of Redis' commands on keys, for histories from packet captures. One row per command.
+"""The effects of Redis' commands on strings and on the fields of hashes. One row per command.
 
-A row is called with the arguments and the response (``LOST`` without one), and returns the effects. A command without a
-row, and not in ``READ_ONLY``, may do anything to its first argument's key. Lists, sets, sorted sets and streams are not
-checked.
+A row is called with the arguments and the response (``LOST`` without one), and yields the effects. It raises an error
+for arguments or a response that it does not know. ``traffic_reach.py`` covers all other commands.
 """
 
 from __future__ import annotations
 
-import itertools
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import Any
 
-from raftmon.driver.analysis.captures.operations import CAS, DELETE, EXISTS, READ, WRITE, ObservedEffect, text
+from raftmon.driver.analysis.captures.conversation import NotUnderstood
+from raftmon.driver.analysis.captures.effects import (
+    ALL_KEYS,
+    CAS,
+    DELETE,
+    EXISTS,
+    FIELD,
+    READ,
+    WRITE,
+    BroadEffect,
+    Effect,
+    Impact,
+    ObservedEffect,
+    Proof,
+    key_of,
+    keys_under,
+)
+from raftmon.driver.histories.byte_text import text
 
 LOST: Any = object()
 """The response of a request that has none in the capture."""
 Words = Sequence[bytes]
-Row = Callable[[Words, Any], list[ObservedEffect]]
+Row = Callable[[Words, Any], Iterator[Effect]]
+
+_SECOND_NS = 1_000_000_000
+_MILLISECOND_NS = 1_000_000
+_ABSOLUTE = 0  # the server's clock is unknown, so such a time may have come at once
+_CLOCK_SLACK_NS = 100 * _MILLISECOND_NS  # Redis may count from a cached time
+_UNITS_NS = {b"EX": _SECOND_NS, b"PX": _MILLISECOND_NS, b"EXAT": _ABSOLUTE, b"PXAT": _ABSOLUTE}
+_SET_FLAGS = frozenset((b"NX", b"XX", b"GET", b"KEEPTTL"))
+_EXPIRE_FLAGS = frozenset((b"NX", b"XX", b"GT", b"LT"))
+_RENEWS = Proof.NO_EARLIER_EXPIRY
 
 
-def key_of(raw: bytes) -> str:
-    """Return a key as text."""
-    return text(raw) or ""
+def _parse_options(words: Words, flags: frozenset[bytes]) -> dict[bytes, bytes] | None:
+    """Return ``flags`` and the options for an expiry with their arguments. None if there is another option."""
+    options = {}
+    rest = iter(words)
+    for word in rest:
+        option = word.upper()
+        if option not in flags and option not in _UNITS_NS:
+            return None
+        options[option] = b"" if option in flags else next(rest, b"")
+    return options
 
 
-def _read(key: str, value: bytes | None) -> ObservedEffect:
-    return ObservedEffect(READ, key, text(value))
+def _expiry(key: str, amount: bytes, unit_ns: int) -> BroadEffect:
+    after_ns = int(amount) * unit_ns if amount.isdigit() else 0
+    return BroadEffect(Impact.EXPIRES, key, max(0, after_ns - _CLOCK_SLACK_NS))
 
 
-def _swap(key: str, old: str | None, new: str | None) -> ObservedEffect:
-    return ObservedEffect(CAS, key, [old, new])
+def _expiries(key: str, options: dict[bytes, bytes]) -> Iterator[Effect]:
+    return (_expiry(key, amount, _UNITS_NS[option]) for option, amount in options.items() if option in _UNITS_NS)
 
 
-def _create(key: str, value: str | None, response: Any) -> list[ObservedEffect]:
-    """Return the effect of a write that needs an absent key; the response is 0 if there was one."""
-    return [_swap(key, None, value)] if response is LOST or response else [ObservedEffect(EXISTS, key, found=True)]
+def _on_fields(impact: Impact, key: str) -> BroadEffect:
+    return BroadEffect(impact, keys_under(key + FIELD))
 
 
-def _get(words: Words, response: Any) -> list[ObservedEffect]:
-    return [] if response is LOST else [_read(key_of(words[0]), response)]
+def _field(key: bytes, name: bytes) -> str:
+    return key_of(key) + FIELD + key_of(name)
 
 
-def _set(words: Words, response: Any) -> list[ObservedEffect]:
-    key, value, options = key_of(words[0]), text(words[1]), {word.upper() for word in words[2:]}
+def _pairs(words: Words) -> Iterator[tuple[bytes, bytes]]:
+    return zip(words[::2], words[1::2], strict=True)
+
+
+def _create(key: str, value: bytes, response: Any) -> ObservedEffect:
+    """Return the effect of a write that needs an absent key. The response is 0 or None if there was one."""
+    return ObservedEffect(CAS, key, [None, text(value)]) if response else ObservedEffect(EXISTS, key, found=True)
+
+
+def _delete(keys: Sequence[str], response: Any) -> Iterator[Effect]:
+    """Yield the effects of a deletion. The response is the number of deleted keys."""
+    existed = bool(response) if response in (0, len(keys)) else None
+    return (ObservedEffect(DELETE, key, found=existed) for key in keys)
+
+
+def _count(key: str, step: int, response: Any) -> Effect:
+    if response is LOST:
+        return BroadEffect(Impact.UNKNOWN, key.partition(FIELD)[0])
+    if response == step:  # the value was 0, or there was none
+        return ObservedEffect(WRITE, key, str(response))
+    return ObservedEffect(CAS, key, [str(response - step), str(response)])
+
+
+def _get(words: Words, response: Any) -> Iterator[Effect]:
+    if response is not LOST:
+        [key] = words
+        yield ObservedEffect(READ, key_of(key), text(response))
+
+
+def _getex(words: Words, response: Any) -> Iterator[Effect]:
+    key = key_of(words[0])
+    options = _parse_options(words[1:], frozenset((b"PERSIST",)))
+    if options is None:
+        yield BroadEffect(Impact.UNKNOWN, key)
+        return
+    yield from _expiries(key, options)
+    if response is not LOST:
+        yield ObservedEffect(READ, key, text(response), proof=_RENEWS if options else Proof.VALUE)
+
+
+def _mget(words: Words, response: Any) -> Iterator[Effect]:
+    if response is not LOST:
+        for word, value in zip(words, response, strict=True):
+            proof = Proof.MAYBE_OTHER_TYPE if value is None else Proof.VALUE
+            yield ObservedEffect(READ, key_of(word), text(value), proof=proof)
+
+
+def _set(words: Words, response: Any) -> Iterator[Effect]:
+    key = key_of(words[0])
+    if len(words) == 2 and response == "OK":
+        yield ObservedEffect(WRITE, key, text(words[1]), proof=_RENEWS)
+        return
+
+    options = _parse_options(words[2:], _SET_FLAGS)
+    if options is None:
+        yield BroadEffect(Impact.UNKNOWN, key)
+        return
+    effect = _set_with_options(key, words[1], options, response)
+    if effect.f in (WRITE, CAS):
+        yield from _expiries(key, options)
+        if b"KEEPTTL" not in options:
+            effect = effect._replace(proof=_RENEWS)
+    yield effect
+
+
+def _set_with_options(key: str, value: bytes, options: dict[bytes, bytes], response: Any) -> ObservedEffect:
     if b"GET" in options and response is not LOST:
         old = text(response)
-        done = old is None if b"NX" in options else old is not None or b"XX" not in options
-        return [_swap(key, old, value)] if done else [ObservedEffect(READ, key, old)]
-    if b"NX" in options:
+        obstacle = b"XX" if old is None else b"NX"
+        return ObservedEffect(READ, key, old) if obstacle in options else ObservedEffect(CAS, key, [old, text(value)])
+    if b"NX" in options and response in ("OK", None, LOST):
         return _create(key, value, response)
-    return [ObservedEffect(READ, key)] if response is None else [ObservedEffect(WRITE, key, value)]
+    if b"XX" in options and response is None:
+        return ObservedEffect(READ, key)
+    if response in ("OK", LOST):
+        return ObservedEffect(WRITE, key, text(value))
+    raise NotUnderstood
 
 
-def _getset(words: Words, response: Any) -> list[ObservedEffect]:
-    key, value = key_of(words[0]), text(words[1])
-    return [ObservedEffect(WRITE, key, value) if response is LOST else _swap(key, text(response), value)]
+def _setex(unit: bytes, words: Words, response: Any) -> Iterator[Effect]:
+    key, amount, value = words
+    yield from _set([key, value, unit, amount], response)
 
 
-def _getdel(words: Words, response: Any) -> list[ObservedEffect]:
+def _setnx(words: Words, response: Any) -> Iterator[Effect]:
+    key, value = words
+    yield _create(key_of(key), value, response)
+
+
+def _getset(words: Words, response: Any) -> Iterator[Effect]:
+    yield from _set([*words, b"GET"], response)
+
+
+def _mset(words: Words, response: Any) -> Iterator[Effect]:
+    for pair in _pairs(words):
+        yield from _set(pair, response)
+
+
+def _getdel(words: Words, response: Any) -> Iterator[Effect]:
+    [key] = map(key_of, words)
+    yield _on_fields(Impact.REMOVES, key)  # the string may have replaced a hash
+    if response is LOST:
+        yield ObservedEffect(DELETE, key)
+    elif response is None:
+        yield ObservedEffect(READ, key)
+    else:
+        yield ObservedEffect(CAS, key, [text(response), None])
+
+
+def _del(words: Words, response: Any) -> Iterator[Effect]:
+    keys = [*map(key_of, words)]
+    yield from _delete(keys, response)
+    for key in keys:
+        yield _on_fields(Impact.REMOVES, key)
+
+
+def _exists(words: Words, response: Any) -> Iterator[Effect]:
+    for key in map(key_of, words):
+        if response == len(words):
+            yield ObservedEffect(EXISTS, key, found=True)
+        elif response == 0:
+            yield ObservedEffect(READ, key)
+            yield _on_fields(Impact.LISTS, key)
+
+
+def _incr(sign: int, words: Words, response: Any) -> Iterator[Effect]:
+    yield from _incrby(sign, [*words, b"1"], response)
+
+
+def _incrby(sign: int, words: Words, response: Any) -> Iterator[Effect]:
+    key, step = words
+    yield _count(key_of(key), sign * int(step), response)
+
+
+def _incrbyfloat(words: Words, response: Any) -> Iterator[Effect]:
+    key, _ = map(key_of, words)
+    yield BroadEffect(Impact.UNKNOWN, key) if response is LOST else ObservedEffect(WRITE, key, text(response))
+
+
+def _expire(unit_ns: int, words: Words, response: Any) -> Iterator[Effect]:
     key = key_of(words[0])
+    if not _EXPIRE_FLAGS.issuperset(word.upper() for word in words[2:]):
+        raise NotUnderstood
+    if response:
+        yield _expiry(key, words[1], unit_ns)
+    yield from _persist(words[:1], response)
+
+
+def _persist(words: Words, response: Any) -> Iterator[Effect]:
+    [key] = words
+    if response == 1:
+        yield ObservedEffect(EXISTS, key_of(key), found=True, proof=_RENEWS)
+
+
+def _hset(words: Words, _response: Any) -> Iterator[Effect]:
+    yield BroadEffect(Impact.MAY_CREATE, key_of(words[0]))
+    for name, value in _pairs(words[1:]):
+        yield ObservedEffect(WRITE, _field(words[0], name), text(value))
+
+
+def _hsetnx(words: Words, response: Any) -> Iterator[Effect]:
+    key, name, value = words
+    yield BroadEffect(Impact.MAY_CREATE, key_of(key))
+    yield _create(_field(key, name), value, response)
+
+
+def _hincrby(words: Words, response: Any) -> Iterator[Effect]:
+    key, name, step = words
+    yield BroadEffect(Impact.MAY_CREATE, key_of(key))
+    yield _count(_field(key, name), int(step), response)
+
+
+def _hget(words: Words, response: Any) -> Iterator[Effect]:
+    yield from _hmget(words, response if response is LOST else [response])
+
+
+def _hmget(words: Words, response: Any) -> Iterator[Effect]:
+    if response is not LOST:
+        for name, value in zip(words[1:], response, strict=True):
+            yield ObservedEffect(READ, _field(words[0], name), text(value))
+
+
+def _hgetall(words: Words, response: Any) -> Iterator[Effect]:
     if response is LOST:
-        return [ObservedEffect(DELETE, key)]
-    return [ObservedEffect(READ, key) if response is None else _swap(key, text(response), None)]
+        return
+    [key] = words
+    pairs = response.items() if isinstance(response, dict) else _pairs(response)
+    values = {_field(key, name): text(value) for name, value in pairs}
+    yield _on_fields(Impact.LISTS, key_of(key))._replace(listed=frozenset(values))
+    for field, value in values.items():
+        yield ObservedEffect(READ, field, value)
 
 
-def _deleted(keys: Sequence[str], response: Any) -> list[ObservedEffect]:
-    """Return the effects of a deletion; the response is the number of deleted keys."""
-    found = bool(response) if response in (0, len(keys)) else None
-    return [ObservedEffect(DELETE, key, found=found) for key in keys]
+def _hdel(words: Words, response: Any) -> Iterator[Effect]:
+    yield from _delete([_field(words[0], name) for name in words[1:]], response)
+    if response:  # a hash ends with its last field
+        yield BroadEffect(Impact.MAY_REMOVE, (key_of(words[0]), key_of(words[0]) + "\0"))
 
 
-def _exists(words: Words, response: Any) -> list[ObservedEffect]:
-    if response is LOST or 0 < response < len(words):
-        return []
-    return [
-        ObservedEffect(EXISTS, key_of(word), found=True) if response else ObservedEffect(READ, key_of(word))
-        for word in words
-    ]
-
-
-def _pairs(words: Words) -> list[tuple[str, str | None]]:
-    return [(key_of(key), text(value)) for key, value in zip(words[::2], words[1::2], strict=True)]
-
-
-def _counter(sign: int, *, given: bool) -> Row:
-    def row(words: Words, response: Any) -> list[ObservedEffect]:
-        key = key_of(words[0])
-        if response is LOST:
-            return [ObservedEffect(WRITE, key, None)]
-        before = response - sign * (int(words[1]) if given else 1)
-        # 0 may have been the value, or no value was there.
-        return [_swap(key, str(before), str(response)) if before else ObservedEffect(WRITE, key, str(response))]
-
-    return row
-
-
-def _field(words: Words, name: bytes) -> str:
-    return f"{key_of(words[0])}[{key_of(name)}]"
-
-
-def _hgetall(words: Words, response: Any) -> list[ObservedEffect]:
-    if response is LOST:
-        return []
-    pairs = response.items() if isinstance(response, dict) else zip(response[::2], response[1::2], strict=True)
-    return [_read(_field(words, name), value) for name, value in pairs]
+def _flush(words: Words, _response: Any, *, all_spaces: bool) -> Iterator[Effect]:
+    if any(word.upper() not in (b"SYNC", b"ASYNC") for word in words):
+        raise NotUnderstood
+    yield BroadEffect(Impact.REMOVES, ALL_KEYS, all_spaces=all_spaces)
 
 
 ROWS: dict[str, Row] = {
     "GET": _get,
-    "GETEX": _get,
+    "GETEX": _getex,
+    "MGET": _mget,
     "SET": _set,
-    "SETNX": lambda words, response: _create(key_of(words[0]), text(words[1]), response),
-    "SETEX": lambda words, _: [ObservedEffect(WRITE, key_of(words[0]), text(words[2]))],
-    "PSETEX": lambda words, _: [ObservedEffect(WRITE, key_of(words[0]), text(words[2]))],
+    "SETNX": _setnx,
+    "SETEX": partial(_setex, b"EX"),
+    "PSETEX": partial(_setex, b"PX"),
+    "MSET": _mset,
     "GETSET": _getset,
     "GETDEL": _getdel,
-    "DEL": lambda words, response: _deleted([*map(key_of, words)], response),
-    "UNLINK": lambda words, response: _deleted([*map(key_of, words)], response),
+    "DEL": _del,
+    "UNLINK": _del,
     "EXISTS": _exists,
-    "MGET": lambda words, response: (
-        [] if response is LOST else [_read(key_of(word), value) for word, value in zip(words, response, strict=True)]
-    ),
-    "MSET": lambda words, _: [ObservedEffect(WRITE, key, value) for key, value in _pairs(words)],
-    "INCR": _counter(1, given=False),
-    "DECR": _counter(-1, given=False),
-    "INCRBY": _counter(1, given=True),
-    "DECRBY": _counter(-1, given=True),
-    "INCRBYFLOAT": lambda words, response: [
-        ObservedEffect(WRITE, key_of(words[0]), None if response is LOST else text(response))
-    ],
-    "HSET": lambda words, _: [
-        ObservedEffect(WRITE, f"{key_of(words[0])}[{field}]", value) for field, value in _pairs(words[1:])
-    ],
-    "HMSET": lambda words, _: [
-        ObservedEffect(WRITE, f"{key_of(words[0])}[{field}]", value) for field, value in _pairs(words[1:])
-    ],
-    "HGET": lambda words, response: [] if response is LOST else [_read(_field(words, words[1]), response)],
-    "HMGET": lambda words, response: (
-        []
-        if response is LOST
-        else [_read(_field(words, name), value) for name, value in zip(words[1:], response, strict=True)]
-    ),
+    "INCR": partial(_incr, 1),
+    "DECR": partial(_incr, -1),
+    "INCRBY": partial(_incrby, 1),
+    "DECRBY": partial(_incrby, -1),
+    "INCRBYFLOAT": _incrbyfloat,
+    "EXPIRE": partial(_expire, _SECOND_NS),
+    "PEXPIRE": partial(_expire, _MILLISECOND_NS),
+    "EXPIREAT": partial(_expire, _ABSOLUTE),
+    "PEXPIREAT": partial(_expire, _ABSOLUTE),
+    "PERSIST": _persist,
+    "HSET": _hset,
+    "HMSET": _hset,
+    "HSETNX": _hsetnx,
+    "HINCRBY": _hincrby,
+    "HGET": _hget,
+    "HMGET": _hmget,
     "HGETALL": _hgetall,
-    "HSETNX": lambda words, response: _create(_field(words, words[1]), text(words[2]), response),
-    "HDEL": lambda words, response: _deleted([_field(words, name) for name in words[1:]], response),
-    "FLUSHALL": lambda _words, _: [ObservedEffect(DELETE, "", "\0")],
-    "FLUSHDB": lambda _words, _: [ObservedEffect(DELETE, "", "\0")],
+    "HDEL": _hdel,
+    "FLUSHALL": partial(_flush, all_spaces=True),
+    "FLUSHDB": partial(_flush, all_spaces=False),
 }
-"""A write of None has an unknown value."""
-
-_KEYS_OF: dict[str, Callable[[Words], Words]] = {
-    **dict.fromkeys(("EVAL", "EVALSHA", "FCALL"), lambda words: words[2 : 2 + int(words[1])]),
-    **dict.fromkeys(("RENAME", "RENAMENX", "COPY", "SMOVE", "RPOPLPUSH", "LMOVE"), lambda words: words[:2]),
-    "MSETNX": lambda words: words[::2],
-}
-CHANGES_ALL = frozenset(("SWAPDB",))
-READ_ONLY = frozenset((
-    "ACL", "ASKING", "AUTH", "BGREWRITEAOF", "BGSAVE", "BITCOUNT", "BITPOS", "CLIENT", "CLUSTER", "COMMAND", "CONFIG",
-    "DBSIZE", "DISCARD", "DUMP", "ECHO", "EVALSHA_RO", "EVAL_RO", "EXEC", "EXPIRE", "EXPIREAT", "EXPIRETIME",
-    "FAILOVER", "FCALL_RO", "FUNCTION", "GEODIST", "GEOPOS", "GEOSEARCH", "GETBIT", "GETRANGE", "HELLO", "HEXISTS",
-    "HKEYS", "HLEN", "HSCAN", "HSTRLEN", "HVALS", "INFO", "KEYS", "LASTSAVE", "LATENCY", "LINDEX", "LLEN", "LOLWUT",
-    "LPOS", "LRANGE", "MEMORY", "MODULE", "MULTI", "OBJECT", "PERSIST", "PEXPIRE", "PEXPIREAT", "PFCOUNT", "PING",
-    "PTTL", "PUBLISH", "QUIT", "RANDOMKEY", "READONLY", "READWRITE", "REPLICAOF", "RESET", "ROLE", "SAVE", "SCAN",
-    "SCARD", "SCRIPT", "SDIFF", "SELECT", "SENTINEL", "SHUTDOWN", "SINTER", "SISMEMBER", "SLAVEOF", "SLOWLOG",
-    "SMEMBERS", "SMISMEMBER", "SORT_RO", "SRANDMEMBER", "SSCAN", "STRLEN", "SUBSTR", "SUNION", "TIME", "TOUCH", "TTL",
-    "TYPE", "UNWATCH", "WAIT", "WAITAOF", "WATCH", "XINFO", "XLEN", "XRANGE", "XREAD", "XREVRANGE", "ZCARD", "ZCOUNT",
-    "ZMSCORE", "ZRANGE", "ZRANGEBYSCORE", "ZRANK", "ZREVRANGE", "ZREVRANGEBYSCORE", "ZREVRANK", "ZSCAN", "ZSCORE",
-))  # fmt: skip
-"""Commands that change no value."""
 
 _REFUSED = re.compile(
     "(MOVED|ASK|READONLY|LOADING|BUSY|MASTERDOWN|CLUSTERDOWN|CROSSSLOT|TRYAGAIN|NOREPLICAS|OOM|MISCONF|WRONGTYPE|NOAUTH|"
     "WRONGPASS|NOPERM|EXECABORT|NOSCRIPT|BUSYKEY|NOPROTO|DENIED) |"
-    "ERR (wrong number|value is not|syntax|unknown|increment or|invalid|operation not permitted|no such key|max number)"
+    "ERR (wrong number|(hash )?value is|syntax|unknown|(in|de)crement|invalid|operation not permitted|no such key|"
+    "max number|Unsupported option|NX and|GT and)"
 )
 
 
 def was_refused(error: str) -> bool:
-    """Whether an error means that the command had no effect. Other errors may come from a proxy."""
+    """Whether an error means that a command with a row had no effect. Other errors may come from a proxy."""
     return _REFUSED.match(error) is not None
-
-
-def is_command(name: str) -> bool:
-    """Whether the tables contain a command with this name."""
-    return name in ROWS or name in READ_ONLY or name in _KEYS_OF or name in CHANGES_ALL
-
-
-def keys_with_unknown_effect(name: str, words: Words) -> list[str]:
-    """Return the keys on which the command's effect is unknown."""
-    if name in ROWS or name in READ_ONLY or name in CHANGES_ALL:
-        return []
-    return [*map(key_of, _KEYS_OF.get(name, lambda given: given[:1])(words))]
-
-
-_SECONDS, _MILLISECONDS = 1_000_000_000, 1_000_000
-_UNITS = {b"EX": _SECONDS, b"PX": _MILLISECONDS, b"EXAT": 0, b"PXAT": 0}
-_EXPIRES = {
-    "SETEX": _SECONDS,
-    "EXPIRE": _SECONDS,
-    "PSETEX": _MILLISECONDS,
-    "PEXPIRE": _MILLISECONDS,
-    "EXPIREAT": 0,
-    "PEXPIREAT": 0,
-}
-
-
-def expires_after_ns(name: str, words: Words) -> int | None:
-    """Return after how many ns the key may expire because of this command: 0 for absolute times, None if never."""
-    if name in _EXPIRES:
-        return int(words[1]) * _EXPIRES[name]
-    if name in ("SET", "GETEX"):
-        options = words[2 if name == "SET" else 1 :]
-        for option, given in itertools.pairwise(options):
-            if (unit := _UNITS.get(option.upper())) is not None:
-                return int(given) * unit
-    return None

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import re
 import struct
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from raftmon.driver.analysis.captures.conversation import CLIENT, SizedConversation
-from raftmon.driver.analysis.captures.operations import (
+from raftmon.driver.analysis.captures.conversation import CLIENT, NotUnderstood, SizedConversation
+from raftmon.driver.analysis.captures.effects import (
     CAS,
     DELETE,
     EXISTS,
@@ -19,21 +20,32 @@ from raftmon.driver.analysis.captures.operations import (
     OK,
     READ,
     WRITE,
+    BroadEffect,
+    Effect,
+    Impact,
     ObservedEffect,
-    text,
+    key_of,
 )
 from raftmon.driver.analysis.captures.reader import Traffic
+from raftmon.driver.histories.byte_text import text
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
 _CREATES = frozenset((1, 15, 19, 21))  # create, create2, createContainer, createTTL
 _DELETE, _EXISTS, _GET, _SET, _SYNC, _CHECK, _MULTI = 2, 3, 4, 5, 9, 13, 14
-_KNOWN = _CREATES | {_DELETE, _EXISTS, _GET, _SET, _SYNC, _MULTI}
+_HARMLESS = frozenset((-11, 6, 7, 8, 11, 12, _CHECK, 16, 17, 18, 22, *range(100, 108)))
+"""Requests about sessions, members, access rights, children and watches, and multiRead."""
+_CREATE, _CREATE_CONTAINER, _CREATE_TTL, _ERROR = 1, 19, 21, -1
+_OWN_NODES = "/zookeeper/"  # the server writes quotas and its configuration there
 _NO_NODE, _NODE_EXISTS = -101, -110
-_UNCERTAIN = frozenset((-4, -7, -112, -118, -1, -2, -3))  # connection loss, timeout, expired, moved, system errors
+_REFUSED = frozenset((-6, -8, _NO_NODE, -102, -103, -108, _NODE_EXISTS, -111, -114, -119, -120, -125))
+"""Errors after which nothing has changed (``KeeperException.Code``)."""
+_CONNECTION_LOSS = -4
+_CREATE_MODES = range(7)
+_PERSISTENT = frozenset((0, 2))
 _STAT = struct.Struct(">qqqqiiiqiiq")
 _SEQUENTIAL = frozenset((2, 3, 6))
-_REQUEST = re.compile(rb"\x00...[\x00-\x7f]...\x00\x00\x00[\x01-\x0f]\x00\x00../", re.DOTALL)  # size, xid, type, path
+_REQUEST = re.compile(rb"\x00...[\x00-\x7f]...\x00\x00\x00[\x01-\x15]\x00\x00../", re.DOTALL)  # size, xid, type, path
 _PING = b"\x00\x00\x00\x08\xff\xff\xff\xfe\x00\x00\x00\x0b"
 
 
@@ -57,7 +69,18 @@ class _Record:
         return None if size < 0 else self._bytes(size)
 
     def path(self) -> str:
-        return text(self.buffer()) or ""
+        return key_of(self.buffer() or b"")
+
+    def value(self) -> str | None:
+        """Return a node's data. A node with null data exists, so that counts as empty."""
+        return text(self.buffer() or b"")
+
+    def next_in_multi(self) -> int | None:
+        """Return the type in a MultiHeader, or None at the end."""
+        kind = self.number()
+        is_last = self.number(1)
+        self.number()
+        return None if is_last else kind
 
     def modified(self) -> int:
         """Return the zxid of the last change in a Stat."""
@@ -102,69 +125,108 @@ class ZooKeeperConversation(SizedConversation):
 
     def _request(self, record: _Record, call_ns: int) -> None:
         xid, kind = record.number(), record.number()
-        if xid > 0 and kind in _KNOWN:
-            if kind == _SYNC:
-                self._synced_ns = call_ns
+        if kind == _SYNC:
+            self._synced_ns = call_ns
+        elif kind not in _HARMLESS:
             self._waiting[xid] = _Request(kind, record, call_ns, self._synced_ns)
 
     def _response(self, record: _Record, end_ns: int) -> None:
-        xid, zxid, error = record.number(), record.number(8), record.number()
-        request = self._waiting.pop(xid, None)
-        if request is None:
-            return
-        if request.kind != _MULTI:
-            self._operation(request, record, end_ns, zxid, error)
-            return
-        while True:  # its operations happen at the same time. The zxid is that of all, and so orders none
-            kind, is_last, _ = request.record.number(), request.record.number(1), request.record.number()
-            if is_last or kind not in _KNOWN | {_CHECK}:
-                return
-            if kind == _CHECK:
-                request.record.path(), request.record.number()
-            else:
-                self._operation(request._replace(kind=kind), None, end_ns, 0, error)
+        xid = record.number()
+        zxid = record.number(8)
+        error = record.number()
+        if (request := self._waiting.pop(xid, None)) is not None:
+            self._finish(request, None if error else record, end_ns, zxid, error)
 
-    def _operation(self, request: _Request, response: _Record | None, end_ns: int, zxid: int, error: int) -> None:
+    def _finish(self, request: _Request, response: _Record | None, end_ns: int, zxid: int, error: int) -> None:
         kind, record, call_ns, synced_ns = request
-        if kind == _SYNC:
-            return
-        outcome = OK if not error else INFO if error in _UNCERTAIN else FAIL
-        path, version = record.path(), zxid if outcome == OK else 0
-        late = synced_ns is None
-        begin_ns = call_ns if synced_ns is None else synced_ns
-        effect: ObservedEffect | None = None
-        if kind in _CREATES:
-            value = text(record.buffer())
-            for _ in range(record.number()):  # the access rights
-                record.number(), record.buffer(), record.buffer()
-            flags = record.number()
-            if flags in _SEQUENTIAL:  # the response has its name
-                if response is None or error:
-                    return
-                path = response.path()
-            if flags:
-                self.observed.may_vanish(path, call_ns)
-            if error == _NODE_EXISTS:
-                effect, outcome = ObservedEffect(EXISTS, path, found=True), OK
-            else:
-                effect = ObservedEffect(CAS, path, [None, value], version=version)
-        elif error == _NO_NODE:
-            is_read = kind in (_GET, _EXISTS)
-            effect, outcome = ObservedEffect(READ, path, may_be_late=is_read and late), OK
-            call_ns = begin_ns if is_read else call_ns
-        elif kind == _SET:
-            effect = ObservedEffect(WRITE, path, text(record.buffer()), version=version)
-        elif kind == _DELETE:
-            effect = ObservedEffect(DELETE, path)
-        elif kind == _GET and outcome == OK and response is not None:
-            value = text(response.buffer())
-            effect, call_ns = ObservedEffect(READ, path, value, version=response.modified(), may_be_late=late), begin_ns
-        if effect is not None:
-            self.observed.add(self.client, effect, call_ns, end_ns, outcome)
+        outcome = OK
+        if kind in (_GET, _EXISTS):
+            effects = _read(request, response, error)
+            call_ns = synced_ns or call_ns
+        elif (kind in (_SET, _DELETE) and error == _NO_NODE) or (kind in _CREATES and error == _NODE_EXISTS):
+            effects = _refusal(kind, record)
+        else:
+            effects = _multi(record, response) if kind == _MULTI else _change(kind, record, response, zxid)
+            if error:
+                outcome = FAIL if error in _REFUSED else INFO
+        self.record(f"request type {kind}", filter(_is_checked, effects), call_ns, end_ns, outcome)
 
     def close(self) -> None:
-        waiting, self._waiting = self._waiting, {}
-        for request in waiting.values():
+        for request in self._waiting.values():
             self.unanswered()
-            if request.kind in _CREATES | {_DELETE, _SET}:
-                self._operation(request, None, request.call_ns, 0, -4)
+            self._finish(request, None, request.call_ns, 0, _CONNECTION_LOSS)
+        self._waiting.clear()
+
+
+def _is_checked(effect: Effect) -> bool:
+    return isinstance(effect, BroadEffect) or not effect.key.startswith(_OWN_NODES)
+
+
+def _read(request: _Request, response: _Record | None, error: int) -> Iterator[Effect]:
+    path = request.record.path()
+    late = request.synced_ns is None
+    if error == _NO_NODE:
+        yield ObservedEffect(READ, path, may_be_late=late)
+    elif request.kind == _GET and response is not None:
+        yield ObservedEffect(READ, path, response.value(), version=response.modified(), may_be_late=late)
+
+
+def _refusal(kind: int, request: _Record) -> Iterator[Effect]:
+    """Yield what a change shows that failed because its node did, or did not, exist."""
+    path = request.path()
+    if kind not in _CREATES:
+        yield ObservedEffect(READ, path)
+        return
+    request.value()
+    if _parse_create_mode(kind, request) not in _SEQUENTIAL:
+        yield ObservedEffect(EXISTS, path, found=True)
+
+
+def _parse_create_mode(kind: int, request: _Record) -> int:
+    """Read the rest of a CreateRequest after its data, and return its mode."""
+    for _ in range(request.number()):  # the access rights
+        request.number()
+        request.buffer()
+        request.buffer()
+    mode = request.number()
+    if kind == _CREATE_TTL:
+        request.number(8)
+    if mode not in _CREATE_MODES:
+        raise NotUnderstood
+    return mode
+
+
+def _change(kind: int, request: _Record, response: _Record | None, zxid: int) -> Iterator[Effect]:
+    """Yield the effects of one change. With ``zxid`` 0, it gets no version."""
+    path = request.path()
+    if kind in _CREATES:
+        value = request.value()
+        mode = _parse_create_mode(kind, request)
+        if response is not None:
+            path = response.path()
+        elif mode in _SEQUENTIAL:  # only the response has the digits at the end of its name
+            yield BroadEffect(Impact.UNKNOWN, (path + "0", path + ":"))
+            return
+        if mode not in _PERSISTENT or kind == _CREATE_CONTAINER:
+            yield BroadEffect(Impact.EXPIRES, path)
+        yield ObservedEffect(CAS, path, [None, value], version=zxid)
+        return
+
+    if kind == _SET:
+        yield ObservedEffect(WRITE, path, request.value(), version=zxid)
+    elif kind == _DELETE:
+        yield ObservedEffect(DELETE, path)
+    elif kind != _CHECK:
+        raise NotUnderstood
+    request.number()  # the expected version
+
+
+def _multi(request: _Record, response: _Record | None) -> Iterator[Effect]:
+    """Yield the effects of a multi. If it failed, its header has no error, but all its results are errors."""
+    while (kind := request.next_in_multi()) is not None:
+        result_kind = None if response is None else response.next_in_multi()
+        if result_kind == _ERROR:
+            return
+        yield from _change(kind, request, response, 0)  # all have one zxid, so it orders none
+        if response is not None and result_kind not in (_CREATE, _DELETE, _CHECK):
+            response.modified()

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 
 from raftmon.driver.analysis.captures.operations import Observed
 from raftmon.driver.analysis.captures.reader import Clock, Traffic
+from raftmon.driver.analysis.captures.verdict import describe_gap, describe_uncertain
 from raftmon.driver.analysis.results.wire import CLIENTS_CAPTURE
 from raftmon.driver.checkers.assumptions import CAPTURE_GAP
 from raftmon.driver.histories.writers import write_history
@@ -46,10 +47,12 @@ def write_traffic_history(folder: RunFolder, topology: Topology, say: Callable[[
     traffic = Traffic(observed)
     traffic.read([Clock(path)])
     history, _ = observed.histories(path, closed=True)
-    for sentence in traffic.sentences():
+    for sentence in traffic.sentences() + describe_uncertain(observed):
         say(sentence)
 
     logs = observed.log_history(path)
+    if gap := describe_gap(traffic, history):
+        folder.save(CONFIG, {CAPTURE_GAP: gap, **folder.read(CONFIG)})
     if not len(history) and len(logs):
         history = logs
         config = folder.load(CONFIG)

@@ -8,9 +8,11 @@ these times wherever the capture was made.
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable
+import struct
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from raftmon.driver.analysis.captures.effects import ALL_KEYS, FAIL, OK, BroadEffect, Effect, Impact
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
@@ -19,7 +21,13 @@ if TYPE_CHECKING:
 
 CLIENT, SERVER = 0, 1
 _LARGEST = 1 << 29
-_UNREADABLE = (Malformed, ValueError, IndexError, KeyError, TypeError, AttributeError)
+_UNREADABLE = (Malformed, ValueError, IndexError, KeyError, TypeError, AttributeError, struct.error)
+_UNKNOWN_IMPACTS = (Impact.UNKNOWN, Impact.RENUMBERS)
+ANY_EFFECT = BroadEffect(Impact.UNKNOWN, ALL_KEYS, all_spaces=True)
+
+
+class NotUnderstood(ValueError):
+    """Raised for a command, an option or a response that a reader does not know."""
 
 
 class Incomplete(Exception):
@@ -38,16 +46,55 @@ class Conversation:
     """Base class of all protocols. ``name`` is that of the system."""
 
     name: ClassVar[str]
+    is_certain: ClassVar[bool] = True
+    """Whether ``recognises`` proves the system. If not, the subclass calls ``confirm``."""
 
     def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
         self.capture, self.observed, self.joined = capture, capture.observed, joined
         self.server = address(server)
-        self.client = self.observed.client(address(client), self.server)
+        self.address = address(client)
+        self.clients: dict[str, int] = {}
+        self.use_space("")
         self._held = (bytearray(), bytearray())
         self._need = [0, 0]
         self._first: list[Any] = [None, None]
         self._lost = [joined, joined]
-        capture.counts[f"{self.name} connections"] += 1
+        self._is_confirmed = False
+        if self.is_certain:
+            self.confirm()
+
+    def confirm(self) -> None:
+        """Count the connection and its server as this system's."""
+        if not self._is_confirmed:
+            self._is_confirmed = True
+            self.capture.counts[f"{self.name} connections"] += 1
+            self.capture.servers.setdefault(self.name, set()).add(self.server)
+
+    def use_space(self, space: str) -> None:
+        """Record further operations in another database, datacenter or account (see ``DataSet``)."""
+        if space not in self.clients:
+            self.clients[space] = self.observed.client(self.address, self.server, self.name, space)
+        self.client = self.clients[space]
+
+    def record(self, name: str, effects: Iterable[Effect], call_ns: int, end_ns: int, outcome: int = OK) -> None:
+        """Record the effects of the request ``name``.
+
+        If ``effects`` is a generator that fails, none of its effects counts. The request may then have changed any key.
+        """
+        try:
+            effects = list(effects)
+        except _UNREADABLE:
+            effects = [ANY_EFFECT]
+
+        is_unknown = False
+        for effect in effects:
+            if isinstance(effect, BroadEffect):
+                is_unknown |= effect.impact in _UNKNOWN_IMPACTS
+                self.observed.add_broad(self.client, effect, call_ns, end_ns, outcome)
+            else:
+                self.observed.add(self.client, effect, call_ns, end_ns, outcome)
+        if is_unknown and outcome != FAIL:
+            self.observed.count_unknown(name)
 
     @staticmethod
     def recognises(payload: bytes, *, from_start: bool) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, unquote, urlsplit
 
@@ -23,6 +24,7 @@ class Exchange(NamedTuple):
     path: str
     parameters: dict[str, str]
     body: bytes
+    headers: Mapping[str, str]
     call_ns: int
     end_ns: int = 0
     status: int = 0
@@ -63,8 +65,10 @@ class HttpConversation(TappedConversation):
         """Process a complete request or response. Responses are in the order of the requests."""
         if isinstance(head, Request):
             url = urlsplit(head.path)
-            parameters = dict(parse_qsl(url.query, keep_blank_values=True))
-            exchange = Exchange(head.method, unquote(url.path), parameters, body, self.capture.time_ns(mark))
+            parameters = dict(reversed(parse_qsl(url.query, keep_blank_values=True)))  # the first one of a name counts
+            exchange = Exchange(
+                head.method, unquote(url.path, "latin-1"), parameters, body, head.headers, self.capture.time_ns(mark)
+            )
             self._sent.append((head, exchange, mark))
             if len(self._sent) > _MOST_WAITING:
                 self._unanswered()

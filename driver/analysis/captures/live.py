@@ -22,7 +22,7 @@ from typing import IO
 from raftmon.driver.analysis.captures.operations import Observed
 from raftmon.driver.analysis.captures.reader import Traffic
 from raftmon.driver.analysis.captures.sniffer import PacketSocket
-from raftmon.driver.analysis.captures.verdict import check_histories
+from raftmon.driver.analysis.captures.verdict import check_histories, describe_uncertain, describe_unchecked
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.checkers.findings import milliseconds
 from raftmon.driver.checkers.runner import check_safely
@@ -134,6 +134,7 @@ class ClientWatch:
     def _forget(self, now_ns: int) -> None:
         self._dropped += self._socket.dropped()
         traffic = self._traffic
+        traffic.record_strays()
         self._missing.append((now_ns, self._dropped + traffic.missing_bytes + traffic.taps.unparsed))
         before_ns = max(now_ns - _WINDOW_NS, self._observed.time_of_last(_MOST))
         while len(self._missing) > 1 and self._missing[1][0] < before_ns:
@@ -164,6 +165,13 @@ class ClientWatch:
             closed=self._closed,
             complete=self._missing[0][1] == self._missing[-1][1],
         )
+        if self._missing[0][1] != self._missing[-1][1]:
+            unread = self._traffic.describe_unread() or "the kernel dropped packets"
+            results.append(
+                Result(Valid.UNKNOWN, "capture", f"unknown: a part of the traffic was not checked: {unread}")
+            )
+        elif unchecked := describe_unchecked(self._observed, registers):
+            results.append(Result(Valid.UNKNOWN, "capture", f"unknown: {unchecked}"))
         late = [delay_ns for one, delay_ns in late_reads(versions) if (one.return_ns or 0) > self._since_ns]
         return results, late
 
@@ -224,7 +232,7 @@ class ClientWatch:
             self._asked_ns = time.monotonic_ns()
             self._ask(self._asked_ns)
             self._take(*self._received())
-        for sentence in self._traffic.sentences():
+        for sentence in self._traffic.sentences() + describe_uncertain(self._observed):
             _say(f"note: {sentence}")
         if self._dropped:
             _say(f"note: the kernel dropped {self._dropped:,} packets, as there were too many")
@@ -235,6 +243,8 @@ class ClientWatch:
             verdict = verdict if verdict is Valid.NO else Valid.UNKNOWN
         if not self._observed.operations:
             verdict, why = Valid.UNKNOWN, "no response to a client was seen"
+            if self._traffic.has_responses:
+                why = "no request is an operation that can be checked"
         seconds = (time.monotonic_ns() - self._began_ns) / 1e9
         why = why.removeprefix(f"{verdict.value}: ")
         _say(

@@ -6,7 +6,8 @@ Its operations are those of the workload ``log``, without what a capture cannot 
   is in the log more often than it was sent.
 - An acknowledged record may be missing only where a consumer read past its offset. A newer record with the same key may
   have replaced it (compaction), and one without a value may have been removed.
-- Nothing is concluded from a log after it was deleted.
+- A deleted topic's log begins again with a record that is acknowledged at offset 0. Until then it is not checked.
+- Brokers have the same logs only if they are known to be of one cluster.
 """
 
 from __future__ import annotations
@@ -19,6 +20,9 @@ from typing import Any, NamedTuple
 from raftmon.driver.histories.history import NEVER, History, Meta
 from raftmon.driver.histories.operation import NamedProcess, Operation, Outcome
 from raftmon.driver.histories.readers.memory_limit import LOOKS, check_memory
+
+TOPIC_ID = "id:"
+"""Begins the name of a log whose topic is given by its id. No topic's name has a colon."""
 
 
 class Record(NamedTuple):
@@ -51,13 +55,17 @@ class ObservedLogs:
     """The logs of all captures.
 
     ``operations`` counts requests, including forgotten ones. ``unread`` counts records whose compression is not
-    supported.
+    supported. ``topic_names`` maps ids to names, and ``clusters`` maps brokers' addresses to names of their clusters.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, one_cluster: bool = False) -> None:
+        self._one_cluster = one_cluster
+        self.topic_names: dict[str, str] = {}
+        self.clusters: dict[str, str] = {}
+        self.unnamed_topics = False
         self._sends: list[_Sent] = []
         self._polls: list[_Poll] = []
-        self._deleted: set[str] = set()
+        self._deletions: list[tuple[int, str]] = []
         self.operations = self.unread = self.left_out = self.unpolled = 0
 
     def __len__(self) -> int:
@@ -78,40 +86,59 @@ class ObservedLogs:
         """Forget the requests that began before ``before_ns``. The rest is a history that began before the capture."""
         self._sends = [one for one in self._sends if one.call_ns >= before_ns]
         self._polls = [one for one in self._polls if one.call_ns >= before_ns]
+        self._deletions = [deletion for deletion in self._deletions if deletion[0] >= before_ns]
 
-    def delete(self, topic: str) -> None:
-        """Note a request that deletes records of a topic. An empty name means any topic."""
-        self._deleted.add(topic)
+    def delete(self, topic: str, call_ns: int) -> None:
+        """Note a request that may delete a topic. An empty name means any topic."""
+        self._deletions.append((call_ns, topic))
 
-    def _follows(self, log: str) -> bool:
-        if not len(self) % LOOKS:
-            check_memory()
-        if self._deleted and ("" in self._deleted or log.rpartition("-")[0] in self._deleted):
-            self.left_out += 1
-            return False
-        self.operations += 1
-        return True
+    def _name_logs(self, servers: Mapping[int, str | None]) -> None:
+        """Give each log one name, which differs between clusters and between the lives of a topic."""
+        clusters = {client: self._cluster_of(servers[client] or "") for client in self.clients()}
+        has_several = len(set(clusters.values())) > 1
+        logs: dict[tuple[str, str], list[_Sent | _Poll]] = {}
+        for request in self._requests():
+            topic, _, partition = request.log.rpartition("-")
+            topic = self.topic_names.get(topic, topic)
+            prefix = f"{clusters[request.client]}: " if has_several and not topic.startswith(TOPIC_ID) else ""
+            logs.setdefault((topic, f"{prefix}{topic}-{partition}"), []).append(request)
+        self.unnamed_topics = len({topic.startswith(TOPIC_ID) for topic, _ in logs}) > 1
+
+        named: list[_Sent | _Poll] = []
+        for (topic, log), requests in logs.items():
+            deletions_ns = sorted(call_ns for call_ns, deleted in self._deletions if deleted in ("", topic))
+            named += _split_at_deletions(log, requests, deletions_ns)
+        self.left_out = len(self) - len(named)
+        self._sends = [request for request in named if isinstance(request, _Sent)]
+        self._polls = [request for request in named if isinstance(request, _Poll)]
+
+    def _cluster_of(self, server: str) -> str:
+        return "" if self._one_cluster else self.clusters.get(server, server)
 
     def sent(self, client: int, log: str, records: Sequence[Record], call_ns: int, end_ns: int | None = None) -> None:
         """Record a request to append records. Without ``end_ns``, it is unknown whether and where they are."""
-        if records and self._follows(log):
+        if records:
+            self.operations += 1
             self._sends.append(_Sent(client, log, records, call_ns, end_ns))
 
     def polled(
         self, client: int, log: str, records: list[Record], begin: int | None, end: int, call_ns: int, end_ns: int
     ) -> None:
         """Record a response with the records from offset ``begin`` (None: some may be missing) to before ``end``."""
-        if self._follows(log):
-            self._polls.append(_Poll(client, log, records, begin, end, call_ns, end_ns))
+        self.operations += 1
+        self._polls.append(_Poll(client, log, records, begin, end, call_ns, end_ns))
 
     def history(self, clients: dict[int, NamedProcess], servers: Mapping[int, str | None], meta: Meta) -> History:
         """Return the history. May be called once."""
+        self._name_logs(servers)
         operations: list[Operation] = []
         processes: dict[tuple[int, str, bool], NamedProcess] = {}  # each client has one for each log
 
         def add(of: _Poll | _Sent, f: str, value: Any, end_ns: int | None, *, apart: bool = False) -> None:
             """Add an operation. With ``apart``, it has its own process, as the order of its client's is unknown."""
             index = len(operations)
+            if not index % LOOKS:
+                check_memory()
             handle = (-1 - index if apart else of.client, of.log, f == "send")
             process = processes.setdefault(handle, NamedProcess(len(processes), clients[of.client].name))
             outcome, node = Outcome.INFO if end_ns is None else Outcome.OK, servers[of.client]
@@ -146,6 +173,19 @@ class ObservedLogs:
             for _ in range(len(offsets) - tried[log, value]):
                 add(poll, "send", [["send", log, value]], None, apart=True)
         return History(operations, meta=meta)
+
+
+def _split_at_deletions(log: str, requests: list[_Sent | _Poll], deletions_ns: list[int]) -> Iterator[_Sent | _Poll]:
+    """Yield the requests that certainly belong to one life of a log, with the name of that life."""
+    births_ns = {0: -NEVER}
+    for request in requests:
+        if isinstance(request, _Sent) and request.end_ns is not None and request.records[0].offset == 0:
+            births_ns.setdefault(bisect_right(deletions_ns, request.call_ns), request.call_ns)
+
+    for request in requests:
+        life = bisect_right(deletions_ns, request.end_ns or request.call_ns)
+        if request.call_ns >= births_ns.get(life, NEVER):
+            yield request._replace(log=f"{log}~{life}" if life else log)
 
 
 def _in_turn(polls: Iterable[_Poll]) -> Iterator[_Poll]:

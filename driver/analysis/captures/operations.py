@@ -3,102 +3,79 @@
 A capture lacks what happened before it, and what other clients do. Nothing of that may make a history wrong:
 
 - A value that was read, and that no captured client wrote, was written by another client before it was first read.
-- A request whose effect is unknown separates the history of its keys: nothing is concluded across it.
-- A key that may expire, or be removed with others, may be absent at any time after that.
-- Servers hold the same data only if clients read from one what others wrote through another.
+- A request whose effect is unknown, or an expiry, excuses the results that it may have caused (``excuses.py``).
+- Clients are checked together only if they certainly work on the same data (``data_sets.py``).
 """
 
 from __future__ import annotations
 
-import hashlib
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain, compress
 from operator import attrgetter
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 
+from raftmon.driver.analysis.captures.data_sets import DataSet, join_servers, join_spaces
+from raftmon.driver.analysis.captures.effects import (
+    ALL_KEYS,
+    CAS,
+    DELETE,
+    F_NAMES,
+    FAIL,
+    INFO,
+    OK,
+    READ,
+    WRITE,
+    BroadEffect,
+    Impact,
+    ObservedEffect,
+    OperationRow,
+    Reach,
+    TimedEffect,
+)
+from raftmon.driver.analysis.captures.excuses import ExcuseCounts
 from raftmon.driver.analysis.captures.logs import ObservedLogs
+from raftmon.driver.analysis.captures.registers import RegisterSorter
 from raftmon.driver.histories.history import NEVER, Columns, History, Meta, Values
 from raftmon.driver.histories.operation import FOUND, NamedProcess
-from raftmon.driver.histories.readers.memory_limit import LOOKS, check_memory
 from raftmon.setup.process.limits import uncollected
 
-F_NAMES = ["read", "write", "cas", "delete", "exists"]
-READ, WRITE, CAS, DELETE, EXISTS = range(5)
-OK, FAIL, INFO = range(3)  # as in ``histories.model.OUTCOMES``
 OUTSIDE = "a client before or outside the capture"
 _SOMETHING = "(a value that was not read)"
-_LONGEST = 64
-_TO_THE_END = "\0"
+_EXPLAINER = "an expiry, or a request with an uncertain effect"
 _SHARED_VALUES = 3  # that were written through one server and read through another
-_MOST_RANGES = 1000
-_MOST_KEYS = 100_000  # that may vanish; beyond that, any key may
+_MOST_UNANSWERED = 100_000  # broad effects that a live check keeps
+_MOST_NAMES = 100  # of requests that are not understood
 
 
-def text(value: bytes | None) -> str | None:
-    """Return a value as text, or None. Long values become their first bytes and a digest, so they can be compared."""
-    if value is None:
-        return None
-    if len(value) > _LONGEST:
-        return f"{value[:16].decode('latin-1')}…{hashlib.blake2b(value, digest_size=8).hexdigest()}"
-    try:
-        return value.decode()
-    except UnicodeDecodeError:
-        return f"0x{value.hex()}"
-
-
-class ObservedEffect(NamedTuple):
-    """An operation on one key, as a request and its response show it.
-
-    ``value`` is that of ``raftmon.driver.histories.operation``, and [expected, new] for a cas. ``found`` is whether the
-    key existed, if the response contains only that. ``version`` orders the values of a key (0: unknown). The response
-    to a read with ``may_be_late`` may be old, as documented by the system. A delete with a value removes all keys from
-    ``key`` up to that one, which is not included. A zero character is the end.
-    """
-
-    f: int
-    key: str
-    value: Any = None
-    found: bool | None = None
-    version: int = 0
-    may_be_late: bool = False
-
-
-class _Row(NamedTuple):
-    """An operation. ``part`` is the number of requests with an unknown effect on its key that came before it."""
-
-    process: int
-    f: int
-    key: str
-    value: Any
-    call_ns: int
-    end_ns: int
-    outcome: int
-    extra: dict[str, Any] | None = None  # operations may share it
-    part: int = 0
-
-
-def _recent(rows: Sequence[_Row], before_ns: int) -> tuple[list[_Row], set[str]]:
-    """Return the operations since ``before_ns``, changes during these, and keys that older deletes may still remove."""
+def _recent(rows: Sequence[OperationRow], before_ns: int) -> tuple[list[OperationRow], list[OperationRow]]:
+    """Return the operations since ``before_ns``, changes during these, and older deletes that may still come."""
     is_recent = [(row.call_ns if row.outcome == INFO else row.end_ns) >= before_ns for row in rows]
-    first_ns: dict[tuple[str, int], int] = {}
+    first_ns: dict[str, int] = {}
     for row in compress(rows, is_recent):
-        first_ns[row.key, row.part] = min(row.call_ns, first_ns.get((row.key, row.part), NEVER))
-    kept, deleted = [], set()
+        first_ns[row.key] = min(row.call_ns, first_ns.get(row.key, NEVER))
+    kept = []
+    deleted = []
     for row, stays in zip(rows, is_recent, strict=True):
         changed = row.outcome == OK and row.f in (WRITE, CAS, DELETE)
-        if stays or (changed and row.end_ns >= first_ns.get((row.key, row.part), NEVER)):
+        if stays or (changed and row.end_ns >= first_ns.get(row.key, NEVER)):
             kept.append(row)
         elif row.f == DELETE and row.outcome == INFO:
-            deleted.add(row.key)
+            deleted.append(row)
     return kept, deleted
 
 
-def _explain(rows: list[_Row], outside: int, start_ns: int, *, closed: bool, empty: bool) -> set[str]:
+def _optional(row: OperationRow) -> OperationRow:
+    """Return a successful change as one that may or may not have happened."""
+    if row.outcome != OK:
+        return row
+    return row._replace(f=DELETE if row.value_after is None else WRITE, value=row.value_after, outcome=INFO)
+
+
+def _explain(rows: list[OperationRow], outside: int, start_ns: int, *, closed: bool, empty: bool) -> set[str]:
     """Add a write by another client for each value that no captured write explains.
 
     Returns the keys on which other clients wrote during the capture. If the capture is ``closed``, the only unexplained
@@ -135,15 +112,15 @@ def _explain(rows: list[_Row], outside: int, start_ns: int, *, closed: bool, emp
         initial = closed and number[key] == 1 and key not in others
         more = None if version is None else {"version": version}
         end_ns = start_ns - 1 if initial else seen_ns
-        rows.append(_Row(outside, WRITE, key, value, start_ns - 2, end_ns, OK, more))
+        rows.append(OperationRow(outside, WRITE, key, value, start_ns - 2, end_ns, OK, more))
     for (key, value), end_ns in () if empty else rewritten.items():
         outcome = INFO if value is _SOMETHING else OK  # it may have been the captured write
-        rows.append(_Row(outside, WRITE, key, value, start_ns - 2, end_ns, outcome))
+        rows.append(OperationRow(outside, WRITE, key, value, start_ns - 2, end_ns, outcome))
     return others
 
 
 def _history(
-    rows: list[_Row], clients: dict[int, NamedProcess], servers: Mapping[int, str | None], meta: Meta
+    rows: list[OperationRow], clients: dict[int, NamedProcess], servers: Mapping[int, str | None], meta: Meta
 ) -> History:
     """Return the operations as a history. ``servers`` has the server of each client."""
     rows.sort(key=attrgetter("call_ns"))
@@ -170,15 +147,6 @@ def _history(
     return History(columns=columns, meta=meta)
 
 
-@dataclass(slots=True)
-class _Unknown:
-    """What is known about requests with an unknown effect on one key. ``number`` counts the separated histories."""
-
-    number: int = 0
-    open: int = 0
-    end_ns: int = 0
-
-
 class Observed:
     """The operations of all captures, whose clocks may differ by ``skew_ns``. ``strict`` also checks late reads.
 
@@ -188,75 +156,90 @@ class Observed:
     def __init__(self, *, skew_ns: int = 0, strict: bool = False, names: Mapping[str, str] | None = None) -> None:
         self._names = names or {}
         self._skew_ns, self._strict = skew_ns, strict
-        self._registers: list[_Row] = []
-        self._versions: list[_Row] = []
+        self._registers: list[OperationRow] = []
+        self._versions: list[OperationRow] = []
         self._keys: dict[str, str] = {}  # one object for each, as each row has its key
         self._told: dict[tuple[int, bool], dict[str, Any]] = {}
-        self._unknown: dict[str, _Unknown] = {}
-        self._may_vanish: dict[str, int] = {}
-        self._removed: dict[tuple[str, str], int] = {}
+        self._effects: dict[TimedEffect, None] = {}
+        self._data_sets: dict[int, DataSet] = {}
         self._clients: dict[int, NamedProcess] = {}
         self._servers: dict[int, str | None] = {}
         self._next_client = 0
         self._left: set[int] = set()
         self._same: dict[bytes, dict[str, None]] = {}
-        self.logs = ObservedLogs()
+        self.logs = ObservedLogs(one_cluster=bool(names))
         self.late_by_promise = 0
         self.others: set[str] = set()
         self.stores = 0
+        self.uncertain_spaces = 0
+        self.not_understood: Counter[str] = Counter()
+        self.excuses = ExcuseCounts()
         self.start_ns = NEVER
         self._forgotten_ns = 0
         self._added = 0
 
-    def client(self, name: str, server: str | None) -> int:
-        """Return the number of a new client of ``server``."""
+    def client(self, name: str, server: str | None, protocol: str = "", space: str = "") -> int:
+        """Return the number of a new client of ``server``. For ``space`` see ``DataSet``."""
         number, self._next_client = self._next_client, self._next_client + 1
         self._clients[number] = NamedProcess(number, name)
         self._servers[number] = server if server is None else self._names.get(server.rpartition(":")[0], server)
+        if server is not None:
+            self._data_sets[number] = DataSet(protocol, self._servers[number] or server, space)
         return number
 
     def same_data(self, name: bytes, server: str) -> None:
         """Note that ``server`` has the data set ``name``. All servers with this name have the same data."""
         self._same.setdefault(name, {})[server] = None
 
+    def cluster_of(self, server: str) -> str:
+        """Return a name that only servers share which are known from the start to be one cluster."""
+        return "" if self._names else server
+
     def leave(self, client: int) -> None:
         """Note that a client has ended."""
         self._left.add(client)
 
-    def known_keys(self) -> list[str]:
-        """Return the keys of all operations so far."""
-        return list({*self._keys, *self._unknown})
+    def begin_unknown(self, client: int, name: str, reaches: Iterable[Reach], call_ns: int) -> list[TimedEffect]:
+        """Note a request that may do anything to ``reaches``, in any space, until ``end_unknown`` is called."""
+        self.count_unknown(name)
+        effects = [
+            TimedEffect(client, BroadEffect(Impact.UNKNOWN, reach, all_spaces=True), call_ns - self._skew_ns)
+            for reach in reaches
+        ]
+        self._effects.update(dict.fromkeys(effects))
+        return effects
 
-    def begin_unknown(self, key: str, call_ns: int) -> None:
-        """Note a request that may do anything to ``key``."""
-        unknown = self._unknown.setdefault(key, _Unknown())
-        unknown.number += not unknown.open
-        unknown.open += 1
-        unknown.end_ns = max(unknown.end_ns, call_ns)
-
-    def end_unknown(self, key: str, end_ns: int) -> None:
+    def end_unknown(self, effects: Iterable[TimedEffect], end_ns: int) -> None:
         """Note the response to a request of ``begin_unknown``."""
-        unknown = self._unknown.setdefault(key, _Unknown())
-        if unknown.open:
-            unknown.open -= 1
-        else:  # it was forgotten
-            unknown.number += 1
-        unknown.end_ns = max(unknown.end_ns, end_ns + self._skew_ns)
+        for timed in effects:
+            timed.end_ns = min(NEVER, max(timed.call_ns, end_ns) + self._skew_ns)
+            self._effects[timed] = None  # it may have been forgotten
 
-    def may_vanish(self, key: str, since_ns: int) -> None:
-        """Note that the server may remove ``key`` from ``since_ns`` on."""
-        if len(self._may_vanish) >= _MOST_KEYS:
-            self._removed["", _TO_THE_END] = min(since_ns, *self._removed.values(), *self._may_vanish.values())
-            self._may_vanish.clear()
-        if since_ns < self._may_vanish.get(key, NEVER):
-            self._may_vanish[key] = since_ns
+    def retract_unknown(self, name: str, effects: Iterable[TimedEffect]) -> None:
+        """Take back a request of ``begin_unknown`` that is understood after all."""
+        self.not_understood -= Counter([name])
+        for timed in effects:
+            self._effects.pop(timed, None)
+
+    def count_unknown(self, name: str) -> None:
+        """Count a request with an unknown effect for the verdict."""
+        has_room = name in self.not_understood or len(self.not_understood) < _MOST_NAMES
+        self.not_understood[name if has_room else "others"] += 1
+
+    def add_broad(self, client: int, effect: BroadEffect, call_ns: int, end_ns: int, outcome: int = OK) -> TimedEffect:
+        """Record an effect that is not one operation. If its outcome is unknown, it may come at any later time."""
+        if outcome == INFO and effect.impact is Impact.REMOVES:
+            effect = effect._replace(impact=Impact.MAY_REMOVE)
+        end_ns = NEVER if outcome == INFO or effect.is_lasting else max(call_ns, end_ns) + self._skew_ns
+        timed = TimedEffect(client, effect, call_ns - self._skew_ns, end_ns)
+        if outcome != FAIL:
+            self._effects[timed] = None
+        return timed
 
     def add(self, client: int, effect: ObservedEffect, call_ns: int, end_ns: int, outcome: int = OK) -> None:
         """Record an operation, from the time of its request to that of its response."""
-        f, key, value, found, version, late = effect
+        f, key, value, found, version, late, proof = effect
         self._added += 1
-        if not self._added % LOOKS:
-            check_memory()
         end_ns = (end_ns if end_ns > call_ns else call_ns) + self._skew_ns
         call_ns -= self._skew_ns
         if call_ns < self.start_ns:
@@ -267,26 +250,16 @@ class Observed:
             extra = self._told.get((version, late))
             if extra is None:
                 extra = self._told[version, late] = {"version": version, "synced": not late}
-            self._versions.append(_Row(client, kind, key, text, call_ns, end_ns, OK, extra))
+            self._versions.append(OperationRow(client, kind, key, text, call_ns, end_ns, OK, extra))
         if late and not self._strict:
             self.late_by_promise += 1
             return
-        if f == DELETE and value is not None:
-            if outcome != FAIL:
-                span = (key, value) if len(self._removed) < _MOST_RANGES else ("", _TO_THE_END)
-                self._removed[span] = min(call_ns, self._removed.get(span, NEVER))
-            return
+        if outcome == INFO and f == CAS:  # the capture need not show how the key got the expected value
+            f = WRITE
+            value = value[1]
         extra = None if found is None else {FOUND: found}
-        unknown, part, key = self._unknown.get(key), 0, self._keys.setdefault(key, key)
-        if unknown is not None:
-            part = unknown.number
-            if unknown.open or call_ns <= unknown.end_ns:  # it may be before or after that request: reads prove nothing
-                if f not in (READ, EXISTS) and outcome != FAIL:
-                    f, value = (WRITE, value[1]) if f == CAS else (f, value)
-                    row = _Row(client, f, key, value, call_ns, end_ns, INFO, None, part)
-                    self._registers += (row._replace(part=part - 1), row)
-                return
-        self._registers.append(_Row(client, f, key, value, call_ns, end_ns, outcome, extra, part))
+        key = self._keys.setdefault(key, key)
+        self._registers.append(OperationRow(client, f, key, value, call_ns, end_ns, outcome, extra, proof))
 
     @property
     def operations(self) -> int:
@@ -310,36 +283,39 @@ class Observed:
         self._registers, deleted = _recent(self._registers, before_ns)
         self._versions, _ = _recent(self._versions, before_ns)
         self._keys = {row.key: row.key for row in self._registers}
-        busy = self._clients_of_rows() | self.logs.clients()
-        for client in self._left - busy:
-            del self._clients[client], self._servers[client]
-        self._left &= busy
-        last_ns = max((row.end_ns for row in self._registers), default=before_ns)
-        parts = {(row.key, row.part) for row in self._registers}
-        for key, unknown in [*self._unknown.items()]:
-            if unknown.end_ns < before_ns:
-                if unknown.open:
-                    unknown.open, unknown.end_ns = 0, last_ns
-                    deleted.add(key)
-                elif parts.isdisjoint(((key, unknown.number - 1), (key, unknown.number))):
-                    del self._unknown[key]
-        for key in deleted:
-            self.may_vanish(key, before_ns)
         self.start_ns = min((row.call_ns for row in chain(self._registers, self._versions)), default=NEVER)
         self._forgotten_ns = before_ns
+        for row in deleted:
+            self.add_broad(row.process, BroadEffect(Impact.MAY_REMOVE, (row.key, row.key + "\0")), row.call_ns, 0, INFO)
+        self._forget_effects(min(before_ns, self.start_ns))
+
+        busy = self._clients_of_rows() | self.logs.clients() | {timed.client for timed in self._effects}
+        for client in self._left - busy:
+            del self._clients[client], self._servers[client], self._data_sets[client]
+        self._left &= busy
+
+    def _forget_effects(self, before_ns: int) -> None:
+        """Forget the effects that ended before ``before_ns``. Any key may have an expiry from before a capture."""
+        unanswered = [timed for timed in self._effects if timed.end_ns == NEVER]
+        answered = [timed for timed in self._effects if before_ns <= timed.end_ns < NEVER]
+        if len(unanswered) > _MOST_UNANSWERED:  # one effect per protocol covers them all
+            clients = {self._data_sets[timed.client].protocol: timed.client for timed in unanswered}
+            anything = BroadEffect(Impact.RENUMBERS, ALL_KEYS, all_spaces=True)
+            unanswered = [TimedEffect(client, anything, before_ns) for client in clients.values()]
+        self._effects = dict.fromkeys(unanswered + answered)
 
     @uncollected()
     def histories(self, source: Path, *, closed: bool) -> tuple[History, History]:
         """Return the histories of registers and versions. May be called once. ``closed``: all writers are captured."""
         outside = self.client(OUTSIDE, None)
-        stores = self._separate_stores(1 if closed else _SHARED_VALUES)
-        registers = _named(self._without_doubtful_absence(), stores)
-        versions = _named(self._versions, stores)
+        sorter = self._make_sorter(1 if closed else _SHARED_VALUES)
+        registers = self._registers
         if self._forgotten_ns:  # changes from before are optional, as others that happened then were forgotten
-            registers = [
-                row._replace(outcome=INFO) if row.end_ns < self._forgotten_ns and row.outcome == OK else row
-                for row in registers
-            ]
+            registers = [_optional(row) if row.end_ns < self._forgotten_ns else row for row in registers]
+        registers = sorter.sort_values(registers, self.client(_EXPLAINER, None), began_empty=bool(self._names))
+        versions = sorter.sort_versions(self._versions)
+        self.excuses = sorter.counts
+
         closed = closed and not self._forgotten_ns
         self.others = _explain(registers, outside, self.start_ns, closed=closed, empty=bool(self._names))
         _explain(versions, outside, self.start_ns, closed=False, empty=True)
@@ -356,70 +332,13 @@ class Observed:
     def _clients_of_rows(self) -> set[int]:
         return {row.process for row in chain(self._registers, self._versions)}
 
-    def _without_doubtful_absence(self) -> list[_Row]:
-        """Return the registers' operations without those that found no key when it may have been removed."""
-        rows = []
-        for row in self._registers:
-            found = row.value[0] if row.f == CAS else row.value
-            if (row.f in (READ, CAS) and found is None) or (row.f == DELETE and row.extra == {FOUND: False}):
-                removed = (
-                    since
-                    for (first, last), since in self._removed.items()
-                    if first <= row.key and (row.key < last or last == _TO_THE_END)
-                )
-                if row.end_ns > min(self._may_vanish.get(row.key, NEVER), *removed, NEVER):
-                    if row.f != CAS:
-                        continue
-                    row = row._replace(f=WRITE, value=row.value[1])  # it wrote nevertheless
-            rows.append(row)
-        return rows
+    def _make_sorter(self, enough: int) -> RegisterSorter:
+        """Return a sorter for which clients have the same data if ``enough`` values have passed between them."""
+        clusters: list[Iterable[str]] = [self._names.values(), *self._same.values()]
+        data_sets = join_servers(self._data_sets, chain(self._registers, self._versions), clusters, enough)
+        data_sets = join_spaces(data_sets, self._registers, self._versions, self._effects, enough)
 
-    def _separate_stores(self, enough: int) -> dict[int, str]:
-        """Return the store of each client, or {} if all servers have the same data.
-
-        Servers share a store if ``enough`` values that were written through one were read from another.
-        """
-        used = {server for client in self._clients_of_rows() if (server := self._servers[client]) is not None}
-        store = {server: server for server in used}
-        cluster = [server for server in store if server in self._names.values()]
-        store.update(dict.fromkeys(cluster, next(iter(cluster), "")))
-
-        def of(server: str) -> str:
-            while store.get(server, server) != server:
-                server = store[server]
-            return server
-
-        for first, *others in self._same.values():
-            for other in others:
-                if first in store and other in store:
-                    store[of(other)] = of(first)
-        for (writer, reader), count in self._shared_values().items():
-            if count >= enough:
-                store[of(reader)] = of(writer)
-        self.stores = len(set(map(of, used)))
-        if self.stores < 2:
-            return {}
-        return {client: "" if server is None else of(server) for client, server in self._servers.items()}
-
-    def _shared_values(self) -> Counter[tuple[str, str]]:
-        """Count the values that were written through one server, and read through another one: (writer's, reader's)."""
-        writers: dict[tuple[str, int, str], set[str]] = {}
-        reads: set[tuple[tuple[str, int, str], str]] = set()
-        for process, f, key, value, _, _, outcome, _, part in chain(self._registers, self._versions):
-            server = self._servers[process]
-            if f in (WRITE, CAS) and outcome != FAIL and server is not None:
-                writers.setdefault((key, part, value if f == WRITE else value[1]), set()).add(server)
-            elif f == READ and outcome == OK and value is not None and server is not None:
-                reads.add(((key, part, value), server))
-        found = ((writers.get(handle, set()), reader) for handle, reader in reads)
-        return Counter((writer, reader) for wrote, reader in found if reader not in wrote for writer in wrote)
-
-
-def _named(rows: list[_Row], stores: Mapping[int, str]) -> list[_Row]:
-    """Return the rows with a name for each part of a key's history, and for its keys in each store."""
-    made = []
-    for row in rows:
-        key = f"{row.key}~{row.part}" if row.part else row.key
-        key = f"{stores[row.process]}: {key}" if stores else key
-        made.append(row if key is row.key else row._replace(key=key))
-    return made
+        used = {data_sets[client] for client in self._clients_of_rows()}
+        self.stores = len({data_set.server for data_set in used})
+        self.uncertain_spaces = sum(data_set.is_uncertain for data_set in used) if len(used) > 1 else 0
+        return RegisterSorter(data_sets, used, self._effects)

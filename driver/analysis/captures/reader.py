@@ -17,14 +17,21 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.driver.analysis.captures.conversation import CLIENT, SERVER, Conversation, Receiver, address
+from raftmon.driver.analysis.captures.effects import ALL_KEYS
 from raftmon.driver.analysis.captures.operations import Observed
+from raftmon.driver.analysis.captures.strays import StrayRequest, StrayRequests
 from raftmon.driver.analysis.captures.tls import KeyLog, TlsConnection
+from raftmon.driver.histories.readers.memory_limit import check_memory
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CapturedPacket, CaptureNotes
 from raftmon.monitor.packets.tcp_table import Budget, Flow, StreamTable, read_segment
 from raftmon.monitor.raft.codecs.base import TapCounters, is_tls
+from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name, declared
+from raftmon.setup.process.limits import taken_bytes
 
+_BATCH = 2048  # packets between two checks of the memory
+_SAMPLE_BYTES = 100_000_000  # of memory, from which on the need of the whole capture is estimated
 _COMPARED = 200_000  # packets of each capture
 
 
@@ -98,11 +105,37 @@ class Traffic:
         self.tls_keys = KeyLog(tls_keys, lambda: [note.tls_keys for note in self.notes])
         self._begun: dict[tuple[int, int], object] = {}
         self.missing_bytes = 0
+        self.strays = StrayRequests()
+        self.has_responses = False
 
     @property
     def is_complete(self) -> bool:
-        """Whether no byte of the followed connections is missing, and all of them were understood."""
-        return not (self.missing_bytes or self.taps.unparsed or any(note.cut or note.broken for note in self.notes))
+        """Whether all that clients sent to the servers was read. A server may have a second port for TLS."""
+        hosts = {server.rpartition(":")[0] for servers in self.servers.values() for server in servers}
+        return not self.describe_unread() and hosts.isdisjoint(server.rpartition(":")[0] for server in self.encrypted)
+
+    def describe_unread(self) -> str:
+        """Return which part of the clients' traffic was not read. Empty if all of it was."""
+        encrypted = sum(self.encrypted[server] for servers in self.servers.values() for server in servers)
+        reasons = [f"reading ended early: {notes.broken}" for notes in self.notes if notes.broken]
+        reasons += counted(
+            (sum(notes.cut for notes in self.notes), "packets are cut by a snap length"),
+            (self.missing_bytes, "bytes of the connections are missing in the capture"),
+            (self.taps.unparsed, "bytes were not understood"),
+            (encrypted, "connections to these servers are encrypted (--tls-keys)"),
+            (self.observed.logs.unread, "records are compressed by a method that is not read here (Snappy)"),
+        )
+        return ", and ".join(reasons)
+
+    def record_strays(self) -> None:
+        """Record the unrecognised data that went to a known server as requests with an unknown effect."""
+        for protocol, servers in self.servers.items():
+            for server in servers & self.strays.by_receiver.keys():
+                client = self.observed.client("an unrecognised client", server, protocol)
+                for request in self.strays.by_receiver.pop(server):
+                    effects = self.observed.begin_unknown(client, "unrecognised data", [ALL_KEYS], request.call_ns)
+                    self.observed.end_unknown(effects, request.end_ns)
+                self.observed.leave(client)
 
     def time_ns(self, mark: Any) -> int:
         """Return when the packet was captured."""
@@ -130,11 +163,23 @@ class Traffic:
             _packets(place, clock, notes) for place, (clock, notes) in enumerate(zip(clocks, self.notes, strict=True))
         ]
         tables = [self.table(place) for place in range(len(clocks))]
-        merged = sources[0] if len(sources) == 1 else heapq.merge(*sources, key=lambda entry: entry[0])
-        for mark in merged:
-            tables[mark[1]].packet(mark[2].data, mark)
+        merged = sources[0] if len(sources) == 1 else iter(heapq.merge(*sources, key=lambda entry: entry[0]))
+        bytes_before = taken_bytes()
+        for first in merged:
+            for mark in itertools.chain([first], itertools.islice(merged, _BATCH)):
+                tables[mark[1]].packet(mark[2].data, mark)
+            if not mark[2].data and not mark[2].time_ns:
+                path = clocks[mark[1]].path
+                raise InputError(f"{path} has only zeros in place of packet {mark[2].number:,}: capture again")
+            self._check_size(taken_bytes() - bytes_before)
         for table in tables:
             table.finish()
+        self.record_strays()
+
+    def _check_size(self, used_bytes: int) -> None:
+        """Raise InputError if the memory is used up, or will be at this rate before the captures end."""
+        share = max(notes.share() or 1.0 for notes in self.notes)
+        check_memory(round(used_bytes / share) - used_bytes if used_bytes > _SAMPLE_BYTES else 0)
 
     def table(self, place: int = 0) -> StreamTable:
         """Return a table that follows the connections of the capture with the number ``place``, from 0."""
@@ -151,6 +196,8 @@ class Traffic:
         return StreamTable(opened, failed=self._failed)
 
     def _failed(self, error: Exception, size: int) -> _Side:
+        if isinstance(error, InputError | MemoryError):
+            raise error
         self.taps.not_understood(size, error)
         return _Side()
 
@@ -169,6 +216,7 @@ class Traffic:
             )
         found += counted(
             (self.counts["decrypted connections"], "connections were decrypted"),
+            (self.counts["other services"], "calls are of another gRPC service than etcd"),
             (self.counts["joined"], "connections began before the capture"),
             (self.missing_bytes, "bytes of the connections are missing in the capture"),
             (self.taps.unparsed, f"bytes were not understood; the first: {self.taps.why or 'no message'}"),
@@ -216,6 +264,8 @@ class _Connection:
         self._seen = [False, False]
         self._acknowledged: list[int | None] = [None, None]
         self.foreign = False
+        self._is_unrecognised = False
+        self._strays: list[StrayRequest | None] = [None, None]  # of each side, until the other one sends
         self.sides: tuple[_Side, _Side]
 
     def side(self, side: int) -> _Side:
@@ -225,6 +275,9 @@ class _Connection:
         if not any(self._seen) and self._traffic.is_copy(mark, self):
             self.foreign = True
             self._traffic.counts["copies of connections"] += 1
+        if not any(self._seen) and not self.foreign:
+            self._traffic.strays.note_first_data(address(self._flows[side]), mark[0], joined=self._joined)
+        self._end_stray(1 - side, mark[0])
         self._seen[side] = True
         if not self._seen[1 - side]:
             acknowledged, before = acknowledged_by(mark), self._acknowledged[side]
@@ -237,19 +290,31 @@ class _Connection:
                 self._give_up()
         if self._conversation is not None:
             receive = self._conversation.receiver(side ^ self._turned)
+            self._traffic.has_responses |= side != self._turned
             if self._seen[1 - side] and self._tls is None:
                 self.sides[side].data = receive  # further bytes can skip this method
             if payload:
                 receive(payload, mark)
         elif payload and not self.foreign:
             self._identify(side, payload, mark)
+        elif payload and self._is_unrecognised and side == CLIENT:
+            self._begin_stray(side, payload, mark)
+
+    def _begin_stray(self, side: int, payload: bytes, mark: Mark) -> None:
+        if self._strays[side] is None:
+            self._strays[side] = self._traffic.strays.note_request(address(self._flows[1 - side]), payload, mark[0])
+
+    def _end_stray(self, side: int, time_ns: int) -> None:
+        if (request := self._strays[side]) is not None:
+            request.end_ns = time_ns
+            self._strays[side] = None
 
     def _identify(self, side: int, payload: bytes, mark: Mark) -> None:
         if not self._joined:
             if side == SERVER:  # some servers speak first
                 return
             payload = self._start + payload
-            if len(payload) < _ENOUGH:
+            if len(payload) < _ENOUGH and (payload[:1] == b"*" or not payload.endswith(b"\r\n")):
                 self._start = payload
                 return
         traffic, sender = self._traffic, address(self._flows[side])
@@ -265,12 +330,14 @@ class _Connection:
                     self._tls.data(CLIENT, payload)
                     return
                 self._give_up()
+            else:
+                self._is_unrecognised = True
+                self._begin_stray(side, payload, mark)
             self.foreign |= not self._joined
             return
         self._turned = side
         client, server = self._flows[::-1] if side else self._flows
         self._conversation = protocol(traffic, client, server, joined=self._joined)
-        traffic.servers.setdefault(protocol.name, set()).add(self._conversation.server)
         traffic.counts["joined"] += self._joined
         self._conversation.data(CLIENT, payload, mark)
 
@@ -300,4 +367,5 @@ class _Connection:
         if self._conversation is not None:
             self._traffic.counts["decrypted connections"] += self._tls is not None
             self._conversation.close()
-            self._traffic.observed.leave(self._conversation.client)
+            for client in self._conversation.clients.values():
+                self._traffic.observed.leave(client)

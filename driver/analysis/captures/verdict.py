@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from raftmon.driver.analysis.captures.effects import READ
 from raftmon.driver.analysis.captures.operations import OUTSIDE, Observed
 from raftmon.driver.analysis.captures.reader import Clock, Traffic, compare_clocks, counted
 from raftmon.driver.checkers.base import Checker, Result, Valid
@@ -15,6 +16,8 @@ from raftmon.driver.checkers.versioned_registers import CountedRegisters
 from raftmon.driver.histories.history import History, Problem
 from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.readers.memory_limit import bounded_memory
+
+_MOST_NAMED = 5
 
 Check = Callable[[Checker, History], Result]
 """Runs a checker within its limits."""
@@ -47,16 +50,74 @@ def check_captures(
         logs = observed.log_history(paths[0])
     found = (registers, versions, logs)
     results = check_histories(found, observed.others, check, closed=closed, complete=traffic.is_complete)
+    count_uncertain(results, observed)
     history = next((one for one in (registers, versions) if len(one)), logs)
-    if not any(one.ok and one.node is not None for one in history):
-        names = ", ".join(sorted({protocol.name for protocol in traffic.protocols}))
-        why = f"unknown: no response to a client is in the capture (protocols that are read: {names})"
-        results = [Result(Valid.UNKNOWN, "capture", why)]
+    if not any(operation.ok and operation.node is not None for checked in found for operation in checked):
+        results = [Result(Valid.UNKNOWN, "capture", f"unknown: {_describe_nothing_checked(traffic)}")]
+    elif gap := describe_gap(traffic, registers):
+        results = [result for result in results if result.valid is not Valid.YES]
+        results.append(Result(Valid.UNKNOWN, "capture", f"unknown: {gap}"))
     elif unknown:
         why = f"unknown: no packets in {unknown[0].path} and {paths[0]} show how their clocks differ: give --skew-ms"
         results.append(Result(Valid.UNKNOWN, "clocks", why))
     history.notes += [Problem(None, sentence) for sentence in _sentences(traffic, observed, clocks)]
     return history, results
+
+
+def describe_gap(traffic: Traffic, registers: History) -> str:
+    """Return why the traffic cannot be called valid even if its histories are. Empty if it can."""
+    if unread := traffic.describe_unread():
+        return f"a part of the traffic was not checked: {unread}"
+    return describe_unchecked(traffic.observed, registers)
+
+
+def describe_unchecked(observed: Observed, registers: History) -> str:
+    """Return why the histories cover too little of the traffic that was read. Empty if they cover enough."""
+    if observed.logs.unnamed_topics:
+        return "requests give topics by name and by id, and no Metadata response links them: capture the clients' start"
+    if observed.excuses.left_out > (registers.columns.f == READ).sum():
+        return f"most reads ({observed.excuses.left_out:,}) came during requests with an uncertain effect on their keys"
+    return ""
+
+
+def describe_uncertain(observed: Observed) -> list[str]:
+    """Return messages on the requests that were not understood, and on the results that were excused."""
+    names = ", ".join(f"{name} {count:,}" for name, count in observed.not_understood.most_common(_MOST_NAMED))
+    return counted(
+        (observed.not_understood.total(), f"requests have an unknown effect ({names})"),
+        (observed.excuses.excused, "results were not checked, as an uncertain effect or an expiry may explain them"),
+    )
+
+
+def count_uncertain(results: Sequence[Result], observed: Observed) -> None:
+    """Add to the last result what it does not cover."""
+    if results:
+        result = results[-1]
+        result.details |= {"unknown_effects": dict(observed.not_understood), "excused": observed.excuses.excused}
+        result.sentence = "; ".join([result.sentence, *describe_uncertain(observed)])
+
+
+def _describe_nothing_checked(traffic: Traffic) -> str:
+    """Return why the captures have no successful operation."""
+    if unread := traffic.describe_unread():
+        return f"no operation could be read: {unread}"
+    if not traffic.servers:
+        if traffic.encrypted:
+            return "the connections are encrypted: give their secrets with --tls-keys"
+        names = ", ".join(sorted({protocol.name for protocol in traffic.protocols}))
+        return f"no connection in the capture has a protocol that is read ({names})"
+    if not traffic.has_responses:
+        return "no response to a client is in the capture"
+
+    observed = traffic.observed
+    reasons = counted(
+        (traffic.counts["requests without a response"], "requests have no response"),
+        (observed.late_by_promise, "reads may be late as documented (--strict checks them)"),
+        (observed.logs.unpolled, "acknowledged records were not fetched"),
+    )
+    return "; ".join(
+        ["no request is a successful operation that can be checked", *describe_uncertain(observed), *reasons]
+    )
 
 
 def check_histories(
@@ -110,14 +171,17 @@ def _sentences(traffic: Traffic, observed: Observed, clocks: Sequence[Clock]) ->
     found = traffic.sentences()
     if observed.stores > 1:
         found.append(
-            f"the servers hold {observed.stores} separate sets of data, as no client read another one's values"
+            f"the servers are checked as {observed.stores} separate sets of data, as too few values passed between them"
         )
     if observed.others:
         found.append(f"{OUTSIDE} wrote to {len(observed.others):,} keys")
     logs = observed.logs
     found += counted(
         (observed.late_by_promise, "reads may be late as documented; --strict checks them, too"),
-        (logs.unread, "records are compressed by a method that is not read here (Snappy)"),
+        (
+            observed.uncertain_spaces,
+            "groups of clients are checked separately, as their database or account is unknown",
+        ),
         (logs.unpolled, "acknowledged records were not fetched in the capture, so nothing is known of them"),
         (logs.left_out, "requests came after their topic was deleted, and are not checked"),
     )

@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.analysis.captures.logs import Record
-from raftmon.driver.analysis.captures.operations import (
+from raftmon.driver.analysis.captures.effects import (
     CAS,
     DELETE,
     FAIL,
@@ -16,9 +15,10 @@ from raftmon.driver.analysis.captures.operations import (
     OK,
     READ,
     WRITE,
-    Observed,
     ObservedEffect,
 )
+from raftmon.driver.analysis.captures.logs import Record
+from raftmon.driver.analysis.captures.operations import Observed
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.checkers.selection import checkers_for

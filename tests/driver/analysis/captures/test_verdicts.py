@@ -157,15 +157,15 @@ def test_encrypted_connections_are_named(redis):
     one.answer(2, b"\x16\x03\x03\x00\x7a\x02")
     verdict, sentence, history = redis()
     assert verdict == "unknown"
-    assert "no response to a client is in the capture" in sentence
+    assert "the connections are encrypted" in sentence
     assert any("1 connections are encrypted" in str(note) for note in history.notes)
 
 
 SEEN = {
-    "etcd-clean.pcap.zst": ("valid", 2127, ""),
-    "etcd-serializable.pcap.zst": ("valid", 2269, "702 reads were late, by up to 6616"),
+    "etcd-clean.pcap.zst": ("valid", 2131, ""),
+    "etcd-serializable.pcap.zst": ("valid", 2277, "702 reads were late, by up to 6616"),
     "redis-failover.pcap.zst": ("invalid", 25544, "was stale"),
-    "redis-mixed.pcap.zst": ("valid", 18067, ""),
+    "redis-mixed.pcap.zst": ("valid", 21012, ""),
     "zookeeper-cut.pcap.zst": ("valid", 883, "301 reads were late, by up to 7979"),
 }
 

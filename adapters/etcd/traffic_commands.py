@@ -1,0 +1,237 @@
+"""The effects of etcd's calls on keys. Numbers are those of the fields in rpc.proto and kv.proto."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from raftmon.driver.analysis.captures.conversation import NotUnderstood
+from raftmon.driver.analysis.captures.effects import (
+    AFTER_ALL_KEYS,
+    CAS,
+    DELETE,
+    READ,
+    WRITE,
+    BroadEffect,
+    Effect,
+    Impact,
+    ObservedEffect,
+    Proof,
+    Reach,
+    key_of,
+    keys_under,
+)
+from raftmon.driver.histories.byte_text import text
+from raftmon.monitor.raft.codecs.protobuf_message import message
+
+Message = dict[int, list[Any]]
+_MOST_KEYS = 1_000_000
+_PLAIN_RANGE = frozenset((1, 2, 3, 5, 6, 7))
+_FILTERED_RANGE = _PLAIN_RANGE | {10, 11, 12, 13}  # by revisions
+_PUT_FIELDS = frozenset((1, 2, 3, 4, 6))
+_THREE_FIELDS = frozenset((1, 2, 3))
+_COMPARE_FIELDS = frozenset(range(1, 9))
+_RANGE, _PUT, _DELETE_RANGE, _TXN = 1, 2, 3, 4  # in RequestOp
+_SUCCESS, _FAILURE = 2, 3
+_HAS_LEASE = Proof.VALUE
+_RENEWS = Proof.NO_EARLIER_EXPIRY
+
+
+def last_field(fields: Message, number: int, default: Any = 0) -> Any:
+    """Return the value of a field that is not repeated."""
+    return fields[number][-1] if number in fields else default
+
+
+def key_field(fields: Message, number: int = 1) -> str:
+    """Return a field that holds a key."""
+    return key_of(fields[number][-1]) if number in fields else ""
+
+
+def revision_of(response: Message) -> int:
+    """Return the revision in a response's header."""
+    return int(last_field(message(last_field(response, 1, b"")), 3))
+
+
+def range_of(request: Message) -> Reach:
+    """Return the keys from field 1 up to field 2."""
+    end = key_field(request, 2)
+    return key_field(request), AFTER_ALL_KEYS if end == "\0" else end
+
+
+def _has_only(request: Message, known: frozenset[int]) -> bool:
+    """Whether all other fields have their default."""
+    return known.issuperset(request) or not any(values[-1] for number, values in request.items() if number not in known)
+
+
+class KnownRevisions:
+    """What the responses of a server have shown of the keys: the newest revision and value of each."""
+
+    def __init__(self) -> None:
+        self.newest: dict[str, tuple[int, str | None]] = {}
+        self.leased: list[tuple[str, int]] = []  # keys of the current request, with their leases
+
+    def note(self, key: str, revision: int, value: str | None) -> None:
+        """Note that a key had a value at a revision."""
+        if len(self.newest) >= _MOST_KEYS:
+            self.newest.clear()  # what a condition on a revision requires is unknown then
+        if revision >= self.newest.get(key, (1,))[0]:
+            self.newest[key] = (revision, value)
+
+
+Row = Callable[[KnownRevisions, Message, Message | None], Iterator[Effect]]
+"""(revisions, request, response or None) -> effects."""
+
+
+def _range(revisions: KnownRevisions, request: Message, response: Message | None) -> Iterator[Effect]:
+    """RangeRequest: 1 key, 2 range_end, 7 serializable. RangeResponse: 2 kvs, 3 more."""
+    if response is None or not _has_only(request, _FILTERED_RANGE):
+        return
+    late = bool(last_field(request, 7))
+    listed = []
+    for raw in response.get(2, ()):
+        pair = message(raw)  # 1 key, 3 mod_revision, 5 value, 6 lease
+        key = key_field(pair)
+        value = text(last_field(pair, 5, b""))
+        revision = last_field(pair, 3)
+        revisions.note(key, revision, value)
+        listed.append(key)
+        yield ObservedEffect(READ, key, value, None, revision, late, _HAS_LEASE if 6 in pair else _RENEWS)
+
+    if 2 not in request:
+        if not listed and _has_only(request, _PLAIN_RANGE):
+            yield ObservedEffect(READ, key_field(request), may_be_late=late)
+    elif not late and not last_field(response, 3) and _has_only(request, _PLAIN_RANGE):
+        yield BroadEffect(Impact.LISTS, range_of(request), listed=frozenset(listed))
+
+
+def _put(revisions: KnownRevisions, request: Message, response: Message | None) -> Iterator[Effect]:
+    """PutRequest: 1 key, 2 value, 3 lease, 4 prev_kv, 6 ignore_lease."""
+    key = key_field(request)
+    if not _has_only(request, _PUT_FIELDS):
+        yield BroadEffect(Impact.UNKNOWN, key)
+        return
+
+    if lease := last_field(request, 3):
+        revisions.leased.append((key, lease))
+    value = text(last_field(request, 2, b""))
+    revision = 0 if response is None else revision_of(response)
+    revisions.note(key, revision, value)
+    yield ObservedEffect(WRITE, key, value, version=revision, proof=_HAS_LEASE if last_field(request, 6) else _RENEWS)
+
+
+def _delete_range(_: KnownRevisions, request: Message, response: Message | None) -> Iterator[Effect]:
+    """DeleteRangeRequest: 1 key, 2 range_end, 3 prev_kv. DeleteRangeResponse: 2 deleted."""
+    if not _has_only(request, _THREE_FIELDS):
+        raise NotUnderstood
+    if last_field(request, 2):
+        yield BroadEffect(Impact.REMOVES, range_of(request))
+    elif 2 in request:  # an empty end may mean one key, or all from it on
+        yield BroadEffect(Impact.MAY_REMOVE, (key_field(request), AFTER_ALL_KEYS))
+    else:
+        existed = None if response is None else bool(last_field(response, 2))
+        yield ObservedEffect(DELETE, key_field(request), found=existed)
+
+
+def _txn(revisions: KnownRevisions, request: Message, response: Message | None) -> Iterator[Effect]:
+    """TxnRequest: 1 compare, 2 success, 3 failure. TxnResponse: 2 succeeded, 3 responses."""
+    if not _has_only(request, _THREE_FIELDS):
+        raise NotUnderstood
+    if response is None:
+        yield from _branch(revisions, request.get(_SUCCESS, []) + request.get(_FAILURE, []), None)
+        return
+    if not last_field(response, 2):
+        yield from _branch(revisions, request.get(_FAILURE, []), response)
+        return
+
+    expected = _expected(revisions, request)
+    # A condition and a put are one cas only if no deletion comes between them.
+    has_deleted = False
+    for effect in _branch(revisions, request.get(_SUCCESS, []), response):
+        if isinstance(effect, BroadEffect) or effect.f == DELETE:
+            has_deleted = True
+        elif effect.f == WRITE and effect.key in expected and not has_deleted:
+            effect = effect._replace(f=CAS, value=[expected.pop(effect.key), effect.value])
+        yield effect
+    for key, value in expected.items():
+        yield ObservedEffect(READ, key, value, may_be_late=_is_serializable(request))
+
+
+def _is_serializable(request: Message) -> bool:
+    """Whether a member answers a transaction from its own data: if all its operations are serializable reads."""
+    operations = map(message, request.get(_SUCCESS, []) + request.get(_FAILURE, []))
+    return all(last_field(message(last_field(operation, _RANGE, b"")), 7) for operation in operations)
+
+
+def _branch(revisions: KnownRevisions, operations: list[bytes], response: Message | None) -> Iterator[Effect]:
+    results = [None] * len(operations) if response is None else response.get(3, [])
+    for raw, result in zip(operations, results, strict=True):
+        for number, (body,) in message(raw).items():
+            inner = None
+            if response is not None and result is not None:
+                inner = message(last_field(message(result), number, b""))
+                inner[1] = response[1]  # the outer header has the revision of all changes
+            request = message(body)
+            if number == _TXN:
+                request.pop(1, None)  # these conditions were evaluated before the outer operations
+            yield from _OPERATIONS[number](revisions, request, inner)
+
+
+def _expected(revisions: KnownRevisions, request: Message) -> dict[str, str | None]:
+    """Return the values that a transaction's conditions require, by key.
+
+    Compare: 1 result (0: equal), 2 target (0 version, 1 create, 2 mod, 3 value), 3 key, 4 to 7 the expected values.
+    """
+    expected: dict[str, str | None] = {}
+    for raw in request.get(1, ()):
+        compare = message(raw)
+        key = key_field(compare, 3)
+        target = last_field(compare, 2)
+        if last_field(compare, 1) or not _COMPARE_FIELDS.issuperset(compare):
+            continue
+        if target == 3:
+            expected[key] = text(last_field(compare, 7, b""))
+        elif target in (0, 1, 2) and not last_field(compare, 4 + target):
+            expected[key] = None
+        elif target == 2 and revisions.newest.get(key, (0,))[0] == last_field(compare, 6):
+            expected[key] = revisions.newest[key][1]
+    return expected
+
+
+def _acquire(_: KnownRevisions, request: Message, _response: Message | None) -> Iterator[Effect]:
+    """LockRequest and CampaignRequest: 1 name. The server creates a key below it."""
+    yield BroadEffect(Impact.UNKNOWN, keys_under(key_field(request) + "/"))
+
+
+def _unlock(_: KnownRevisions, request: Message, _response: Message | None) -> Iterator[Effect]:
+    """UnlockRequest: 1 key."""
+    yield ObservedEffect(DELETE, key_field(request))
+
+
+def _change_leader_key(_: KnownRevisions, request: Message, _response: Message | None) -> Iterator[Effect]:
+    """ProclaimRequest and ResignRequest: 1 leader, which has 2 key."""
+    yield BroadEffect(Impact.UNKNOWN, key_field(message(last_field(request, 1, b"")), 2))
+
+
+_OPERATIONS: dict[int, Row] = {_RANGE: _range, _PUT: _put, _DELETE_RANGE: _delete_range, _TXN: _txn}
+KV = "/etcdserverpb.KV/"
+METHODS: dict[str, Row] = {
+    KV + "Range": _range,
+    KV + "Put": _put,
+    KV + "DeleteRange": _delete_range,
+    KV + "Txn": _txn,
+    "/v3lockpb.Lock/Lock": _acquire,
+    "/v3lockpb.Lock/Unlock": _unlock,
+    "/v3electionpb.Election/Campaign": _acquire,
+    "/v3electionpb.Election/Proclaim": _change_leader_key,
+    "/v3electionpb.Election/Resign": _change_leader_key,
+}
+GRANT = "/etcdserverpb.Lease/LeaseGrant"
+REVOKE = "/etcdserverpb.Lease/LeaseRevoke"
+HARMLESS = (
+    *(f"/etcdserverpb.{service}/" for service in ("Watch", "Lease", "Cluster", "Maintenance", "Auth")),
+    KV + "Compact",
+    KV + "RangeStream",
+    "/v3electionpb.Election/Leader",
+    "/v3electionpb.Election/Observe",
+)
+"""The beginnings of the other methods that change no key."""

@@ -1,0 +1,88 @@
+"""Identifies calls of etcd by their messages, if the name of the method was sent before the capture began.
+
+Many calls are ambiguous. A key and a second field, answered by a bare header, may be a put, an empty listing, a
+deletion of no keys, or a new user.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from raftmon.adapters.etcd.traffic_commands import KV, Message, key_field, last_field, range_of
+from raftmon.driver.analysis.captures.effects import Reach, keys_under
+from raftmon.monitor.raft.codecs.protobuf import Malformed
+from raftmon.monitor.raft.codecs.protobuf_message import message
+
+_COMPARE_FIELDS = {1, 2, 3, 4, 5, 6, 7, 8, 64}
+_LAST_PUT_FIELD = 6
+
+
+def _parse(raw: Any) -> Message:
+    """Return the fields of a nested message, or none if ``raw`` is not a message."""
+    try:
+        return message(raw) if isinstance(raw, bytes) else {}
+    except Malformed:
+        return {}
+
+
+def _has_bytes(fields: Message, number: int) -> bool:
+    return isinstance(last_field(fields, number), bytes)
+
+
+def _has_number(fields: Message, number: int) -> bool:
+    return isinstance(last_field(fields, number, None), int)
+
+
+def has_etcd_header(response: Message) -> bool:
+    """Whether a response begins with etcd's ResponseHeader."""
+    header = _parse(last_field(response, 1))
+    return {1, 2, 3} <= set(header) <= {1, 2, 3, 4} and all(_has_number(header, number) for number in header)
+
+
+def _is_transaction(request: Message) -> bool:
+    if not request or not set(request) <= {1, 2, 3}:
+        return False
+    compares = map(_parse, request.get(1, []))
+    operations = map(_parse, request.get(2, []) + request.get(3, []))
+    return all(_has_bytes(compare, 3) and set(compare) <= _COMPARE_FIELDS for compare in compares) and all(
+        len(operation) == 1 and any(_has_bytes(operation, kind) for kind in (1, 2, 3, 4)) for operation in operations
+    )
+
+
+def identify_method(request: Message, response: Message | None) -> str:
+    """Return the only method that has such messages, or an empty text."""
+    if response is not None and not has_etcd_header(response):
+        return ""
+    if _is_transaction(request):
+        return KV + "Txn"
+    if not _has_bytes(request, 1):
+        return ""
+    if max(request) > _LAST_PUT_FIELD:
+        return KV + "Range"
+    if response is None:
+        return ""
+
+    pair = _parse(last_field(response, 2))
+    if _has_bytes(pair, 1) and _has_number(response, 4):
+        return KV + "Range"
+    if last_field(pair, 1) == last_field(request, 1) and _has_number(pair, 3) and _has_number(request, 4):
+        return KV + "Put"  # with the previous value
+    if _has_number(response, 2) and not _has_number(response, 3) and set(response) <= {1, 2, 3}:
+        return KV + "DeleteRange"
+    return ""
+
+
+def possible_reach(request: Message, response: Message | None) -> list[Reach]:
+    """Return the keys that an unidentified call may have changed."""
+    if not _has_bytes(request, 1):
+        return []
+    key = key_field(request)
+    reaches: list[Reach] = [key]
+    if response is None or 2 in response:  # a lock or a campaign
+        reaches.append(keys_under(key + "/"))
+    if response is None and _has_bytes(request, 2):
+        reaches.append(range_of(request))
+    leader = _parse(last_field(request, 1))
+    if _has_bytes(leader, 2):
+        reaches.append(key_field(leader, 2))
+    return reaches

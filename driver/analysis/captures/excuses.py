@@ -1,0 +1,199 @@
+"""Decides which results on one key a checker may rely on. All protocols share this rule.
+
+A result is *excused* if an uncertain effect may have caused it: a request that is not understood, an expiry, or a write
+through an address that may lead to the same data. The effect must be possible after the last operation that showed the
+key's value. Nothing older excuses a result.
+
+An excused read gets a write of its value next to it, so later results are checked against that value. A read during the
+uncertain effect is left out. Both steps keep a linearizable history linearizable.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from heapq import heappop, heappush
+from operator import attrgetter
+
+from raftmon.driver.analysis.captures.effects import (
+    CAS,
+    DELETE,
+    EXISTS,
+    FAIL,
+    FIELD,
+    OK,
+    READ,
+    WRITE,
+    Impact,
+    OperationRow,
+    Proof,
+)
+from raftmon.driver.analysis.captures.timelines import LONG_AGO, Intervals, KeyTimelines, last_end
+from raftmon.driver.histories.operation import FOUND
+
+_ANY_VALUE = object()
+_NO_RESULT = object()
+_CAPTURE_START = LONG_AGO + 1
+
+
+@dataclass(slots=True)
+class ExcuseCounts:
+    """The number of excused results, and of the reads among them that were left out."""
+
+    excused: int = 0
+    left_out: int = 0
+
+
+def _result_of(row: OperationRow) -> object:
+    """Return the value that an operation found: None for no key, _ANY_VALUE for some value, or _NO_RESULT."""
+    if row.outcome != OK or row.f == WRITE:
+        return _NO_RESULT
+    if row.f == READ:
+        return row.value
+    if row.f == CAS:
+        return row.value[0]
+    if row.extra is None:
+        return _NO_RESULT
+    return _ANY_VALUE if row.extra[FOUND] else None
+
+
+def _shows_presence(row: OperationRow) -> bool:
+    return row.outcome != FAIL and (row.f == EXISTS or row.value_after is not None)
+
+
+def _range_deletions(rows: Sequence[OperationRow], timelines: KeyTimelines) -> Iterator[OperationRow]:
+    """Yield the deletions of ranges as operations on this key, if they directly precede one of ``rows``."""
+    key = rows[0].key
+    for timeline in timelines.get(Impact.REMOVES, ()):
+        for timed in dict.fromkeys(timeline.last_before(row.call_ns) for row in rows):
+            if timed is not None:
+                yield OperationRow(
+                    timed.client, DELETE, key, None, timed.call_ns, timed.end_ns, OK, proof=Proof.NO_EARLIER_EXPIRY
+                )
+
+
+def _missing_in_listings(rows: Sequence[OperationRow], timelines: KeyTimelines) -> Iterator[OperationRow]:
+    """Yield a read of no value for each listing that lacks the key right after it was present."""
+    key = rows[0].key
+    for timeline in timelines.get(Impact.LISTS, ()):
+        for timed in dict.fromkeys(timeline.first_after(row.end_ns) for row in rows if _shows_presence(row)):
+            if timed is not None and key not in timed.effect.listed:
+                yield OperationRow(timed.client, READ, key, None, timed.call_ns, timed.end_ns, OK)
+
+
+def _index_by_value(rows: Sequence[OperationRow]) -> dict[object, Intervals]:
+    """Return when each value may have been written."""
+    intervals: dict[object, list[tuple[int, int]]] = defaultdict(list)
+    for row in rows:
+        if row.f in (WRITE, CAS, DELETE) and row.outcome != FAIL:
+            intervals[row.value_after].append((row.call_ns, row.latest_ns))
+            if row.value_after is not None:
+                intervals[_ANY_VALUE].append((row.call_ns, row.latest_ns))
+    return {value: Intervals(times) for value, times in intervals.items()}
+
+
+def needs_excuses(rows: Sequence[OperationRow]) -> bool:
+    """Whether a key that no uncertain effect reaches was absent, which an expiry from before the capture may cause."""
+    return any(row.value is None or (row.f == CAS and row.value[0] is None) for row in rows)
+
+
+class KeyExcuses:
+    """Goes through the operations on one key in the order of their calls.
+
+    ``foreign`` are the operations on this key in data sets that may be the same one. ``began_empty`` is whether the
+    servers had no data when the capture began.
+    """
+
+    def __init__(
+        self, rows: list[OperationRow], timelines: KeyTimelines, foreign: Sequence[OperationRow], *, began_empty: bool
+    ) -> None:
+        rows = [*rows, *_missing_in_listings(rows, timelines)]
+        self._rows = sorted([*rows, *_range_deletions(rows, timelines)], key=attrgetter("call_ns"))
+        self._timelines = timelines
+        self._foreign_writes = _index_by_value(foreign)
+        self._is_field = FIELD in rows[0].key
+
+        present = [row for row in self._rows if _shows_presence(row)]
+        self._presence_calls = [row.call_ns for row in present]
+        self._presence_ends = sorted(row.latest_ns for row in present)
+        inheriting = (row.call_ns for row in present if not self._ends_expiry(row))
+        self._old_expiry_from_ns = None if began_empty else next(inheriting, None)
+
+        # The latest call of a completed operation that showed the value, showed no key, and ended all expiries.
+        self._known_ns = _CAPTURE_START
+        self._absent_ns = _CAPTURE_START
+        self._lasting_ns = _CAPTURE_START
+
+    def apply(self, explainer: int, counts: ExcuseCounts) -> Iterator[OperationRow]:
+        """Yield the operations without their excused results. The client ``explainer`` gets the added writes."""
+        running: list[tuple[int, int, OperationRow]] = []
+        for number, row in enumerate(self._rows):
+            while running and running[0][0] < row.call_ns:
+                self._complete(heappop(running)[2])
+
+            result = _result_of(row)
+            excuse_ns = LONG_AGO if result is _NO_RESULT else self._find_excuse(row, result)
+            is_excused = excuse_ns >= self._known_ns
+            counts.excused += is_excused
+            if not is_excused:
+                yield row
+            elif row.f == READ and excuse_ns >= row.call_ns:
+                counts.left_out += 1
+                continue
+            elif row.f != EXISTS:
+                f = DELETE if row.value_after is None else WRITE
+                change = row._replace(f=f, value=row.value_after, extra=None)
+                yield from (change._replace(process=explainer), row) if row.f == READ else (change,)
+
+            if row.outcome == OK and row.proof != Proof.MAYBE_OTHER_TYPE:
+                heappush(running, (row.end_ns, number, row))
+
+    def _complete(self, row: OperationRow) -> None:
+        if row.f != EXISTS:
+            self._known_ns = max(self._known_ns, row.call_ns)
+        if not _shows_presence(row):
+            self._absent_ns = max(self._absent_ns, row.call_ns)
+        if self._ends_expiry(row):
+            self._lasting_ns = max(self._lasting_ns, row.call_ns)
+
+    def _ends_expiry(self, row: OperationRow) -> bool:
+        if row.proof == Proof.NO_EARLIER_EXPIRY:
+            return True
+        # An expiry ends with its key, but outlives a single field.
+        return not self._is_field and (not _shows_presence(row) or _result_of(row) is None)
+
+    def _find_excuse(self, row: OperationRow, result: object) -> int:
+        """Return the latest end of an uncertain effect that may have caused the result, or LONG_AGO."""
+        if result is None and not self._may_have_been_present(row):
+            return LONG_AGO
+
+        timelines = self._timelines
+        unknown_ns = last_end(timelines, row.end_ns, Impact.UNKNOWN, Impact.RENUMBERS)
+        excuse_ns = unknown_ns
+        if result in self._foreign_writes:
+            excuse_ns = max(excuse_ns, self._foreign_writes[result].last_end(row.end_ns))
+        if result is _ANY_VALUE and not self._is_field:
+            return max(excuse_ns, last_end(timelines, row.end_ns, Impact.MAY_CREATE))
+        if result is not None:
+            return excuse_ns
+
+        # A certain removal that has ended is among the operations.
+        if last_end(timelines, row.end_ns, Impact.REMOVES) >= row.call_ns:
+            return row.call_ns
+        if self._may_have_expired(row, unknown_ns):
+            excuse_ns = max(excuse_ns, self._known_ns)
+        return max(excuse_ns, last_end(timelines, row.end_ns, Impact.MAY_REMOVE))
+
+    def _may_have_been_present(self, row: OperationRow) -> bool:
+        """Whether another operation may have left the key present since it was last absent."""
+        begun = bisect_right(self._presence_calls, row.end_ns)
+        superseded = bisect_left(self._presence_ends, self._absent_ns)
+        return begun - superseded > _shows_presence(row)
+
+    def _may_have_expired(self, row: OperationRow, unknown_ns: int) -> bool:
+        inherited_ns = self._old_expiry_from_ns
+        if self._lasting_ns == _CAPTURE_START and inherited_ns is not None and inherited_ns <= row.end_ns:
+            return True
+        return max(unknown_ns, last_end(self._timelines, row.end_ns, Impact.EXPIRES)) >= self._lasting_ns
