@@ -7,6 +7,7 @@ import contextlib
 import math
 import sqlite3
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -20,6 +21,7 @@ from raftmon.driver.checkers.coverage import Extent, with_extent
 from raftmon.driver.checkers.revision_reads import RevisionReads
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.wire.checker import Committed, Wire, same_text, written_value
+from raftmon.driver.histories.byte_text import recorded_text, without_unrecorded
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.storage.run_folder import RunFolder
@@ -102,7 +104,11 @@ def _acknowledged(connection: sqlite3.Connection, group: str) -> tuple[int, int,
 
 
 def committed_puts(
-    connection: sqlite3.Connection, history: History, unpack: Callable[[Any], Any] = lambda value: value
+    connection: sqlite3.Connection,
+    history: History,
+    unpack: Callable[[Any], Any] = lambda value: value,
+    *,
+    captured: bool = False,
 ) -> Iterator[Committed]:
     """Yield every write whose entry was committed according to the messages, in the order of each Raft group's log.
 
@@ -110,6 +116,9 @@ def committed_puts(
     entries (Leader Completeness). A conditional entry, or one that only a cas explains, only counts if the clients'
     history confirms it, because it looks the same if its condition failed. Once authentication is on, every write is
     conditional, because etcd checks permissions when it applies an entry.
+
+    If the history was ``captured`` from a user's program, values are compared as bytes. Every write is conditional
+    then, because it may have an option that fails when it is applied, such as a lease that has ended.
     """
     effects = operation_effects(connection)
     names = {name: effect for name, effect in effects.items() if effect in (WRITE, CONDITIONAL)}
@@ -127,16 +136,58 @@ def committed_puts(
         rows = _rows(connection, group, list(names), len(groups))
         for log_index, part, term, operation, key, value, size in rows:
             place = bisect.bisect_left(indexes, log_index)
-            if place == len(indexes) or (value is not None and len(value) != size):
+            if place == len(indexes):
                 continue
-            text = value
-            with contextlib.suppress(orjson.JSONDecodeError):  # etcd's adapter stores JSON, in the workload's encoding
-                text = None if value is None else unpack(orjson.loads(value))
-            text = same_text(text)
-            unconditional = names[operation] == WRITE and (auth_index is None or log_index < auth_index)
+            if captured:
+                text = recorded_text(value or b"", size)
+            elif value is None or len(value) == size:
+                text = _workload_text(value, unpack)
+            else:
+                continue
+            unconditional = (
+                not captured and names[operation] == WRITE and (auth_index is None or log_index < auth_index)
+            )
             if (key, text) in took_place or (unconditional and (key, text) not in of_cas):
                 at_ns = max(times[place], sent[log_index, term])
                 yield Committed(term, log_index, key, text, at_ns, group, part)
+
+
+def _workload_text(value: bytes | None, unpack: Callable[[Any], Any]) -> Any:
+    """Return the text of a value that raftmon's own clients wrote. They store JSON, in the workload's encoding."""
+    try:
+        return same_text(None if value is None else unpack(orjson.loads(value)))
+    except orjson.JSONDecodeError:
+        return same_text(value)
+
+
+def _as_recorded(history: History) -> tuple[History, bool]:
+    """Return the clients' own operations of a captured history, with long values as the message database has them.
+
+    Results of an absent key are left out, as the log does not show each deletion and expiry of a key.
+    The second result is whether there was such a value.
+    """
+
+    def shorten(value: Any) -> Any:
+        if isinstance(value, list | tuple):
+            return type(value)(map(shorten, value))
+        return without_unrecorded(value) if isinstance(value, str) else value
+
+    sent = []
+    for operation in history:
+        if operation.f == "cas" and operation.value[0] is None:
+            sent.append(replace(operation, f="write", value=operation.value[1]))
+        elif operation.node is not None and operation.value is not None:
+            sent.append(operation)
+    shortened = [replace(operation, value=shorten(operation.value)) for operation in sent]
+    has_long_values = any(short.value != full.value for short, full in zip(shortened, sent, strict=True))
+    return history.with_operations(shortened), has_long_values
+
+
+def _has_refused_copy(history: History) -> bool:
+    """Whether one write of a value failed and another one did not. Their entries cannot be distinguished."""
+    writes = [operation for operation in history if operation.f in ("write", "cas")]
+    refused = {(write.key, written_value(write)) for write in writes if write.failed}
+    return any((write.key, written_value(write)) in refused for write in writes if not write.failed)
 
 
 def _rows(connection: sqlite3.Connection, group: str, names: Sequence[str], groups: int) -> Iterator[tuple[Any, ...]]:
@@ -359,11 +410,17 @@ def wire_results(folder: RunFolder, history: History, workload: str, *, live: bo
         if workload in ("register", "uniform", "reads") and has_puts and knows_commits:
             # Long values are truncated and cannot be compared, so a missing write proves nothing.
             cut = connection.execute("SELECT 1 FROM entries WHERE length(value) != value_size LIMIT 1").fetchone()
+            captured = (folder.path / CLIENTS_CAPTURE).exists()
+            if captured:
+                history, compares_beginnings = _as_recorded(history)
+                cut = cut and not compares_beginnings
             unpack = hooks(make_workload(workload)).unpacked
             complete = not cut and not any(seen.get(name) for name in ("unparsed_bytes", "hole_bytes", "lost_at_join"))
             complete = complete and not (live or lossy)
-            puts = list(committed_puts(connection, history, unpack))
-            unsaid = unsaid_operations(connection, any_client=(folder.path / CLIENTS_CAPTURE).exists())
+            puts = list(committed_puts(connection, history, unpack, captured=captured))
+            unsaid = unsaid_operations(connection, any_client=captured)
+            if captured and _has_refused_copy(history):
+                unsaid.append("refused put")
             # A user's codec may ignore connections that have entries. Built-in codecs ignore only others.
             foreign = bool(history.meta.config.get("codecs") and seen.get("foreign_bytes"))
             checkers.append(Wire(puts, complete=complete, foreign=foreign, unsaid=unsaid, not_understood=why))

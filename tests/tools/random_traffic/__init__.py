@@ -1,0 +1,1 @@
+"""Sends random requests to healthy servers, and checks the verdicts on their traffic."""
