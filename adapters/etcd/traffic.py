@@ -13,7 +13,7 @@ import json
 import re
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import Any, NamedTuple
+from typing import Any
 
 from raftmon.adapters.etcd.outcomes import ETCD, code_name
 from raftmon.adapters.etcd.traffic_commands import (
@@ -85,7 +85,8 @@ def _first_message(body: bytes | bytearray) -> Message | None:
     return message(bytes(body[_PREFIX_BYTES:end])) if len(body) >= end else None
 
 
-class _ParsedCall(NamedTuple):
+@dataclass(slots=True)
+class _ParsedCall:
     """A call with its messages. ``error`` has gRPC's code and its message."""
 
     request: Message
@@ -120,9 +121,12 @@ class _CallRecorder:
 
     def record(self, method: str, call: _ParsedCall, *, may_be_copy: bool = False) -> None:
         """Record the effects of a call. With ``may_be_copy``, they may have been recorded already."""
-        request, response, call_ns, end_ns, error = call
+        request = call.request
+        response = call.response
+        call_ns = call.call_ns
+        end_ns = call.end_ns
         conversation = self._conversation
-        outcome = OK if response is not None else _outcome_of(error)
+        outcome = OK if response is not None else _outcome_of(call.error)
         row = METHODS.get(method)
         if row is None:
             if method == GRANT and response is not None:
@@ -133,7 +137,7 @@ class _CallRecorder:
                 conversation.record(method, [ANY_EFFECT], call_ns, end_ns, outcome)
             return
 
-        if response is None and error is None:
+        if response is None and call.error is None:
             conversation.unanswered()
         effects = row(self._revisions, request, response)
         conversation.record(method, map(_repeatable, effects) if may_be_copy else effects, call_ns, end_ns, outcome)

@@ -86,7 +86,7 @@ def _range(revisions: KnownRevisions, request: Message, response: Message | None
     """RangeRequest: 1 key, 2 range_end, 7 serializable. RangeResponse: 2 kvs, 3 more."""
     if response is None or not _has_only(request, _FILTERED_RANGE):
         return
-    late = bool(last_field(request, 7))
+    late = 7 in request and bool(request[7][-1])
     listed = []
     for raw in response.get(2, ()):
         pair = message(raw)  # 1 key, 3 mod_revision, 5 value, 6 lease
@@ -150,7 +150,9 @@ def _txn(revisions: KnownRevisions, request: Message, response: Message | None) 
         if isinstance(effect, BroadEffect) or effect.f == DELETE:
             has_deleted = True
         elif effect.f == WRITE and effect.key in expected and not has_deleted:
-            effect = effect._replace(f=CAS, value=[expected.pop(effect.key), effect.value])
+            effect = ObservedEffect(
+                CAS, effect.key, [expected.pop(effect.key), effect.value], version=effect.version, proof=effect.proof
+            )
         yield effect
     for key, value in expected.items():
         yield ObservedEffect(READ, key, value, may_be_late=_is_serializable(request))

@@ -43,6 +43,8 @@ _REFUSED = frozenset((-6, -8, _NO_NODE, -102, -103, -108, _NODE_EXISTS, -111, -1
 _CONNECTION_LOSS = -4
 _CREATE_MODES = range(7)
 _PERSISTENT = frozenset((0, 2))
+_REQUEST_HEADER = struct.Struct(">ii")
+_REPLY_HEADER = struct.Struct(">iqi")
 _STAT = struct.Struct(">qqqqiiiqiiq")
 _SEQUENTIAL = frozenset((2, 3, 6))
 _REQUEST = re.compile(rb"\x00...[\x00-\x7f]...\x00\x00\x00[\x01-\x15]\x00\x00../", re.DOTALL)  # size, xid, type, path
@@ -63,6 +65,9 @@ class _Record:
 
     def number(self, size: int = 4) -> int:
         return int.from_bytes(self._bytes(size), "big", signed=True)
+
+    def unpack(self, layout: struct.Struct) -> tuple[int, ...]:
+        return layout.unpack(self._bytes(layout.size))
 
     def buffer(self) -> bytes | None:
         size = self.number()
@@ -124,16 +129,14 @@ class ZooKeeperConversation(SizedConversation):
             self._response(_Record(message), self.capture.time_ns(first))
 
     def _request(self, record: _Record, call_ns: int) -> None:
-        xid, kind = record.number(), record.number()
+        xid, kind = record.unpack(_REQUEST_HEADER)
         if kind == _SYNC:
             self._synced_ns = call_ns
         elif kind not in _HARMLESS:
             self._waiting[xid] = _Request(kind, record, call_ns, self._synced_ns)
 
     def _response(self, record: _Record, end_ns: int) -> None:
-        xid = record.number()
-        zxid = record.number(8)
-        error = record.number()
+        xid, zxid, error = record.unpack(_REPLY_HEADER)
         if (request := self._waiting.pop(xid, None)) is not None:
             self._finish(request, None if error else record, end_ns, zxid, error)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from enum import Enum, IntEnum, auto
+from enum import IntEnum, auto
 from typing import Any, NamedTuple
 
 from raftmon.driver.histories.history import NEVER
@@ -59,7 +59,7 @@ class ObservedEffect(NamedTuple):
     proof: Proof = Proof.VALUE
 
 
-class Impact(Enum):
+class Impact(IntEnum):
     """What a request did to the keys in its reach."""
 
     UNKNOWN = auto()

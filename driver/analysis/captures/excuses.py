@@ -95,8 +95,14 @@ def _index_by_value(rows: Sequence[OperationRow]) -> dict[object, Intervals]:
 
 
 def needs_excuses(rows: Sequence[OperationRow]) -> bool:
-    """Whether a key that no uncertain effect reaches was absent, which an expiry from before the capture may cause."""
-    return any(row.value is None or (row.f == CAS and row.value[0] is None) for row in rows)
+    """Whether an expiry from before the capture may explain a result on a key that no uncertain effect reaches."""
+    absent_ns = [row.end_ns for row in rows if row.value is None or (row.f == CAS and row.value[0] is None)]
+    if not absent_ns:
+        return False
+    last_absent_ns = max(absent_ns)
+    return any(
+        row.call_ns <= last_absent_ns and row.proof != Proof.NO_EARLIER_EXPIRY and _shows_presence(row) for row in rows
+    )
 
 
 class KeyExcuses:

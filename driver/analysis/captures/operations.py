@@ -48,6 +48,7 @@ _SOMETHING = "(a value that was not read)"
 _EXPLAINER = "an expiry, or a request with an uncertain effect"
 _SHARED_VALUES = 3  # that were written through one server and read through another
 _MOST_UNANSWERED = 100_000  # broad effects that a live check keeps
+_new_tuple = tuple.__new__  # faster than the constructor of a named tuple
 _MOST_NAMES = 100  # of requests that are not understood
 
 
@@ -213,7 +214,6 @@ class Observed:
         """Note the response to a request of ``begin_unknown``."""
         for timed in effects:
             timed.end_ns = min(NEVER, max(timed.call_ns, end_ns) + self._skew_ns)
-            self._effects[timed] = None  # it may have been forgotten
 
     def retract_unknown(self, name: str, effects: Iterable[TimedEffect]) -> None:
         """Take back a request of ``begin_unknown`` that is understood after all."""
@@ -250,7 +250,9 @@ class Observed:
             extra = self._told.get((version, late))
             if extra is None:
                 extra = self._told[version, late] = {"version": version, "synced": not late}
-            self._versions.append(OperationRow(client, kind, key, text, call_ns, end_ns, OK, extra))
+            self._versions.append(
+                _new_tuple(OperationRow, (client, kind, key, text, call_ns, end_ns, OK, extra, proof))
+            )
         if late and not self._strict:
             self.late_by_promise += 1
             return
@@ -259,7 +261,9 @@ class Observed:
             value = value[1]
         extra = None if found is None else {FOUND: found}
         key = self._keys.setdefault(key, key)
-        self._registers.append(OperationRow(client, f, key, value, call_ns, end_ns, outcome, extra, proof))
+        self._registers.append(
+            _new_tuple(OperationRow, (client, f, key, value, call_ns, end_ns, outcome, extra, proof))
+        )
 
     @property
     def operations(self) -> int:

@@ -135,6 +135,7 @@ class Traffic:
                 for request in self.strays.by_receiver.pop(server):
                     effects = self.observed.begin_unknown(client, "unrecognised data", [ALL_KEYS], request.call_ns)
                     self.observed.end_unknown(effects, request.end_ns)
+                    request.effects = effects
                 self.observed.leave(client)
 
     def time_ns(self, mark: Any) -> int:
@@ -307,6 +308,7 @@ class _Connection:
     def _end_stray(self, side: int, time_ns: int) -> None:
         if (request := self._strays[side]) is not None:
             request.end_ns = time_ns
+            self._traffic.observed.end_unknown(request.effects, time_ns)
             self._strays[side] = None
 
     def _identify(self, side: int, payload: bytes, mark: Mark) -> None:

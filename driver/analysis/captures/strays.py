@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 
+from raftmon.driver.analysis.captures.effects import TimedEffect
 from raftmon.driver.histories.history import NEVER
 
 _MOST_ADDRESSES = 2000
@@ -26,6 +28,7 @@ class StrayRequest:
 
     call_ns: int
     end_ns: int = NEVER
+    effects: Sequence[TimedEffect] = ()  # once it is recorded
 
 
 class StrayRequests:

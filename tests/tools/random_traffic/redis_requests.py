@@ -24,10 +24,9 @@ class RandomClient:
     """Three connections for random commands, and one in its initial state."""
 
     def __init__(self, endpoint, chance):
-        host, port = endpoint.split(":")
         self._chance = chance
         self._plain, *self._connections = (
-            redis.Connection(host=host, port=int(port), protocol=2, socket_timeout=60) for _ in range(4)
+            redis.Connection(host=endpoint, protocol=2, socket_timeout=60) for _ in range(4)
         )
         self._commands = {}
         for name, pairs in sorted(_as_dict(self._send(self._plain, "COMMAND", "DOCS")).items()):

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import sqlite3
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -109,3 +111,16 @@ def test_real_servers(tmp_path, system, client):
     assert done.returncode == 0, done.stdout + done.stderr
     found = json.loads(done.stdout)
     assert all(found["operations"][f]["ok"] > 3 for f in ("write", "read", "cas", "delete"))
+
+
+@pytest.mark.servers
+def test_any_bytes_are_compared_with_the_raft_log(tmp_path):
+    program = f"{sys.executable} {CLIENTS / 'etcd_values.py'}"
+    done = raftmon("run", "--client", program, "--fault", "none", "--store", tmp_path)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+    with closing(sqlite3.connect(tmp_path / "latest" / "messages.sqlite")) as messages, messages:
+        messages.execute("UPDATE entries SET value = ? WHERE value_size = 3000", (b"y" * 256,))
+    done = raftmon("check", tmp_path / "latest")
+    assert done.returncode == 1, done.stdout + done.stderr
+    assert "acked-not-committed" in done.stdout
