@@ -31,7 +31,7 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation
 from raftmon.driver.storage.run_folder import NODE_ENDS
 from raftmon.monitor.raft.conformance.rules import RULES, SENT_ALL
-from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.query import list_violations_by_time, read_meta
 from raftmon.monitor.raft.inferences import list_doubted
 from raftmon.monitor.raft.violations import INVARIANTS
 from raftmon.setup.util.eventlog import OTHER_DATA
@@ -120,8 +120,8 @@ def collect(
 
 
 def _find_first_violation(wire: sqlite3.Connection) -> tuple[int, str] | None:
-    row = wire.execute("SELECT time_ns, invariant FROM violations ORDER BY time_ns, id LIMIT 1").fetchone()
-    return None if row is None else (row[0], row[1])
+    rows = list_violations_by_time(wire)
+    return (rows[0]["complete_ns"], rows[0]["invariant"]) if rows else None
 
 
 def _ignored(

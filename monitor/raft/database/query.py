@@ -60,6 +60,16 @@ class Filter:
         return Condition(" AND ".join(parts), parameters)
 
 
+def list_violations_by_time(connection: sqlite3.Connection) -> list[sqlite3.Row]:
+    """Return the violations by ``complete_ns``, the time of their latest message. That need not be listed last."""
+    query = """
+        SELECT *, coalesce((SELECT max(json_extract(value, '$.time_ns')) FROM json_each(witnesses)), time_ns)
+            AS complete_ns
+        FROM violations ORDER BY complete_ns, id
+    """
+    return connection.execute(query).fetchall()
+
+
 def read_meta(connection: sqlite3.Connection) -> dict[str, Any]:
     """Return facts about the recording: ``clock``, ``wall_offset_ns``, and ``counters`` if it is finished."""
     return {row["key"]: orjson.loads(row["value"]) for row in connection.execute("SELECT key, value FROM meta")}

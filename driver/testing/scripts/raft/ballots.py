@@ -81,15 +81,24 @@ class Rivals:
             self.term = raft.newest_term() + _TERMS_AHEAD
             if not can_hold:
                 self._pause_before_term(candidates)
+            elif raft.has_calls:
+                # A caller that dials again needs the voter's handshake, so the voter resumes one term earlier.
+                self._add_holds(candidates)
+                raft.expect(f"source {','.join(candidates)} MsgVote term >= {self.term - 1}")
             else:
                 self._hold_requests(candidates)
+        for hold in self._holds.values():
+            raft.wait_held(hold)
 
     def _request(self, candidate: str) -> str:
         return f"{candidate}->{self._voter} MsgVote term = {self.term}"
 
+    def _add_holds(self, candidates: tuple[str, ...]) -> None:
+        self._holds = {candidate: self._raft.hold(self._request(candidate), 1) for candidate in candidates}
+
     def _hold_requests(self, candidates: tuple[str, ...]) -> None:
         raft = self._raft
-        self._holds = {candidate: raft.hold(self._request(candidate), 1) for candidate in candidates}
+        self._add_holds(candidates)
         raft.only(*(f"{pre_votes(candidate, self._voter)} term <= {self.term}" for candidate in candidates))
         for hold in self._holds.values():
             raft.wait_held(hold)

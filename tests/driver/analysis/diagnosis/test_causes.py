@@ -1,5 +1,6 @@
 """The named cause precedes the anomaly, and is its origin and not its consequence."""
 
+import json
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -38,6 +39,13 @@ def test_a_node_that_was_still_down_is_not_blamed(anomaly, up_s, is_blamed):
 def test_entries_that_a_fault_removed_are_blamed_on_the_fault():
     assert "a fault changed the stored data of n2" in blame(replace(LOST, changed_data=((3 * S, "n2"),)))
     assert repeats_rule(blame(replace(LOST, changed_data=((7 * S, "n2"),))))
+
+
+def test_the_first_violation_is_the_one_that_was_complete_first(wire):
+    for rule, times in (("no_stale_append", (9, 1)), ("vote_own", (2, 5))):
+        cited = json.dumps([{"time_ns": time_ns} for time_ns in times])
+        wire.execute("INSERT INTO violations VALUES (NULL, ?, '', ?, '', ?)", (times[-1], rule, cited))
+    assert collect(wrong(), History([]), wire, [], {}, 0).first_violation == (5, "vote_own")
 
 
 def test_only_an_earlier_broken_rule_is_mentioned():
