@@ -31,7 +31,7 @@ from raftmon.monitor.fidelity import Spoils, find_disturbances
 from raftmon.monitor.raft.checks import describe_coverage, list_never_at_stake, said_of_rules_not_asked
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD
-from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.query import list_violations_by_time, read_meta
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.inferences import describe_doubts, describe_inferred, list_doubted
 from raftmon.monitor.raft.message import CONDITIONAL, WRITE, effect_of
@@ -286,7 +286,7 @@ class Invariants:
 
         The extent counts messages, and bytes that were passed over.
         """
-        found = self._connection.execute("SELECT * FROM violations ORDER BY time_ns, id").fetchall()
+        found = list_violations_by_time(self._connection)
         rows = [row for row in found if not (self._lossy and row["invariant"] in WHOLE_RECORD)]
         (messages,) = self._connection.execute("SELECT count(*) FROM messages").fetchone()
         not_asked = rules_not_asked(self._connection)

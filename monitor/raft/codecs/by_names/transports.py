@@ -40,8 +40,8 @@ class _NamedMessages:
     def _wrap(self, channel: Channel, label: str, call: Hashable, *, answers: bool) -> Envelope:
         if answers and self.transport in (GRPC, NET_RPC, HTTP):
             channel.name = RESULTS
-        source = channel.source or channel.source_address.rpartition(":")[0]
-        target = channel.target or channel.target_address.rpartition(":")[0]
+        source = _without_port(channel.source or channel.source_address)
+        target = _without_port(channel.target or channel.target_address)
         return Envelope(self.transport, label, (source, target), call, answers, self.transport in (GRPC, NET_RPC))
 
     def _pass_on(self, envelope: Envelope, content: object, channel: Channel, *position: Any) -> None:
@@ -49,6 +49,11 @@ class _NamedMessages:
         reading = self.reader.read(envelope, content)
         if reading is not None:
             self.out.message(made_message(self.out, channel, reading.kind, *position, **reading.fields))
+
+
+def _without_port(node: str) -> str:
+    """Return a name that is the same whether the node listens or dials."""
+    return node.rpartition(":")[0] or node
 
 
 class NamedGrpc(_NamedMessages, GrpcCalls):

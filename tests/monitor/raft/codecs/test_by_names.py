@@ -9,6 +9,8 @@ import pytest
 from raftmon.driver.analysis.results.wire import Invariants
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
+from raftmon.monitor.message_rules.spliced_connection import UnitReader
+from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.packets.view import ACK, SYN
 from raftmon.monitor.raft.codecs.by_names.entries import EntryReader, encode_entry
 from raftmon.monitor.raft.codecs.table import all_codecs, codec_of, load_named_codec
@@ -93,6 +95,15 @@ def test_a_response_that_fits_several_requests_needs_an_index(more, is_doubted):
     _, inferences = read([asks(append()), asks(append(terms=(3, 3))), answers(ACCEPTED | more)])
     assert inferences.is_doubted("commit_majority") == is_doubted
     assert not inferences.is_doubted("one_vote")
+
+
+def test_rules_see_the_index_of_a_response_on_another_connection():
+    codec = load_named_codec()
+    reader = UnitReader(codec)
+    for source, target, content in (("n1", "n2", append(msg_id=1)), ("n2", "n1", ACCEPTED | {"in_reply_to": 1})):
+        flow = Flow(source, 40_000, target, 7001, True, True)
+        reader.taps_for(codec, flow, flow.reverse)[0].data(asks(content)[1], 0)
+    assert [(message.kind, message.index) for message in reader.read] == [("MsgApp", 0), ("MsgAppResp", 1)]
 
 
 def test_pre_votes_and_groups_are_no_ordinary_votes():
