@@ -101,7 +101,7 @@ def _redis(name: str, version: str, suite: str, about: str, *, developed: bool =
 
 def _galera(version: str, suite: str, about: str, *, developed: bool = False) -> Recipe:
     server = ("mariadb-server", "mariadb-server-core", "mariadb-client-core", "galera-4")
-    state_transfer = ("mariadb-backup", "socat")  # they copy all data to a node that missed too much
+    state_transfer = ("mariadb-backup", "socat", "lsof")  # they copy all data to a node that missed too much
     packages = DebianPackages(suite, server + state_transfer, "system")
     return Recipe("galera", version, packages, "mariadbd", 220, about, developed=developed, prepare=galera_launcher)
 
