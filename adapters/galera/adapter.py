@@ -126,8 +126,7 @@ class GaleraAdapter:
             "--binlog-format=ROW",
             "--innodb-autoinc-lock-mode=2",
             "--innodb-log-file-size=8M",
-            # Without "loose", the script for a full state transfer passes it to mariadb-backup, which refuses it.
-            "--loose-innodb-buffer-pool-size=64M",
+            "--innodb-buffer-pool-size=64M",
             "--innodb-flush-method=fsync",  # raftmon's own filesystem does not support O_DIRECT
             f"--innodb-flush-log-at-trx-commit={self._flush}",
             "--wsrep-on=1",
