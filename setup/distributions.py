@@ -20,6 +20,7 @@ _PACKAGES = {
         "zypper": "libnetfilter_queue-devel",
     },
     "iptables": {"dnf": "iptables-nft"},
+    "iproute2": {"dnf": "iproute", "pacman": "iproute2", "zypper": "iproute2"},
     "tshark": {"dnf": "wireshark-cli", "pacman": "wireshark-cli", "zypper": "wireshark"},
 }
 """Debian's name -> package manager -> its name, if that differs."""
