@@ -39,6 +39,11 @@ _EDITS = (
         'if fresh != (m["last"] >= len(log)) and bug("vote_compares_length"): fresh = not fresh',
     ),
     Edit('self.journal.voted in (None, m["candidate"])', '(@ or self.role == "follower" and bug("votes_twice"))'),
+    _insert_before(
+        'self.role, self.leader = "follower", m[',
+        2,
+        'if self.role == "candidate" and bug("step_down_clears_vote"): self.journal.voted = None',
+    ),
     Edit('m["granted"]', '(@ or self.role == "candidate" and bug("counts_refused_vote"))'),
     Edit('if m["term"] < term', '@ and not bug("accepts_old_append")'),
     Edit('!= m["previous_term"]', '@ and not bug("ignores_previous_term")'),

@@ -7,7 +7,15 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from raftmon.driver.testing.steering.conditions import delivered, pre_votes
+from raftmon.driver.testing.steering.conditions import (
+    FOLLOWS,
+    LEADS,
+    accepted,
+    delivered,
+    pre_votes,
+    replication,
+    votes,
+)
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
 
@@ -54,6 +62,49 @@ def ask_free_voter(raft: TestRaft, candidate: str, voter: str, third: str, *, an
             break
     else:
         raft.need(False, f"{voter} was a candidate in each term in which {candidate} asked it")
+    return ballot
+
+
+def choose_later_term(raft: TestRaft, behind: str) -> int:
+    """Commit a write that the follower ``behind`` lacks, and let all nodes stand.
+
+    Return a term that a node which is paused now does not reach soon after it resumes.
+    """
+    (other,) = set(raft.nodes) - {raft.leader, behind}
+    raft.only(replication(raft.leader, other), raft.heartbeats(raft.leader))
+    write = raft.propose(raft.leader)
+    raft.expect(f"{other}->{raft.leader} MsgAppResp index >= {write.index}", accepted)
+
+    raft.stand(*raft.nodes)
+    return raft.newest_term() + _TERMS_AHEAD
+
+
+def announcements(raft: TestRaft, leader: str, behind: str) -> str:
+    """Return the condition for messages that make the node ``behind`` follow, and add nothing to its log.
+
+    With an entry of the new term, it would refuse every request of that term for the candidate's log.
+    """
+    refused = f"{leader}->{behind} (MsgHeartbeat or MsgApp index > {raft.index})"
+    return f"({refused} or {behind}->{leader} {FOLLOWS})" if raft.traits.check_quorum else refused
+
+
+def elect_in_term(raft: TestRaft, winner: str, voter: str, term: int, also: str) -> None:
+    """Without pre-vote, let a node stand alone until it reaches ``term``, and win that term by one vote."""
+    raft.only(f"{votes(winner, voter)} term = {term}", f"{also} term = {term}")
+    with raft.paused(voter):
+        raft.expect(f"source {winner} MsgVote term >= {term - 1}")
+    raft.expect(f"source {winner} {LEADS} term = {term}")
+
+
+def release_request(raft: TestRaft, hold: str, requests: str) -> Ballot:
+    """Let a held request for a vote arrive, and wait for the response. Raises NotSetUp if the voter left the term."""
+    released_ns = raft.now()
+    raft.release(hold)
+    request = raft.expect(requests, after=0)
+    ballot = await_response(raft, request, released_ns)
+
+    moved_on = ballot.response is not None and ballot.response.term > request.term
+    raft.need(not moved_on, f"{request.target} had left term {request.term} when the request arrived")
     return ballot
 
 

@@ -5,7 +5,16 @@ from __future__ import annotations
 import pytest
 
 from raftmon.driver.testing.outcomes import not_applicable
-from raftmon.driver.testing.scripts.raft.ballots import Rivals, ask_free_voter, await_response
+from raftmon.driver.testing.scripts.raft.ballots import (
+    Ballot,
+    Rivals,
+    announcements,
+    ask_free_voter,
+    await_response,
+    choose_later_term,
+    elect_in_term,
+    release_request,
+)
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
     leave_orphans,
@@ -19,6 +28,7 @@ from raftmon.driver.testing.steering.conditions import (
     accepted,
     delivered,
     pre_votes,
+    replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
@@ -59,9 +69,28 @@ def test_candidate_votes_for_itself(raft: TestRaft) -> None:
 
 def test_vote_outlasts_leader(raft: TestRaft) -> None:
     """A node keeps its vote for the whole term, also when it becomes a follower again (figure 2, votedFor)."""
-    require_pre_vote(raft)  # without it, a node that loses its leader leaves the term
+    _require_follower_to_decide(raft)
+    if raft.has_pre_vote:
+        voter, winner, rival = raft.nodes
+        follows, ballot = _ask_former_follower(raft, voter, winner, rival)
+    else:
+        winner, voter, rival = raft.nodes
+        follows, ballot = _ask_follower(raft, voter, winner, rival)
+
+    if ballot.granted:
+        term = ballot.request.term
+        raft.broken(f"{voter} elected {winner} in term {term}, then voted for {rival}", follows, ballot.response)
+    raft.kept(f"{voter} followed {winner}, and still refused {rival}", follows, ballot.request, ballot.response)
+
+
+def _require_follower_to_decide(raft: TestRaft) -> None:
     require_late_delivery(raft)
-    voter, winner, rival = raft.nodes
+    if raft.traits.leader_stickiness and not raft.has_pre_vote:
+        not_applicable("a follower ignores requests for votes until it leaves its leader's term")
+
+
+def _ask_former_follower(raft: TestRaft, voter: str, winner: str, rival: str) -> tuple[Message, Ballot]:
+    """With pre-vote, the voter can lose its leader twice and stay in the term."""
     rivals = Rivals(raft, voter, rival)
     raft.need(raft.elect(winner, voter) == rivals.term, f"{winner} won a later term")
 
@@ -72,34 +101,61 @@ def test_vote_outlasts_leader(raft: TestRaft) -> None:
     raft.stand(voter)
 
     ballot = rivals.ask(rival)
-    if ballot.granted:
-        raft.broken(f"{voter} elected {winner} in term {rivals.term}, then voted for {rival}", follows, ballot.response)
     rivals.need_same_term(ballot)
-    raft.kept(f"{voter} followed {winner}, and still refused {rival}", follows, ballot.request, ballot.response)
+    return follows, ballot
+
+
+def _ask_follower(raft: TestRaft, voter: str, winner: str, rival: str) -> tuple[Message, Ballot]:
+    """Without pre-vote, the voter stays in the term only while it hears its leader. The rival reaches the term late."""
+    term = choose_later_term(raft, behind=voter)
+    requests = f"{rival}->{voter} MsgVote term = {term}"
+    with raft.paused(rival):
+        late = raft.hold(requests, 1)
+        elect_in_term(raft, winner, voter, term, announcements(raft, winner, voter))
+        follows = raft.expect(f"{voter}->{winner} {FOLLOWS}")
+    raft.wait_held(late)
+    return follows, release_request(raft, late, requests)
 
 
 def test_own_vote_outlasts_candidacy(raft: TestRaft) -> None:
     """A candidate that becomes a follower in its term has still voted for itself (figure 2, votedFor)."""
-    require_pre_vote(raft)
-    require_late_delivery(raft)
+    _require_follower_to_decide(raft)
     third, voter, winner = raft.nodes
-    raft.stand(*raft.nodes)
-    raft.only(f"{pre_votes(voter, third)} term <= {raft.newest_term() + 1}")
-    own = raft.expect(f"source {voter} MsgVote")
-
-    requests = f"{winner}->{voter} MsgVote term = {own.term}"
-    late = raft.hold(requests, 1)
-    term = raft.elect(winner, third, also=[raft.heartbeats(winner, voter)])
-    raft.need(term == own.term, f"{winner} won a later term")
+    lose = _lose_as_first_candidate if raft.has_pre_vote else _lose_as_late_candidate
+    own, late = lose(raft, voter, winner, third)
+    term = own.term
     follows = raft.expect(f"{voter}->{winner} {FOLLOWS}")
-    raft.stand(voter)
+    if raft.has_pre_vote:
+        raft.stand(voter)
 
-    released_ns = raft.now()
-    raft.release(late)
-    ballot = await_response(raft, raft.expect(requests, after=0), released_ns)
+    ballot = release_request(raft, late, f"{winner}->{voter} MsgVote term = {term}")
     if ballot.granted:
         raft.broken(f"{voter} voted for itself in term {term}, and later for {winner}", own, follows, ballot.response)
     raft.kept(f"{voter} gave up its candidacy in term {term}, and did not vote again", own, follows, ballot.response)
+
+
+def _lose_as_first_candidate(raft: TestRaft, loser: str, winner: str, third: str) -> tuple[Message, str]:
+    """With pre-vote, let a candidate hear the winner of its term. Return its request, and the hold of the winner's."""
+    raft.stand(*raft.nodes)
+    raft.only(f"{pre_votes(loser, third)} term <= {raft.newest_term() + 1}")
+    own = raft.expect(f"source {loser} MsgVote")
+
+    late = raft.hold(f"{winner}->{loser} MsgVote term = {own.term}", 1)
+    term = raft.elect(winner, third, also=[raft.heartbeats(winner, loser)])
+    raft.need(term == own.term, f"{winner} won a later term")
+    return own, late
+
+
+def _lose_as_late_candidate(raft: TestRaft, loser: str, winner: str, third: str) -> tuple[Message, str]:
+    """The same without pre-vote. A candidate soon leaves its term, so the winner is elected before it stands."""
+    term = choose_later_term(raft, behind=loser)
+    with raft.paused(loser):
+        late = raft.hold(f"{winner}->{loser} MsgVote term = {term}", 1)
+        elect_in_term(raft, winner, third, term, replication(winner, third))
+
+    own = raft.expect(f"source {loser} MsgVote term = {term}")
+    raft.only(replication(winner, third), announcements(raft, winner, loser))
+    return own, late
 
 
 def test_no_vote_for_shorter_log(raft: TestRaft) -> None:
