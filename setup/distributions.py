@@ -21,6 +21,7 @@ _PACKAGES = {
     },
     "iptables": {"dnf": "iptables-nft"},
     "iproute2": {"dnf": "iproute", "pacman": "iproute2", "zypper": "iproute2"},
+    "sqlite3": {"dnf": "sqlite", "pacman": "sqlite", "zypper": "sqlite3"},
     "tshark": {"dnf": "wireshark-cli", "pacman": "wireshark-cli", "zypper": "wireshark"},
 }
 """Debian's name -> package manager -> its name, if that differs."""

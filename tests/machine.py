@@ -88,3 +88,10 @@ needs_clocks = pytest.mark.skipif(
     platform.machine() != "x86_64" or "[vdso]" not in Path("/proc/self/maps").read_text(),
     reason="needs x86-64 with a vDSO",
 )
+
+
+def tshark_command() -> list[str]:
+    """Return the command that starts tshark as another user than root, for whom newer releases load no Lua script."""
+    if os.geteuid() == 0 and has_namespaces():
+        return ["unshare", "--map-user=1000", "--map-group=1000", "tshark"]
+    return ["tshark"]

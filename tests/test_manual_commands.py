@@ -26,6 +26,7 @@ from raftmon.driver.run.plan import make_plan
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.util.waiting import eventually
 from tests.command_line import command_line
+from tests.machine import tshark_command
 
 pytestmark = pytest.mark.servers
 ROOT = Path(__file__).parents[1]
@@ -136,6 +137,8 @@ def test_a_command_works(command: str, folder: Path, monkeypatch: pytest.MonkeyP
     program, *words = shlex.split(command)
     if program == "raftmon" and "|" not in words:
         assert main(words) == 0
+    elif program == "tshark":
+        subprocess.run([*tshark_command(), *words], check=True, timeout=60)
     else:
         path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
         subprocess.run(["bash", "-c", command], env={**os.environ, "PATH": path}, check=True, timeout=60)

@@ -93,6 +93,7 @@ def _all_on_libraries(folder: Path, *patterns: str) -> None:
 def java_launcher(folder: Path, name: str, version: str, java: Path, main: str) -> None:
     """Write the script ``name``, which starts the class ``main`` with the libraries in ``libs``."""
     _write(folder, name, _JAVA % {"name": name, "version": version, "java": java, "main": main})
+    (folder / "java").symlink_to(java.parents[1])  # for the scripts of bug reports, on a host without Java
 
 
 def rabbitmq_launcher(folder: Path) -> None:

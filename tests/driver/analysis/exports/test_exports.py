@@ -21,6 +21,7 @@ from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.setup.errors import InputError
+from tests.machine import tshark_command
 from tests.monitor.raft.wire import message
 
 SECOND = 1_000_000_000
@@ -218,7 +219,15 @@ def test_wireshark_filters_by_the_fields_of_the_comments(tmp_path: Path) -> None
     assert main(["export", "--lua", str(tmp_path / "raft.lua")]) == 0
 
     def asked(what: str) -> str:
-        command = ["tshark", "-X", f"lua_script:{tmp_path / 'raft.lua'}", "-r", str(tmp_path / "x.pcapng"), "-Y", what]
+        command = [
+            *tshark_command(),
+            "-X",
+            f"lua_script:{tmp_path / 'raft.lua'}",
+            "-r",
+            str(tmp_path / "x.pcapng"),
+            "-Y",
+            what,
+        ]
         options = ["-T", "fields", "-e", "raft.kind", "-e", "raft.term", "-e", "raft.entries"]
         return subprocess.run([*command, *options], capture_output=True, text=True, check=True).stdout
 
