@@ -92,6 +92,10 @@ def _run(argv: Sequence[str] | None) -> int:
         return EXIT_USAGE
     except RaftmonError as error:
         print(f"raftmon {name}: {error}", file=sys.stderr)
+        try:
+            sys.stdout.flush()
+        except OSError:  # the same failure at Python's exit would replace the status by 120
+            discard_streams(sys.stdout)
         return error.exit_status
     except BrokenPipeError:  # the reader of our output went away (raftmon … | head)
         discard_streams(sys.stdout)

@@ -133,7 +133,7 @@ def test_invariants_count_messages_and_bytes():
     connection = sqlite3.connect(":memory:")
     connection.row_factory = sqlite3.Row
     connection.executescript(
-        "CREATE TABLE violations (id, invariant, sentence, witnesses); CREATE TABLE messages (id);"
+        "CREATE TABLE violations (id, time_ns, invariant, sentence, witnesses); CREATE TABLE messages (id);"
         "CREATE TABLE channels (system); CREATE TABLE meta (key, value); INSERT INTO messages VALUES (1), (2)"
     )
     result = check_safely(Invariants(connection, unread_bytes=7), history())

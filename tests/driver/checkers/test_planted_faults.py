@@ -7,6 +7,7 @@ from raftmon.driver.checkers.registry import CHECKERS
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.selection import chosen_checkers
 from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import LAST_READS
 from tests.driver.checkers import test_conditional_txn as test_branches
 from tests.driver.checkers import test_kubernetes
 from tests.driver.checkers.making import FAIL, INFO, history, op, story
@@ -297,6 +298,11 @@ def _named(name):
 
 FAULTS = {
     "register": {**_PLAIN, **_CAS},
+    "local-reads": {
+        **{name: _PLAIN[name] for name in ("never-written", "failed-write", "from-the-future")},
+        **_CAS,
+        "lost": _story((0, "write", 1), (LAST_READS.start, "read", None)),
+    },
     "linearizable-register": _PLAIN,
     "linearizable-cas-register": {**_PLAIN, **_CAS},
     "linearizable-key-value": _TEXTS,
