@@ -312,8 +312,8 @@ class MessageSink:
 
     def packet(self, packet: RecordedPacket) -> None:
         """Decode one packet, unless it is from or to one of the ``skipped_hosts``."""
-        link = packet.link
-        if link.source in self._skipped_hosts or link.target in self._skipped_hosts:
+        skipped = self._skipped_hosts
+        if skipped and (packet.link.source in skipped or packet.link.target in skipped):
             return
 
         record = self.record

@@ -148,10 +148,19 @@ def _pid_one(outer_lives: int, forwarded: set[signal.Signals], mask: set[signal.
     os._exit(status)
 
 
+def _flush_output() -> None:
+    for stream in (sys.stdout, sys.stderr):
+        with contextlib.suppress(AttributeError, OSError, ValueError):  # it may be None, full or closed
+            stream.flush()
+
+
 def _finish(body: Callable[[], object]) -> NoReturn:
     """Run ``body`` and exit. No code of the parent may run in this process afterwards."""
     try:
-        body()
+        try:
+            body()
+        finally:
+            _flush_output()  # os._exit discards it
     except KeyboardInterrupt:  # the caller was interrupted too, and reports it
         os._exit(EXIT_INTERRUPTED)
     except BaseException:
@@ -218,6 +227,7 @@ def run(body: Callable[[], object]) -> int:
 
     The status is 0 if ``body`` returns. The caller must meet the conditions of ``fork_inside``.
     """
+    _flush_output()  # or both processes would write it
     status = fork_inside()
     if status is None:
         _finish(body)

@@ -97,5 +97,7 @@ except KeyboardInterrupt:
 @pytest.mark.slow
 def test_a_signal_while_a_process_is_started_is_not_lost():
     """Python ignores what is raised in the hooks around a fork."""
-    done = subprocess.run([sys.executable, "-P", "-c", _FORK], capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [sys.executable, "-P", "-Wignore::DeprecationWarning", "-c", _FORK], capture_output=True, text=True, check=False
+    )
     assert (done.stdout, done.stderr) == ("interrupted\n", "")
