@@ -79,7 +79,8 @@ def test_a_pinned_package_needs_no_lists_and_its_links_stay_inside(mirror):
 def test_a_changed_package_is_refused(mirror):
     with (mirror / FILE).open("ab") as package:
         package.write(b"\n")
-    with pytest.raises(RaftmonError, match=r"cannot install server@1\.2\.3: .*(expected SHA-256|Hash Sum mismatch)"):
+    reasons = "expected SHA-256|Hash Sum mismatch|Undetermined Error"  # the last is apt 3's for a local file
+    with pytest.raises(RaftmonError, match=rf"cannot install server@1\.2\.3: .*({reasons})"):
         servers.resolve("server")
 
 

@@ -195,7 +195,8 @@ def test_a_c_library_that_waits_in_an_unknown_way_is_refused_by_name(
     assert child.stdout
     assert child.stdout.readline() == "begun\n"
     there = deadlines._found
-    names = (lost, "__syscall_cancel_arch")
+    # Newer releases of glibc sleep through their function for calls that can be cancelled.
+    names = (lost, "__syscall_cancel_arch") if lost == "clock_nanosleep" else (lost,)
     gone = [load + deadlines._SYSCALL for load, name in deadlines._CALLS.items() if name in names]
     monkeypatch.setattr(deadlines, "_found", lambda text, call: [] if call in gone else there(text, call))
     with pytest.raises(InputError, match=rf"python.*{named}in a way that is not known here; use a build on glibc"):
