@@ -31,7 +31,7 @@ def test_a_build_ends_with_whoever_asked_for_it(tmp_path: Path):
             assert asking.poll() is None
             time.sleep(0.01)
         build = int((tmp_path / "pid").read_text())
-        assert os.getpgid(build)
+        assert _runs(build)
         asking.kill()
     while _runs(build):
         time.sleep(0.01)
