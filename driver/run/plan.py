@@ -21,6 +21,7 @@ from raftmon.adapters.base import Adapter
 from raftmon.adapters.hooks import CRASH, hooks
 from raftmon.adapters.registry import SYSTEMS, system, with_server
 from raftmon.driver.run.cluster.options import ClusterOptions, first_rules, spoken_codec
+from raftmon.driver.run.cluster.plan import ClusterPlan
 from raftmon.driver.run.config import DEFAULT_FAULTS, RunConfig
 from raftmon.driver.run.faults.base import FaultKind, PlannedCluster
 from raftmon.driver.run.faults.registry import fault_kind, random_faults
@@ -86,6 +87,12 @@ class RunPlan:
         return ClusterOptions(
             **given, client_traffic=self.client_traffic, disks=self.disks, system_options=config.adapter_options()
         )
+
+    def cluster_plan(self, adapter: Adapter | None = None) -> ClusterPlan:
+        """Return the plan of the run's cluster. The default adapter is a new one of the configured system."""
+        if adapter is None:
+            adapter = system(self.config.system, self.config.adapter_options())
+        return ClusterPlan(self.topology, adapter, self.cluster_options)
 
     def to_bytes(self) -> bytes:
         """Return the content of ``plan.json``: sorted keys, and one trailing newline."""

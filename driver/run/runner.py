@@ -171,7 +171,7 @@ class Run:
     def _cluster_up(self) -> Iterator[Cluster]:
         self._progress.phase("starting the cluster")
         plan, config = self._plan, self._config
-        cluster = Cluster(plan.topology, self._adapter, self._folder, plan.cluster_options, self._progress.event)
+        cluster = Cluster.create(plan.cluster_plan(self._adapter), self._folder, say=self._progress.event)
         with contextlib.ExitStack() as stack:
             if self._in_memory:
                 stack.enter_context(nodes_in_memory(self._folder, keep=True))

@@ -9,15 +9,15 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
-from raftmon.adapters.base import Adapter
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.raft_traits import traits_of, with_defaults
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.options import spoken_codec
+from raftmon.driver.run.cluster.plan import ClusterPlan
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import not_applicable
@@ -29,9 +29,8 @@ from raftmon.setup.disks import disk
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.registry import whole_path
 from raftmon.setup.process.limits import START_S, check_start_timeout
-from raftmon.setup.topology import Topology
 
-_KNOWN = (
+_PLUGIN_OPTIONS = (
     "system",
     "server",
     "nodes",
@@ -66,14 +65,6 @@ def fetch_server(name: str, server: str | None) -> str:
     return ""
 
 
-class ClusterPlan(NamedTuple):
-    """All that defines a test's cluster, except its folder."""
-
-    topology: Topology
-    adapter: Adapter
-    options: ClusterOptions
-
-
 def plan_cluster(options: Mapping[str, Any], test: str) -> ClusterPlan:
     """Check the plugin's options, and return the plan. Any other name is passed to the adapter. Raises InputError."""
     for name in ("nodes", "spares"):
@@ -82,7 +73,7 @@ def plan_cluster(options: Mapping[str, Any], test: str) -> ClusterPlan:
     start_s = duration_s(str(options.get("start_timeout", START_S)), "--start-timeout")
     check_start_timeout(start_s)
 
-    adapter_options = {name: value for name, value in options.items() if name not in _KNOWN}
+    adapter_options = {name: value for name, value in options.items() if name not in _PLUGIN_OPTIONS}
     adapter_options = with_server(options["system"], options.get("server"), adapter_options)
     if flags := options.get("server_flags"):
         adapter_options["server_flags"] = list(flags)
@@ -103,14 +94,8 @@ def plan_cluster(options: Mapping[str, Any], test: str) -> ClusterPlan:
     rule_options = tuple(options.get("rule_option", ()))
     parse_rule_options(rule_options, scripts)
 
-    transparent = bool(options.get("transparent", False)) or hooks(adapter).transparent
-    topology = Topology.star(options["nodes"], options["client_hosts"], transparent=transparent)
-    topology = topology.with_spares(options.get("spares", 0))
+    rules = tuple(options.get("rule", ()))
     codecs = tuple(map(whole_path, options.get("codecs", ())))
-    codec = spoken_codec(adapter, codecs)
-    if rules := tuple(options.get("rule", ())):
-        check_rules(rules, topology, codec, tls=hooks(adapter).peers_use_tls)
-
     cluster_options = ClusterOptions(
         seed=str(options["seed"]),
         rules=rules,
@@ -122,7 +107,19 @@ def plan_cluster(options: Mapping[str, Any], test: str) -> ClusterPlan:
         system_options=adapter_options,
         start_timeout_s=start_s,
     )
-    return ClusterPlan(topology, adapter, cluster_options)
+    plan = ClusterPlan.star(
+        cluster_options,
+        nodes=options["nodes"],
+        client_hosts=options["client_hosts"],
+        spares=options.get("spares", 0),
+        transparent=bool(options.get("transparent")),
+        adapter=adapter,
+    )
+
+    codec = spoken_codec(adapter, codecs)
+    if rules:
+        check_rules(rules, plan.topology, codec, tls=hooks(adapter).peers_use_tls)
+    return plan
 
 
 def _describe(plan: ClusterPlan) -> dict[str, Any]:
@@ -169,7 +166,7 @@ def prepare_cluster(options: Mapping[str, Any], test: str) -> ObservedCluster:
     name = "test-" + re.sub(r"[^\w.-]+", "-", test).strip("-")
     folder = RunFolder.create(Path(options["store"]).absolute(), name)  # nodes run in their own folders
     folder.save(CONFIG, _describe(plan))
-    return ObservedCluster(plan.topology, plan.adapter, folder, plan.options)
+    return ObservedCluster.create(plan, folder)
 
 
 @contextmanager

@@ -11,28 +11,31 @@ import shutil
 import signal
 import time
 import zlib
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any, Self
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import MoveLeader, capability
 from raftmon.adapters.hooks import hooks
-from raftmon.adapters.registry import system
 from raftmon.driver.run.applications.instance import Application, InstanceSpec
 from raftmon.driver.run.cluster.lifecycle import StartedCluster
 from raftmon.driver.run.cluster.options import RULES, ClusterOptions, first_rules
+from raftmon.driver.run.cluster.plan import ClusterPlan
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.message_rules.stage import Reach, reach_of
 from raftmon.setup.disks.disk import NodeDisk
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.node import NodeProcess, stands_still
-from raftmon.setup.topology import Link, Topology
+from raftmon.setup.topology import Link
 from raftmon.setup.util.eventlog import OTHER_DATA
 from raftmon.setup.util.waiting import eventually
+
+if TYPE_CHECKING:
+    from raftmon.setup.network.namespaces import Network  # pyroute2 is slow to import
 
 __all__ = ["Cluster", "ClusterOptions"]
 
@@ -55,13 +58,29 @@ class Cluster(StartedCluster):
     """A cluster, as a context manager. Inside it, all nodes are ready. Thread-safe once entered."""
 
     @classmethod
+    def create(
+        cls,
+        plan: ClusterPlan,
+        folder: RunFolder,
+        *,
+        say: Callable[[str], None] = lambda _text: None,
+        network: Network | None = None,
+    ) -> Self:
+        """Return the cluster of a plan, which starts when it is entered. All of raftmon's clusters are made here.
+
+        ``say`` gets progress messages. An existing ``network`` of the plan's topology is reused, and outlives the
+        cluster. Raises InputError.
+        """
+        cluster = cls(plan.topology, plan.adapter, folder, plan.options, say)
+        cluster.network = network
+        return cluster
+
+    @classmethod
     def star(
         cls, folder: RunFolder, options: ClusterOptions, nodes: int, client_hosts: int = 1, spares: int = 0
     ) -> Cluster:
         """Return a cluster of ``options.system`` with equal links. Raises InputError."""
-        adapter = system(options.system, options.system_options)
-        topology = Topology.star(nodes, client_hosts, transparent=hooks(adapter).transparent)
-        return cls(topology.with_spares(spares), adapter, folder, options)
+        return cls.create(ClusterPlan.star(options, nodes, client_hosts, spares), folder)
 
     def _up(self) -> None:
         super()._up()

@@ -21,6 +21,7 @@ from raftmon.adapters.api_spec import Api
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
+from raftmon.driver.run.cluster.plan import ClusterPlan
 from raftmon.driver.search.api.executor import PlayedProgram, ProgramRun
 from raftmon.driver.search.api.faults import Nodes
 from raftmon.driver.search.api.findings import FindingKind
@@ -80,12 +81,11 @@ class Bench:
             folder = RunFolder(self._folder / f"cluster-{self.clusters}")
             folder.path.mkdir(parents=True)
             self._open.callback(shutil.rmtree, folder.path, ignore_errors=True)
-            topology = Topology.star(program.nodes, 1, transparent=True)
             settings = ClusterOptions(
                 monitored=False, system=self._name, system_options=options, start_timeout_s=_START_S
             )
-            cluster = Cluster(topology, system(self._name, options), folder, settings)
-            cluster.network = self._network_of(topology)
+            plan = ClusterPlan.star(settings, program.nodes)
+            cluster = Cluster.create(plan, folder, network=self._network_of(plan.topology))
             self._nodes, self._of = Nodes(self._open.enter_context(cluster), self._api), wanted
         return self._nodes
 

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.hooks import hooks
-from raftmon.adapters.registry import system
 from raftmon.driver.analysis.diagnosis.explain import tampered
 from raftmon.driver.analysis.results.recovery import exceeds_promises, recovery_result
 from raftmon.driver.analysis.results.results import FinalReads, RunFacts
@@ -181,8 +180,7 @@ def _trials(orders: Iterator[dict[str, Any]]) -> Iterator[dict[str, Any]]:
     """Start the cluster of the first order (``config``, ``folder``), and run the schedule of each further order."""
     first = next(orders)
     path, plan = Path(first["folder"]), make_plan(RunConfig.from_json(first["config"]))
-    adapter = system(plan.config.system, plan.config.adapter_options())
-    with Cluster(plan.topology, adapter, RunFolder(path), plan.cluster_options) as cluster:
+    with Cluster.create(plan.cluster_plan(), RunFolder(path)) as cluster:
         arena = Arena(cluster, plan, path)
         yield {}
         for order in orders:
