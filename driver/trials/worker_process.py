@@ -1,8 +1,8 @@
 """Runs a module of raftmon in its own process and sandbox. This file has both sides of the pipe.
 
-``Apart`` sends the orders. The other side is a module that ends with ``raise SystemExit(worker(play))``. Each order is
-a line of JSON on its standard input. The response is a line ``done`` with the result, or ``failed`` with a message and
-an exit status. Before that, the module can report its progress with ``tell``.
+``WorkerProcess`` sends the orders. The other side is a module that ends with ``raise SystemExit(worker(play))``. Each
+order is a line of JSON on its standard input. The response is a line ``done`` with the result, or ``failed`` with a
+message and an exit status. Before that, the module can report its progress with ``tell``.
 
 If each order needs a new sandbox, ``worker_for_each`` forks a process that has already imported all modules, because
 imports are a third of the cost of a short run. ``kept`` reuses such a process.
@@ -45,7 +45,7 @@ def _deaf_to_ctrl_c() -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
 
 
-class Apart(contextlib.AbstractContextManager["Apart"]):
+class WorkerProcess(contextlib.AbstractContextManager["WorkerProcess"]):
     """The process of ``module``, which executes one order after another. ``log`` gets its standard error.
 
     At the end of the ``with`` block, the process and everything in its sandbox are killed. ``serves`` is whether it can
@@ -131,22 +131,24 @@ class Apart(contextlib.AbstractContextManager["Apart"]):
             self._open.close()
 
 
-_idle: defaultdict[str, list[Apart]] = defaultdict(list)
+Apart = WorkerProcess
+
+_idle: defaultdict[str, list[WorkerProcess]] = defaultdict(list)
 _starter = ThreadPoolExecutor(1)
 
 
-def started(module: str) -> Apart:
+def start_process(module: str, log: Path | None = None, *, hears_ctrl_c: bool = True) -> WorkerProcess:
     """Start a module from a thread that stays, because the process ends with the thread that started it."""
-    return _starter.submit(Apart, module).result()
+    return _starter.submit(WorkerProcess, module, log, hears_ctrl_c=hears_ctrl_c).result()
 
 
 @contextlib.contextmanager
-def kept(module: str) -> Iterator[Apart]:
+def kept(module: str) -> Iterator[WorkerProcess]:
     """Yield the process of a module that ends with ``worker_for_each``: an idle one, or a new one."""
     try:
         process = _idle[module].pop()  # without a check first: another thread may take the last one
     except IndexError:
-        process = started(module)
+        process = start_process(module)
     try:
         yield process
     finally:

@@ -13,7 +13,7 @@ from raftmon.adapters.registry import with_server
 from raftmon.driver.search.api.executor import PlayedProgram
 from raftmon.driver.search.api.pool import BENCH, LONGEST_S, Players
 from raftmon.driver.search.api.program import Program
-from raftmon.driver.trials.worker_process import Apart, started
+from raftmon.driver.trials.worker_process import Apart, start_process
 from raftmon.setup.errors import RaftmonError
 
 _AWAY_S = 30.0
@@ -37,7 +37,7 @@ def _asked(name: str, order: Mapping[str, Any], timeout_s: float) -> dict[str, A
     if name not in _here:
         options = with_server(order["system"], order["server"], order["options"])
         order = {"system": order["system"], "options": options, "folder": str(folder)}
-        new = started(BENCH)
+        new = start_process(BENCH)
         if _here.setdefault(name, new) is None:  # meanwhile
             new.close()
     if (process := _here[name]) is None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.trials.worker_process import Apart, TookTooLong, kept
+from raftmon.driver.trials.worker_process import TookTooLong, WorkerProcess, kept
 from raftmon.setup.errors import RaftmonError
 
 pytestmark = pytest.mark.net
@@ -37,39 +37,39 @@ if __name__ == "__main__":
 
 
 @pytest.fixture
-def process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Apart]:
+def process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[WorkerProcess]:
     (tmp_path / "worker_of_a_test.py").write_text(MODULE)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    with Apart("worker_of_a_test", tmp_path / "log") as made:
+    with WorkerProcess("worker_of_a_test", tmp_path / "log") as made:
         yield made
 
 
-def test_one_process_does_one_order_after_the_other_and_says_how_it_goes_on(process: Apart) -> None:
+def test_one_process_does_one_order_after_the_other_and_says_how_it_goes_on(process: WorkerProcess) -> None:
     said: list[str] = []
     first, second = (process.ask(order, say=said.append) for order in ("a", "b"))
     assert (first["order"], second["order"], said) == ("a", "b", ["at a", "at b"])
     assert first["pid"] == second["pid"]
 
 
-def test_a_mistake_in_a_users_file_is_told_with_its_line(process: Apart) -> None:
+def test_a_mistake_in_a_users_file_is_told_with_its_line(process: WorkerProcess) -> None:
     with pytest.raises(RaftmonError, match=r"KeyError: 'n9' \(.*worker_of_a_test\.py, line 11, in play\)") as raised:
         process.ask("raise")
     assert raised.value.exit_status == 64
 
 
-def test_the_last_words_of_one_that_ended_are_told(process: Apart, tmp_path: Path) -> None:
+def test_the_last_words_of_one_that_ended_are_told(process: WorkerProcess, tmp_path: Path) -> None:
     with pytest.raises(RaftmonError, match=rf"no more \(see {tmp_path}/log\)"):
         process.ask("end")
     with pytest.raises(RaftmonError, match="no more"):
         process.ask("a")
 
 
-def test_a_crash_of_a_library_is_told_by_its_signal(process: Apart) -> None:
+def test_a_crash_of_a_library_is_told_by_its_signal(process: WorkerProcess) -> None:
     with pytest.raises(RaftmonError, match="it was killed by SIGSEGV, without any output"):
         process.ask("crash")
 
 
-def test_one_that_takes_too_long_is_ended(process: Apart) -> None:
+def test_one_that_takes_too_long_is_ended(process: WorkerProcess) -> None:
     process.ask("a")
     with pytest.raises(TookTooLong, match=r"it did not end within 0\.1 s"):
         process.ask("last", 0.1)
