@@ -13,7 +13,7 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.replay import options_of
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.pools import run_once
-from raftmon.driver.trials.repeats import Repeats
+from raftmon.driver.trials.repeats import Policy, Repeats
 
 SPARE_S = 120.0
 """Time limit of a run, in addition to the clients' work."""
@@ -49,7 +49,7 @@ class Oracle:
         """Whether a configuration fails often (see ``Repeats.often``). ``what`` describes it in messages."""
         options = tuple(options_of(config))
         known = self._known.get(options, Repeats())
-        while (often := known.often) is None:
+        while (often := Policy.SEQUENTIAL.decide_early(known)) is None:
             known += self.repeats(config, min(self.at_once, 2))  # two equal results are often enough
         self._known[options] = known
         self.say(f"{what}: {'still fails' if often else 'does not fail'} ({known.shown} of {known.of})")

@@ -1,23 +1,33 @@
-"""Counts the repeats of a trial, and decides whether its finding is reproducible."""
+"""Repeats a trial, and decides by a named policy whether its failure is repeatable."""
 
 from __future__ import annotations
 
+import contextlib
+import enum
+import itertools
 import math
+from collections.abc import Callable, Generator, Iterable
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass
+from typing import TypeVar
 
-_OFTEN, _SELDOM = 0.8, 0.3
+Case = TypeVar("Case")
+
+# The sequential test distinguishes these two rates of failure.
+_HIGH_RATE = 0.8
+_LOW_RATE = 0.3
 _RISK = 0.1  # of either wrong decision
-_MOST = 9
+_MAX_SEQUENTIAL_REPEATS = 9
 
 
 def shows_again(shown: int, of: int) -> bool:
     """Whether a finding showed in more than half of its repeats."""
-    return shown * 2 > of
+    return Policy.MAJORITY.accepts(Repeats(shown, of - shown))
 
 
 @dataclass(frozen=True, slots=True)
 class Repeats:
-    """The numbers of repeats with the finding (``shown``) and without it (``quiet``)."""
+    """The numbers of repeats with the failure (``shown``) and without it (``quiet``)."""
 
     shown: int = 0
     quiet: int = 0
@@ -27,17 +37,104 @@ class Repeats:
         """Return the number of repeats."""
         return self.shown + self.quiet
 
-    @property
-    def often(self) -> bool | None:
-        """Whether the finding shows often (4 of 5 times) or seldom (3 of 10). None if more repeats are needed.
-
-        This is Wald's sequential test ("Sequential Tests of Statistical Hypotheses", Annals of Mathematical Statistics
-        16, 1945). After nine repeats without a decision, the majority decides.
-        """
-        weight = self.shown * math.log(_OFTEN / _SELDOM) + self.quiet * math.log((1 - _OFTEN) / (1 - _SELDOM))
-        if abs(weight) >= math.log((1 - _RISK) / _RISK):
-            return weight > 0
-        return shows_again(self.shown, self.of) if self.of >= _MOST else None
-
     def __add__(self, other: Repeats) -> Repeats:
         return Repeats(self.shown + other.shown, self.quiet + other.quiet)
+
+    def __str__(self) -> str:
+        return f"{self.shown} of {self.of}"
+
+
+class Policy(enum.Enum):
+    """The rules by which a failure counts as repeatable."""
+
+    AT_LEAST_ONCE = enum.auto()
+    """For trials whose timing raftmon does not control. A race may be rare, and is still a bug."""
+    MAJORITY = enum.auto()
+    """For trials that are meant to be deterministic, such as an order of messages."""
+    SEQUENTIAL = enum.auto()
+    """For expensive trials. It decides with few repeats whether a failure shows in 4 of 5 trials, or in 3 of 10."""
+
+    def accepts(self, repeats: Repeats) -> bool:
+        """Whether the failure is repeatable, if no further repeats follow."""
+        decision = self.decide_early(repeats)
+        if decision is not None:
+            return decision
+        return repeats.shown > repeats.quiet
+
+    def decide_early(self, repeats: Repeats) -> bool | None:
+        """Whether the failure is repeatable. None if further repeats may change the decision."""
+        if self is Policy.SEQUENTIAL:
+            return _test_sequentially(repeats)
+        if self is Policy.AT_LEAST_ONCE and repeats.shown:
+            return True
+        return None
+
+
+def _test_sequentially(repeats: Repeats) -> bool | None:
+    """Whether the failure shows at the high rate and not at the low one. None if more repeats are needed.
+
+    This is Wald's test ("Sequential Tests of Statistical Hypotheses", Annals of Mathematical Statistics 16, 1945).
+    """
+    weight_of_failure = math.log(_HIGH_RATE / _LOW_RATE)
+    weight_of_pass = math.log((1 - _HIGH_RATE) / (1 - _LOW_RATE))
+    log_likelihood_ratio = repeats.shown * weight_of_failure + repeats.quiet * weight_of_pass
+
+    if abs(log_likelihood_ratio) >= math.log((1 - _RISK) / _RISK):
+        return log_likelihood_ratio > 0
+    if repeats.of >= _MAX_SEQUENTIAL_REPEATS:
+        return Policy.MAJORITY.accepts(repeats)
+    return None
+
+
+def confirm(
+    attempt: Callable[[Case], Repeats | bool],
+    cases: Iterable[Case],
+    policy: Policy,
+    *,
+    jobs: int = 1,
+    exhaustive: bool = False,
+    stop: Callable[[], bool] = lambda: False,
+) -> Repeats:
+    """Attempt ``cases``, ``jobs`` at a time, until ``policy`` has decided. Return how often the failure showed.
+
+    ``attempt`` returns whether the failure showed, or the counts if one attempt holds several repeats. If
+    ``exhaustive``, all cases are attempted, which measures the rate. ``stop`` is asked after each attempt. Attempts
+    that still run at the end are neither awaited nor counted.
+    """
+    repeats = Repeats()
+    with contextlib.closing(_run_attempts(attempt, cases, jobs)) as outcomes:
+        for outcome in outcomes:
+            if isinstance(outcome, Repeats):
+                repeats += outcome
+            else:
+                repeats += Repeats(shown=1) if outcome else Repeats(quiet=1)
+
+            is_decided = not exhaustive and policy.decide_early(repeats) is not None
+            if is_decided or stop():
+                break
+    return repeats
+
+
+def _run_attempts(
+    attempt: Callable[[Case], Repeats | bool], cases: Iterable[Case], jobs: int
+) -> Generator[Repeats | bool, None, None]:
+    """Yield the outcomes in the order in which the attempts end. A single job runs in the calling thread."""
+    if jobs == 1:
+        yield from map(attempt, cases)
+        return
+
+    remaining = iter(cases)
+    running: set[Future[Repeats | bool]] = set()
+    threads = ThreadPoolExecutor(jobs)
+    try:
+        while True:
+            for case in itertools.islice(remaining, jobs - len(running)):
+                running.add(threads.submit(attempt, case))
+            if not running:
+                return
+
+            finished, running = wait(running, return_when=FIRST_COMPLETED)
+            for future in finished:
+                yield future.result()
+    finally:
+        threads.shutdown(wait=False)

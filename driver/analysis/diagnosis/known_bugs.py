@@ -1,4 +1,4 @@
-"""Recognises known bugs by their symptoms, with a table that is compared with each anomaly of a run.
+"""Recognises known bugs by their symptoms, in the anomalies of a run and in the findings of every search.
 
 A row describes released versions of one system, and what checkers find if the bug appears. ``raftmon reproduce BUG``
 reproduces the bug separately (``adapters/*/bugs``). A test compares the rows with these scenarios.
@@ -7,7 +7,7 @@ reproduces the bug separately (``adapters/*/bugs``). A test compares the rows wi
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -22,22 +22,68 @@ _Version = tuple[int, ...]
 
 
 @dataclass(frozen=True, slots=True)
+class Symptoms:
+    """What is known about one anomaly. ``versions`` are those of the servers, or empty if they are unknown.
+
+    ``checker`` found the anomaly. ``rule`` is the violated rule of Raft, if any. ``events`` are the values of
+    ``Signature.after`` that happened. ``case`` is what a search executed, such as the steps of a schedule.
+    """
+
+    system: str
+    versions: Sequence[str] = ()
+    checker: str = ""
+    sentence: str = ""
+    rule: str = ""
+    events: frozenset[str] = frozenset()
+    case: Any = None
+
+
+@dataclass(frozen=True, slots=True)
 class Signature:
     """The symptoms of a known bug.
 
     ``versions`` are ranges from the first affected to the first fixed one. An empty end is open. ``checkers`` find the
     bug, and ``anomalies`` are words of their message, or the violated rule of Raft (empty: any). ``after`` is an event
     that must have happened: the "restart" or "power cut" of a node, or a "crash", which is a restart or a change of the
-    leader. ``mended`` describes the fix if there is no fixed version.
+    leader. ``mended`` describes the fix if there is no fixed version. ``needs`` returns whether a search's case has
+    what triggers the bug. An empty field matches everything.
     """
 
     bug: str
     system: str
-    versions: tuple[tuple[str, str], ...]
-    checkers: tuple[str, ...]
+    versions: tuple[tuple[str, str], ...] = ()
+    checkers: tuple[str, ...] = ()
     anomalies: tuple[str, ...] = ()
     after: str = ""
     mended: str = ""
+    needs: Callable[[Any], bool] | None = None
+
+    def matches(self, symptoms: Symptoms) -> bool:
+        """Whether this bug may be the cause of an anomaly."""
+        # A variant of a system (SYSTEM-VARIANT) has the bugs of that system.
+        if not f"{symptoms.system}-".startswith(f"{self.system}-"):
+            return False
+        if self.versions and symptoms.versions and not any(map(self.covers, symptoms.versions)):
+            return False
+        if self.checkers and symptoms.checker not in self.checkers:
+            return False
+        if self.anomalies and not self._has_anomaly(symptoms):
+            return False
+        if self.after and self.after not in symptoms.events:
+            return False
+        return self.needs is None or self.needs(symptoms.case)
+
+    def _has_anomaly(self, symptoms: Symptoms) -> bool:
+        if symptoms.rule:
+            return symptoms.rule in self.anomalies
+        return any(anomaly in symptoms.sentence for anomaly in self.anomalies)
+
+    def describe_fix(self) -> str:
+        """Return what a user can do about the bug."""
+        if self.mended:
+            return self.mended
+        fixed_in = " and ".join(end for _, end in self.versions if end)
+        return f"fixed in {fixed_in}" if fixed_in else "no fixed version is known"
 
     def covers(self, version: str) -> bool:
         """Whether a released version is affected."""
@@ -117,31 +163,41 @@ SIGNATURES = (
 )
 
 
+def recognize(symptoms: Symptoms, signatures: Iterable[Signature] = SIGNATURES) -> list[Signature]:
+    """Return the known bugs that may be the cause of an anomaly, in the order of ``signatures``."""
+    return [signature for signature in signatures if signature.matches(symptoms)]
+
+
+def symptoms_of(evidence: Evidence, config: Mapping[str, Any]) -> Symptoms:
+    """Return the symptoms of an anomaly of a run. ``config`` is the run's configuration."""
+    events = set()
+    if evidence.restarts:
+        events.add("restart")
+    if any(restart.lost for restart in evidence.restarts):
+        events.add("power cut")
+    if evidence.restarts or evidence.successions or evidence.together:
+        events.add("crash")
+
+    return Symptoms(
+        system=str(config.get("system") or ""),
+        versions=versions_of(config),
+        checker=evidence.checker,
+        sentence=f"{evidence.sentence}, {IGNORED_CONDITION}" if evidence.ignored else evidence.sentence,
+        rule=evidence.rule or "",
+        events=frozenset(events),
+    )
+
+
 def looks_like(evidence: Evidence, config: Mapping[str, Any]) -> str:
     """Return a sentence with the known bugs that resemble an anomaly, or "". ``config`` is the run's configuration."""
-    system, versions = str(config.get("system") or ""), versions_of(config)
-    names = {}
-    for one in SIGNATURES:
-        same = evidence.checker in one.checkers and f"{system}-".startswith(f"{one.system}-")
-        if same and _shows(one, evidence) and (not versions or any(map(one.covers, versions))):
-            fixed = " and ".join(end for _, end in one.versions if end)
-            names[one.bug] = one.mended or (f"fixed in {fixed}" if fixed else "no fixed version is known")
-    if not names:
+    symptoms = symptoms_of(evidence, config)
+    matches = recognize(symptoms)
+    if not matches:
         return ""
-    doubt = "" if versions else "; this server's version is not known"
-    listed = " or ".join(f"{bug} ({fix})" for bug, fix in names.items())
-    return f"looks like {listed}{doubt}: raftmon reproduce {next(iter(names))} shows it alone"
 
-
-def _shows(one: Signature, evidence: Evidence) -> bool:
-    seen = f"{evidence.sentence}, {IGNORED_CONDITION}" if evidence.ignored else evidence.sentence
-    found = {evidence.rule} if evidence.rule else seen
-    if one.anomalies and not any(anomaly in found for anomaly in one.anomalies):
-        return False
-    lost = any(restart.lost for restart in evidence.restarts)
-    failover = bool(evidence.successions or evidence.together)
-    restarted = bool(evidence.restarts)
-    return {"": True, "restart": restarted, "power cut": lost, "crash": restarted or failover}[one.after]
+    bugs = " or ".join(f"{signature.bug} ({signature.describe_fix()})" for signature in matches)
+    doubt = "" if symptoms.versions else "; this server's version is not known"
+    return f"looks like {bugs}{doubt}: raftmon reproduce {matches[0].bug} shows it alone"
 
 
 def versions_of(config: Mapping[str, Any]) -> list[str]:

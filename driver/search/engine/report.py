@@ -1,0 +1,47 @@
+"""What all searches report in the same way: the verdict on a finding, its scenario file, and the exit status."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from raftmon.driver.storage.atomic_write import written_whole
+from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
+
+NOT_REPEATABLE = "not repeatable"
+
+
+def verdict_of(repeatable: bool, bug: str | None) -> str:
+    """Return ``not repeatable``, ``known as BUG`` or ``new``."""
+    if not repeatable:
+        return NOT_REPEATABLE
+    return "new" if bug is None else f"known as {bug}"
+
+
+def exit_status(*, has_bug: bool, is_inconclusive: bool) -> int:
+    """Return the exit status of a search. It is inconclusive if it ended early, or could not confirm a failure."""
+    if has_bug:
+        return EXIT_INVALID
+    return EXIT_UNKNOWN if is_inconclusive else EXIT_VALID
+
+
+def check_scenario_file(target: Path) -> None:
+    """Raise InputError unless ``target`` is a new file whose name ends in .py."""
+    if target.suffix != ".py" or target.exists():
+        reason = "it exists already" if target.exists() else "its name does not end in .py"
+        raise InputError(f"{target} cannot be the scenario file: {reason}; name another with -o")
+
+
+def unused_path(wanted: Path) -> Path:
+    """Return ``wanted``, or if that exists, the first free one of ``NAME-2``, ``NAME-3`` and so on."""
+    path = wanted
+    number = 2
+    while path.exists():
+        path = wanted.with_stem(f"{wanted.stem}-{number}")
+        number += 1
+    return path
+
+
+def write_scenario_file(text: str, target: Path) -> None:
+    """Write the result of ``Search.to_scenario``, completely or not at all."""
+    with written_whole(target) as temporary:
+        temporary.write_text(text)
