@@ -173,8 +173,7 @@ class EtcdNetwork(ControlledNetwork):
         self._forge("MsgHeartbeat", leader, target, term=term)
 
     def kill(self, node: str) -> None:
-        self._cluster.kill(node, host=False)
-        self._down.add(node)
+        self._crash(node, host=False)
         self._entering.pop(node, None)
 
     def revive(self, node: str) -> None:

@@ -26,8 +26,9 @@ from raftmon.driver.run.applications.commands import parse_command
 from raftmon.driver.run.applications.instance import Application, InstanceSpec
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.health import nodes_answering
-from raftmon.driver.run.faults.base import Effect, Fault, Receipt, receipt_of, started
+from raftmon.driver.run.faults.base import Effect, Fault, Receipt, Unavailable, has_instant_receipt, receipt_of, started
 from raftmon.driver.run.faults.grudges import between, isolate
+from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
 from raftmon.driver.run.faults.schedule import PlannedFault, fault_and_options
 from raftmon.driver.run.faults.worker import FaultRecord
@@ -76,7 +77,8 @@ class TestCluster:
         self.worked = False  # whether clients have run a workload
         self._timeout_s = client_timeout_s
         self._clients: dict[str, Client] = {}
-        self._faults = 0
+        self._injector = FaultInjector(cluster)
+        self._cuts = 0
         self._faults_in_force: list[tuple[Fault, FaultRecord]] = []
         self._events: EventWriter | None = None
         self._processes = itertools.count(FIRST_PROCESS)
@@ -183,12 +185,18 @@ class TestCluster:
         """Kill nodes, or the programs on client hosts, with SIGKILL. The test's own clients of a node are closed."""
         for node in nodes:
             if node in self.client_hosts:
-                for application in self._find_applications(node):
-                    application.kill()
+                self._kill_applications(node)
             else:
-                self.inner.kill(node)
+                self._injector.inject("kill", node)
             if node in self._clients:
                 self._clients.pop(node).close()
+
+    def _kill_applications(self, host: str) -> None:
+        ended = [application for application in self._find_applications(host) if not application.alive]
+        with contextlib.suppress(Unavailable):  # all have ended
+            self._injector.inject("kill-client", host)
+        for application in ended:
+            application.kill()  # its descendants may still run
 
     def start(self, *nodes: str) -> None:
         """Start dead nodes on their own data, or the ended programs on client hosts."""
@@ -207,38 +215,43 @@ class TestCluster:
     def pause(self, *nodes: str) -> None:
         """Stop nodes or client hosts with SIGSTOP."""
         for node in nodes:
-            self.inner.pause(node)
+            self._injector.begin("pause", node)
 
     def resume(self, *nodes: str) -> None:
         """Continue nodes or client hosts with SIGCONT."""
         for node in nodes:
-            self.inner.resume(node)
+            if self._injector.heal("pause", node) is None:
+                self.inner.resume(node)  # a rule may have paused it
 
     def cut(self, left: Iterable[str] | str, right: Iterable[str] | str, how: str = "drop") -> None:
         """Cut every link between two sides until ``heal``. ``leader`` and ``follower`` refer to the current ones."""
-        sides = [self._having([side] if isinstance(side, str) else list(side)) for side in (left, right)]
+        sides = [self._resolve_roles([side] if isinstance(side, str) else list(side)) for side in (left, right)]
         self._cut(between(*sides), how)
 
     def isolate(self, node: str, how: str = "drop") -> None:
         """Cut a node, or the ``leader``, from all others until ``heal``."""
-        self._cut(isolate(self._having([node])[0], self.nodes), how)
+        self._cut(isolate(self._resolve_roles([node])[0], self.nodes), how)
 
-    def _having(self, names: list[str]) -> list[str]:
+    def _resolve_roles(self, names: list[str]) -> list[str]:
         """Return the nodes for these names or current roles: ``leader``, or ``follower`` for all followers."""
-        found = []
+        nodes = []
         for name in names:
-            found += [self.leader()] if name == "leader" else self.followers() if name == "follower" else [name]
-        return found
+            if name == "leader":
+                nodes.append(self.leader())
+            elif name == "follower":
+                nodes += self.followers()
+            else:
+                nodes.append(name)
+        return nodes
 
     def _cut(self, links: Iterable[Link], how: str) -> None:
-        self._faults += 1
-        text = " or ".join(sorted(map(str, links)))
-        self.inner.add_rules(f"cut-{self._faults}", [f"{text} {how}"])
+        self._cuts += 1
+        self._injector.begin("cut", f"cut-{self._cuts}", links=links, how=how)
 
     def heal(self) -> None:
         """Restore all links that ``cut`` and ``isolate`` cut."""
-        for number in range(1, self._faults + 1):
-            self.inner.remove_rules(f"cut-{number}")
+        for name in self._injector.subjects("cut"):
+            self._injector.heal("cut", name)
 
     @contextlib.contextmanager
     def fault(self, name: str, seed: int = 0, **options: str) -> Iterator[Effect]:
@@ -256,16 +269,28 @@ class TestCluster:
         record = FaultRecord(PlannedFault(name, 0.0, 0.0, options), time.monotonic_ns(), hard=kind.hard)
         self._faults_in_force.append((fault, record))
         try:
-            effect = record.effect = started(fault, self.inner, Random(seed))
+            effect = started(fault, self.inner, Random(seed))
+            record.effect = effect
             record.in_force_ns = time.monotonic_ns()
             self.activity.faults.append(record)
             self.inner.log.info("fault started", fault=name, sentence=effect.sentence, effect=effect.sentence)
             yield effect
         finally:
             self._faults_in_force.remove((fault, record))
-            fault.stop(self.inner)
-            record.stop_ns = time.monotonic_ns()
-            self.inner.log.info("fault healed", fault=name, sentence=f"{name} healed")
+            self._heal_fault(fault, record)
+
+    def _heal_fault(self, fault: Fault, record: FaultRecord) -> None:
+        """Heal a fault, and log its receipt. Only a receipt that the test has requested counts for the verdict."""
+        receipt = record.receipt
+        if receipt is None and record.effect is not None and has_instant_receipt(fault):
+            receipt = receipt_of(fault, self.inner)
+
+        fault.stop(self.inner)
+        record.stop_ns = time.monotonic_ns()
+
+        name = record.planned.name
+        evidence = {"receipt": receipt.verdict, "shown_by": receipt.sentence} if receipt else {}
+        self.inner.log.info("fault healed", fault=name, sentence=f"{name} healed", **evidence)
 
     def receipt(self) -> Receipt:
         """Return the evidence that the fault of the innermost ``fault`` block has acted, and save it with the run."""
@@ -323,7 +348,10 @@ class RecordedClient:
     """
 
     def __init__(self, inner: Client, node: str, events: EventWriter, processes: Iterator[int]) -> None:
-        self._inner, self._node, self._events, self._processes = inner, node, events, processes
+        self._inner = inner
+        self._node = node
+        self._events = events
+        self._processes = processes
         self._process = next(processes)
 
     def read(self, key: str) -> Any:

@@ -42,14 +42,19 @@ class Receipt(NamedTuple):
 
 def receipt_of(fault: Any, target: Target) -> Receipt:
     """Return the fault's receipt. Call it just before the fault is healed. It never raises."""
-    ask = getattr(fault, "receipt", None)
-    if ask is None:
+    get_receipt = getattr(fault, "receipt", None)
+    if get_receipt is None:
         return Receipt("inconclusive", "this fault has nothing to show for itself")
     try:
-        found: Receipt = ask(target)
+        receipt: Receipt = get_receipt(target)
     except Exception as error:  # a failed receipt must not end the run
         return Receipt("inconclusive", f"it could not be asked for: {with_place(error)}")
-    return found
+    return receipt
+
+
+def has_instant_receipt(fault: Fault) -> bool:
+    """Whether the fault's receipt needs no response of a node, for which a test's next step would have to wait."""
+    return bool(getattr(fault, "instant_receipt", False))
 
 
 def of_rules(target: Target, name: str, what: str = "stopped", noun: str = "packets") -> Receipt:
@@ -102,7 +107,9 @@ def why_unavailable(fault: Fault, target: Target) -> str | None:
     answer: object = fault.available(target)
     if answer is False:
         return "its method available returned False"
-    return None if answer is True or not answer else str(answer)
+    if answer is True or not answer:
+        return None
+    return str(answer)
 
 
 def started(fault: Fault, target: Target, random: Random) -> Effect:
@@ -130,23 +137,23 @@ class Background:
     def begin(self, work: Callable[[], None]) -> None:
         """Start the thread."""
 
-        def done() -> None:
+        def run() -> None:
             try:
                 work()
             except Exception as error:  # raised by ``end``, on a thread that can report it
                 self._failure = error
 
-        self._thread = threading.Thread(target=done, name=self._name, daemon=True)
+        self._thread = threading.Thread(target=run, name=self._name, daemon=True)
         self._thread.start()
 
     def repeat(self, every_s: float, work: Callable[[], None]) -> None:
         """Start the thread, and call ``work`` after each ``every_s`` seconds until ``over`` is set."""
 
-        def again() -> None:
+        def loop() -> None:
             while not self.over.wait(every_s):
                 work()
 
-        self.begin(again)
+        self.begin(loop)
 
     def wait(self, within_s: float | None = None) -> None:
         """Wait until the work has ended, for at most ``within_s`` seconds."""
@@ -183,9 +190,10 @@ def need_leader(target: Target, wait_s: float | None = None) -> str:
     wait_s = ELECTION_S if wait_s is None else wait_s
     if (leader := until(target.leader, wait_s, 0.02)) is not None:
         return leader
-    asked = target.capability(Leader) is not None
-    how = "" if asked else f", as only its messages could tell: {how_to_name_it('this system')}"
-    raise Unavailable(f"nobody led the cluster for {wait_s:g} s, or nobody could say who{how}")
+
+    nodes_report_leader = target.capability(Leader) is not None
+    advice = "" if nodes_report_leader else f", as only its messages could tell: {how_to_name_it('this system')}"
+    raise Unavailable(f"nobody led the cluster for {wait_s:g} s, or nobody could say who{advice}")
 
 
 def select(selector: str, target: Target, random: Random) -> tuple[str, ...]:
@@ -197,12 +205,14 @@ def select(selector: str, target: Target, random: Random) -> tuple[str, ...]:
         return tuple(nodes)
     if selector == "leader":
         return (need_leader(target),)
+
     if selector == "follower":
         leader = need_leader(target)
         others = [node for node in nodes if node != leader]
         if not others:
             raise Unavailable("a cluster of one node has no follower")
         return (random.choice(others),)
+
     if selector == "all-but-one":
         if len(nodes) < 2:
             raise Unavailable("a cluster of one node has no others")
@@ -210,6 +220,7 @@ def select(selector: str, target: Target, random: Random) -> tuple[str, ...]:
         return tuple(node for node in nodes if node != spared)
     if selector == "one":
         return (random.choice(list(nodes)),)
+
     count = len(nodes) // 2 + 1 if selector == "majority" else (len(nodes) - 1) // 2
     if count == 0:
         raise Unavailable(f"a cluster of {len(nodes)} has no minority that it can lose")
@@ -316,6 +327,7 @@ class FaultOption:
             if not value:
                 raise InputError(f"--fault {fault}: say to which server: {fault}({option}=etcd@3.5.30)")
             return
+
         if not self.selects or value in nodes or value in _ONE_NODE:
             return
         if self.selects == "node" and value in SELECTORS:
@@ -359,8 +371,9 @@ class FaultKind:
 
     def asks_for_leader(self, options: Mapping[str, str]) -> bool:
         """Whether the fault needs to know the leader, in general or because of an option's value."""
-        values = (str(options.get(name, known.default)) for name, known in self.options.items())
-        return self.leader or any(role in re.split(r"\W+", value) for value in values for role in ROLES)
+        values = [str(options.get(name, option.default)) for name, option in self.options.items()]
+        words = {word for value in values for word in re.split(r"\W+", value)}
+        return self.leader or not words.isdisjoint(ROLES)
 
     def why_not(self, name: str, nodes: int) -> str | None:
         """Return the reason why the fault is impossible with this number of nodes, or None."""
@@ -385,19 +398,27 @@ class FaultKind:
             reason = None
         if reason is not None:
             return reason
+
         if cluster.leaderless and self.asks_for_leader(options):
             return f"nobody can say who leads: {how_to_name_it(cluster.adapter.name)}"
-        codec = cluster.codec if cluster.followed else None
-        if codec is None and (when or self.messages):
-            what = "it acts on single messages" if self.messages else "@when waits for a message as it passes"
-            if hooks(cluster.adapter).peers_use_tls:
-                return f"{what}, and {ENCRYPTED}: run it without TLS"
-            return f"{what}: use a system whose messages raftmon edits (docs/raft.md), without --no-record" + (
-                "" if self.messages else ", or give the fault a time such as @5s..8s"
-            )
-        if codec is not None and (why := codec.refuses.get(self.messages)) is not None:
-            return f"{self.messages} is impossible with {codec.name}: {why}"
-        return None
+        return self._check_messages(cluster, when)
+
+    def _check_messages(self, cluster: PlannedCluster, trigger: str | None) -> str | None:
+        """Return why the fault cannot act on the cluster's messages, or wait for one as its trigger, or None."""
+        if cluster.codec is not None and cluster.followed:
+            refusal = cluster.codec.refuses.get(self.messages)
+            return None if refusal is None else f"{self.messages} is impossible with {cluster.codec.name}: {refusal}"
+        if not trigger and not self.messages:
+            return None
+
+        need = "it acts on single messages" if self.messages else "@when waits for a message as it passes"
+        if hooks(cluster.adapter).peers_use_tls:
+            return f"{need}, and {ENCRYPTED}: run it without TLS"
+
+        advice = "use a system whose messages raftmon edits (docs/raft.md), without --no-record"
+        if not self.messages:
+            advice += ", or give the fault a time such as @5s..8s"
+        return f"{need}: {advice}"
 
     def made(self, name: str, options: Mapping[str, str], nodes: tuple[str, ...]) -> Fault:
         """Return a new fault. Raises InputError if an option is unknown or its value is invalid."""
@@ -405,8 +426,9 @@ class FaultKind:
             if option not in self.options:
                 known = ", ".join(self.options) or "none"
                 raise InputError(f"--fault {name} has no option {option!r}; it has {known}")
+
         values = {
-            option: known.value(name, option, options.get(option, known.default), nodes)
-            for option, known in self.options.items()
+            option: declaration.value(name, option, options.get(option, declaration.default), nodes)
+            for option, declaration in self.options.items()
         }
         return self.make(name, **values)

@@ -23,14 +23,16 @@ from raftmon.driver.run.faults.versions import ApiFault, EnableDowngrade, Rollin
 from raftmon.setup.disks.disk import OPERATIONS, Behaviour
 from raftmon.setup.errors import InputError
 
+_SHORTEST_INTERVAL_S = 0.05
+
 
 def seconds(name: str, option: str, text: str) -> float:
     """Parse a duration such as ``500ms``, and return it in seconds. Raises InputError."""
     return duration_s(text, f"--fault {name}({option}=)")
 
 
-def _often(name: str, option: str, text: str) -> float:
-    if (every_s := seconds(name, option, text)) < 0.05:
+def _parse_interval(name: str, option: str, text: str) -> float:
+    if (every_s := seconds(name, option, text)) < _SHORTEST_INTERVAL_S:
         raise InputError(f"--fault {name}: {option}={text} is too often: give 50ms or more")
     return every_s
 
@@ -52,7 +54,7 @@ def chance(name: str, option: str, text: str) -> float:
     try:
         number = float(text.removesuffix("%")) / (100 if text.endswith("%") else 1)
     except ValueError:
-        number = -1.0
+        number = -1.0  # refused below
     if not 0 <= number <= 1:
         raise InputError(f"--fault {name}: {option}={text} is no chance: give 0 to 1, or a percentage")
     return number
@@ -65,12 +67,12 @@ def part(name: str, option: str, text: str) -> float:
     return share
 
 
-def _calls(name: str, text: str) -> tuple[str, ...]:
-    found = tuple(part.strip() for part in text.replace("+", ",").split(","))
-    for call in found:
+def _parse_disk_calls(name: str, text: str) -> tuple[str, ...]:
+    calls = tuple(part.strip() for part in text.replace("+", ",").split(","))
+    for call in calls:
         if call not in OPERATIONS:
             raise InputError(f"--fault {name}: a disk has no call {call!r} (available: {', '.join(OPERATIONS)})")
-    return found
+    return calls
 
 
 HOW = {"how": FaultOption("drop", "drop (silence) or reject (resets)")}
@@ -102,18 +104,21 @@ def node_kinds(names: tuple[str, ...]) -> dict[str, FaultKind]:
     """Return the rows of kill, pause, restart and defragment for every selector and every node."""
     kinds = {}
     for selector in (*SELECTORS, *names):
-        of_role = selector in ROLES
-        for verb, (fault, words) in _VERBS.items():
+        needs_leader = selector in ROLES
+        for verb, (fault, summary) in _VERBS.items():
             name = f"{verb}-{selector}"
             kinds[name] = FaultKind(
                 on_node(fault, selector),
-                f"{words} {selector}",
+                f"{summary} {selector}",
                 random=name in _RANDOM_NODE_FAULTS,
-                leader=of_role,
+                leader=needs_leader,
                 hard="" if verb == "pause" else CRASH,
             )
         kinds[f"defragment-{selector}"] = FaultKind(
-            _api("defragment", selector), f"defragments the database: {selector}", _EVERY, leader=of_role
+            _api_fault_factory("defragment", selector),
+            f"defragments the database: {selector}",
+            _EVERY,
+            leader=needs_leader,
         )
     return kinds
 
@@ -123,17 +128,19 @@ def on_member(fault: Callable[[str, str], Fault], summary: str) -> FaultKind:
     return FaultKind(fault, summary, NODE, least_nodes=2, leader=True, hard=DAMAGE)
 
 
-def _api(operation: str, selector: str = "leader") -> Callable[..., Fault]:
+def _api_fault_factory(operation: str, selector: str = "leader") -> Callable[..., Fault]:
     def make(name: str, node: str = selector, every: str = "") -> Fault:
-        return ApiFault(name, operation, node, _often(name, "every", every) if every else None)
+        return ApiFault(name, operation, node, _parse_interval(name, "every", every) if every else None)
 
     return make
 
 
 def api_kind(operation: str, summary: str, node: str | None, selects: str = "node", least_nodes: int = 1) -> FaultKind:
     """Return the row of an operation of the system's own API. If ``node`` is None, the fault needs the leader."""
-    asked = {} if node is None else {"node": FaultOption(node, "the node it is asked of", selects)}
-    return FaultKind(_api(operation), summary, {**asked, **_EVERY}, leader=node is None, least_nodes=least_nodes)
+    node_option = {} if node is None else {"node": FaultOption(node, "the node it is asked of", selects)}
+    return FaultKind(
+        _api_fault_factory(operation), summary, {**node_option, **_EVERY}, leader=node is None, least_nodes=least_nodes
+    )
 
 
 def partition(summary: str, *, least_nodes: int = 2, **properties: Any) -> FaultKind:
@@ -155,8 +162,11 @@ def links(summary: str, action: str, *, where: FaultOption = WHERE, random: bool
 
     ``action`` is the rule's action, with the names of options in braces. Each option is given as ``default: help``.
     """
-    split = {name: text.partition(": ") for name, text in options.items()}
-    known = {name: FaultOption(default, help) for name, (default, _, help) in split.items()}
+    known = {}
+    for option, text in options.items():
+        default, _, help_text = text.partition(": ")
+        known[option] = FaultOption(default, help_text)
+
     return FaultKind(
         lambda name, where, **values: BadLinks(name, action.format(**values), where),
         summary,
@@ -181,7 +191,7 @@ def slow_disk(name: str, node: str, delay: str, jitter: str, calls: str) -> Faul
     """Return a fault that slows down disk calls."""
     delay_ms = seconds(name, "delay", delay) * 1000
     jitter_ms = seconds(name, "jitter", jitter) * 1000
-    slowed: dict[str, Any] = {f"{call}_ms": delay_ms for call in _calls(name, calls)}
+    slowed: dict[str, Any] = {f"{call}_ms": delay_ms for call in _parse_disk_calls(name, calls)}
     behaviour = Behaviour(jitter_ms=jitter_ms, **slowed)
     return DiskFault(name, node, behaviour, f"{calls} take {delay} longer")
 
@@ -189,16 +199,18 @@ def slow_disk(name: str, node: str, delay: str, jitter: str, calls: str) -> Faul
 def disk_error(name: str, node: str, calls: str, count: int, **options: str) -> Fault:
     """Return a fault that lets disk calls fail with the probability ``chance``."""
     share = options["chance"]
-    failing = Behaviour(fail=_calls(name, calls), fail_chance=chance(name, "chance", share), fail_count=count)
+    failing = Behaviour(
+        fail=_parse_disk_calls(name, calls), fail_chance=chance(name, "chance", share), fail_count=count
+    )
     return DiskFault(name, node, failing, f"{calls} fail ({share})")
 
 
-def _offset(name: str, by: str) -> float:
+def _parse_offset_s(name: str, by: str) -> float:
     sign = -1 if by.startswith("-") else 1
     return sign * seconds(name, "by", by.lstrip("+-"))
 
 
-def _which_clock(name: str, clock: str, forward: bool) -> str:
+def _check_clock(name: str, clock: str, forward: bool) -> str:
     if clock not in CLOCKS:
         raise InputError(f"--fault {name}: clock={clock} is no clock (available: {', '.join(CLOCKS)})")
     if clock != "wall" and not forward:
@@ -208,27 +220,29 @@ def _which_clock(name: str, clock: str, forward: bool) -> str:
 
 def clock_jump(name: str, node: str, by: str, clock: str) -> Fault:
     """Return a fault that shifts clocks by a fixed time."""
-    offset_s = _offset(name, by)
-    return ClockFault(name, node, lambda _s: offset_s, f"{offset_s:+g} s", _which_clock(name, clock, offset_s >= 0))
+    offset_s = _parse_offset_s(name, by)
+    return ClockFault(name, node, lambda _s: offset_s, f"{offset_s:+g} s", _check_clock(name, clock, offset_s >= 0))
 
 
 def clock_drift(name: str, node: str, rate: str, clock: str) -> Fault:
     """Return a fault that makes clocks run faster or slower."""
     share = (-1 if rate.startswith("-") else 1) * chance(name, "rate", rate.lstrip("+-"))
     words = f"{share:+.3%} of the time that goes by"
-    return ClockFault(name, node, lambda s: s * share, words, _which_clock(name, clock, share >= 0))
+    return ClockFault(name, node, lambda s: s * share, words, _check_clock(name, clock, share >= 0))
 
 
 def clock_strobe(name: str, node: str, by: str, every: str) -> Fault:
     """Return a fault that makes clocks jump back and forth."""
-    offset_s, every_s = _offset(name, by), _often(name, "every", every)
+    offset_s = _parse_offset_s(name, by)
+    every_s = _parse_interval(name, "every", every)
     words = f"to and fro by {offset_s:+g} s every {every}"
     return ClockFault(name, node, lambda s: offset_s * (int(s / every_s) % 2 == 0), words)
 
 
 def stutter(name: str, node: str, least: str, most: str, pause: str) -> Fault:
     """Return a fault that pauses nodes at random."""
-    least_s, most_s = seconds(name, "least", least), seconds(name, "most", most)
+    least_s = seconds(name, "least", least)
+    most_s = seconds(name, "most", most)
     pause_s = seconds(name, "pause", pause)
     if not 0 < least_s <= most_s or not pause_s > 0:
         raise InputError(f"--fault {name}: give least above 0, most at least as long, and pause above 0")

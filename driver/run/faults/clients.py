@@ -69,6 +69,7 @@ class KillClients:
     """Kills applications with SIGKILL, and starts them again when the fault ends."""
 
     verb = "killed"
+    instant_receipt = True
 
     def __init__(self, name: str, host: str) -> None:
         self.name = name

@@ -36,7 +36,7 @@ class ClockFault(OnNodes):
     ) -> None:
         super().__init__(name, node)
         self._offset_s = offset_s
-        self._words = words
+        self._description = words
         self._clock = clock
         self._nodes: tuple[str, ...] = ()
         self._clocks: dict[int, ShiftedClocks] = {}
@@ -57,8 +57,8 @@ class ClockFault(OnNodes):
             self._apply(target)
         except ClockError as error:
             raise Unavailable(str(error)) from error
-        self._work.repeat(_TICK_S, partial(self._keep, target))
-        return self._effect(self._nodes, f"{self._clock} clock of ", f": {self._words}")
+        self._work.repeat(_TICK_S, partial(self._maintain_shift, target))
+        return self._effect(self._nodes, f"{self._clock} clock of ", f": {self._description}")
 
     def _apply(self, target: Target) -> None:
         """Write the current offset into every process of the nodes, including new ones."""
@@ -68,13 +68,14 @@ class ClockFault(OnNodes):
             offset_ns = int(offset_s * 1e9)
             wall_ns = 0 if self._clock == "monotonic" else offset_ns
             monotonic_ns = 0 if self._clock == "wall" else offset_ns
+
             for node in self._nodes:
                 for pid in target.processes(node):
                     if pid not in self._clocks:
                         self._clocks[pid] = ShiftedClocks(pid)
                     self._clocks[pid].shift(wall_ns, monotonic_ns)
 
-    def _keep(self, target: Target) -> None:
+    def _maintain_shift(self, target: Target) -> None:
         try:
             self._apply(target)
             self._failure = None
@@ -85,33 +86,49 @@ class ClockFault(OnNodes):
         """Return a receipt that is confirmed if the nodes' time, as reported or in their memory, is shifted."""
         if self._failure is not None:
             return Receipt("mismatch", str(self._failure))
-        asks = target.capability(NodeClock) if self._clock != "monotonic" else None
-        shifts, wrong = [], False
-        for node in self._nodes:
-            if node not in target.alive():
-                shifts.append(f"{node} is down")
-                continue
-            said_s = None if asks is None else asks.node_time(target.topology.host(node), _ASK_S)
-            if said_s is not None:
-                ahead_s = said_s - time.time()
-                close = any(abs(ahead_s - applied_s) <= _CLOSE_S for applied_s in list(self._applied))
-                wrong |= not close
-                at = time.strftime("%H:%M:%S", time.gmtime(time.time() + ahead_s))
-                shifts.append(f"{node} said it was {at} when it was {time.strftime('%H:%M:%S', time.gmtime())} (UTC)")
-            else:
-                adding = [self._adds(pid) for pid in target.processes(node)]
-                wrong |= not adding or None in adding
-                ahead = ", ".join(f"{shift:+.3f} s" for shift in adding if shift is not None)
-                shifts.append(f"{node} reads {ahead or 'the time unchanged'} (by its memory; it was not asked)")
-        return Receipt("mismatch" if wrong else "confirmed", "; ".join(shifts))
 
-    def _adds(self, pid: int) -> float | None:
+        # A node reports only its wall clock.
+        node_clock = target.capability(NodeClock) if self._clock != "monotonic" else None
+        receipts = [self._check_node(target, node, node_clock) for node in self._nodes]
+        has_mismatch = any(receipt.verdict == "mismatch" for receipt in receipts)
+        return Receipt("mismatch" if has_mismatch else "confirmed", "; ".join(receipt.sentence for receipt in receipts))
+
+    def _check_node(self, target: Target, node: str, node_clock: NodeClock | None) -> Receipt:
+        """Return the receipt for one node, from the time that it reports, or else from its memory."""
+        if node not in target.alive():
+            return Receipt("inconclusive", f"{node} is down")
+
+        reported_s = None if node_clock is None else node_clock.node_time(target.topology.host(node), _ASK_S)
+        if reported_s is None:
+            return self._check_memory(target, node)
+
+        ahead_s = reported_s - time.time()
+        is_shifted = any(abs(ahead_s - applied_s) <= _CLOSE_S for applied_s in list(self._applied))
+        node_time = time.strftime("%H:%M:%S", time.gmtime(reported_s))
+        real_time = time.strftime("%H:%M:%S", time.gmtime())
+        sentence = f"{node} said it was {node_time} when it was {real_time} (UTC)"
+        return Receipt("confirmed" if is_shifted else "mismatch", sentence)
+
+    def _check_memory(self, target: Target, node: str) -> Receipt:
+        """Return a receipt that is confirmed if every process of the node has a shift in its memory."""
+        shifts_s = [self._read_shift_s(pid) for pid in target.processes(node)]
+        is_shifted = bool(shifts_s) and None not in shifts_s
+        ahead = ", ".join(f"{shift_s:+.3f} s" for shift_s in shifts_s if shift_s is not None)
+        sentence = f"{node} reads {ahead or 'the time unchanged'} (by its memory; it was not asked)"
+        return Receipt("confirmed" if is_shifted else "mismatch", sentence)
+
+    def _read_shift_s(self, pid: int) -> float | None:
+        """Return how far a process's clock is shifted, or None if it is not shifted or cannot be read."""
         clocks = self._clocks.get(pid)
         try:
-            found = clocks.reads_shifted() if clocks is not None else None
+            shifts_ns = clocks.reads_shifted() if clocks is not None else None
         except ClockError:
             return None
-        return None if found is None else found[1 if self._clock == "monotonic" else 0] / 1e9
+        if shifts_ns is None:
+            return None
+
+        wall_ns, monotonic_ns = shifts_ns
+        return (monotonic_ns if self._clock == "monotonic" else wall_ns) / 1e9
 
     def stop(self, target: Target) -> None:
         """Correct the wall clocks. Monotonic clocks stay ahead."""
@@ -125,6 +142,7 @@ class ClockFault(OnNodes):
             if self._clock == "wall":
                 clocks.restore()
             elif any(pid in target.processes(node) for node in self._nodes):
-                found = clocks.reads_shifted()
-                clocks.shift(0, found[1] if found else 0)
+                # A monotonic clock must never go back, so it keeps its shift.
+                _wall_ns, monotonic_ns = clocks.reads_shifted() or (0, 0)
+                clocks.shift(0, monotonic_ns)
             del self._clocks[pid]

@@ -31,6 +31,7 @@ SERVES_S = 15.0
 _CHUNK = 1 << 20
 _MOST_BYTES = 1 << 30
 _MOST_KEPT_BYTES = 256 << 20
+_FILES_NAMED = 3
 
 
 class Bit(NamedTuple):
@@ -46,19 +47,19 @@ class Bit(NamedTuple):
         return f"bit {bit} of byte {self.place} of {self.path.name} inverted"
 
     @property
-    def there(self) -> bool:
+    def is_damaged(self) -> bool:
         """Whether the file still has the damaged byte."""
         return self.path.exists() and byte_at(self.path, self.place) == self.bad
 
-    def give_back(self) -> None:
+    def restore(self) -> None:
         """Restore the good byte, unless the node has overwritten the damaged one since."""
-        if self.there:
+        if self.is_damaged:
             with self.path.open("r+b") as file:
                 file.seek(self.place)
                 file.write(bytes([self.good]))
 
 
-class Undamaged(NamedTuple):
+class FileBackup(NamedTuple):
     """The content of a file before the damage: its written part, and its size including reserved space."""
 
     path: Path
@@ -66,12 +67,12 @@ class Undamaged(NamedTuple):
     size: int
 
     @classmethod
-    def of(cls, path: Path, end: int) -> Undamaged:
+    def of(cls, path: Path, end: int) -> FileBackup:
         """Return a copy of the file's first ``end`` bytes."""
         with path.open("rb") as file:
             return cls(path, file.read(end), path.stat().st_size)
 
-    def give_back(self) -> None:
+    def restore(self) -> None:
         """Restore the file of a node that died of the damage.
 
         The node may first have repaired the file by truncating it at the damage, as etcd does, and may have died of
@@ -88,8 +89,8 @@ def byte_at(path: Path, place: int) -> int:
     """Return the byte at offset ``place``, or -1 if the file is shorter."""
     with path.open("rb") as file:
         file.seek(place)
-        found = file.read(1)
-    return found[0] if found else -1
+        content = file.read(1)
+    return content[0] if content else -1
 
 
 def flip(path: Path, end: int, random: Random, count: int) -> Bit:
@@ -122,9 +123,9 @@ def written_bytes(path: Path) -> int:
         while end > 0:
             start = max(0, end - _CHUNK)
             file.seek(start)
-            kept = file.read(end - start).rstrip(b"\0")
-            if kept:
-                return start + len(kept)
+            written = file.read(end - start).rstrip(b"\0")
+            if written:
+                return start + len(written)
             end = start
     return 0
 
@@ -135,9 +136,9 @@ def files_of(folder: Path, pattern: str) -> list[Path]:
     They are sorted by the size of their written part, the largest last. A pattern without a slash is matched with the
     file's name at any depth.
     """
-    found = [path for path in folder.rglob("*") if path.is_file() and not path.is_symlink()]
-    named = [path for path in found if PurePosixPath(path.relative_to(folder)).match(pattern)]
-    sized = [(written_bytes(path), str(path), path) for path in named if path.stat().st_size <= _MOST_BYTES]
+    files = [path for path in folder.rglob("*") if path.is_file() and not path.is_symlink()]
+    matching = [path for path in files if PurePosixPath(path.relative_to(folder)).match(pattern)]
+    sized = [(written_bytes(path), str(path), path) for path in matching if path.stat().st_size <= _MOST_BYTES]
     return [path for size, _, path in sorted(sized) if size]
 
 
@@ -158,7 +159,8 @@ def revive(target: Target, nodes: Sequence[str]) -> None:
 
     A server may exit some time after a failed call. nats-server keeps running without JetStream.
     """
-    waiting, started = list(nodes), set[str]()
+    waiting = list(nodes)
+    started = set[str]()
 
     def all_serve() -> bool:
         for node in list(waiting):
@@ -189,12 +191,15 @@ class DamagedFile(OnNodes):
 
     def __init__(self, name: str, node: str, harm: Harm, file: str | None = None) -> None:
         super().__init__(name, node)
-        self._harm, self._file, self._what = harm, file, "log" if file is None else "file"
+        self._harm = harm
+        self._file = file
+        self._noun = "log" if file is None else "file"
         self.needs = (WriteAheadLog,) if file is None else ()
         self._node: str | None = None
-        self._saved: Undamaged | None = None
-        self._done: str | Bit = ""
-        self._changed = self._refused = False
+        self._backup: FileBackup | None = None
+        self._damage: str | Bit = ""
+        self._changed = False
+        self._died_at_start = False
         self._serves: bool | None = None
 
     def start(self, target: Target, random: Random) -> Effect:
@@ -204,35 +209,47 @@ class DamagedFile(OnNodes):
             raise Unavailable(f"{node} is dead already")
         self._node = node
         target.kill(node)
+
         folder = target.log_folder(node)
         files = files_of(folder, self._file) if self._file else target.capability(WriteAheadLog).log_files(folder)
         if not files or not (end := written_bytes(files[-1])):
             missing = f"no file that matches {self._file!r} under {folder.name}" if self._file else "nothing to its log"
             raise Unavailable(f"{node} has written {missing}")
+
         path = files[-1]
-        self._saved = Undamaged.of(path, end) if self._file is None or end <= _MOST_KEPT_BYTES else None
+        self._backup = FileBackup.of(path, end) if self._file is None or end <= _MOST_KEPT_BYTES else None
         size = path.stat().st_size
-        self._done = self._harm(path, end, random)
-        self._changed = isinstance(self._done, Bit) or path.stat().st_size < size
+        self._damage = self._harm(path, end, random)
+        self._changed = isinstance(self._damage, Bit) or path.stat().st_size < size
+
         target.has_other_data(node)
-        self._refused = not comes_up(target, node)
-        came = "it died on that" if self._refused else "it came up on that"
-        return self._effect((node,), "killed ", f", {self._done}; {came}")
+        self._died_at_start = not comes_up(target, node)
+        outcome = "it died on that" if self._died_at_start else "it came up on that"
+        return self._effect((node,), "killed ", f", {self._damage}; {outcome}")
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if the file had changed when the node started, with the consequence."""
-        done, node = self._done, self._node
-        if node is None or not done:
-            return Receipt("inconclusive", f"no {self._what} was damaged")
+        damage = self._damage
+        node = self._node
+        if node is None or not damage:
+            return Receipt("inconclusive", f"no {self._noun} was damaged")
         if not self._changed:
-            return Receipt("mismatch", str(done))
+            return Receipt("mismatch", str(damage))
+
         self._serves = serves(target, node)
-        came = "serves" if self._serves else "lives and does not serve" if node in target.alive() else "died of it"
-        if not isinstance(done, Bit):
-            return Receipt("confirmed", f"{done}; {node} {came}")
-        came += ", and has written that place again" if self._serves and not done.there else ""
-        change = f"byte {done.place} of {done.path.name} was {done.good:#04x} and became {done.bad:#04x}"
-        return Receipt("confirmed", f"{change}; {node} {came}")
+        if self._serves:
+            outcome = "serves"
+        elif node in target.alive():
+            outcome = "lives and does not serve"
+        else:
+            outcome = "died of it"
+
+        if not isinstance(damage, Bit):
+            return Receipt("confirmed", f"{damage}; {node} {outcome}")
+        if self._serves and not damage.is_damaged:
+            outcome += ", and has written that place again"
+        change = f"byte {damage.place} of {damage.path.name} was {damage.good:#04x} and became {damage.bad:#04x}"
+        return Receipt("confirmed", f"{change}; {node} {outcome}")
 
     def stop(self, target: Target) -> None:
         """Repair the file of a node that died, or that does not serve since a bit was inverted, and restart it.
@@ -241,22 +258,25 @@ class DamagedFile(OnNodes):
         because the node may have written other data since. Raises RaftmonError if the node does not start on that
         either.
         """
-        node, bit = self._node, self._done if isinstance(self._done, Bit) else None
+        node = self._node
+        bit = self._damage if isinstance(self._damage, Bit) else None
         if node is None:
             return
         if node in target.alive():
             self._serves = self._serves or bit is None or serves(target, node)
             if self._serves:
                 return
+
         if node in target.alive() and bit is not None:
             target.kill(node)
-            bit.give_back()
-        elif self._saved is not None and (self._refused or self._serves is False):
-            self._saved.give_back()  # it never served, so no promise of its own is lost
+            bit.restore()
+        elif self._backup is not None and (self._died_at_start or self._serves is False):
+            self._backup.restore()  # it never served, so no promise of its own is lost
         elif bit is not None:  # it served before it died, so data written since then must be kept
-            bit.give_back()
+            bit.restore()
+
         if not comes_up(target, node):
-            raise RaftmonError(f"{node} does not start on its undamaged {self._what} either")
+            raise RaftmonError(f"{node} does not start on its undamaged {self._noun} either")
 
 
 def wal_damage(name: str, node: str, bytes: int | None = None) -> DamagedFile:
@@ -301,9 +321,9 @@ class PowerCut(_OnDisks, Kill):
         """Cut the power of the selected nodes that are alive. All are killed before the first disk is changed."""
         nodes = self._select_alive(target, random)
         for node in nodes:
-            self._hit.append(node)
+            self._affected.append(node)
             target.kill(node)
-        losses = [f"{node} {_lost(target.disk(node).cut(self._how))}" for node in nodes]
+        losses = [f"{node} {_describe_loss(target.disk(node).cut(self._how))}" for node in nodes]
         return self._effect(nodes, "power cut of ", f": {'; '.join(losses)}")
 
 
@@ -311,15 +331,22 @@ class BriefPowerCut(Restart, PowerCut):
     """Kills nodes, removes their unsynced data, and restarts them immediately."""
 
 
-def _lost(receipt: dict[str, Any]) -> str:
-    files = [one for one in receipt["files"] if one["lost_bytes"]]
-    if not files and not receipt["entries"]:
+def _describe_loss(receipt: dict[str, Any]) -> str:
+    """Describe the data that a disk reports as lost in a power cut."""
+    files = [file for file in receipt["files"] if file["lost_bytes"]]
+    largest = sorted(files, key=lambda file: -file["lost_bytes"])[:_FILES_NAMED]
+
+    losses = []
+    if largest:
+        losses.append(", ".join(f"{file['lost_bytes']:,} B of {file['name']}" for file in largest))
+    if len(files) > len(largest):
+        losses.append(f"{len(files) - len(largest)} more files")
+    if receipt["entries"]:
+        losses.append(f"{len(receipt['entries'])} changes of directory entries")
+
+    if not losses:
         return "lost nothing: all it had written was synced"
-    most = sorted(files, key=lambda one: -one["lost_bytes"])[:3]
-    names = ", ".join(f"{one['lost_bytes']:,} B of {one['name']}" for one in most)
-    more = f" and {len(files) - len(most)} more files" if len(files) > len(most) else ""
-    entries = f"{len(receipt['entries'])} changes of directory entries" if receipt["entries"] else ""
-    return "lost " + " and ".join(part for part in (names + more, entries) if part)
+    return "lost " + " and ".join(losses)
 
 
 class DiskFault(_OnDisks):
@@ -331,39 +358,42 @@ class DiskFault(_OnDisks):
     def __init__(self, name: str, node: str, behaviour: Behaviour, words: str, room_bytes: int | None = None) -> None:
         super().__init__(name, node)
         self._behaviour = behaviour
-        self._words = words
+        self._description = words
         self._room_bytes = room_bytes
-        self._before: dict[str, int] = {}
+        self._calls_at_start: dict[str, int] = {}
 
     def start(self, target: Target, random: Random) -> Effect:
         """Change the behaviour of the selected nodes' disks."""
         nodes = select(self._selector, target, random)
         for node in nodes:
             disk = target.disk(node)
-            chosen = self._behaviour
+            behaviour = self._behaviour
             if self._room_bytes is not None:
-                chosen = Behaviour(full_bytes=disk.usage()["used_bytes"] + self._room_bytes)
-            self._before[node] = self._met(target, node)
-            self._hit.append(node)
-            disk.behave(chosen)
-        return self._effect(nodes, "disk of ", f": {self._words}")
+                behaviour = Behaviour(full_bytes=disk.usage()["used_bytes"] + self._room_bytes)
+            self._calls_at_start[node] = self._count_affected_calls(target, node)
+            self._affected.append(node)
+            disk.behave(behaviour)
+        return self._effect(nodes, "disk of ", f": {self._description}")
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of calls that were slowed, failed, or found no space."""
-        met = {node: self._met(target, node) - before for node, before in self._before.items()}
-        if not sum(met.values()):
+        calls = {
+            node: self._count_affected_calls(target, node) - before for node, before in self._calls_at_start.items()
+        }
+        if not sum(calls.values()):
             return Receipt("inconclusive", "no call of such a kind was made while it was on")
-        words = ", ".join(f"{count:,} calls of {node}" for node, count in met.items() if count)
-        return Receipt("confirmed", f"{words} met it")
+        counts = ", ".join(f"{count:,} calls of {node}" for node, count in calls.items() if count)
+        return Receipt("confirmed", f"{counts} met it")
 
     @staticmethod
-    def _met(target: Target, node: str) -> int:
+    def _count_affected_calls(target: Target, node: str) -> int:
         counts = target.disk(node).usage()
         return sum(int(counts[name]) for name in ("failed", "delayed", "refused"))
 
     def stop(self, target: Target) -> None:
         """Restore the disks, and restart nodes that died or stopped serving."""
-        hit, self._hit = self._hit, []
-        for node in hit:
+        nodes = self._affected
+        self._affected = []
+        for node in nodes:
             target.disk(node).behave(Behaviour())
-        revive(target, hit)
+        revive(target, nodes)

@@ -84,32 +84,35 @@ def conditions(links: Iterable[Link]) -> list[str]:
     listed = sorted(map(str, links))
     if len(text := " or ".join(listed)) <= _MOST_CHARACTERS:
         return [text]
-    found = [""]
-    for sources, targets in _together(links):
+
+    # The links do not fit into one rule, so write them in groups: n1,n2->n3,n4.
+    texts = [""]
+    for sources, targets in _group_links(links):
         part = f"{','.join(sources)}->{','.join(targets)}"
-        if found[-1] and len(found[-1]) + len(part) + 4 > _MOST_CHARACTERS:
-            found.append("")
-        found[-1] += f" or {part}" if found[-1] else part
-    return found
+        if texts[-1] and len(f"{texts[-1]} or {part}") > _MOST_CHARACTERS:
+            texts.append("")
+        texts[-1] += f" or {part}" if texts[-1] else part
+    return texts
 
 
 def in_words(links: frozenset[Link]) -> str:
     """Describe the links for a user. If there are many, they are grouped by their nodes."""
-    words = []
+    pairs = []
     for link in sorted(links, key=str):
         if link.reverse not in links:
-            words.append(str(link))
+            pairs.append(str(link))
         elif link.source < link.target:
-            words.append(f"{link.source}<->{link.target}")
-    if len(words) <= _MOST_PAIRS:
-        return ", ".join(words)
-    groups = _together(links)
+            pairs.append(f"{link.source}<->{link.target}")
+    if len(pairs) <= _MOST_PAIRS:
+        return ", ".join(pairs)
+
+    groups = _group_links(links)
     if len(groups) > _MOST_PAIRS:
         return f"{len(links):,} links between {len({link.source for link in links})} nodes"
-    return "; ".join(f"{_names(sources)} -> {_names(targets)}" for sources, targets in groups)
+    return "; ".join(f"{_abbreviate(sources)} -> {_abbreviate(targets)}" for sources, targets in groups)
 
 
-def _together(links: Iterable[Link]) -> list[tuple[list[str], list[str]]]:
+def _group_links(links: Iterable[Link]) -> list[tuple[list[str], list[str]]]:
     """Group the links into (sources, targets), where each source reaches all the targets.
 
     A source may be among its own targets, because there is no link from a node to itself.
@@ -117,12 +120,17 @@ def _together(links: Iterable[Link]) -> list[tuple[list[str], list[str]]]:
     reached: dict[str, set[str]] = defaultdict(set)
     for link in links:
         reached[link.source].add(link.target)
-    best: dict[frozenset[str], list[str]] = {}
-    for itself in (False, True):
+
+    # Counting a source among its targets sometimes merges groups and sometimes splits them, so try both.
+    groupings = []
+    for includes_source in (False, True):
         groups: dict[frozenset[str], list[str]] = defaultdict(list)
         for source in sorted(reached, key=_by_number):
-            groups[frozenset(reached[source] | ({source} if itself else set()))].append(source)
-        best = groups if not best or len(groups) < len(best) else best
+            targets = reached[source] | {source} if includes_source else reached[source]
+            groups[frozenset(targets)].append(source)
+        groupings.append(groups)
+
+    best = min(groupings, key=len)
     return [(sources, sorted(targets, key=_by_number)) for targets, sources in best.items()]
 
 
@@ -130,5 +138,5 @@ def _by_number(name: str) -> tuple[int, str]:
     return len(name), name
 
 
-def _names(names: list[str]) -> str:
+def _abbreviate(names: list[str]) -> str:
     return ", ".join(names) if len(names) <= 4 else f"{names[0]}, {names[1]}, … {names[-1]} ({len(names)})"

@@ -33,7 +33,7 @@ _IMPLAUSIBLE = 1e-6
 """If a random fault spares all packets, and that is less likely than this, the fault did not work."""
 _JAM_S = 600
 _ROLES = ("follower", "leader")
-_ACTED = {
+_PACKET_OUTCOMES = {
     "delay": "delayed",
     "loss": "lost",
     "duplicate": "duplicated",
@@ -41,13 +41,13 @@ _ACTED = {
     "rate": "held to the rate",
 }
 """For each rule action, what happened to the packets on which it acted."""
-_BECAME = {"hold": "held until the heal", "drop": "lost"}
+_MESSAGE_OUTCOMES = {"hold": "held until the heal", "drop": "lost"}
 """For each rule action, what happens to single messages."""
 
 Grudge = Callable[[Target, Random], frozenset[Link]]
 
 
-def _shuffled(target: Target, random: Random) -> list[str]:
+def _shuffle_nodes(target: Target, random: Random) -> list[str]:
     nodes = list(target.topology.node_names())
     random.shuffle(nodes)
     return nodes
@@ -55,7 +55,7 @@ def _shuffled(target: Target, random: Random) -> list[str]:
 
 def _leader_first(target: Target, random: Random) -> list[str]:
     leader = need_leader(target)
-    return [leader, *(node for node in _shuffled(target, random) if node != leader)]
+    return [leader, *(node for node in _shuffle_nodes(target, random) if node != leader)]
 
 
 def _leader_and_others(target: Target) -> tuple[list[str], list[str]]:
@@ -63,22 +63,22 @@ def _leader_and_others(target: Target) -> tuple[list[str], list[str]]:
     return [leader], [node for node in target.topology.node_names() if node != leader]
 
 
-def _isolated(selector: str, target: Target, random: Random) -> frozenset[Link]:
+def _isolate_selected(selector: str, target: Target, random: Random) -> frozenset[Link]:
     (node,) = select(selector, target, random)
     return grudges.isolate(node, target.topology.node_names())
 
 
-def _partial(target: Target, random: Random) -> frozenset[Link]:
+def _leader_to_follower(target: Target, random: Random) -> frozenset[Link]:
     return grudges.between([need_leader(target)], select("follower", target, random))
 
 
 PARTITIONS: Mapping[str, Grudge] = {
-    "full-partition": partial(_isolated, "leader"),
-    "full-partition-one": partial(_isolated, "one"),
-    "partial-partition": _partial,
-    "halves": lambda target, random: grudges.halves(_shuffled(target, random)),
-    "majority-ring": lambda target, random: grudges.majority_ring(_shuffled(target, random)),
-    "bridge": lambda target, random: grudges.bridge(_shuffled(target, random)),
+    "full-partition": partial(_isolate_selected, "leader"),
+    "full-partition-one": partial(_isolate_selected, "one"),
+    "partial-partition": _leader_to_follower,
+    "halves": lambda target, random: grudges.halves(_shuffle_nodes(target, random)),
+    "majority-ring": lambda target, random: grudges.majority_ring(_shuffle_nodes(target, random)),
+    "bridge": lambda target, random: grudges.bridge(_shuffle_nodes(target, random)),
     "one-way": lambda target, _random: grudges.one_way(*_leader_and_others(target)),
     "mute": lambda target, _random: grudges.one_way(*_leader_and_others(target)),
     "deaf": lambda target, _random: grudges.one_way(*reversed(_leader_and_others(target))),
@@ -90,13 +90,15 @@ PARTITIONS: Mapping[str, Grudge] = {
 }
 """For each partition, the function that returns the links to cut."""
 _INTERMITTENT: Mapping[str, Grudge] = {
-    "intermittent-partial": _partial,
-    "intermittent-full": partial(_isolated, "follower"),
+    "intermittent-partial": _leader_to_follower,
+    "intermittent-full": partial(_isolate_selected, "follower"),
 }
 
 
 class _RulesOnLinks:
     """Base class of faults that add rules to links. ``_rules`` is the name of the rules in force, or None."""
+
+    instant_receipt = True
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -105,11 +107,14 @@ class _RulesOnLinks:
     def available(self, _target: Target) -> str | None:
         return None
 
-    def _put(self, target: Target, random: Random, links: frozenset[Link], action: str) -> None:
-        self._rules = f"fault-{self.name}-{random.getrandbits(32):08x}"
-        target.add_rules(self._rules, [self._line(text, action) for text in grudges.conditions(links)])
+    def _name_rules(self, random: Random) -> str:
+        return f"fault-{self.name}-{random.getrandbits(32):08x}"
 
-    def _line(self, links: str, action: str) -> str:
+    def _add_rules(self, target: Target, random: Random, links: frozenset[Link], action: str) -> None:
+        self._rules = self._name_rules(random)
+        target.add_rules(self._rules, [self._rule_text(text, action) for text in grudges.conditions(links)])
+
+    def _rule_text(self, links: str, action: str) -> str:
         return f"{links} {action}"
 
     def receipt(self, target: Target) -> Receipt:
@@ -141,7 +146,10 @@ class Partition(_RulesOnLinks):
         links = self._grudge(target, random)
         if not links:
             raise Unavailable(f"{self.name} cuts nothing in a cluster of {len(target.topology.nodes)}")
-        self._put(target, random, links, self._how)
+        self._add_rules(target, random, links, self._how)
+        return self._describe_cut(links)
+
+    def _describe_cut(self, links: frozenset[Link]) -> Effect:
         nodes = tuple(sorted({end for link in links for end in (link.source, link.target)}))
         return Effect(f"cut {grudges.in_words(links)}", nodes, links)
 
@@ -160,28 +168,34 @@ class Intermittent(Partition):
         self.cuts = 0
         self._mtbf_s = mtbf_s
         self._work = Background(name)
-        self._matched = 0
+        self._stopped_packets = 0
 
     def start(self, target: Target, random: Random) -> Effect:
         """Cut the links for the first time, and start the thread that restores and cuts them in turn."""
         effect = super().start(target, random)
         self.cuts = 1
-        self._work.repeat(self._mtbf_s, partial(self._come_and_go, target, self._rules or "", effect.links))
+        self._work.repeat(self._mtbf_s, partial(self._toggle, target, self._rules or "", effect.links))
         return replace(effect, sentence=f"cut and joined {grudges.in_words(effect.links)} every {self._mtbf_s:g} s")
 
-    def _come_and_go(self, target: Target, name: str, links: frozenset[Link]) -> None:
+    def _toggle(self, target: Target, name: str, links: frozenset[Link]) -> None:
+        """Restore the links if they are cut, and cut them otherwise. ``name`` is the name of the rules."""
         if self._rules is not None:
-            self._matched += target.rule_counts(name)[1]
+            _stopped_packets, stopped = target.rule_counts(name)
+            self._stopped_packets += stopped
             self._rules = None
             target.remove_rules(name)
         else:
-            target.add_rules(name, [self._line(text, self._how) for text in grudges.conditions(links)])
+            target.add_rules(name, [self._rule_text(text, self._how) for text in grudges.conditions(links)])
             self._rules = name
             self.cuts += 1
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the total number of packets that the cuts stopped."""
-        stopped = self._matched + (target.rule_counts(self._rules)[1] if self._rules is not None else 0)
+        stopped = self._stopped_packets
+        if self._rules is not None:
+            _stopped_packets, stopped_by_current_cut = target.rule_counts(self._rules)
+            stopped += stopped_by_current_cut
+
         if not stopped:
             return Receipt("inconclusive", f"{self.cuts} cuts; nothing was sent on those links while they were on")
         return Receipt("confirmed", f"{stopped:,} packets stopped in {self.cuts} cuts")
@@ -202,39 +216,47 @@ class Cut(Partition):
     """
 
     def __init__(self, name: str, links: str, how: str = "drop") -> None:
-        super().__init__(name, how, grudge=self._chosen)
-        self._links = frozenset(_named_links(name, links))
+        super().__init__(name, how, grudge=self._resolve_roles)
+        self._links = frozenset(_parse_links(name, links))
         self._ends = {end for link in self._links for end in (link.source, link.target)}
 
     def available(self, target: Target) -> str | None:
         """See ``Fault``. Raises InputError if a link refers to an unknown host."""
         known = {host.name for host in target.topology.hosts()} | set(_ROLES)
-        if strange := self._ends - known:
-            there = ", ".join(sorted(known))
-            raise InputError(f"--fault {self.name}: there is no host {min(strange)} (available: {there})")
+        if unknown_hosts := self._ends - known:
+            available = ", ".join(sorted(known))
+            raise InputError(f"--fault {self.name}: there is no host {min(unknown_hosts)} (available: {available})")
         return None
 
-    def _chosen(self, target: Target, random: Random) -> frozenset[Link]:
-        chosen: dict[str, str] = {}
+    def _resolve_roles(self, target: Target, random: Random) -> frozenset[Link]:
+        """Return the links, with the names of nodes in place of ``leader`` and ``follower``."""
+        roles: dict[str, str] = {}
         if not self._ends.isdisjoint(_ROLES):
             (leader,), others = _leader_and_others(target)
-            chosen = {"leader": leader, "follower": random.choice(others)}
-        links = frozenset(Link(*(chosen.get(end, end) for end in (link.source, link.target))) for link in self._links)
+            roles = {"leader": leader, "follower": random.choice(others)}
+
+        links = frozenset(
+            Link(roles.get(link.source, link.source), roles.get(link.target, link.target)) for link in self._links
+        )
         if any(link.source == link.target for link in links):
-            raise Unavailable(f"{chosen['leader']} leads: there is no link to itself")
+            raise Unavailable(f"{roles['leader']} leads: there is no link to itself")
         return links
 
 
-def _named_links(name: str, text: str) -> list[Link]:
-    found = []
-    for word in text.split("+"):
-        both, arrow = word.partition("<->"), word.partition("->")
-        left, right = (both[0], both[2]) if both[1] else (arrow[0], arrow[2])
-        if not arrow[1] or not left.strip() or not right.strip():
+def _parse_links(name: str, text: str) -> list[Link]:
+    """Parse links such as ``n1->n2+n1<->n3`` for the fault ``name``. Raises InputError."""
+    links = []
+    for part in text.split("+"):
+        is_two_way = "<->" in part
+        source, _, target = part.partition("<->" if is_two_way else "->")
+        if not source.strip() or not target.strip():
             raise InputError(f"--fault {name}: links={text}: write n1->n2 or n1<->n2, with + between several")
-        link = Link(left.strip(), right.strip())
-        found += [link, link.reverse] if both[1] else [link]
-    return found
+
+        link = Link(source.strip(), target.strip())
+        links.append(link)
+        if is_two_way:
+            links.append(link.reverse)
+    return links
 
 
 class BadLinks(_RulesOnLinks):
@@ -245,12 +267,15 @@ class BadLinks(_RulesOnLinks):
     """
 
     def __init__(self, name: str, action: str, where: str = "all") -> None:
+        # Parsing the action on a made-up link reports a mistake before the run begins.
         try:
             (rule,) = ruleset_from_items([f"a->b {action}"], ("a", "b"))
         except InputError as error:
             raise InputError(f"--fault {name}: {error}") from error
+
         super().__init__(name)
-        self._action = self._words = action
+        self._action = action
+        self._description = action
         self._where = where
         self._chance = rule.probability * (rule.action.probability if isinstance(rule.action, Loss) else 1)
 
@@ -260,16 +285,18 @@ class BadLinks(_RulesOnLinks):
         links = frozenset(
             link for link in target.topology.peer_links() if link.source in chosen or link.target in chosen
         )
-        self._put(target, random, links, self._action)
+        self._add_rules(target, random, links, self._action)
+
         where = "every link" if len(chosen) == len(target.topology.nodes) else f"all links of {', '.join(chosen)}"
-        return Effect(f"{where}: {self._words}", chosen, links)
+        return Effect(f"{where}: {self._description}", chosen, links)
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of packets on which the rule acted."""
-        receipt = of_rules(target, self._rules or "", _ACTED[self._action.split()[0]])
+        receipt = of_rules(target, self._rules or "", _PACKET_OUTCOMES[self._action.split()[0]])
         if receipt.verdict == "mismatch":
             matched, _ = target.rule_counts(self._rules or "")
-            if (1 - self._chance) ** matched > _IMPLAUSIBLE:
+            chance_to_spare_all = (1 - self._chance) ** matched
+            if chance_to_spare_all > _IMPLAUSIBLE:
                 return Receipt("inconclusive", f"{receipt.sentence}, which can be chance with so few")
         return receipt
 
@@ -281,7 +308,7 @@ class Jam(BadLinks):
         # Unordered, so that packets sent after the heal do not wait for queued ones. All are due in the order of their
         # arrival.
         super().__init__(name, f"delay {_JAM_S}s unordered", where)
-        self._words = "packets queued until the heal"
+        self._description = "packets queued until the heal"
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of queued packets."""
@@ -304,32 +331,35 @@ class MessageFault(BadLinks):
     def __init__(self, name: str, action: str, kind: str, where: str = "all") -> None:
         if not (kinds := kinds_named(kind)):
             raise unknown("message kind", kind, (*KINDS, *PAPER_NAMES))
+
         super().__init__(name, action, where)
         self._kind = kinds[0] if len(kinds) == 1 else f"({' or '.join(kinds)})"
-        self._words = f"{kind} {_BECAME[action]}"
+        self._description = f"{kind} {_MESSAGE_OUTCOMES[action]}"
         self._links: frozenset[Link] = frozenset()
-        self._before = Reach()
+        self._reach_at_start = Reach()
 
-    def _line(self, links: str, action: str) -> str:
+    def _rule_text(self, links: str, action: str) -> str:
         return f"{self._kind} and ({links}) {action}"
 
     def start(self, target: Target, random: Random) -> Effect:
         """Add the rule to the links."""
         effect = super().start(target, random)
-        self._links, self._before = effect.links, target.message_reach(effect.links)
+        self._links = effect.links
+        self._reach_at_start = target.message_reach(effect.links)
         return effect
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of affected messages, and of those that could not be read."""
-        reach = target.message_reach(self._links).since(self._before)
-        found = of_rules(target, self._rules or "", _BECAME[self._action], "messages of that kind")
+        reach = target.message_reach(self._links).since(self._reach_at_start)
+        receipt = of_rules(target, self._rules or "", _MESSAGE_OUTCOMES[self._action], "messages of that kind")
+
         if reach.blind:
             return Receipt("mismatch", f"{unread_words(reach)} while it was on, so it could act on none")
         if reach.short:
             counts = f"{reach.read:,} of at least {reach.read + reach.unread:,} messages"
-            return Receipt("mismatch", f"it could act on {counts}, and the others passed: {found.sentence}")
+            return Receipt("mismatch", f"it could act on {counts}, and the others passed: {receipt.sentence}")
         if reach.unread:
-            return Receipt(found.verdict, f"{found.sentence}; {unread_words(reach)}")
-        if found.verdict == "inconclusive" and reach.read:
+            return Receipt(receipt.verdict, f"{receipt.sentence}; {unread_words(reach)}")
+        if receipt.verdict == "inconclusive" and reach.read:
             return Receipt("inconclusive", f"none of the {reach.read:,} messages that passed is of that kind")
-        return found
+        return receipt

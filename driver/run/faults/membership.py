@@ -20,7 +20,7 @@ from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Una
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host, node_at
 
-_ONE_S = 80.0
+_REJOIN_S = 80.0
 """How long it may take until one node has left, joined and got its vote."""
 _PROMOTE_S = 40.0
 
@@ -36,7 +36,8 @@ class MemberFault(OnNodes):
 
     def __init__(self, name: str, node: str = "", *, leaves: bool = True, joins: bool = False) -> None:
         super().__init__(name, node)
-        self._leaves, self._joins = leaves, joins
+        self._leaves = leaves
+        self._joins = joins
         self._node: str | None = None
         self._is_member = leaves
 
@@ -48,12 +49,14 @@ class MemberFault(OnNodes):
 
     def start(self, target: Target, random: Random) -> Effect:
         """Change the member."""
-        members, used = MemberChanges(target), target.alive()
-        spares = (host.name for host in target.topology.spares if host.name not in used)
+        members = MemberChanges(target)
+        running = target.alive()
+        spares = (host.name for host in target.topology.spares if host.name not in running)
         node = select(self._selector, target, random)[0] if self._leaves else next(spares, None)
         if node is None:
             raise Unavailable("every spare host is in use")
         self._node = node
+
         if self._leaves:
             members.remove(node)
             self._is_member = False
@@ -64,6 +67,7 @@ class MemberFault(OnNodes):
                 self._is_member = not self._leaves and not isinstance(error, Unavailable)
                 raise
             self._is_member = True
+
         if not self._leaves:
             return Effect(f"added {node} to the members", (node,))
         if self._joins:
@@ -75,8 +79,8 @@ class MemberFault(OnNodes):
         if self._node is None:
             return Receipt("inconclusive", "no change was made")
         names = MemberChanges(target).names("" if self._is_member else self._node)
-        right = (self._node in names) == self._is_member
-        return Receipt("confirmed" if right else "mismatch", f"the members are {', '.join(sorted(names))}")
+        as_expected = (self._node in names) == self._is_member
+        return Receipt("confirmed" if as_expected else "mismatch", f"the members are {', '.join(sorted(names))}")
 
     def stop(self, target: Target) -> None:
         """Add or remove the node, if it was a member before and is none, or the other way round."""
@@ -96,34 +100,34 @@ class JoinAsLearners(OnNodes):
 
     def __init__(self, name: str) -> None:
         super().__init__(name, "all")
-        self._left: list[str] = []
+        self._remaining: list[str] = []
         self._promoted: list[str] = []
 
     def start(self, target: Target, random: Random) -> Effect:
         """Start a thread that replaces one follower after the other."""
         leader = need_leader(target)
-        self._left = [node for node in target.topology.node_names() if node != leader]
-        followers = tuple(self._left)
+        self._remaining = [node for node in target.topology.node_names() if node != leader]
+        followers = tuple(self._remaining)
         self._work.begin(partial(self._replace_all, MemberChanges(target)))
         return Effect(f"lets {', then '.join(followers)} join anew as learners", followers)
 
     def _replace_all(self, members: MemberChanges) -> None:
-        while self._left:
-            node = self._left[0]
+        while self._remaining:
+            node = self._remaining[0]
             members.remove(node)
             members.add(node, learner=True)
             members.promote(node, _PROMOTE_S)
-            self._promoted.append(self._left.pop(0))
+            self._promoted.append(self._remaining.pop(0))
 
     def stop(self, target: Target) -> None:
         """Wait until every follower has a vote. Raises the error that stopped the thread."""
-        self._work.end(len(self._left) * _ONE_S)
+        self._work.end(len(self._remaining) * _REJOIN_S)
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if every follower was promoted."""
-        self._work.wait(len(self._left) * _ONE_S)
-        if self._left:
-            return Receipt("mismatch", f"{', '.join(self._left)} did not join as learners and get promoted")
+        self._work.wait(len(self._remaining) * _REJOIN_S)
+        if self._remaining:
+            return Receipt("mismatch", f"{', '.join(self._remaining)} did not join as learners and get promoted")
         return Receipt("confirmed", f"{', '.join(self._promoted)} joined as learners and were promoted")
 
 
@@ -133,7 +137,8 @@ JOIN_S = 60.0
 """As ``CHANGE_S``, for a node that must start and copy the others' data before it is added."""
 ASK_S = 5.0
 PAUSE_S = 0.25
-VOTER, LEARNER = "voter", "learner"
+VOTER = "voter"
+LEARNER = "learner"
 
 
 class MemberChanges:
@@ -144,44 +149,50 @@ class MemberChanges:
 
     def names(self, but: str = "") -> list[str]:
         """Return the names of the members, as reported by a node other than ``but``."""
-        return list(self._asked(lambda system, through: system.members(through, ASK_S), but))
+        return list(self._query(lambda system, through: system.members(through, ASK_S), but))
 
     def roles(self) -> dict[str, str]:
         """Return ``voter`` or ``learner`` for each member, by node. A system without learners has only voters."""
         nodes = list(map(_node, self.names()))
-        without: set[str] = set()
+        learners: set[str] = set()
         if isinstance(self._target.capability(Members), Learners):  # one may have reported its name since then
-            without = self._asked(lambda system, through: set(map(_node, system.learners(through, ASK_S))))
-        return {node: LEARNER if node in without else VOTER for node in nodes}
+            learners = self._query(lambda system, through: set(map(_node, system.learners(through, ASK_S))))
+        return {node: LEARNER if node in learners else VOTER for node in nodes}
 
     def remove(self, node: str) -> None:
         """Remove a node from the members, and kill it."""
-        host, system = self._target.topology.host(node), self._target.capability(Members)
+        host = self._target.topology.host(node)
+        system = self._target.capability(Members)
         self._change(node, lambda through: system.remove_member(through, host, ASK_S), lambda names: node not in names)
         self._target.kill(node)
 
     def add(self, node: str, *, learner: bool = False, start: bool = True) -> None:
         """Add a node, as a ``learner`` without a vote. Unless ``start`` is false, start it with an empty disk."""
-        host, system = self._target.topology.host(node), self._target.capability(Members)
-        before = self.names(node)
-        known = {host.name for host in self._target.topology.hosts()}
-        started = sorted({*(name for name in map(_node, before) if name in known), node})
-        running = hooks(system).joins_running
-        if running and start:
-            self._target.start_fresh(node, started)
-        ask = system.add_learner if learner else system.add_member
+        host = self._target.topology.host(node)
+        system = self._target.capability(Members)
+        old_members = self.names(node)
+        hosts = {host.name for host in self._target.topology.hosts()}
+        new_members = sorted({*(name for name in map(_node, old_members) if name in hosts), node})
+
+        starts_before_joining = hooks(system).joins_running
+        if starts_before_joining and start:
+            self._target.start_fresh(node, new_members)
+
+        request = system.add_learner if learner else system.add_member
         self._change(
             node,
-            lambda through: ask(through, host, ASK_S),
-            lambda names: len(names) > len(before),
-            JOIN_S if running and start else None,
+            lambda through: request(through, host, ASK_S),
+            lambda names: len(names) > len(old_members),
+            JOIN_S if starts_before_joining and start else None,
         )
-        if not running and start:
-            self._target.start_fresh(node, started)
+
+        if not starts_before_joining and start:
+            self._target.start_fresh(node, new_members)
 
     def promote(self, node: str, timeout_s: float) -> None:
         """Make a learner a voter, as soon as the system allows it."""
-        host, system = self._target.topology.host(node), self._target.capability(Members)
+        host = self._target.topology.host(node)
+        system = self._target.capability(Members)
         self._change(
             node,
             lambda through: system.promote(through, host, ASK_S),
@@ -189,7 +200,7 @@ class MemberChanges:
             timeout_s,
         )
 
-    def _through(self, but: str) -> Host:
+    def _choose_receiver(self, but: str) -> Host:
         """Return the node that receives the request: the leader, or another node if ``but`` is the leader."""
         leader = need_leader(self._target, CHANGE_S)  # the last change may have removed it
         alive = [name for name in self._target.alive() if name != but]
@@ -197,18 +208,23 @@ class MemberChanges:
             raise Unavailable("no other node is alive to carry the change out")
         return self._target.topology.host(leader if leader in alive else alive[0])
 
-    def _asked(self, ask: Callable[[Any, Host], Any], but: str = "") -> Any:
+    def _query(self, ask: Callable[[Any, Host], Any], but: str = "") -> Any:
         system = self._target.capability(Members)
-        return _repeated(lambda: ask(system, self._through(but)), CHANGE_S, "no node reported who the members are")
+        return _retry(lambda: ask(system, self._choose_receiver(but)), CHANGE_S, "no node reported who the members are")
 
     def _change(
         self, node: str, ask: Callable[[Host], None], done: Callable[[list[str]], bool], timeout_s: float | None = None
     ) -> None:
-        limit_s, why = CHANGE_S if timeout_s is None else timeout_s, "the system refused to change its members"
-        _repeated(lambda: ask(self._through(node)), limit_s, why, lambda: done(self.names(node)))
+        """Send the request ``ask`` until it succeeds. After an unknown outcome, ``done(members)`` decides."""
+        _retry(
+            lambda: ask(self._choose_receiver(but=node)),
+            limit_s=CHANGE_S if timeout_s is None else timeout_s,
+            why="the system refused to change its members",
+            happened=lambda: done(self.names(but=node)),
+        )
 
 
-def _repeated(ask: Callable[[], Any], limit_s: float, why: str, happened: Callable[[], bool] = lambda: False) -> Any:
+def _retry(ask: Callable[[], Any], limit_s: float, why: str, happened: Callable[[], bool] = lambda: False) -> Any:
     """Repeat a request until it succeeds, or ``happened`` after an unknown outcome. Raises Unavailable with ``why``."""
     deadline = time.monotonic() + limit_s
     while True:

@@ -15,7 +15,7 @@ import contextlib
 import os
 import secrets
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -27,11 +27,13 @@ from raftmon.setup.util.waiting import until
 
 
 class NodeFault(OnNodes):
-    """Base class of faults on the processes of nodes. ``_hit`` are the affected nodes."""
+    """Base class of faults on the processes of nodes."""
+
+    instant_receipt = True
 
     def __init__(self, name: str, node: str) -> None:
         super().__init__(name, node)
-        self._hit: list[str] = []
+        self._affected: list[str] = []
 
     def available(self, target: Target) -> str | None:
         """See ``Fault``. The cluster must have enough nodes for the selector."""
@@ -43,7 +45,8 @@ class NodeFault(OnNodes):
         return super().available(target)
 
 
-def _of_all(nodes: Sequence[str], verb: str, running: Sequence[str], effect: str) -> Receipt:
+def _receipt_of_nodes(nodes: Sequence[str], verb: str, running: Sequence[str], effect: str) -> Receipt:
+    """Return the receipt of a fault that should keep ``nodes`` from running, of which ``running`` do run."""
     if not nodes:
         return Receipt("inconclusive", f"no node was {verb}")
     if running:
@@ -56,27 +59,29 @@ class Kill(NodeFault):
 
     verb = "killed"
 
-    def _chosen(self, target: Target, random: Random) -> Sequence[str]:
+    def _choose_nodes(self, target: Target, random: Random) -> Sequence[str]:
         return select(self._selector, target, random)
 
     def start(self, target: Target, random: Random) -> Effect:
         """Kill the selected nodes that are alive."""
-        nodes = self._chosen(target, random)
+        nodes = self._choose_nodes(target, random)
         for node in nodes:
             if node in target.alive():
-                self._hit.append(node)
+                self._affected.append(node)
                 target.kill(node)
         return self._effect(nodes, f"{self.verb} ")
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if the nodes have no processes."""
-        return _of_all(self._hit, "killed", [node for node in self._hit if node in target.alive()], "had no process")
+        return _receipt_of_nodes(
+            self._affected, "killed", [node for node in self._affected if node in target.alive()], "had no process"
+        )
 
     def stop(self, target: Target) -> None:
         """Restart every node that was killed."""
-        while self._hit:
-            target.start(self._hit[-1])
-            self._hit.pop()
+        while self._affected:
+            target.start(self._affected[-1])
+            self._affected.pop()
 
 
 class KillN(Kill):
@@ -91,7 +96,7 @@ class KillN(Kill):
         nodes = len(target.topology.nodes)
         return f"{self.name} shall kill {self._count} nodes; this cluster has {nodes}" if nodes < self._count else None
 
-    def _chosen(self, target: Target, _random: Random) -> Sequence[str]:
+    def _choose_nodes(self, target: Target, _random: Random) -> Sequence[str]:
         return target.topology.node_names()[: self._count]
 
 
@@ -99,23 +104,23 @@ class Restart(Kill):
     """Kills nodes with SIGKILL, and restarts them immediately."""
 
     verb = "restarted"
-    _again: tuple[str, ...] = ()
+    _restarted: tuple[str, ...] = ()
 
     def start(self, target: Target, random: Random) -> Effect:
         """Kill all selected nodes, then restart them."""
         effect = super().start(target, random)
-        self._again = tuple(self._hit)
+        self._restarted = tuple(self._affected)
         self.stop(target)
         return effect
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if the nodes were killed and run again."""
-        if not self._again:
+        if not self._restarted:
             return Receipt("inconclusive", "no node was alive to be restarted")
-        down = [node for node in self._again if node not in target.alive()]
+        down = [node for node in self._restarted if node not in target.alive()]
         if down:
             return Receipt("mismatch", f"{', '.join(down)} did not come up again")
-        return Receipt("confirmed", f"{', '.join(self._again)} ended by SIGKILL and run again as new processes")
+        return Receipt("confirmed", f"{', '.join(self._restarted)} ended by SIGKILL and run again as new processes")
 
 
 _STOPS_WITHIN_S = 3.0
@@ -126,7 +131,7 @@ class Pause(NodeFault):
 
     def _pause(self, target: Target, names: Sequence[str]) -> None:
         for name in names:
-            self._hit.append(name)
+            self._affected.append(name)
             target.pause(name)
 
     def start(self, target: Target, random: Random) -> Effect:
@@ -137,19 +142,24 @@ class Pause(NodeFault):
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if all threads are stopped (state T in /proc)."""
+        return self._receipt_within(target, _STOPS_WITHIN_S)
+
+    def _receipt_within(self, target: Target, timeout_s: float) -> Receipt:
         # A thread stops only when it gets a CPU or returns from the disk, so a short pause may not show yet.
-        until(lambda: all(map(target.stopped, self._hit)), _STOPS_WITHIN_S)
-        return _of_all(self._hit, "paused", [node for node in self._hit if not target.stopped(node)], "stood still")
+        until(lambda: all(map(target.stopped, self._affected)), timeout_s)
+        running = [node for node in self._affected if not target.stopped(node)]
+        return _receipt_of_nodes(self._affected, "paused", running, "stood still")
 
     def stop(self, target: Target) -> None:
         """Let the processes continue."""
-        while self._hit:
-            target.resume(self._hit[-1])
-            self._hit.pop()
+        while self._affected:
+            target.resume(self._affected[-1])
+            self._affected.pop()
 
 
 _PREFIX = "raftmon-"
 _PERIOD_US = 100_000
+_SMALLEST_QUOTA_US = 1000  # the kernel refuses less
 _LEAVE_S = 2.0
 _OLD_S = 3600.0
 
@@ -170,36 +180,40 @@ def cpu_parent(
 
     Tests pass the contents of ``/proc/self/cgroup`` and ``/proc/self/mounts``, and whether folders are writable.
     """
-    groups = Path("/proc/self/cgroup").read_text() if own_groups is None else own_groups
-    lines = (Path("/proc/self/mounts").read_text() if mounts is None else mounts).splitlines()
+    if own_groups is None:
+        own_groups = Path("/proc/self/cgroup").read_text()
+    if mounts is None:
+        mounts = Path("/proc/self/mounts").read_text()
 
-    def may(folder: Path) -> bool:
-        return (
-            os.access(folder, os.W_OK) and os.access(folder / "cgroup.procs", os.W_OK) if writable is None else writable
-        )
-
-    for line in groups.splitlines():
-        _, controllers, path = line.split(":", 2)
-        version = 1 if controllers else 2
-        if version == 1 and "cpu" not in controllers.split(","):
-            continue
-        for mount in lines:
-            _, where, kind, options, *_ = mount.split()
-            if version == 1 and kind == "cgroup" and "cpu" in options.split(","):
-                own = Path(where) / path.lstrip("/")
-                if may(own):
-                    return CpuParent(own, 1, own)
-            if version == 2 and kind == "cgroup2":
-                own = Path(where) / path.lstrip("/")
-                for above in (own, *own.parents):
-                    if not above.is_relative_to(where):
-                        break
-                    if "cpu" in _text(above / "cgroup.subtree_control").split() and may(above):
-                        return CpuParent(above, 2, own)
+    for candidate in _cpu_parents(own_groups, mounts):
+        is_writable = _is_writable_group(candidate.folder) if writable is None else writable
+        if is_writable:
+            return candidate
     return None
 
 
-def _text(path: Path) -> str:
+def _is_writable_group(folder: Path) -> bool:
+    return os.access(folder, os.W_OK) and os.access(folder / "cgroup.procs", os.W_OK)
+
+
+def _cpu_parents(own_groups: str, mounts: str) -> Iterator[CpuParent]:
+    """Yield this process's control groups, and their ancestors, whose children can have a CPU quota."""
+    for line in own_groups.splitlines():
+        _, controllers, path = line.split(":", 2)  # version 2 lists no controllers
+        for mount in mounts.splitlines():
+            _, mount_point, filesystem, options, *_ = mount.split()
+            own = Path(mount_point) / path.lstrip("/")
+
+            if filesystem == "cgroup" and "cpu" in controllers.split(",") and "cpu" in options.split(","):
+                yield CpuParent(own, version=1, own=own)
+            elif filesystem == "cgroup2" and not controllers:
+                for group in (own, *own.parents):
+                    delegated = _read_or_empty(group / "cgroup.subtree_control").split()
+                    if group.is_relative_to(mount_point) and "cpu" in delegated:
+                        yield CpuParent(group, version=2, own=own)
+
+
+def _read_or_empty(path: Path) -> str:
     try:
         return path.read_text()
     except OSError:
@@ -217,7 +231,7 @@ class CpuGroup:
 
     def limit(self, share: float, processors: int) -> None:
         """Limit all processes of the group together to ``share`` of the time of ``processors`` CPUs."""
-        quota_us = max(1000, int(share * processors * _PERIOD_US))
+        quota_us = max(_SMALLEST_QUOTA_US, int(share * processors * _PERIOD_US))
         if self._parent.version == 2:
             (self.folder / "cpu.max").write_text(f"{quota_us} {_PERIOD_US}")
         else:
@@ -226,18 +240,19 @@ class CpuGroup:
 
     def take(self, pids: Iterable[int]) -> None:
         """Move processes into the group. Processes that have ended are skipped."""
-        here = set(self.pids())
-        for pid in set(pids) - here:
+        members = set(self.pids())
+        for pid in set(pids) - members:
             with contextlib.suppress(ProcessLookupError):
                 (self.folder / "cgroup.procs").write_text(str(pid))
 
     def pids(self) -> list[int]:
         """Return the processes in the group."""
-        return [int(line) for line in _text(self.folder / "cgroup.procs").split()]
+        return [int(line) for line in _read_or_empty(self.folder / "cgroup.procs").split()]
 
     def throttled(self) -> tuple[int, float]:
         """Return (periods in which the quota was used up, seconds for which processes had to wait)."""
-        counters = dict(line.split() for line in _text(self.folder / "cpu.stat").splitlines())
+        counters = dict(line.split() for line in _read_or_empty(self.folder / "cpu.stat").splitlines())
+        # Version 2 counts microseconds, and version 1 nanoseconds.
         waited_s = int(counters.get("throttled_usec", 0)) / 1e6 + int(counters.get("throttled_time", 0)) / 1e9
         return int(counters.get("nr_throttled", 0)), waited_s
 
@@ -248,12 +263,13 @@ class CpuGroup:
             for pid in self.pids():
                 with contextlib.suppress(ProcessLookupError):
                     (self._parent.own / "cgroup.procs").write_text(str(pid))
+
             try:
                 self.folder.rmdir()
                 return
             except FileNotFoundError:
                 return
-            except OSError:
+            except OSError:  # a process has forked since the group was read
                 if time.monotonic() > deadline:
                     raise
                 time.sleep(0.01)
@@ -275,12 +291,15 @@ _KEEP_S = 0.05
 class DutyCycle(OnNodes):
     """Stops and continues nodes in turn. ``off_s`` and ``on_s`` draw the length of each period, in seconds."""
 
+    instant_receipt = True
+
     def __init__(
         self, name: str, node: str, off_s: Callable[[Random], float], on_s: Callable[[Random], float], words: str
     ) -> None:
         super().__init__(name, node)
-        self._off_s, self._on_s = off_s, on_s
-        self._words = words
+        self._off_s = off_s
+        self._on_s = on_s
+        self._description = words
         self._nodes: tuple[str, ...] = ()
         self._pauses = 0
 
@@ -288,7 +307,7 @@ class DutyCycle(OnNodes):
         """Start the thread that stops and continues the nodes."""
         self._nodes = select(self._selector, target, random)
         self._work.begin(partial(self._stop_and_go, target, random))
-        return self._effect(self._nodes, "", f": {self._words}")
+        return self._effect(self._nodes, "", f": {self._description}")
 
     def _stop_and_go(self, target: Target, random: Random) -> None:
         while not self._work.over.is_set():
@@ -312,12 +331,15 @@ class DutyCycle(OnNodes):
 class Throttle(OnNodes):
     """Limits the selected nodes to ``share`` of the CPU time. ``by`` is one of ``WAYS``."""
 
+    instant_receipt = True
+
     def __init__(self, name: str, node: str, share: float, by: str) -> None:
         if by not in WAYS:
             raise InputError(f"--fault {name}: by={by} is unknown (available: {', '.join(WAYS)})")
         super().__init__(name, node)
-        self._share, self._way = share, by
-        self._duty: DutyCycle | None = None
+        self._share = share
+        self._way = by
+        self._duty_cycle: DutyCycle | None = None
         self._groups: dict[str, CpuGroup] = {}
 
     def available(self, target: Target) -> str | None:
@@ -332,55 +354,61 @@ class Throttle(OnNodes):
         """Limit the nodes by a control group, or by signals if that is requested or no control group can be created."""
         parent = cpu_parent() if self._way != "signals" else None
         if parent is None:
-            return self._by_signals(target, random)
+            return self._start_with_signals(target, random)
+
         nodes = select(self._selector, target, random)
         processors = len(os.sched_getaffinity(0))
         try:
             for node in nodes:
                 self._groups[node] = CpuGroup(parent, f"{node}-{random.getrandbits(32):08x}")
                 self._groups[node].limit(self._share, processors)
-            self._take(target)
+            self._add_processes(target)
         except OSError:
-            self._leave()
+            self._remove_groups()
             if self._way == "cgroup":
                 raise
-            return self._by_signals(target, random)
-        self._work.repeat(_KEEP_S, partial(self._take, target))  # a restarted node keeps its share
+            return self._start_with_signals(target, random)
+
+        self._work.repeat(_KEEP_S, partial(self._add_processes, target))  # a restarted node keeps its share
         return self._effect(nodes, "", f": {self._share:.0%} of the processor (control group)")
 
-    def _by_signals(self, target: Target, random: Random) -> Effect:
-        off_s, on_s = PERIOD_S * (1 - self._share), PERIOD_S * self._share
-        words = f"{self._share:.0%} of the processor (SIGSTOP and SIGCONT)"
-        self._duty = DutyCycle(self.name, self._selector, lambda _random: off_s, lambda _random: on_s, words)
-        return self._duty.start(target, random)
+    def _start_with_signals(self, target: Target, random: Random) -> Effect:
+        off_s = PERIOD_S * (1 - self._share)
+        on_s = PERIOD_S * self._share
+        description = f"{self._share:.0%} of the processor (SIGSTOP and SIGCONT)"
+        self._duty_cycle = DutyCycle(
+            self.name, self._selector, lambda _random: off_s, lambda _random: on_s, description
+        )
+        return self._duty_cycle.start(target, random)
 
-    def _take(self, target: Target) -> None:
+    def _add_processes(self, target: Target) -> None:
         """Add the nodes' processes to the control groups, unless they are there already."""
         for node, group in self._groups.items():
             group.take(target.processes(node))
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the time that the kernel made the nodes wait, or with the number of pauses."""
-        if self._duty is not None:
-            return self._duty.receipt(target)
+        if self._duty_cycle is not None:
+            return self._duty_cycle.receipt(target)
         throttled = {node: group.throttled() for node, group in self._groups.items()}
         if not sum(count for count, _ in throttled.values()):
             return Receipt("inconclusive", "the nodes never used their share up")
-        words = ", ".join(
+
+        waits = ", ".join(
             f"{node} waited {wait_s:.2f} s in {count} periods" for node, (count, wait_s) in throttled.items()
         )
-        return Receipt("confirmed", f"{words} of 0.1 s, by the kernel's count")
+        return Receipt("confirmed", f"{waits} of 0.1 s, by the kernel's count")
 
     def stop(self, target: Target) -> None:
         """Remove the limit. Raises the thread's exception, if there was one."""
-        if self._duty is not None:
-            self._duty.stop(target)
+        if self._duty_cycle is not None:
+            self._duty_cycle.stop(target)
         try:
             super().stop(target)
         finally:
-            self._leave()
+            self._remove_groups()
 
-    def _leave(self) -> None:
+    def _remove_groups(self) -> None:
         while self._groups:
             node = next(iter(self._groups))
             self._groups[node].close()

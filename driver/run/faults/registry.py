@@ -1,10 +1,10 @@
-"""Registry of faults: the built-in ones (``makers``), entry points of ``raftmon.faults``, and ``.py`` files."""
+"""Registry of faults: the built-in ones, the words of steps, entry points of ``raftmon.faults``, and ``.py`` files."""
 
 from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -12,20 +12,35 @@ from typing import Any
 from raftmon.adapters.hooks import UNCLEAR
 from raftmon.driver.run.faults.base import Fault, FaultKind, FaultOption
 from raftmon.driver.run.faults.builtin import FAULTS, node_kinds
+from raftmon.driver.run.faults.clients import KillClients
+from raftmon.driver.run.faults.membership import MemberFault
+from raftmon.driver.run.faults.steps import CutStep, KillStep, PauseStep, StopStep, UpgradeStep, WipeStep
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import first_line, kinds_of
 
-__all__ = ["catalogue", "fault_kind", "fault_kinds", "make_fault", "random_faults"]
+__all__ = ["STEP_FAULTS", "catalogue", "fault_kind", "fault_kinds", "make_fault", "random_faults"]
+
+STEP_FAULTS: Mapping[str, Callable[..., Fault]] = {
+    "kill": KillStep,
+    "kill-client": KillClients,
+    "stop": StopStep,
+    "pause": PauseStep,
+    "cut": CutStep,
+    "upgrade": UpgradeStep,
+    "wipe": WipeStep,
+    "replace": partial(MemberFault, joins=True),
+}
+"""The words that steps of programs, schedules and tests have for faults. ``FaultInjector`` injects them."""
 
 
-def _of_class(name: str, thing: Any) -> FaultKind:
+def _kind_of_class(name: str, fault_class: Any) -> FaultKind:
     """Return the row of a user's fault. The parameters of its class become options, except the name."""
-    parameters = list(inspect.signature(thing).parameters.values())[1:]
-    for one in parameters:
-        if one.default is one.empty:
-            raise InputError(f"the fault {name}: its parameter {one.name} has no default; options need one")
-    options = {one.name: FaultOption(str(one.default), "") for one in parameters}
-    return FaultKind(thing, first_line(thing), options, hard=UNCLEAR)
+    parameters = list(inspect.signature(fault_class).parameters.values())[1:]
+    for parameter in parameters:
+        if parameter.default is parameter.empty:
+            raise InputError(f"the fault {name}: its parameter {parameter.name} has no default; options need one")
+    options = {parameter.name: FaultOption(str(parameter.default), "") for parameter in parameters}
+    return FaultKind(fault_class, first_line(fault_class), options, hard=UNCLEAR)
 
 
 _OTHER_WORDS: Mapping[str, str] = {
@@ -49,8 +64,8 @@ _OTHER_WORDS: Mapping[str, str] = {
 _ON_CLIENT_HOST = re.compile(r"(kill|pause|restart|isolate)-(holder|c[0-9]+)")
 """Short names: ``kill-c2`` is ``kill-client(host=c2)``."""
 
-_VERBS = ("available", "start", "stop")
-_KINDS = kinds_of(FaultKind, "raftmon.faults", "docs/faults.md", _VERBS, _of_class)
+_REQUIRED_METHODS = ("available", "start", "stop")
+_KINDS = kinds_of(FaultKind, "raftmon.faults", "docs/faults.md", _REQUIRED_METHODS, _kind_of_class)
 
 
 def catalogue(nodes: tuple[str, ...] = ()) -> dict[str, FaultKind]:
@@ -67,12 +82,12 @@ def fault_kind(name: str, nodes: tuple[str, ...] = ()) -> FaultKind:
     """Return the row of a fault, by name or ``.py`` path. Raises InputError with the available names."""
     if (short := _ON_CLIENT_HOST.fullmatch(name)) and name not in _KINDS.names(catalogue(nodes)):
         kind = FAULTS[f"{short[1]}-client"]
-        options = {option: known for option, known in kind.options.items() if option != "host"}
+        options = {option: declaration for option, declaration in kind.options.items() if option != "host"}
         return replace(kind, make=partial(kind.make, host=short[2]), options=options)
 
-    meant = _OTHER_WORDS.get(name.lower().replace("_", "-"))
-    if meant is not None and name not in _KINDS.names(catalogue(nodes)):
-        raise InputError(f"unknown fault {name!r}: here it is {meant} (`raftmon list faults` has all of them)")
+    suggestion = _OTHER_WORDS.get(name.lower().replace("_", "-"))
+    if suggestion is not None and name not in _KINDS.names(catalogue(nodes)):
+        raise InputError(f"unknown fault {name!r}: here it is {suggestion} (`raftmon list faults` has all of them)")
     return _KINDS.find(name, catalogue(nodes), ", none, random, or FILE.py")
 
 

@@ -61,11 +61,11 @@ class PlannedFault:
 
     def to_json(self) -> dict[str, Any]:
         """Return the fault for config.json. ``when`` is included only if there is a trigger."""
-        found = asdict(self)
-        del found["asked_stop_s"]
+        fields = asdict(self)
+        del fields["asked_stop_s"]
         if self.when is None:
-            del found["when"]
-        return found
+            del fields["when"]
+        return fields
 
 
 def with_whole_paths(text: str, folder: Path | None = None) -> str:
@@ -74,13 +74,16 @@ def with_whole_paths(text: str, folder: Path | None = None) -> str:
         return os.path.abspath(text)
     if ".py" not in text:
         return text
-    names = [match["name"] if (match := _ENTRY.fullmatch(word)) else "" for word in parts_of(text)]
-    return ",".join(
-        whole_path(name, folder) + word[len(name) :] for name, word in zip(names, parts_of(text), strict=True)
-    )
+
+    entries = []
+    for entry in parts_of(text):
+        match = _ENTRY.fullmatch(entry)
+        name = match["name"] if match else ""
+        entries.append(whole_path(name, folder) + entry.removeprefix(name))
+    return ",".join(entries)
 
 
-def _every_shared(words: Sequence[str], kind_of: Callable[[str], FaultKind]) -> list[str]:
+def _share_intervals(words: Sequence[str], kind_of: Callable[[str], FaultKind]) -> list[str]:
     """Apply ``@every`` to the faults before it: ``a,b,c@every 500ms`` repeats all three.
 
     It applies to those directly before it that have no time and can be repeated.
@@ -89,10 +92,11 @@ def _every_shared(words: Sequence[str], kind_of: Callable[[str], FaultKind]) -> 
     every: str | None = None
     for word in reversed(words):
         match = _ENTRY.fullmatch(word)
+        has_no_time = match is not None and match["start"] is None and match["when"] is None
         if match and match["every"] is not None:
             every = match["every"].strip()
-        elif every and match and match["start"] is match["when"] is None and "every" in kind_of(match["name"]).options:
-            if "every" not in _options(match["options"], word, kind_of(match["name"])):
+        elif every and match and has_no_time and "every" in kind_of(match["name"]).options:
+            if "every" not in _parse_options(match["options"], word, kind_of(match["name"])):
                 word = f"{word}@every {every}"
         else:
             every = None
@@ -100,7 +104,8 @@ def _every_shared(words: Sequence[str], kind_of: Callable[[str], FaultKind]) -> 
     return shared[::-1]
 
 
-def _moment(text: str, run_s: float, what: str) -> float:
+def _parse_time_s(text: str, run_s: float, what: str) -> float:
+    """Parse a time such as ``10s``, or ``50%`` of the run. ``what`` names the fault in the InputError."""
     text = text.strip()
     if text.endswith("%"):
         try:
@@ -110,7 +115,8 @@ def _moment(text: str, run_s: float, what: str) -> float:
     return duration_s(text, f"--fault {what}")
 
 
-def _options(text: str | None, what: str, kind: FaultKind) -> dict[str, str]:
+def _parse_options(text: str | None, what: str, kind: FaultKind) -> dict[str, str]:
+    """Parse ``name=value,name=value``. The first option needs no name. ``what`` names the fault in the InputError."""
     options: dict[str, str] = {}
     for part in filter(None, (text or "").split(",")):
         name, equals, value = part.partition("=")
@@ -120,7 +126,8 @@ def _options(text: str | None, what: str, kind: FaultKind) -> dict[str, str]:
             if options or not kind.options:
                 why = "write (name=value)" if kind.options else "this fault has no options"
                 raise InputError(f"--fault {what}: {part.strip()!r} is no option with a value: {why}")
-            name, value = next(iter(kind.options)), part
+            name = next(iter(kind.options))
+            value = part
         options[name.strip()] = value.strip()
     return options
 
@@ -135,7 +142,7 @@ def check_triggers(faults: Sequence[PlannedFault], hosts: Sequence[str]) -> None
                 raise InputError(f"--fault {fault.name}: {error}") from error
 
 
-def _spread(index: int, count: int, run_s: float, kind: FaultKind) -> tuple[float, float]:
+def _default_times(index: int, count: int, run_s: float, kind: FaultKind) -> tuple[float, float]:
     """Return the start and stop of a fault without times.
 
     A single fault gets the middle third of the run. Several get equal shares of the time from 25% to 90%.
@@ -146,18 +153,20 @@ def _spread(index: int, count: int, run_s: float, kind: FaultKind) -> tuple[floa
         return run_s / 3, 2 * run_s / 3
     share = 0.65 * run_s / count
     start = 0.25 * run_s + index * share
-    return start, start + 0.7 * share
+    return start, start + 0.7 * share  # the cluster recovers in the rest of the share
 
 
-def _planned(
+def _plan_fault(
     name: str, options: dict[str, str], times: Mapping[str, Any], usual: tuple[float, float], run_s: float, what: str
 ) -> PlannedFault:
     """Return a fault with its ``start`` and ``stop``, or ``when`` and ``for``. ``usual`` are start and stop in s."""
     if times.get("when"):
         when = str(times["when"]).strip().removeprefix("when ").strip()
-        return PlannedFault(name, 0.0, min(_moment(str(times["for"]), run_s, what), run_s), options, when)
-    start_s = _moment(str(times["start"]), run_s, what) if times.get("start") else usual[0]
-    stop_s = _moment(str(times["stop"]), run_s, what) if times.get("stop") else max(usual[1], start_s)
+        return PlannedFault(name, 0.0, min(_parse_time_s(str(times["for"]), run_s, what), run_s), options, when)
+
+    default_start_s, default_stop_s = usual
+    start_s = _parse_time_s(str(times["start"]), run_s, what) if times.get("start") else default_start_s
+    stop_s = _parse_time_s(str(times["stop"]), run_s, what) if times.get("stop") else max(default_stop_s, start_s)
     if not 0 <= start_s <= stop_s:
         raise InputError(f"--fault {name}: it would stop at {stop_s:g} s, before its start")
     if start_s >= run_s:
@@ -183,10 +192,13 @@ def _from_toml(path: Path, kind_of: Callable[[str], FaultKind], run_s: float) ->
                 raise InputError(f'--fault {what}: {word} needs {other}: write when = "term > 5" and for = "3s"')
         if "when" in entry and ("start" in entry or "stop" in entry):
             raise InputError(f"--fault {what}: it has a trigger and a time: leave out when and for, or start and stop")
-        usual = _spread(number - 1, len(entries), run_s, kind_of(str(entry["name"])))
-        options = {k: str(v) for k, v in entry.items() if k not in ("name", "start", "stop", "when", "for")}
+
+        default_times = _default_times(number - 1, len(entries), run_s, kind_of(str(entry["name"])))
+        options = {
+            key: str(setting) for key, setting in entry.items() if key not in ("name", "start", "stop", "when", "for")
+        }
         times = {name: str(value) for name, value in entry.items()}  # so that the number 0 counts as given
-        planned.append(_planned(entry["name"], options, times, usual, run_s, what))
+        planned.append(_plan_fault(entry["name"], options, times, default_times, run_s, what))
     return planned
 
 
@@ -196,11 +208,11 @@ def _random_plan(known: Sequence[str], run_s: float, mtbf_s: float, random: Rand
     The gaps are exponential with mean ``mtbf_s`` (Poisson arrivals). Each fault lasts between 1 s and ``mtbf_s``.
     """
     planned = []
-    now = min(random.expovariate(1 / mtbf_s), run_s / 3)  # so that a short run has a fault, too
-    while now < 0.9 * run_s:
-        last = min(now + random.uniform(1.0, max(1.0, mtbf_s)), 0.95 * run_s)
-        planned.append(PlannedFault(random.choice(list(known)), round(now, 3), round(last, 3)))
-        now = last + random.expovariate(1 / mtbf_s)
+    start_s = min(random.expovariate(1 / mtbf_s), run_s / 3)  # so that a short run has a fault, too
+    while start_s < 0.9 * run_s:
+        stop_s = min(start_s + random.uniform(1.0, max(1.0, mtbf_s)), 0.95 * run_s)
+        planned.append(PlannedFault(random.choice(list(known)), round(start_s, 3), round(stop_s, 3)))
+        start_s = stop_s + random.expovariate(1 / mtbf_s)
     return planned
 
 
@@ -209,7 +221,7 @@ def fault_and_options(text: str, kind_of: Callable[[str], FaultKind]) -> tuple[s
     match = _ENTRY.fullmatch(text.strip())
     if not match or any(match[part] is not None for part in ("when", "every", "start")):
         raise InputError(f"the fault {text!r} is not understood: write NAME or NAME(option=value), without a time")
-    return match["name"], _options(match["options"], text, kind_of(match["name"]))
+    return match["name"], _parse_options(match["options"], text, kind_of(match["name"]))
 
 
 def plan_faults(
@@ -235,24 +247,29 @@ def plan_faults(
         return sorted(planned, key=lambda fault: fault.start_s)
     if text == "random":
         return _random_plan(random_from, run_s, mtbf_s, Random(f"{seed}/faults"))
-    words = _every_shared([word for word in parts_of(text) if word], kind_of)
+
+    entries = _share_intervals([entry for entry in parts_of(text) if entry], kind_of)
     planned = []
-    for index, word in enumerate(words):
-        match = _ENTRY.fullmatch(word)
+    for index, entry in enumerate(entries):
+        match = _ENTRY.fullmatch(entry)
         if not match:
             raise InputError(
-                f"--fault: {word!r} is not understood: write NAME, NAME@10s..20s, NAME@when(TRIGGER)..3s or "
+                f"--fault: {entry!r} is not understood: write NAME, NAME@10s..20s, NAME@when(TRIGGER)..3s or "
                 "NAME(option=value)"
             )
+
         kind = kind_of(match["name"])
-        options, usual = _options(match["options"], word, kind), _spread(index, len(words), run_s, kind)
+        options = _parse_options(match["options"], entry, kind)
+        default_times = _default_times(index, len(entries), run_s, kind)
         if match["every"] is not None:
             if "every" not in kind.options:
-                raise InputError(f"--fault {word}: {match['name']} is not done again and again: give it @START..STOP")
-            options["every"], usual = match["every"].strip(), (0.0, run_s)
+                raise InputError(f"--fault {entry}: {match['name']} is not done again and again: give it @START..STOP")
+            options["every"] = match["every"].strip()
+            default_times = (0.0, run_s)
         elif match["start"] is not None:
-            usual = 0.0, run_s
-        planned.append(_planned(match["name"], options, match.groupdict(), usual, run_s, word))
+            default_times = 0.0, run_s
+        planned.append(_plan_fault(match["name"], options, match.groupdict(), default_times, run_s, entry))
+
     check_triggers(planned, ())
     return sorted(planned, key=lambda fault: fault.start_s)
 
@@ -261,7 +278,8 @@ def fault_text(fault: PlannedFault) -> str:
     """Return a planned fault as the text of ``--fault``, which ``plan_faults`` can parse. Times are rounded to ms."""
     options = ",".join(f"{name}={value}" for name, value in fault.options.items())
     start = f"{plain_number(fault.start_s, 3)}s" if fault.when is None else f"when({fault.when})"
-    return f"{fault.name}{f'({options})' if options else ''}@{start}..{plain_number(fault.stop_s, 3)}s"
+    name = f"{fault.name}({options})" if options else fault.name
+    return f"{name}@{start}..{plain_number(fault.stop_s, 3)}s"
 
 
 def schedule_text(faults: Sequence[PlannedFault]) -> str:

@@ -42,8 +42,8 @@ def _move_leader(system: Any, target: Target, _selector: str, random: Random) ->
     others = [node for node in target.topology.node_names() if node != leader and node in target.alive()]
     if not others:
         raise Unavailable("there is no other node that lives")
-    to = random.choice(others)
-    return str(system.move_leader(target.topology.host(leader), target.topology.host(to), CALL_S))
+    successor = random.choice(others)
+    return str(system.move_leader(target.topology.host(leader), target.topology.host(successor), CALL_S))
 
 
 OPERATIONS: dict[str, tuple[type, Operation]] = {
@@ -59,6 +59,8 @@ OPERATIONS: dict[str, tuple[type, Operation]] = {
 class ApiFault(OnNodes):
     """Runs one API operation, once or every ``every_s`` seconds. ``node`` selects the node that receives it."""
 
+    instant_receipt = True
+
     def __init__(self, name: str, operation: str, node: str, every_s: float | None) -> None:
         super().__init__(name, node)
         kind, self._operation = OPERATIONS[operation]
@@ -69,16 +71,16 @@ class ApiFault(OnNodes):
 
     def start(self, target: Target, random: Random) -> Effect:
         """Run the operation once. If it is to be repeated, a thread does that."""
-        self._once(target, random)
+        self._run_once(target, random)
         if self._every_s is not None:
-            self._work.repeat(self._every_s, partial(self._once, target, random))
-            return Effect(f"{self.name} every {self._every_s:g} s; first: {self._last()}")
-        return Effect(f"{self.name}: {self._last()}")
+            self._work.repeat(self._every_s, partial(self._run_once, target, random))
+            return Effect(f"{self.name} every {self._every_s:g} s; first: {self._last_outcome()}")
+        return Effect(f"{self.name}: {self._last_outcome()}")
 
-    def _last(self) -> str:
+    def _last_outcome(self) -> str:
         return self._done[-1] if self._done else f"refused: {self._refused[-1]}"
 
-    def _once(self, target: Target, random: Random) -> None:
+    def _run_once(self, target: Target, random: Random) -> None:
         try:
             self._done.append(self._operation(target.capability(self.needs[0]), target, self._selector, random))
         except (RaftmonError, Unavailable, Definite, Indefinite) as error:
@@ -107,7 +109,7 @@ class Upgrade(OnNodes):
     def __init__(self, name: str, node: str, to: str) -> None:
         super().__init__(name, node)
         self._to = to
-        self._before: dict[str, str | None] = {}
+        self._old_programs: dict[str, str | None] = {}
         """The program of each upgraded node before its upgrade."""
 
     def start(self, target: Target, random: Random) -> Effect:
@@ -119,22 +121,22 @@ class Upgrade(OnNodes):
     def _upgrade(self, target: Target, node: str) -> None:
         before = target.program(node)
         target.upgrade(node, self._to)
-        self._before[node] = before
+        self._old_programs[node] = before
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if the node runs a different program than before, and serves."""
-        if not self._before:
+        if not self._old_programs:
             return Receipt("inconclusive", "no node was upgraded")
-        for node, before in self._before.items():
-            now = target.program(node)
-            if now is None:
+        for node, old_program in self._old_programs.items():
+            program = target.program(node)
+            if program is None:
                 return Receipt("mismatch", f"{node} does not run since its upgrade")
-            if now == before:
-                return Receipt("mismatch", f"{node} runs the same program as before: {now}")
+            if program == old_program:
+                return Receipt("mismatch", f"{node} runs the same program as before: {program}")
             if not target.serves(node, RECEIPT_S):
                 return Receipt("mismatch", f"{node} runs {self._to} and does not serve")
-        verb = "serves" if len(self._before) == 1 else "serve"
-        return Receipt("confirmed", f"{', '.join(self._before)} {verb} with {self._to}")
+        verb = "serves" if len(self._old_programs) == 1 else "serve"
+        return Receipt("confirmed", f"{', '.join(self._old_programs)} {verb} with {self._to}")
 
 
 class RollingUpgrade(Upgrade):
@@ -142,36 +144,36 @@ class RollingUpgrade(Upgrade):
 
     def __init__(self, name: str, to: str) -> None:
         super().__init__(name, "all", to)
-        self._left: list[str] = []
+        self._remaining: list[str] = []
 
     def start(self, target: Target, random: Random) -> Effect:
         """Start the thread that upgrades the nodes."""
         leader = target.leader()
-        self._left = sorted(target.topology.node_names(), key=lambda node: node == leader)
-        order = tuple(self._left)
-        self._work.begin(partial(self._go_on, target))
+        self._remaining = sorted(target.topology.node_names(), key=lambda node: node == leader)
+        order = tuple(self._remaining)
+        self._work.begin(partial(self._upgrade_remaining, target))
         return Effect(f"upgrades {', then '.join(order)} to {self._to}", order)
 
     def prepare(self, target: Target) -> None:
         """Prepare the cluster before the first upgrade, on the fault's own thread. Raises RaftmonError."""
 
-    def _go_on(self, target: Target) -> None:
+    def _upgrade_remaining(self, target: Target) -> None:
         self.prepare(target)
-        while self._left:
-            node = self._left[0]
+        while self._remaining:
+            node = self._remaining[0]
             self._upgrade(target, node)
-            self._left.pop(0)
+            self._remaining.pop(0)
             until(partial(target.serves, node, 1.0), SERVES_S, 0.1)
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if every node runs the other program, and serves."""
         self._work.wait(self._longest_s())
-        if self._left:
-            return Receipt("mismatch", f"{', '.join(self._left)} not upgraded")
+        if self._remaining:
+            return Receipt("mismatch", f"{', '.join(self._remaining)} not upgraded")
         return super().receipt(target)
 
     def _longest_s(self) -> float:
-        return len(self._left) * (SERVES_S + 10.0)
+        return len(self._remaining) * (SERVES_S + 10.0)
 
     def stop(self, target: Target) -> None:
         """Wait until every node is upgraded. Raises the thread's exception, if there was one."""
@@ -182,7 +184,7 @@ def _any_node(target: Target) -> str | None:
     return target.leader() or next(iter(target.alive()), None)
 
 
-def _enable(target: Target, version: str) -> str:
+def _enable_downgrade(target: Target, version: str) -> str:
     """Enable the downgrade through the leader, or through any running node if there is no leader.
 
     Return the system's description. Raises Unavailable if no node runs, or with the system's reason if it refuses.
@@ -196,17 +198,17 @@ def _enable(target: Target, version: str) -> str:
         raise Unavailable(f"a downgrade to {version} was refused: {error}") from error
 
 
-def _versions(target: Target) -> dict[str, str | None]:
+def _read_data_versions(target: Target) -> dict[str, str | None]:
     system = target.capability(Downgrade)
     return {node: system.data_version(target.topology.host(node), 1.0) for node in target.alive()}
 
 
 def _line_of(spec: str) -> str:
     """Return the line, such as ``3.6``, of ``etcd@3.6.17`` or of the version that a binary reports."""
-    found = re.search(r"(\d+\.\d+)", spec.partition("@")[2]) or re.search(r"(\d+\.\d+)", resolve(spec).version)
-    if found is None:
+    match = re.search(r"(\d+\.\d+)", spec.partition("@")[2]) or re.search(r"(\d+\.\d+)", resolve(spec).version)
+    if match is None:
         raise InputError(f"{spec} does not say which version it is: name it as etcd@3.6.17")
-    return found[1]
+    return match[1]
 
 
 class EnableDowngrade(OnNodes):
@@ -223,7 +225,7 @@ class EnableDowngrade(OnNodes):
 
     def start(self, target: Target, random: Random) -> Effect:
         """Enable the downgrade."""
-        sentence = _enable(target, self._to)
+        sentence = _enable_downgrade(target, self._to)
         self._enabled = True
         return Effect(f"downgrade enabled: {sentence}", tuple(target.topology.node_names()))
 
@@ -231,16 +233,17 @@ class EnableDowngrade(OnNodes):
         """Return a receipt that is confirmed if the data of every node are ready for the older version."""
         if not self._enabled:
             return Receipt("inconclusive", "no downgrade was enabled")
-        found = _versions(target)
-        versions = ", ".join(f"{node} {version or 'unknown'}" for node, version in found.items())
+        data_versions = _read_data_versions(target)
+        versions = ", ".join(f"{node} {version or 'unknown'}" for node, version in data_versions.items())
         return Receipt(
-            "confirmed" if set(found.values()) == {self._to} else "inconclusive",
+            "confirmed" if set(data_versions.values()) == {self._to} else "inconclusive",
             f"the nodes' data are of version: {versions}",
         )
 
     def stop(self, target: Target) -> None:
         """Cancel the downgrade, unless older servers have completed it."""
-        enabled, self._enabled = self._enabled, False
+        enabled = self._enabled
+        self._enabled = False
         if enabled and (through := _any_node(target)) is not None:
             with contextlib.suppress(Definite):  # no downgrade is in progress
                 target.capability(Downgrade).cancel_downgrade(target.topology.host(through), CALL_S)
@@ -258,12 +261,12 @@ class RollingDowngrade(RollingUpgrade):
     def start(self, target: Target, random: Random) -> Effect:
         """Enable the downgrade. A thread replaces the servers."""
         self._version = _line_of(self._to)
-        asked = _enable(target, self._version)
+        response = _enable_downgrade(target, self._version)
         effect = super().start(target, random)
-        return Effect(f"{asked}, then {effect.sentence.replace('upgrades', 'downgrades', 1)}", effect.nodes)
+        return Effect(f"{response}, then {effect.sentence.replace('upgrades', 'downgrades', 1)}", effect.nodes)
 
     def prepare(self, target: Target) -> None:
         """Wait until the data of all nodes are ready. Raises RaftmonError if that takes longer than ``READY_S``."""
-        if not until(lambda: set(_versions(target).values()) == {self._version}, READY_S, 0.2):
-            versions = ", ".join(f"{node} {version}" for node, version in _versions(target).items())
+        if not until(lambda: set(_read_data_versions(target).values()) == {self._version}, READY_S, 0.2):
+            versions = ", ".join(f"{node} {version}" for node, version in _read_data_versions(target).items())
             raise RaftmonError(f"the nodes' data are not of {self._version} after {READY_S:g} s: {versions}")

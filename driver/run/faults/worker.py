@@ -64,8 +64,11 @@ class FaultRecord:
 
     def to_json(self) -> dict[str, Any]:
         """Return the record for results.json."""
-        planned, effect = self.planned, self.effect or Effect("")
-        own = {one.name: getattr(self, one.name) for one in fields(self) if one.name not in ("planned", "effect")}
+        planned = self.planned
+        effect = self.effect or Effect("")
+        plain_fields = {
+            field.name: getattr(self, field.name) for field in fields(self) if field.name not in ("planned", "effect")
+        }
         return {
             "name": planned.name,
             "options": dict(planned.options),
@@ -74,19 +77,21 @@ class FaultRecord:
             "did": self.effect and effect.sentence,
             "nodes": list(effect.nodes),
             "links": sorted(map(str, effect.links)),
-            **own,
+            **plain_fields,
             "receipt": self.receipt and self.receipt.to_json(),
         }
 
 
-class _LeaderNoted:
+class _LeaderTrackingTarget:
     """The cluster as seen by one fault. ``witness`` is the source that last named the leader, or None.
 
     If a fault waits for a leader, it gives up when the run is ``over``, because its effect would not be observed.
     """
 
     def __init__(self, target: Target, find: Callable[[], LeaderSeen | None], over: threading.Event) -> None:
-        self._target, self._find, self._over = target, find, over
+        self._target = target
+        self._find = find
+        self._over = over
         self._waited = False
         self.witness: str | None = None
 
@@ -116,11 +121,16 @@ class FaultWorkers:
         seed: str,
         on_change: Callable[[str], None] = lambda _text: None,
     ) -> None:
-        self.target, self.log, self.records = target, target.log, list[FaultRecord]()
-        self._planned, self._seed, self._on_change = planned, seed, on_change
+        self.target = target
+        self.log = target.log
+        self.records = list[FaultRecord]()
+        self._planned = planned
+        self._seed = seed
+        self._on_change = on_change
         self._names = target.topology.node_names()
         self._threads: list[threading.Thread] = []
-        self._over, self._hurried = threading.Event(), threading.Event()
+        self._over = threading.Event()
+        self._hurried = threading.Event()
 
     def make(self, planned: PlannedFault) -> Fault:
         """Return a new fault."""
@@ -159,7 +169,7 @@ class FaultWorkers:
             record = FaultRecord(planned, hard=fault_kind(planned.name, self._names).hard)
             self.records.append(record)
             thread = threading.Thread(
-                target=self._work, args=(number, record, at_ns), name=f"fault-{number}-{planned.name}", daemon=True
+                target=self._run_fault, args=(number, record, at_ns), name=f"fault-{number}-{planned.name}", daemon=True
             )
             self._threads.append(thread)
             thread.start()
@@ -180,22 +190,25 @@ class FaultWorkers:
         """Wait until ``at_ns`` and return True, or return False if the run ends before."""
         return not self._over.wait(max(0.0, (at_ns - time.monotonic_ns()) / 1e9))
 
-    def _work(self, number: int, record: FaultRecord, at_ns: int) -> None:
+    def _run_fault(self, number: int, record: FaultRecord, at_ns: int) -> None:
+        """Wait for a fault's time, start it, and heal it. ``at_ns`` is second 0 of the plan."""
         planned = record.planned
-        with self._reported(record):
+        with self._recording_errors(record):
             fault = self.make(planned)
             if reason := fault_kind(planned.name, self._names).unavailable(planned.name, fault, self.target):
                 raise Unavailable(reason)
         if record.error or record.unavailable:
             return
+
         start_ns = at_ns + round(planned.start_s * 1e9)
         # The health check takes time, so it is done before the fault starts, and does not delay it.
-        looked = self._wait_until(start_ns - HEALTH_LEAD_NS)
-        record.health_before = self._look(start_ns) if looked else None
+        still_running = self._wait_until(start_ns - HEALTH_LEAD_NS)
+        record.health_before = self._check_health_before(start_ns) if still_running else None
         if not self._wait_until(start_ns):
             record.unavailable = "the run ended before its time came"
             return
-        with self._reported(record):
+
+        with self._recording_errors(record):
             if planned.when is not None:
                 self._await_trigger(planned.when, record)
             self._start(fault, number, record)
@@ -204,19 +217,19 @@ class FaultWorkers:
         self._heal(fault, record)
 
     @contextlib.contextmanager
-    def _reported(self, record: FaultRecord) -> Iterator[None]:
+    def _recording_errors(self, record: FaultRecord) -> Iterator[None]:
         """Record and report why a fault is unavailable or failed. That does not end the run."""
         planned = record.planned
         try:
             yield
         except Unavailable as why:
             record.unavailable = str(why)
-            self._say("fault unavailable", planned, f"{planned.name} cannot be done: {why}")
+            self._report("fault unavailable", planned, f"{planned.name} cannot be done: {why}")
         except Exception as error:
             record.error = with_place(error)
-            self._say("fault failed", planned, f"{planned.name} failed: {record.error}")
+            self._report("fault failed", planned, f"{planned.name} failed: {record.error}")
 
-    def _look(self, start_ns: int) -> bool | None:
+    def _check_health_before(self, start_ns: int) -> bool | None:
         """Whether the cluster is healthy, or None if the check takes longer than the fault can wait (64 busy nodes)."""
         pool = ThreadPoolExecutor(1)
         left_ns = max(start_ns - time.monotonic_ns(), HEALTH_LEAD_NS)
@@ -228,34 +241,40 @@ class FaultWorkers:
             pool.shutdown(wait=False)
 
     def _start(self, fault: Fault, number: int, record: FaultRecord) -> None:
+        """Start the fault with this number in the plan, and record and report its effect."""
         planned = record.planned
         random = Random(f"{self._seed}/fault/{number}/{planned.name}")
         record.start_ns = time.monotonic_ns()
-        seen = _LeaderNoted(self.target, self.find_leader, self._over)
-        record.effect = started(fault, cast(Target, seen), random)
+        target = _LeaderTrackingTarget(self.target, self.find_leader, self._over)
+        record.effect = started(fault, cast(Target, target), random)
         record.in_force_ns = time.monotonic_ns()
+
         fields: dict[str, Any] = {"effect": record.effect.sentence}
-        record.leader_witness = seen.witness
+        record.leader_witness = target.witness
         if record.leader_witness is not None:
             fields["leader_witness"] = record.leader_witness
         if record.triggered_ns is not None:
-            record.reaction_ms = fields["reaction_ms"] = (time.monotonic_ns() - record.triggered_ns) / 1e6
-        self._say("fault started", planned, record.effect.sentence, **fields)
+            record.reaction_ms = (time.monotonic_ns() - record.triggered_ns) / 1e6
+            fields["reaction_ms"] = record.reaction_ms
+        self._report("fault started", planned, record.effect.sentence, **fields)
 
     def _await_trigger(self, trigger: str, record: FaultRecord) -> None:
         """Return when the trigger has fired. Raises Unavailable if the run or the wait ends before."""
         name = self.target.arm(trigger)
         self.log.info("fault waits", fault=record.planned.name, sentence=f"when {trigger}", trigger=name)
-        while (found := self.target.armed(name))["state"] == "waiting":
+        while (status := self.target.armed(name))["state"] == "waiting":
             if self._over.wait(TRIGGER_POLL_S):
                 raise Unavailable(f"its moment never came: the run ended before: when {trigger}")
-        if found["state"] != "fired":
+        if status["state"] != "fired":
             raise Unavailable(f"its moment never came in the time it was given: when {trigger}")
-        record.triggered_ns, record.trigger_message = found["fired_ns"], found["message"]
-        sentence = f"when {trigger}: {found['message']}"
-        self._say("fault triggered", record.planned, sentence, packet_ns=record.triggered_ns)
+
+        record.triggered_ns = status["fired_ns"]
+        record.trigger_message = status["message"]
+        sentence = f"when {trigger}: {status['message']}"
+        self._report("fault triggered", record.planned, sentence, packet_ns=record.triggered_ns)
 
     def _heal(self, fault: Fault, record: FaultRecord) -> None:
+        """Take the fault's receipt, heal it, and measure how long the cluster needs to recover."""
         planned = record.planned
         if record.effect is not None:
             record.receipt = receipt_of(fault, self.target)
@@ -263,13 +282,15 @@ class FaultWorkers:
             fault.stop(self.target)
         except Exception as error:
             record.error = f"it could not be healed: {with_place(error)}"
-            self._say("fault not healed", planned, f"{planned.name}: {record.error}")
+            self._report("fault not healed", planned, f"{planned.name}: {record.error}")
             return
-        if record.effect is None:
+        if record.effect is None:  # it never started
             return
+
         record.stop_ns = time.monotonic_ns()
         receipt = {"receipt": record.receipt.verdict, "shown_by": record.receipt.sentence} if record.receipt else {}
-        self._say("fault healed", planned, f"{planned.name} healed", **receipt)
+        self._report("fault healed", planned, f"{planned.name} healed", **receipt)
+
         give_up_ns = record.stop_ns + round(RECOVERY_LIMIT_S * 1e9)
         while not record.health_after and time.monotonic_ns() < give_up_ns and not self._hurried.is_set():
             record.health_after = self.healthy()
@@ -277,6 +298,6 @@ class FaultWorkers:
             record.recovered_ms = (time.monotonic_ns() - record.stop_ns) / 1e6
         self.log.info("health after fault", fault=planned.name, healthy=record.health_after)
 
-    def _say(self, event: str, planned: PlannedFault, sentence: str, **fields: Any) -> None:
+    def _report(self, event: str, planned: PlannedFault, sentence: str, **fields: Any) -> None:
         self.log.info(event, fault=planned.name, sentence=sentence, **fields)
         self._on_change(sentence)

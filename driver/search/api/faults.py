@@ -10,13 +10,16 @@ import time
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence, Set
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from itertools import combinations
 from pathlib import Path
 from typing import TypeVar
 
 from raftmon.adapters.api_spec import Api
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.faults.base import Unavailable
-from raftmon.driver.run.faults.membership import MemberChanges
+from raftmon.driver.run.faults.grudges import between
+from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.search.api.program import ALL_NODES, FaultStep
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Host
@@ -24,14 +27,17 @@ from raftmon.setup.util.waiting import attempt
 
 _Result = TypeVar("_Result")
 _MOST_LINES = 4
-_SETTLE_S, _ASK_S = 30.0, 2.0
+_LONGEST_LINE = 300
+_SETTLE_S = 30.0
+_ASK_S = 2.0
 
 
 class Nodes:
     """The nodes and their faults. ``stops`` counts how often each was stopped, as older clients are then useless."""
 
     def __init__(self, cluster: Cluster, api: Api) -> None:
-        self.cluster, self.api = cluster, api
+        self.cluster = cluster
+        self.api = api
         api.adapter = cluster.adapter
         self.hosts = cluster.topology.nodes
         self.names = cluster.topology.node_names()
@@ -42,9 +48,10 @@ class Nodes:
         """The nodes that are cut off from the others."""
         self.alarmed = False
         """Whether a node has returned an alarm."""
+        self._injector = FaultInjector(cluster)
         self._down: set[str] = set()
         self._paused: set[str] = set()
-        self._read: dict[Path, int] = {}
+        self._log_offsets: dict[Path, int] = {}
         self.logged()
 
     def host(self, name: str) -> Host:
@@ -66,7 +73,7 @@ class Nodes:
         for name in running:
             self.resume(name)
         self._down.update(running)
-        self.each(self.cluster.stop if gently else self.cluster.kill, running)
+        self.each(partial(self._injector.inject, "stop" if gently else "kill"), running)
 
     def start(self, *names: str) -> None:
         """Restart the nodes that are down. They keep their data."""
@@ -77,13 +84,13 @@ class Nodes:
     def pause(self, name: str) -> None:
         """Stop a node's processes with SIGSTOP."""
         if self.runs(name):
-            self.cluster.pause(name)
+            self._injector.begin("pause", name)
             self._paused.add(name)
 
     def resume(self, name: str) -> None:
         """Let a paused node continue."""
         if name in self._paused:
-            self.cluster.resume(name)
+            self._injector.heal("pause", name)
             self._paused.discard(name)
 
     def cut(self, name: str) -> None:
@@ -92,19 +99,16 @@ class Nodes:
 
     def isolate(self, away: Set[str]) -> None:
         """Cut these nodes off, as ``cut`` does, and join all others."""
-        links = self.cluster.topology.peer_links()
-        before, after = ({link for link in links if {link.source, link.target} & ends} for ends in (self.away, away))
+        was_away = self.away
         self.away = set(away)
-        if before == after:
-            return
-        if self.cluster.monitor is None:
-            assert self.cluster.network is not None
-            self.cluster.network.join(before - after)
-            self.cluster.network.cut(after - before)
-            return
-        self.cluster.remove_rules("away")
-        if after:
-            self.cluster.add_rules("away", [f"{' or '.join(sorted(map(str, after)))} drop"])
+
+        # Each pair has its own cut, so that a link stays cut for as long as either of its ends is away.
+        for left, right in combinations(self.names, 2):
+            name = f"away-{left}-{right}"
+            if left not in away and right not in away:
+                self._injector.heal("cut", name)
+            elif left not in was_away and right not in was_away:
+                self._injector.begin("cut", name, links=between([left], [right]), router=self.cluster.monitor is None)
 
     def heal(self, *names: str) -> None:
         """End all faults on these nodes, or on all nodes if none is given."""
@@ -125,13 +129,13 @@ class Nodes:
         if (other := self.other) is None:
             raise Unavailable("the program names no other release")
         self.end(*names, gently=True)
-        self.each(lambda name: self.cluster.upgrade(name, other), names)
+        self.each(partial(self._injector.inject, "upgrade", to=other), names)
         self._down.difference_update(names)
 
     def wipe(self, name: str) -> None:
         """Kill a node, and restart it as the same member with an empty disk."""
         self.end(name)
-        self.cluster.start_fresh(name, self.names)
+        self._injector.inject("wipe", name)
         self._down.discard(name)
 
     def replace(self, name: str) -> None:
@@ -141,11 +145,10 @@ class Nodes:
         """
         self.resume(name)
         self.stops[name] += 1
-        changes = MemberChanges(self.cluster)
-        changes.remove(name)
-        changes.add(name)
+        self._injector.begin("replace", name)
         self._down.discard(name)
-        self.settles(name)
+        if self.settles(name):
+            self._injector.heal("replace", name)  # its receipt needs a node that lists the members
 
     def ready(self, name: str, timeout_s: float) -> bool:
         """Whether a node serves clients within ``timeout_s``."""
@@ -168,12 +171,15 @@ class Nodes:
     def alarms(self) -> list[str]:
         """Return the alarms of the sound nodes. A node that does not serve may not return its own."""
 
-        def of(name: str) -> list[str]:
-            return attempt(lambda: [f"{name}: {alarm}" for alarm in self.api.alarms(self.host(name))], ())[0] or []
+        def read_alarms(name: str) -> list[str]:
+            alarms, _error = attempt(lambda: list(self.api.alarms(self.host(name))), mistakes=())
+            return [f"{name}: {alarm}" for alarm in alarms or ()]
 
-        found = [text for texts in self.each(of, [*filter(self.sound, self.names)]) for text in texts]
-        self.alarmed = self.alarmed or bool(found)
-        return found
+        sound_nodes = [name for name in self.names if self.sound(name)]
+        alarms = [alarm for node_alarms in self.each(read_alarms, sound_nodes) for alarm in node_alarms]
+        if alarms:
+            self.alarmed = True
+        return alarms
 
     def ranked(self) -> list[str]:
         """Return the names of all nodes, with the leader of the newest term first."""
@@ -185,24 +191,25 @@ class Nodes:
 
     def deaths(self) -> list[str]:
         """Return a message for each node that has ended by itself since the last call."""
-        found = self.cluster.deaths()
+        deaths = self.cluster.deaths()
         self._down.update(name for name in self.names if name not in self.cluster.alive())
-        return found
+        return deaths
 
     def logged(self) -> list[str]:
         """Return the alarming log lines (``Api.alarming``) since the last call, at most four per file."""
-        found = []
+        messages = []
         for name in self.names:
             for path in sorted(self.cluster.folder.node(name).glob("*.log")):
-                with path.open("rb") as file:
-                    file.seek(self._read.get(path, 0))
-                    text = file.read()
-                self._read[path] = self._read.get(path, 0) + len(text)
-                lines = [
-                    line for line in text.decode(errors="replace").splitlines() if re.search(self.api.alarming, line)
-                ]
-                found += [f"{name}: {line[:300]}" for line in lines[:_MOST_LINES]]
-        return found
+                alarming = [line for line in self._read_new_lines(path) if re.search(self.api.alarming, line)]
+                messages += [f"{name}: {line[:_LONGEST_LINE]}" for line in alarming[:_MOST_LINES]]
+        return messages
+
+    def _read_new_lines(self, path: Path) -> list[str]:
+        with path.open("rb") as file:
+            file.seek(self._log_offsets.get(path, 0))
+            content = file.read()
+            self._log_offsets[path] = file.tell()
+        return content.decode(errors="replace").splitlines()
 
 
 _WAIT_S = 2.0
@@ -232,6 +239,7 @@ def _roll(nodes: Nodes, order: Order) -> None:
 
 
 def _flap(nodes: Nodes, order: Order) -> None:
+    """Kill a node several times, each time at a later moment of its start."""
     nodes.end(order[0])
     for pause_s in _FLAPS_S:
         nodes.start(order[0])
@@ -292,11 +300,13 @@ def apply_fault(fault: FaultStep, nodes: Nodes) -> str:
     if fault.kind in RENEWING:
         nodes.heal()
         _settle(nodes, nodes.names)
+
     if fault.kind in ALL_NODES:  # no leader is looked for: a crash right after a response finds what was not written
         FAULTS[fault.kind](nodes, nodes.names)
         return fault.kind
+
     ranked = nodes.ranked()
-    chosen = ranked[-1] if fault.kind == "wipe" else _chosen(fault, nodes, ranked)
+    chosen = ranked[-1] if fault.kind == "wipe" else _choose_node(fault, nodes, ranked)
     if fault.kind in FAULTS:
         FAULTS[fault.kind](nodes, [chosen, *(name for name in ranked if name != chosen)])
     else:
@@ -304,11 +314,13 @@ def apply_fault(fault: FaultStep, nodes: Nodes) -> str:
     return f"{fault.kind} {chosen} (leader: {ranked[0]})"
 
 
-def _chosen(fault: FaultStep, nodes: Nodes, ranked: Sequence[str]) -> str:
+def _choose_node(fault: FaultStep, nodes: Nodes, ranked: Sequence[str]) -> str:
     """Return the node to which a fault applies: a sound node, or one that is not if the fault is ``start``."""
     if fault.node in nodes.names:
         return fault.node
-    fitting = [name for name in ranked if nodes.sound(name) == (fault.kind != "start")] or ranked
+
+    wants_sound = fault.kind != "start"
+    fitting = [name for name in ranked if nodes.sound(name) == wants_sound] or ranked
     role, _, number = fault.node.partition(" ")
     rank = 0 if role == "leader" else int(number or 1)
     return fitting[rank % len(fitting)]

@@ -104,7 +104,7 @@ class OwnFaults(FaultWorkers):
                 fault, record = self.make(one), FaultRecord(one, hard=kind.hard)
                 self.records.append(record)
                 self._going.append(_Going(fault, record, now_ns + round((one.stop_s - one.start_s) * 1e9)))
-                with self._reported(record):
+                with self._recording_errors(record):
                     self._start(fault, self._planned.index(one), record)
         return list(self._begun)
 

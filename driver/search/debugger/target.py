@@ -104,8 +104,7 @@ class SteppedSystem(SteppedNetwork):
 
     def kill(self, node: str) -> None:
         """See ``ControlledNetwork``. Messages in flight from and to the node are lost with its connections."""
-        self._cluster.kill(node)
-        self._down.add(node)
+        self._crash(node)
         self.new()
         lost = [number for number, one in self._waiting.items() if node in (one.source, one.target)]
         for number in lost:

@@ -12,6 +12,7 @@ from typing import Any
 
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.search.messages.steps import CHANGES
 from raftmon.monitor.control.client import Stop, TakenMessage, TakenMessages
 from raftmon.monitor.raft.message import LEADER_KINDS
@@ -134,6 +135,7 @@ class ControlledNetwork:
         if cluster.monitor is None:
             raise RaftmonError("messages are taken by the monitor, and this cluster runs without it")
         self._cluster, self._monitor = cluster, cluster.monitor
+        self._injector = FaultInjector(cluster)
         self.nodes = cluster.topology.node_names()
         self.on_disk = not (cluster.folder.path / "nodes").is_symlink()  # see ``nodes_in_memory``
         self._down: set[str] = set()
@@ -178,6 +180,11 @@ class ControlledNetwork:
     def kill(self, node: str) -> None:
         """Crash the node. ``even`` restarts it."""
         raise NotImplementedError
+
+    def _crash(self, node: str, *, host: bool = True) -> None:
+        """Kill the node with this real name. Unless ``host`` is false, its packets are dropped too."""
+        self._injector.inject("kill", node, host=host)
+        self._down.add(node)
 
     def revive(self, node: str) -> None:
         """Restart a crashed node, and return once it accepts messages."""

@@ -58,8 +58,7 @@ class SplicedNetwork(ControlledNetwork):
     def kill(self, node: str) -> None:
         """See ``ControlledNetwork``. Messages in flight from the node are lost."""
         dead = self._roles[node]
-        self._cluster.kill(dead)
-        self._down.add(dead)
+        self._crash(dead)
         self._new()
         for number in [number for number, one in self._waiting.items() if one.source == dead]:
             del self._waiting[number]

@@ -9,6 +9,7 @@ from typing import Any
 
 from raftmon.adapters.capabilities import Inspect, Leader
 from raftmon.adapters.hooks import CRASH, POWER_CUT, hooks
+from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.run.faults.membership import MemberChanges
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
@@ -288,7 +289,8 @@ class TestRaft(SteeredNetwork):
         if CRASH not in hooks(inner.adapter).survives:
             not_applicable(f"the system does not promise to survive {CRASH}")
 
-        inner.kill(node, host=False)  # its peers see their connections close, and dial again at once
+        # The host stays, so its peers see their connections close, and dial again at once.
+        FaultInjector(inner).inject("kill", node, host=False)
         if self.cuts_power:
             inner.disk(node).cut(CutShare(0.0, 0.0))
         inner.start(node)

@@ -34,6 +34,7 @@ class LossyCluster:
             leadership=lambda host, _timeout_s: Leadership(host.name == "n1", 1), ready=lambda *_: True
         )
         self.monitor = None
+        self.log = SimpleNamespace(info=lambda _event, **_fields: None)
         self.network = SimpleNamespace(cut=lambda _links: None, join=lambda _links: None)
         self.stores: dict[str, dict[str, dict[str, str]]] = {name: {} for name in self.topology.node_names()}
         self.lock = threading.RLock()

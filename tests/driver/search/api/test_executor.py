@@ -146,6 +146,9 @@ def test_a_node_comes_back_with_an_empty_disk_or_another_release(
             did.append(f"wipe {node} {len(members)}")
             self.start(node)
 
+        def program(self, node: str) -> str:
+            return "server"
+
         def upgrade(self, node: str, server: str) -> None:
             did.append(f"upgrade {node} {server}")
 
@@ -157,7 +160,7 @@ def test_a_node_comes_back_with_an_empty_disk_or_another_release(
         def add(self, node: str) -> None:
             did.append(f"add {node}")
 
-    monkeypatch.setattr(faults, "MemberChanges", Changes)
+    monkeypatch.setattr("raftmon.driver.run.faults.membership.MemberChanges", Changes)
     found = played(Renewing(tmp_path), PUT, {"fault": fault}, GET, other="etcd@3.7.4")
     assert found.wrong == []
     assert (

@@ -1,0 +1,60 @@
+"""Injects the faults that steps name, and writes their receipts to the run's events.
+
+The searches, the debugger and the fixture ``cluster`` use it. ``worker.py`` does the same for faults that have times.
+"""
+
+from __future__ import annotations
+
+from random import Random
+from typing import Any
+
+from raftmon.driver.run.faults.base import Fault, Receipt, Target, receipt_of, started
+from raftmon.driver.run.faults.registry import STEP_FAULTS
+
+RECEIPT_EVENT = "step receipt"
+
+
+class FaultInjector:
+    """Injects faults into one cluster. Several threads may use it, each for its own subjects.
+
+    A ``word`` is a key of ``STEP_FAULTS``. A ``subject`` is a host, or for ``cut`` a name for the links.
+    """
+
+    def __init__(self, cluster: Target) -> None:
+        self._cluster = cluster
+        self._random = Random(0)
+        self._in_force: dict[tuple[str, str], Fault] = {}
+
+    def inject(self, word: str, subject: str, **options: Any) -> Receipt:
+        """Inject a fault that is complete at once, such as ``kill``, and return its receipt. Raises Unavailable."""
+        fault = self._start(word, subject, options)
+        return self._log_receipt(fault, subject)
+
+    def begin(self, word: str, subject: str, **options: Any) -> None:
+        """Inject a fault that lasts until ``heal``, such as ``pause``. Raises Unavailable."""
+        self._in_force[word, subject] = self._start(word, subject, options)
+
+    def heal(self, word: str, subject: str) -> Receipt | None:
+        """End a fault, and return its receipt. Return None if the fault is not in force."""
+        fault = self._in_force.pop((word, subject), None)
+        if fault is None:
+            return None
+
+        receipt = self._log_receipt(fault, subject)
+        fault.stop(self._cluster)
+        return receipt
+
+    def subjects(self, word: str) -> list[str]:
+        """Return the subjects on which this fault is in force, the oldest first."""
+        return [subject for fault_word, subject in list(self._in_force) if fault_word == word]
+
+    def _start(self, word: str, subject: str, options: dict[str, Any]) -> Fault:
+        fault = STEP_FAULTS[word](word, subject, **options)
+        started(fault, self._cluster, self._random)
+        return fault
+
+    def _log_receipt(self, fault: Fault, subject: str) -> Receipt:
+        receipt = receipt_of(fault, self._cluster)
+        step = f"{fault.name} {subject}"
+        self._cluster.log.info(RECEIPT_EVENT, step=step, receipt=receipt.verdict, shown_by=receipt.sentence)
+        return receipt
