@@ -14,7 +14,6 @@ from typing import Any
 import orjson
 
 from raftmon.monitor.config import MonitorConfig, find_client_hosts
-from raftmon.monitor.control.node_signals import NodeSignals
 from raftmon.monitor.control.operations import Control
 from raftmon.monitor.control.server import ControlServer
 from raftmon.monitor.cpu import quiet_processor
@@ -36,6 +35,7 @@ from raftmon.monitor.recorder.leader_board import LeaderView
 from raftmon.monitor.recorder.process import RecorderProcess
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.language import ruleset_from_items
+from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.rule import RuleSet, named_roles
 from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.monitor.rules.scripts import Scripts, Watchdog
@@ -44,7 +44,7 @@ from raftmon.setup.errors import RaftmonError
 from raftmon.setup.speedups import loader
 from raftmon.setup.util.eventlog import UNRECORDED, open_event_log
 
-_MOST_ACTS = 50  # that monitor.json names
+_MAX_REPORTED_ACTS = 50  # that monitor.json names
 
 
 class Monitor:
@@ -66,55 +66,61 @@ class Monitor:
     ) -> None:
         self._config = config
         self._stopped = False
-        self._beats = beats if beats is not None else Heartbeats.new()
+        self._heartbeats = beats if beats is not None else Heartbeats.new()
         folder = Path(config.folder)
         self._log = open_event_log(folder / "events.jsonl", "monitor")
         self._counters = MonitorCounters()
         self.names = names = [host.name for host in config.hosts]
-        ports = {host.port: host.name for host in config.hosts if host.port is not None}
+        node_by_port = {host.port: host.name for host in config.hosts if host.port is not None}
         self._book = AddressBook(config)
         self.links = self._book.links
         started_ns = time.monotonic_ns()
+
         self.nodes = NodeSignals(
             possible=config.mode != "attach",
             on_act=lambda act: self._log.warning(f"node-{act.what}-by-rule", **asdict(act)),
         )
-        self._raw = RawSender()
+        self._raw_sender = RawSender()
         clients = find_client_hosts(config)
-        ours: dict[str, Any] = {"present": self._book.present, "nodes": self.nodes}
         self.messages = self._make_message_stage(clients)
         self.messages.on_first_forge = lambda kind: self._log.info(UNRECORDED, how=FORGED, kind=kind)
         self.nodes.keeper = self.messages.table
+
         self._watchdog = Watchdog()
         self.engine = Engine(
             self._book.links,
             config.seed,
             started_ns,
-            listening=ports.keys(),
+            listening=node_by_port.keys(),
             on_error=self._user_error,
             strict=config.strict,
             message_stage=self.messages,
             watchdog=self._watchdog,
-            **ours,
+            present=self._book.present,
+            nodes=self.nodes,
         )
         self.messages.failed = self.engine.unread
         if config.mode == "attach":  # no workload will begin here
             self.engine.clock.zero_ns = started_ns
+
         self._scripts = self._load_scripts()
         rules = ruleset_from_items(list(config.rules), names)  # type: ignore[arg-type]
-        self._of_roles = tuple(rule for rule in rules if named_roles(rule, names))  # inactive until there is a leader
-        self.rules_waiting = {rule.name: "a leader" for rule in self._of_roles}
+        self._role_rules = tuple(rule for rule in rules if named_roles(rule, names))  # inactive until there is a leader
+        self.rules_waiting = {rule.name: "a leader" for rule in self._role_rules}
         self.rules_refused: dict[str, str] = {}
-        there = RuleSet(tuple(rule for rule in rules if rule not in self._of_roles), rules.names, rules.numbered)
-        self.engine.load(self._scripts.apply(there), started_ns)
+        initial_rules = RuleSet(
+            tuple(rule for rule in rules if rule not in self._role_rules), rules.names, rules.numbered
+        )
+        self.engine.load(self._scripts.apply(initial_rules), started_ns)
         self.clients = ClientLinks(clients, self._book.by_pair.values()) if config.wanted_clients else None
         if self.clients is not None:
             self.clients.follow(self.engine.ruleset)
+
         self._tasks = TaskPool(self._task_ended, config.task_limit_s)
-        self.delivery = Delivery(config.hold_max, self._raw.send, self._tasks, self._counters)
+        self.delivery = Delivery(config.hold_max, self._raw_sender.send, self._tasks, self._counters)
         self._dialers = None
         if self._book.shares_addresses:  # the loop is made below
-            self._dialers = Dialers(self._book, PortOwners(ports), lambda work: self.loop.post(work))
+            self._dialers = Dialers(self._book, PortOwners(node_by_port), lambda work: self.loop.post(work))
         self.handler = PacketHandler(
             config,
             self._book,
@@ -122,29 +128,39 @@ class Monitor:
             self.delivery,
             self._counters,
             self._log,
-            kernel_path=self._kernel_path() if config.leave_to_kernel else None,
+            kernel_path=self._open_kernel_path() if config.leave_to_kernel else None,
             dialers=self._dialers,
         )
         if self.handler.kernel_path is not None:
             self.messages.bypass = self.handler.kernel_path.bypass
-        # The queue first: where another monitor holds it, no file of a record may have been opened.
+
+        # Bind the queue first. If another monitor holds it, that monitor's recording must not be overwritten.
         self.loop = QueueLoop(config, self.handler, self.delivery, quiet_processor(os.getpid()))
+        self._connect_loop(recorder, config_path)
+
+        self.leaders = LeaderView(folder / "messages.sqlite", self.messages.watch, tuple(names))
+        self.find: Callable[[int], RaftMessage] | None = None
+        if config.record and config.decode is not None:
+            self.find = self._find_message
+        self._server = ControlServer(
+            Path(config.control), lambda: Control(self, self._scripts, self._log, self._role_rules)
+        )
+
+    def _connect_loop(self, recorder: RecorderProcess | None, config_path: Path) -> None:
+        """Connect the queue loop to the recorder, the timers of messages, the heartbeats and the kernel's counters."""
+        config = self._config
         if recorder is None and config.record:
-            recorder = RecorderProcess(config_path, config.record_backlog_bytes, self._beats)
+            recorder = RecorderProcess(config_path, config.record_backlog_bytes, self._heartbeats)
         self._recorder = recorder
+        if recorder is not None:
+            recorder.begin()
+            self.loop.backlog = recorder.backlog
+
         self.loop.timers = self.messages
-        self.loop.on_pass = Pulse(self._beats, MONITOR, (RECORDER, DRIVER))
-        self.loop.on_last_packet = lambda: self._beats.rest(MONITOR)
-        if self._recorder is not None:
-            self._recorder.begin()
-            self.loop.backlog = self._recorder.backlog
+        self.loop.on_pass = Pulse(self._heartbeats, MONITOR, (RECORDER, DRIVER))
+        self.loop.on_last_packet = lambda: self._heartbeats.rest(MONITOR)
         self._queue_counters = QueueCounters(config.queue, self.loop.descriptor)
         self.loop.on_second = self._queue_counters.read
-        self.leaders = LeaderView(folder / "messages.sqlite", self.messages.watch, tuple(names))
-        self.find = self._find if config.record and config.decode is not None else None
-        self._server = ControlServer(
-            Path(config.control), lambda: Control(self, self._scripts, self._log, self._of_roles)
-        )
 
     def _load_scripts(self) -> Scripts:
         config = self._config
@@ -166,7 +182,7 @@ class Monitor:
         return message_rules(
             codec_of(config.decode, all_codecs(config.codecs)),
             present=self._book.present,
-            send=self._raw.send,
+            send=self._raw_sender.send,
             peers={host.name: (host.address, host.port) for host in config.hosts},
             nodes=self.nodes,
             clients=clients,
@@ -178,7 +194,7 @@ class Monitor:
         share = self.handler.tls_share
         return self._config.tls or (share is not None and share.dominates)
 
-    def _kernel_path(self) -> KernelPath | None:
+    def _open_kernel_path(self) -> KernelPath | None:
         try:
             return KernelPath(self._book.by_pair)
         except OSError as error:
@@ -198,10 +214,12 @@ class Monitor:
             self._server.start()
             self._serve()
             return
-        with ThreadPoolExecutor(1, "serving") as beside:
-            begun = self.loop.post(lambda: beside.submit(self._begin, serving))
+
+        with ThreadPoolExecutor(1, "serving") as executor:
+            submission = self.loop.post(lambda: executor.submit(self._begin, serving))
             self._serve()
-        begun.result().result()
+        serving_future = submission.result()
+        serving_future.result()  # raises the exception of ``serving``
 
     def _begin(self, serving: Callable[[], None]) -> None:
         try:
@@ -222,7 +240,7 @@ class Monitor:
             try:
                 self.loop.run()
             finally:
-                self._beats.rest(MONITOR)
+                self._heartbeats.rest(MONITOR)
                 self._watchdog.stop()
                 self._scripts.done()
         finally:
@@ -240,14 +258,14 @@ class Monitor:
         return {
             **self._counters.as_dict(),
             **self._queue_counters.as_dict(),
-            **self._stalls(),
+            **self._collect_stalls(),
             "record": self._config.record,
             "compiled": loader.is_built(loader.TWINS[0]),
             "links": {str(link): self.handler.link_packets[number] for number, link in enumerate(self._book.links)},
             "rules": self.engine.stats(),
             "message_rules": self.engine.tallies.list_message_rules(),
             "messages": {**self.messages.stats(), **self.engine.codec_failures},
-            "node_acts": [asdict(act) for act in list(self.nodes.acts)[-_MOST_ACTS:]],
+            "node_acts": [asdict(act) for act in list(self.nodes.acts)[-_MAX_REPORTED_ACTS:]],
             "rules_waiting": dict(self.rules_waiting),
             "rules_refused": dict(self.rules_refused),
             "tls": self.sees_tls,
@@ -265,16 +283,17 @@ class Monitor:
             "recorder": recorder.said if recorder else None,
         }
 
-    def _stalls(self) -> dict[str, dict[str, float]]:
-        """The longest standstill of each process, and when it began; of this one what it measured itself too."""
-        lengths_ms = self._beats.longest_ms()
-        began_ns: dict[str, float] = {name: self._beats.began_ns(number) for number, name in enumerate(lengths_ms)}
+    def _collect_stalls(self) -> dict[str, dict[str, float]]:
+        """Return the longest stall of each process, and when it began. The monitor's own measurement counts too."""
+        lengths_ms = self._heartbeats.longest_ms()
+        began_ns: dict[str, float] = {name: self._heartbeats.began_ns(number) for number, name in enumerate(lengths_ms)}
         own_ms = round(self._counters.longest_stall_ns / 1e6, 3)
         if own_ms > lengths_ms["monitor"]:
-            lengths_ms["monitor"], began_ns["monitor"] = own_ms, self._counters.longest_stall_began_ns
+            lengths_ms["monitor"] = own_ms
+            began_ns["monitor"] = self._counters.longest_stall_began_ns
         return {"stalls_ms": lengths_ms, "stalls_began_ns": began_ns}
 
-    def _find(self, number: int) -> RaftMessage:
+    def _find_message(self, number: int) -> RaftMessage:
         folder = Path(self._config.folder)
         codecs = all_codecs(self._config.codecs)
         return find_recorded(folder / "messages.sqlite", folder / "packets.pcapng", number, codecs)
@@ -284,7 +303,7 @@ class Monitor:
         print(f"raftmon monitor: {text}", file=sys.stderr, flush=True)
 
     def _task_ended(self, task: Task) -> None:
-        """On a worker's thread."""
+        """Pass a finished task from its worker's thread to the loop's thread."""
         self.loop.post(lambda: self.delivery.task_ended(task, time.monotonic_ns()))
 
     def _user_error(self, rule: str, text: str) -> None:
@@ -298,8 +317,9 @@ class Monitor:
         if self._recorder is not None:
             self._recorder.finish()
         self.messages.close()
-        self._raw.close()
-        for rule in self._of_roles:
+        self._raw_sender.close()
+
+        for rule in self._role_rules:
             if self.rules_waiting.pop(rule.name, None):
                 self.rules_refused[rule.name] = "no decoded message showed a leader, so the rule has to name the nodes"
 

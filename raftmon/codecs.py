@@ -23,8 +23,8 @@ from raftmon.monitor.raft.codecs.http import HttpCalls, Request, Response, http_
 from raftmon.monitor.raft.codecs.net_rpc import NetRpcCall, NetRpcTap
 from raftmon.monitor.raft.codecs.own_entries import with_entries
 from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
-from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import KINDS, Channel, Entry, LoggedOperation, RaftMessage
+from raftmon.monitor.raft.variant import Variant
 from raftmon.setup.old_names import renamed
 
 __all__ = [

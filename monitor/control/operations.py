@@ -12,10 +12,11 @@ import queue
 import threading
 import time
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any, TypeGuard
 
 import orjson
 
+from raftmon.monitor.control.monitor_parts import MonitorParts
 from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.message_rules.triggers import Armed, parse_trigger, split_waiting
 from raftmon.monitor.packets.tls_share import ENCRYPTED
@@ -29,13 +30,11 @@ from raftmon.monitor.rules.scripts import Scripts
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.eventlog import UNRECORDED, EventLog
 
-if TYPE_CHECKING:
-    from raftmon.monitor.process import Monitor
-
-_RECORDED_NS = 1_000_000_000
-_LOOK_AGAIN_S = 0.05
-_LEADER_NS = 2_000_000_000
-_SCRIPTS_S = 0.25
+_RECORDING_TIMEOUT_NS = 1_000_000_000
+_POLL_S = 0.05
+_LEADER_TIMEOUT_NS = 2_000_000_000
+_SCRIPT_POLL_S = 0.25
+_MAX_LOGGED_ITEMS = 50
 Request = dict[str, Any]
 
 
@@ -50,14 +49,14 @@ class Control:
     ``of_roles`` are rules about roles, which take effect as soon as there is a leader.
     """
 
-    def __init__(self, monitor: Monitor, scripts: Scripts, log: EventLog, of_roles: Sequence[Rule] = ()) -> None:
-        self._of_roles = list(of_roles)
+    def __init__(self, monitor: MonitorParts, scripts: Scripts, log: EventLog, of_roles: Sequence[Rule] = ()) -> None:
+        self._pending_role_rules = list(of_roles)
         self._monitor = monitor
         self._scripts = scripts
         self._log = log
-        self._changing = threading.Lock()
-        self._fired: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
-        threading.Thread(target=self._act, name="triggers", daemon=True).start()
+        self._change_lock = threading.Lock()
+        self._trigger_actions: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
+        threading.Thread(target=self._run_trigger_actions, name="triggers", daemon=True).start()
         self._operations: dict[str, Callable[[Request], Any]] = {
             "rules": lambda _request: ruleset_to_items(self._ruleset),
             "set": self._set,
@@ -67,10 +66,10 @@ class Control:
             "stats": lambda _request: self.stats(),
             "watch": lambda _request: self.stats(),
             "flush": self._flush,
-            "pause": functools.partial(self._pausing, True),
-            "resume": functools.partial(self._pausing, False),
+            "pause": functools.partial(self._set_paused, True),
+            "resume": functools.partial(self._set_paused, False),
             "stop": self._end,
-            "when": self._when,
+            "when": self._arm_trigger,
             "triggers": self._triggers,
             "held": lambda _request: self._on_loop(monitor.messages.held),
             "release": self.release,
@@ -86,8 +85,8 @@ class Control:
         """Return the result of a request. Raises InputError if the request is invalid."""
         operation = self._operations.get(request.get("op", ""))
         if operation is None:
-            there = ", ".join((*self._operations, "take"))
-            raise InputError(f"unknown operation {request.get('op')!r} (available: {there})")
+            available = ", ".join((*self._operations, "take"))
+            raise InputError(f"unknown operation {request.get('op')!r} (available: {available})")
         return operation(request)
 
     def stats(self) -> dict[str, Any]:
@@ -96,9 +95,9 @@ class Control:
 
     def follow_scripts(self, ending: threading.Event) -> None:
         """Reload user scripts whenever their files change, until the monitor is ``ending``."""
-        while not ending.wait(_SCRIPTS_S):
+        while not ending.wait(_SCRIPT_POLL_S):
             try:
-                self._put_roles_in_force()
+                self._activate_role_rules()
                 if self._scripts.poll(time.monotonic_ns()):
                     self._change(self._scripts.apply, "scripts-loaded", {"author": "file"})
             except InputError as error:  # the new version needs something impossible; the active rules stay
@@ -121,7 +120,9 @@ class Control:
 
     def _load(self, ruleset: RuleSet) -> None:
         """Replace the active rules from the next packet on. Raises InputError, and changes nothing, if it cannot."""
-        engine, clients, before = self._monitor.engine, self._monitor.clients, self._ruleset
+        engine = self._monitor.engine
+        clients = self._monitor.clients
+        before = self._ruleset
         if self._monitor.sees_tls:  # an attached monitor learns this from the packets, after its start
             added = tuple(rule for rule in ruleset if rule.stage == "message" and rule not in before.rules)
             MessageRules(why_not=ENCRYPTED).check(RuleSet(added, ruleset.names))
@@ -142,19 +143,19 @@ class Control:
         if self._monitor.sees_tls:
             raise InputError(f"a rule cannot find the leader or a follower: {ENCRYPTED}; name the nodes")
 
-        deadline_ns = time.monotonic_ns() + _LEADER_NS
+        deadline_ns = time.monotonic_ns() + _LEADER_TIMEOUT_NS
         while (roles := self._monitor.leaders.now()) is None:
             if time.monotonic_ns() > deadline_ns:
                 raise InputError(
                     "the recorded messages show no current leader, so the rule cannot apply to the leader or a "
                     "follower: name the nodes, or add the rule later"
                 )
-            time.sleep(_LOOK_AGAIN_S)
+            time.sleep(_POLL_S)
         return with_roles(rule, *roles)
 
     def _change(self, make: Callable[[RuleSet], RuleSet], event: str, request: Request, **fields: Any) -> RuleSet:
         """Replace the active rules. Concurrent changes are made one after the other."""
-        with self._changing:
+        with self._change_lock:
             # Parsing a thousand rules takes a while. It does not block the loop's thread or other users.
             after = make(self._ruleset)
             for link in self._monitor.links:
@@ -163,41 +164,44 @@ class Control:
         self._log.info(event, author=author(request), rules=len(after), **fields)
         return after
 
-    def _when(self, request: Request) -> Any:
+    def _arm_trigger(self, request: Request) -> Any:
         """Arm ``trigger``, and return its name. On firing, ``rule`` is added, under that name if it has none."""
-        text, rule = request.get("trigger"), request.get("rule")
+        text = request.get("trigger")
+        rule = request.get("rule")
         if not isinstance(text, str) or not isinstance(rule, str | dict | None):
             raise InputError("when takes a trigger as text and a rule as text or object")
         trigger = parse_trigger(text, self._monitor.names)
         self._check_waiting_rule(rule)
 
-        def act(armed: Armed, given: str | Request) -> None:
+        def add_rule(armed: Armed, item: str | Request) -> None:
             try:
-                named = self._with_current_roles(rule_from_item(given, self._ruleset.names))
-                named = named if named.name else dataclasses.replace(named, name=armed.name)
-                if any(one.name == named.name for one in self._ruleset):  # it fired before
-                    self._change(lambda rules: rules.without(named.name), "rule-removed", request, name=named.name)
-                self._change(lambda rules: rules.with_rule(named), "trigger-fired", request, trigger=text)
+                new_rule = self._with_current_roles(rule_from_item(item, self._ruleset.names))
+                new_rule = new_rule if new_rule.name else dataclasses.replace(new_rule, name=armed.name)
+                if any(active.name == new_rule.name for active in self._ruleset):  # it fired before
+                    self._change(
+                        lambda rules: rules.without(new_rule.name), "rule-removed", request, name=new_rule.name
+                    )
+                self._change(lambda rules: rules.with_rule(new_rule), "trigger-fired", request, trigger=text)
                 armed.reaction_ns = time.monotonic_ns() - (armed.fired_ns or 0)
             except InputError as error:
                 if armed.reaction_ns is None:  # otherwise it took effect when the trigger fired earlier
                     self._monitor.rules_refused[armed.name] = str(error)
                 self._log.warning("trigger-failed", trigger=text, error=str(error))
 
-        at_once = None if rule is None else self._signal_of(rule)
+        signal_rule = None if rule is None else self._parse_signal_rule(rule)
 
-        def fired(armed: Armed) -> None:
+        def on_fire(armed: Armed) -> None:
             self._monitor.rules_waiting.pop(armed.name, None)
-            if at_once is not None:  # on the loop's thread: no rule has to take effect first
-                name = at_once.name or armed.name
-                if isinstance(at_once.action, Kill | Pause):
-                    self._monitor.nodes.act(at_once.action, at_once.action.node, name, armed.fired_ns or 0)
+            if signal_rule is not None:  # on the loop's thread: no rule has to take effect first
+                name = signal_rule.name or armed.name
+                if isinstance(signal_rule.action, Kill | Pause):
+                    self._monitor.nodes.act(signal_rule.action, signal_rule.action.node, name, armed.fired_ns or 0)
                     armed.reaction_ns = time.monotonic_ns() - (armed.fired_ns or 0)
             elif rule is not None:
-                self._fired.put(functools.partial(act, armed, rule))
+                self._trigger_actions.put(functools.partial(add_rule, armed, rule))
 
         def arm() -> str:
-            armed = self._monitor.messages.arm(trigger, time.monotonic_ns(), fired)
+            armed = self._monitor.messages.arm(trigger, time.monotonic_ns(), on_fire)
             self._load(self._ruleset)  # so that messages on every link are read
             if rule is not None and armed.fired_ns is None:
                 self._monitor.rules_waiting[armed.name] = f"the trigger '{text}'"
@@ -215,10 +219,10 @@ class Control:
                 self._monitor.messages.check(with_items(self._ruleset, [checked]))
                 self._monitor.nodes.check(RuleSet((checked,)))
 
-    def _act(self) -> None:
+    def _run_trigger_actions(self) -> None:
         """Carry out the rules of triggers that fired, as the loop's thread must not wait for that."""
         while True:
-            self._fired.get()()
+            self._trigger_actions.get()()
 
     def _triggers(self, _request: Request) -> Any:
         watch = self._monitor.messages.watch
@@ -229,26 +233,28 @@ class Control:
 
         return self._on_loop(states)
 
-    def _put_roles_in_force(self) -> None:
-        if self._of_roles and (roles := self._monitor.leaders.now()) is not None:
-            waiting, self._of_roles = self._of_roles, []
-            there = [with_roles(rule, *roles) for rule in waiting]
-            lines = [write_rule(rule) for rule in there]
+    def _activate_role_rules(self) -> None:
+        """Add the rules that name the leader or a follower, if a leader is known."""
+        if self._pending_role_rules and (roles := self._monitor.leaders.now()) is not None:
+            waiting = self._pending_role_rules
+            self._pending_role_rules = []
+            resolved = [with_roles(rule, *roles) for rule in waiting]
+            lines = [write_rule(rule) for rule in resolved]
             for rule in waiting:
                 self._monitor.rules_waiting.pop(rule.name, None)
 
             try:
-                self._change(lambda before: before.with_rules(there), "rule-added", {"author": "start"}, rule=lines)
+                self._change(lambda before: before.with_rules(resolved), "rule-added", {"author": "start"}, rule=lines)
             except InputError as error:
                 self._monitor.rules_refused.update({rule.name: str(error) for rule in waiting})
                 raise
 
-    def _signal_of(self, item: str | Request) -> Rule | None:
+    def _parse_signal_rule(self, item: str | Request) -> Rule | None:
         """Return a rule that only kills or pauses a node, whatever passes, as it needs no packet. Else None."""
         rule = rule_from_item(item, self._ruleset.names)
-        plain = isinstance(rule.match, Always) and rule == Rule(rule.name, rule.match, rule.action)
-        signals = isinstance(rule.action, Kill | Pause) and rule.action.node not in ("source", "target")
-        return rule if plain and signals and not named_roles(rule, self._monitor.names) else None
+        is_unconditional = isinstance(rule.match, Always) and rule == Rule(rule.name, rule.match, rule.action)
+        signals_named_node = isinstance(rule.action, Kill | Pause) and rule.action.node not in ("source", "target")
+        return rule if is_unconditional and signals_named_node and not named_roles(rule, self._monitor.names) else None
 
     def _set(self, request: Request) -> Any:
         items = request.get("rules")
@@ -264,7 +270,7 @@ class Control:
             # Numbered from the start: setting the same lines again gives the same names, so their counts continue.
             return with_items(dataclasses.replace(_script_rules(before), numbered=0), rules)
 
-        after = self._change(make, "rules-set", request, items=items[:50])
+        after = self._change(make, "rules-set", request, items=items[:_MAX_LOGGED_ITEMS])
         return [rule.name for rule in after]
 
     def _add(self, request: Request) -> Any:
@@ -274,30 +280,41 @@ class Control:
         if not all(isinstance(item, str | dict) for item in items):
             raise InputError('"add" needs "rule", an object or one line of text, or "rules", a list of them')
         if not several and isinstance(items[0], str) and (waiting := split_waiting(items[0])) is not None:
-            return self._when({**request, "trigger": waiting[0], "rule": waiting[1]})
-        asked = [rule_from_item(item, self._ruleset.names) for item in items]
-        rules = [self._with_current_roles(rule) for rule in asked]
-        known: set[str] = set()
+            trigger, rule_text = waiting
+            return self._arm_trigger({**request, "trigger": trigger, "rule": rule_text})
+
+        parsed = [rule_from_item(item, self._ruleset.names) for item in items]
+        rules = [self._with_current_roles(rule) for rule in parsed]
+        old_names: set[str] = set()
 
         def make(before: RuleSet) -> RuleSet:
-            known.update(rule.name for rule in before)
+            old_names.update(rule.name for rule in before)
             return before.with_rules(rules)
 
-        details = items if several else items[0] if rules == asked else write_rule(rules[0])
+        details: Any
+        if several:
+            details = items
+        elif rules == parsed:
+            details = items[0]
+        else:  # the log names the nodes that the roles were resolved to
+            details = write_rule(rules[0])
+
         after = self._change(make, "rules-added" if several else "rule-added", request, rule=details)
-        names = [rule.name for rule in after if rule.name not in known]
+        names = [rule.name for rule in after if rule.name not in old_names]
         return names if several else names[0]
 
     def _remove(self, request: Request) -> Any:
         name = request.get("name")
         if not isinstance(name, str):
             raise InputError('"remove" needs "name", the name of a rule')
+
         if all(rule.name != name for rule in self._ruleset):
             watch = self._monitor.messages.watch  # no rule has that name: it may be a trigger
             if self._on_loop(lambda: watch.disarm(name)):
                 self._monitor.rules_waiting.pop(name, None)
                 self._log.info("trigger-removed", author=author(request), name=name)
                 return name
+
         self._change(lambda before: before.without(name), "rule-removed", request, name=name)
         return name
 
@@ -311,7 +328,7 @@ class Control:
         self._log.info("flushed", author=author(request), packets=count)
         return count
 
-    def _pausing(self, paused: bool, request: Request) -> Any:
+    def _set_paused(self, paused: bool, request: Request) -> Any:
         def pause() -> None:
             self._monitor.handler.paused = paused
             self._monitor.handler.refresh()
@@ -340,6 +357,7 @@ class Control:
         at_ns = request.get("at_ns", time.monotonic_ns())
         if not isinstance(at_ns, int) or isinstance(at_ns, bool):
             raise InputError('"begin" takes "at_ns", a time of CLOCK_MONOTONIC in nanoseconds')
+
         self._monitor.engine.clock.zero_ns = at_ns
         self._log.info("clock-began", author=author(request), at_ns=at_ns)
         return at_ns
@@ -348,32 +366,38 @@ class Control:
 
     def release(self, request: Request) -> Any:
         """Deliver the oldest ``count`` messages that the rule ``name`` holds, and return them."""
-        name, count = request.get("name"), request.get("count", 1)
+        name = request.get("name")
+        count = request.get("count", 1)
         if not isinstance(name, str) or not isinstance(count, int) or isinstance(count, bool) or count < 1:
             raise InputError('"release" needs "name", the name of a rule, and takes "count", how many messages')
+
         released = self._on_loop(functools.partial(self._monitor.messages.release, name, count))
-        self._log.info("messages-released", author=author(request), name=name, messages=released[:50])
+        self._log.info("messages-released", author=author(request), name=name, messages=released[:_MAX_LOGGED_ITEMS])
         return released
 
     def deliver(self, request: Request) -> Any:
         """Deliver the recorded ``message`` once more, to the node ``to`` if given."""
-        number, target = request.get("message"), request.get("to")
+        number = request.get("message")
+        target = request.get("to")
         if not isinstance(number, int) or isinstance(number, bool) or not isinstance(target, str | None):
             raise InputError('"deliver" needs "message", the number of a recorded message, and takes "to", a node')
         if self._monitor.find is None:
             raise InputError("this monitor records no messages, so none can be delivered again")
-        message = self._found(number)
+
+        message = self._wait_for_recorded(number)
         target = target or message.target
-        for what, name in (("sender", message.source), ("receiver", target)):
+        for role, name in (("sender", message.source), ("receiver", target)):
             if name not in self._monitor.names:
                 raise InputError(
-                    f"the {what} of message {number} is {name!r}, no host here; the hosts are "
+                    f"the {role} of message {number} is {name!r}, no host here; the hosts are "
                     + ", ".join(self._monitor.names)
                 )
         assert target is not None
+
         self._log.info(UNRECORDED, how=REDELIVERED if target == message.target else FORGED, kind=message.kind)
-        again = functools.partial(self._monitor.messages.deliver_again, message, target, time.monotonic_ns())
-        self._on_loop(again)
+        redeliver = functools.partial(self._monitor.messages.deliver_again, message, target, time.monotonic_ns())
+        self._on_loop(redeliver)
+
         text = message.sentence()
         self._log.info("message-delivered-again", author=author(request), message=number, to=target, text=text)
         return {"message": number, "to": target, "text": text}
@@ -385,7 +409,9 @@ class Control:
         everything that is still held. If ``messages`` is false, messages pass, and only rules that freeze nodes are
         reported. For ``in_order`` see ``check_taking``.
         """
-        messages, group, takes = self._monitor.messages, request.get("group", ""), request.get("messages", True)
+        messages = self._monitor.messages
+        group = request.get("group", "")
+        takes = request.get("messages", True)
         in_order = request.get("in_order", False)
         if not isinstance(group, str) or not isinstance(takes, bool) or not isinstance(in_order, bool):
             raise InputError(
@@ -394,6 +420,7 @@ class Control:
             )
         if takes:
             messages.check_taking(in_order=in_order)
+
         answer = orjson.dumps({"id": request.get("id"), "ok": True, "result": None}) + b"\n"
 
         def begin() -> None:
@@ -410,8 +437,9 @@ class Control:
 
     def give(self, request: Request) -> Any:
         """Deliver ``messages`` that were taken, in this order. With ``keep`` they can be delivered again."""
-        numbers, keep = request.get("messages"), request.get("keep", False)
-        if not (isinstance(numbers, list) and all(type(one) is int for one in numbers)) or not isinstance(keep, bool):
+        numbers = request.get("messages")
+        keep = request.get("keep", False)
+        if not _is_list_of_integers(numbers) or not isinstance(keep, bool):
             raise InputError('"give" needs "messages", a list of numbers of those taken, and takes "keep", a boolean')
 
         def give() -> None:
@@ -424,21 +452,25 @@ class Control:
     def lose(self, request: Request) -> Any:
         """Discard ``messages`` that were taken (default: all), and return their number."""
         numbers = request.get("messages")
-        if numbers is not None and not (isinstance(numbers, list) and all(type(one) is int for one in numbers)):
+        if numbers is not None and not _is_list_of_integers(numbers):
             raise InputError('"lose" takes "messages", a list of the numbers of those that were taken')
         return self._on_loop(functools.partial(self._monitor.messages.table.lose, numbers))
 
-    def _found(self, number: int) -> RaftMessage:
+    def _wait_for_recorded(self, number: int) -> RaftMessage:
         """Return the recorded message. Raises InputError if it does not reach the file within a second."""
         assert self._monitor.find is not None
-        deadline_ns = time.monotonic_ns() + _RECORDED_NS
+        deadline_ns = time.monotonic_ns() + _RECORDING_TIMEOUT_NS
         while True:
             try:
                 return self._monitor.find(number)
             except InputError:
                 if time.monotonic_ns() > deadline_ns:
                     raise
-            time.sleep(_LOOK_AGAIN_S)
+            time.sleep(_POLL_S)
+
+
+def _is_list_of_integers(value: object) -> TypeGuard[list[int]]:
+    return isinstance(value, list) and all(type(item) is int for item in value)
 
 
 def _script_rules(ruleset: RuleSet) -> RuleSet:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from raftmon.monitor.control.node_signals import NodeSignals
 from raftmon.monitor.message_rules.spliced import message_rules
 from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.message_rules.triggers import parse_trigger, split_waiting
 from raftmon.monitor.packets.tls_share import ENCRYPTED
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.rules.language import ruleset_from_items
+from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.rule import RuleSet, named_roles, with_roles
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Topology

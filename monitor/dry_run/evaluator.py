@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from raftmon.monitor.control.node_signals import NodeSignals
 from raftmon.monitor.dry_run.samples import MessageSample, Sample
 from raftmon.monitor.message_rules.bound_rule import KeptMessage
 from raftmon.monitor.message_rules.spliced import message_rules
@@ -22,6 +21,7 @@ from raftmon.monitor.rules.actions.kinds import Action, Drop, Forge, Hold, Kill,
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.language import parse_rule, with_items, write_action
+from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.rule import Rule, RuleGate, RuleSet, named_roles, with_roles
 from raftmon.monitor.rules.scripts import Scripts, UserCodeError
 from raftmon.monitor.rules.verdict import ACCEPT, Verdict

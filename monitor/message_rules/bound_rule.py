@@ -71,12 +71,21 @@ class BoundRule:
     waits_since_ns: int = 0  # for an occasion to forge its message
 
 
-_MAX_ANSWERS = 100  # the number of different replays that functions may return
+_MAX_REPLAYS = 100  # the number of different replays that functions may return
 
 
 def trigger_of(action: Replay, names: tuple[str, ...]) -> Trigger:
     """Return the trigger of an action, which is armed again each time. Raises InputError if it is invalid."""
     return parse_trigger(f"{action.when} repeat", names)
+
+
+@dataclass(frozen=True, slots=True)
+class _ReplayBuffer:
+    """The messages that a rule delivers again when its trigger fires."""
+
+    rule: Rule
+    trigger: Armed
+    messages: deque[KeptMessage]
 
 
 class Replays:
@@ -86,42 +95,46 @@ class Replays:
         self._watch = watch
         self._deliver = deliver
         self._names: tuple[str, ...] = ()
-        self._of: dict[tuple[str, Replay], tuple[Rule, Armed, deque[KeptMessage]]] = {}
+        self._buffers: dict[tuple[str, Replay], _ReplayBuffer] = {}  # by the rule's name and the action
 
     def load(self, rules: RuleSet, now_ns: int) -> None:
         """Load the current rules. A rule that was there before keeps the messages that it remembers."""
         self._names = rules.names
-        there = {rule.name: rule for rule in rules}
-        for key in [key for key, (rule, _, _) in self._of.items() if there.get(key[0]) != rule]:
-            self._watch.disarm(self._of.pop(key)[1].name)
+        current = {rule.name: rule for rule in rules}
+        for key, buffer in list(self._buffers.items()):
+            if current.get(buffer.rule.name) != buffer.rule:
+                del self._buffers[key]
+                self._watch.disarm(buffer.trigger.name)
+
         for rule in rules:
             if isinstance(rule.action, Replay):
-                self._kept(rule, rule.action, now_ns)
+                self._ensure_buffer(rule, rule.action, now_ns)
 
-    def _kept(self, rule: Rule, action: Replay, now_ns: int) -> deque[KeptMessage]:
-        """Return the messages to replay with this action, whose trigger is armed at first use."""
-        if (rule.name, action) not in self._of:
-            kept: deque[KeptMessage] = deque(maxlen=action.last)
-            armed = self._watch.arm(trigger_of(action, self._names), now_ns, partial(self._fired, kept))
-            self._of[rule.name, action] = rule, armed, kept
-        return self._of[rule.name, action][2]
+    def _ensure_buffer(self, rule: Rule, action: Replay, now_ns: int) -> _ReplayBuffer:
+        """Return the buffer of this action, whose trigger is armed at first use."""
+        key = (rule.name, action)
+        if key not in self._buffers:
+            messages: deque[KeptMessage] = deque(maxlen=action.last)
+            trigger = self._watch.arm(trigger_of(action, self._names), now_ns, partial(self._replay, messages))
+            self._buffers[key] = _ReplayBuffer(rule, trigger, messages)
+        return self._buffers[key]
 
     def keep(self, rule: Rule, action: Replay, message: KeptMessage) -> None:
         """Remember a message. If there are too many, the oldest is removed. ``action`` may be a function's result."""
-        if (rule.name, action) in self._of or len(self._of) < _MAX_ANSWERS:
-            self._kept(rule, action, message.since_ns).append(message)
+        if (rule.name, action) in self._buffers or len(self._buffers) < _MAX_REPLAYS:
+            self._ensure_buffer(rule, action, message.since_ns).messages.append(message)
 
     @property
     def waiting(self) -> int:
         """The number of remembered messages."""
-        return sum(len(kept) for _, _, kept in self._of.values())
+        return sum(len(buffer.messages) for buffer in self._buffers.values())
 
-    def _fired(self, kept: deque[KeptMessage], _armed: Armed) -> None:
-        while kept:
-            self._deliver(kept.popleft())
+    def _replay(self, messages: deque[KeptMessage], _armed: Armed) -> None:
+        while messages:
+            self._deliver(messages.popleft())
 
 
-_AT_ONCE_NS = 2_000_000_000
+_ELECTION_WINDOW_NS = 2_000_000_000
 """An election that starts later than this after the message has another cause."""
 _ASKS_FOR_VOTES = either(KindIs("MsgVote"), KindIs("MsgPreVote"))
 
@@ -136,16 +149,19 @@ class ForgedElections:
 
     def __init__(self, watch: TriggerWatch, *, at_once: bool) -> None:
         self._watch = watch
-        self._within_ns = _AT_ONCE_NS if at_once else None
+        self._within_ns = _ELECTION_WINDOW_NS if at_once else None
         self._armed: dict[tuple[str, str], tuple[Rule, Armed]] = {}  # by the rule's name and the target
         self._forged: dict[tuple[str, str], tuple[RuleGate, int]] = {}
 
     def load(self, rules: RuleSet, now_ns: int) -> None:
         """Wait for the elections that the current rules may cause."""
-        there = {rule.name: rule for rule in rules}
-        for key in [key for key, (rule, _) in self._armed.items() if there.get(key[0]) != rule]:
-            self._watch.disarm(self._armed.pop(key)[1].name)
-            self._forged.pop(key, None)
+        current = {rule.name: rule for rule in rules}
+        for key, (rule, armed) in list(self._armed.items()):
+            if current.get(rule.name) != rule:
+                del self._armed[key]
+                self._watch.disarm(armed.name)
+                self._forged.pop(key, None)
+
         for rule in rules:
             if isinstance(rule.action, Forge) and rule.action.kind == "MsgTimeoutNow":
                 within_ns = None if rule.after_ms or rule.from_ms is not None else self._within_ns
@@ -154,7 +170,7 @@ class ForgedElections:
                         votes = both(Links(frozenset((target,)), None), _ASKS_FOR_VOTES)
                         text = f"{target} asks for votes"
                         trigger = Trigger(text, "message", message_seen(votes), within_ns=within_ns, repeat=True)
-                        self._armed[key] = rule, self._watch.arm(trigger, now_ns, partial(self._voting, key))
+                        self._armed[key] = rule, self._watch.arm(trigger, now_ns, partial(self._on_vote_request, key))
 
     def forged(self, gate: RuleGate, link: Link, action: Forge, now_ns: int) -> None:
         """Record that a rule has sent its message on a link. MsgTimeoutNow counts when the target asks for votes."""
@@ -164,10 +180,11 @@ class ForgedElections:
         else:
             self._forged[key] = gate, now_ns
 
-    def _voting(self, key: tuple[str, str], armed: Armed) -> None:
+    def _on_vote_request(self, key: tuple[str, str], armed: Armed) -> None:
+        """Count a forged MsgTimeoutNow as effective if its receiver asks for votes soon after it."""
         if key in self._forged:
             gate, forged_ns = self._forged.pop(key)
-            if (armed.fired_ns or 0) - forged_ns < _AT_ONCE_NS:
+            if (armed.fired_ns or 0) - forged_ns < _ELECTION_WINDOW_NS:
                 gate.acted(0)
             self._watch.disarm(armed.name)
 
@@ -178,8 +195,8 @@ def targets(rule: Rule, names: Iterable[str]) -> list[str]:
     return sorted({link.target for link in links if not isinstance(rule.match.specialise(link), Never)})
 
 
-_MOST = 20_000  # messages
-_MOST_LATE = 64 << 20  # bytes that have not been reported yet
+_MAX_HELD = 20_000  # messages
+_MAX_UNSENT_BYTES = 64 << 20  # bytes that have not been reported yet
 
 Send = Callable[[bytes], int]
 """Sends as much as possible without waiting, and returns the number of bytes."""
@@ -200,9 +217,9 @@ class MessageTable:
         self._group = ""
         self._takes = True
         self._kept: dict[int, KeptMessage] = {}
-        self._late: deque[bytes] = deque()
-        self._late_bytes = 0
-        self._number = 0
+        self._unsent: deque[bytes] = deque()
+        self._unsent_bytes = 0
+        self._last_number = 0
 
     @property
     def open(self) -> bool:
@@ -219,16 +236,19 @@ class MessageTable:
         """
         if self._send is not None:
             raise InputError("another program already takes the messages: end it first")
-        self._send, self._group, self._takes = send, group, takes
-        self._tell(answer)
+        self._send = send
+        self._group = group
+        self._takes = takes
+        self._send_line(answer)
 
     def end(self, send: Send | None = None) -> None:
         """Deliver everything in order, and let messages pass. Do nothing if ``send`` is not that of the holder."""
         if self._send is None or (send is not None and send is not self._send):
             return
+
         self._send = None
-        self._late.clear()
-        self._late_bytes = 0
+        self._unsent.clear()
+        self._unsent_bytes = 0
         while self._kept:
             self._deliver(self._kept.pop(next(iter(self._kept))))
 
@@ -241,17 +261,18 @@ class MessageTable:
         if self._send is None:  # the program has just ended
             self._deliver(message)
             return
-        self._number += 1
-        self._kept[self._number] = message
-        if len(self._kept) > _MOST:
+
+        self._last_number += 1
+        self._kept[self._last_number] = message
+        if len(self._kept) > _MAX_HELD:
             self.lose([next(iter(self._kept))])
-        self._tell(orjson.dumps(_told(self._number, message)) + b"\n")
+        self._send_line(orjson.dumps(_describe_taken(self._last_number, message)) + b"\n")
 
     def report_stop(self, rule: str, packet_ns: int, done_ns: int) -> None:
         """Report that a rule stopped all nodes, with the number of the message that caused it. That message follows."""
         if self._send is not None:
-            stop = {"stopped": rule, "at": self._number + 1, "packet_ns": packet_ns, "done_ns": done_ns}
-            self._tell(orjson.dumps(stop) + b"\n")
+            stop = {"stopped": rule, "at": self._last_number + 1, "packet_ns": packet_ns, "done_ns": done_ns}
+            self._send_line(orjson.dumps(stop) + b"\n")
 
     def give(self, number: int, *, keep: bool = False) -> None:
         """Deliver a message. With ``keep``, it can be delivered again. Raises InputError if it is not held."""
@@ -271,11 +292,12 @@ class MessageTable:
                 self.on_lost(message)
         return before - len(self._kept)
 
-    def _tell(self, line: bytes) -> None:
-        self._late.append(line)
-        self._late_bytes += len(line)
-        while self._late and self._send is not None:
-            line = self._late[0]
+    def _send_line(self, line: bytes) -> None:
+        """Send a line to the program without blocking. If it has gone or lags too far, stop taking messages."""
+        self._unsent.append(line)
+        self._unsent_bytes += len(line)
+        while self._unsent and self._send is not None:
+            line = self._unsent[0]
             try:
                 sent = self._send(line)
             except BlockingIOError:
@@ -283,16 +305,18 @@ class MessageTable:
             except OSError:
                 self.end()
                 return
-            self._late_bytes -= sent
+
+            self._unsent_bytes -= sent
             if sent < len(line):
-                self._late[0] = line[sent:]
+                self._unsent[0] = line[sent:]
                 break
-            self._late.popleft()
-        if self._late_bytes > _MOST_LATE:
+            self._unsent.popleft()
+
+        if self._unsent_bytes > _MAX_UNSENT_BYTES:
             self.end()
 
 
-def _told(number: int, message: KeptMessage) -> dict[str, Any]:
+def _describe_taken(number: int, message: KeptMessage) -> dict[str, Any]:
     head = message.head
     return {
         "message": number,

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import Protocol
 
+from raftmon.monitor.message_rules.spliced_connection import UnitReader
 from raftmon.monitor.packets.tcp_table import Flow
-from raftmon.monitor.raft.codecs.base import MAX_SNIFFED
-from raftmon.monitor.raft.codecs.calls.editor import CallEditor, Piece
+from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec
+from raftmon.monitor.raft.codecs.call_editor import CallEditor, ChooseEditor, Piece
 from raftmon.monitor.raft.codecs.framings import UnitProgress
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.message import RaftMessage
@@ -16,12 +18,9 @@ from raftmon.monitor.splice.direction import Edit, Insert, Keep, Overwrite, Remo
 from raftmon.monitor.splice.splicer import Splicer
 from raftmon.setup.topology import Link
 
-if TYPE_CHECKING:
-    from raftmon.monitor.message_rules.calls import CallRules
-
 _MAX_UNIT = 64 << 20
 _MAX_LOST_LANES = 1024
-_LEAST_BEGINNING = 8  # bytes that identify a transport
+_MIN_PREFIX_BYTES = 8  # bytes that identify a transport
 
 
 @dataclass(slots=True, eq=False)
@@ -33,6 +32,24 @@ class WaitingPiece:
     blocked: bool = False
 
 
+class CallStage(Protocol):
+    """The stage that owns the connections and evaluates the rules. ``CallRules`` implements it."""
+
+    codec: Codec
+    reader: UnitReader
+    choose_editor: ChooseEditor
+    failed: Callable[[Exception], None]
+
+    def is_wanted(self, link: Link) -> bool:
+        """Whether anything may act on the messages of a link."""
+
+    def decide(self, waiting: WaitingPiece, messages: list[RaftMessage]) -> None:
+        """Evaluate the rules for the messages that a piece completes."""
+
+    def note_lost(self, messages: list[RaftMessage]) -> None:
+        """Record that messages are lost because their call has failed."""
+
+
 class CallDirection:
     """One direction of a connection, and the splicer's edit policy for it.
 
@@ -40,7 +57,7 @@ class CallDirection:
     complete. ``outbox`` has the bytes that are to be inserted between two units.
     """
 
-    def __init__(self, owner: CallRules, connection: CallConnection, link: Link, *, forth: bool) -> None:
+    def __init__(self, owner: CallStage, connection: CallConnection, link: Link, *, forth: bool) -> None:
         self.connection = connection
         self.link = link
         self.forth = forth
@@ -111,6 +128,7 @@ class CallDirection:
         self._take_units(bytearray())
 
     def _take_units(self, passing: bytearray) -> None:
+        """Remove the complete units from the buffer, and add to ``passing`` the bytes that the receiver gets now."""
         editor = self.connection.editor
         while self._buffer and editor is not None and not self.connection.is_foreign:
             size = editor.measure(self.forth, self._buffer, self._progress)
@@ -169,7 +187,7 @@ class CallDirection:
 class CallConnection:
     """A splicer with its two directions, the opener's first. A ``joined`` connection cannot be read."""
 
-    def __init__(self, owner: CallRules, link: Link, ports: tuple[int, int], *, joined: bool) -> None:
+    def __init__(self, owner: CallStage, link: Link, ports: tuple[int, int], *, joined: bool) -> None:
         self.editor: CallEditor | None = None
         self.is_foreign = joined
         self.server_port = ports[1]
@@ -190,7 +208,7 @@ class CallConnection:
 
     def identify(self, start: bytearray) -> None:
         """Choose the editor by the opener's first bytes, unless that was done."""
-        if self.editor is None and not self.is_foreign and (len(start) >= _LEAST_BEGINNING or start.endswith(b"\n")):
+        if self.editor is None and not self.is_foreign and (len(start) >= _MIN_PREFIX_BYTES or start.endswith(b"\n")):
             self.editor = self._owner.choose_editor(bytes(start[:MAX_SNIFFED]))
             self.is_foreign = self.editor is None
             self.directions[1].catch_up()

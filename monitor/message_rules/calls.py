@@ -45,10 +45,10 @@ class CallRules(SplicingRules):
         self.table.on_lost = self._lose_taken
         self.send = send
         self._connections: OrderedDict[Connection, CallConnection] = OrderedDict()
-        self._touched: set[CallConnection] = set()  # these may have bytes to insert, or to send again
+        self._active_connections: set[CallConnection] = set()  # these may have bytes to insert, or to send again
         self._timers: list[tuple[int, int, Callable[[], None]]] = []
         self._order = itertools.count()
-        self._given: deque[KeptMessage] = deque()
+        self._released: deque[KeptMessage] = deque()
         self._current: WaitingPiece | None = None
         self._now_ns = 0
         self._is_one_way = False
@@ -80,16 +80,19 @@ class CallRules(SplicingRules):
 
         connection = self._connections.get(key)
         opens = (view.flags or 0) & (SYN | ACK) == SYN
-        if connection is None or (
-            opens and connection.splicer.followed_by(link == connection.directions[0].link, view.seq or 0)
-        ):
+        if connection is not None and opens:
+            is_from_opener = link == connection.directions[0].link
+            if connection.splicer.followed_by(is_from_opener, view.seq or 0):
+                connection = None  # a new connection uses the same ports
+
+        if connection is None:
             if len(self._connections) >= _MAX_CONNECTIONS:
                 self._forget_connection()
             connection = CallConnection(self, link, (view.source_port or 0, view.target_port or 0), joined=not opens)
             self._connections[key] = connection
 
         self._connections.move_to_end(key)
-        self._touched.add(connection)
+        self._active_connections.add(connection)
         return connection
 
     def _forget_connection(self) -> None:
@@ -158,35 +161,36 @@ class CallRules(SplicingRules):
         self._schedule(self._packet.now_ns + _FAILURE_NS, partial(self._fail_call, waiting))
 
     def _lose_taken(self, message: KeptMessage) -> None:
-        if message.item.blocked and message not in self._given:
+        if message.item.blocked and message not in self._released:
             self._drop(message.item)
 
     # Delivery.
 
     def deliver_kept(self, message: KeptMessage) -> None:
         """See ``MessageRules.deliver_kept``. Can be called on any thread."""
-        self._given.append(message)
+        self._released.append(message)
 
     @property
     def due_ns(self) -> int | None:
         times = [self._timers[0][0]] if self._timers else []
-        for connection in list(self._touched):
+        for connection in list(self._active_connections):
             if any(direction.outbox and direction.between_units for direction in connection.directions):
                 return 0
             if connection.splicer.closed or (due_ns := connection.splicer.due_ns) is None:
-                self._touched.discard(connection)
+                self._active_connections.discard(connection)
             else:
                 times.append(due_ns)
-        return 0 if self._given else min(times, default=None)
+        return 0 if self._released else min(times, default=None)
 
     def tick(self, now_ns: int) -> None:
         self._now_ns = now_ns
-        while self._given:
-            self._deliver(self._given.popleft())
+        while self._released:
+            self._deliver(self._released.popleft())
         while self._timers and self._timers[0][0] <= now_ns:
-            heapq.heappop(self._timers)[2]()
+            _, _, callback = heapq.heappop(self._timers)
+            callback()
 
-        for connection in self._touched:
+        for connection in self._active_connections:
             for direction in connection.directions:
                 self._flush(direction)
             self._send_all(connection.splicer.tick(now_ns))
@@ -200,7 +204,7 @@ class CallRules(SplicingRules):
         direction = waiting.direction
         editor = direction.connection.editor
         assert editor is not None
-        self._touched.add(direction.connection)
+        self._active_connections.add(direction.connection)
 
         is_copy = not waiting.blocked
         has_lane = waiting.piece.lane in direction.lanes
@@ -209,19 +213,21 @@ class CallRules(SplicingRules):
             self._deliver_on_any(waiting, self._now_ns + _REDIAL_NS)
         elif is_copy and message.gate is not None:
             message.gate.could_not_act(NO_COPIES)
-        elif not is_copy and (direction.ended or not has_lane):
-            # A response to a caller that has given up is too late on any network.
-            self.undeliverable += direction.forth
+        elif not is_copy and direction.forth and (direction.ended or not has_lane):
+            # Only requests count. A response to a caller that has given up is too late on any network.
+            self.undeliverable += 1
 
     def _deliver_on_any(self, waiting: WaitingPiece, until_ns: int) -> None:
         """Deliver a one-way message on its own connection, or else on the newest one of its link."""
         own = waiting.direction
         others = (connection.directions[not own.forth] for connection in reversed(self._connections.values()))
         for direction in itertools.chain([own], others):
-            is_alike = direction.link == own.link and direction.connection.server_port == own.connection.server_port
-            if is_alike and not direction.ended and direction.connection.editor is not None:
+            has_same_ends = (
+                direction.link == own.link and direction.connection.server_port == own.connection.server_port
+            )
+            if has_same_ends and not direction.ended and direction.connection.editor is not None:
                 direction.outbox += waiting.piece.data
-                self._touched.add(direction.connection)
+                self._active_connections.add(direction.connection)
                 return
 
         if self._now_ns < until_ns:
@@ -239,13 +245,14 @@ class CallRules(SplicingRules):
             responses.outbox += failure.to_caller
         if failure.reset:
             self._send_all(connection.splicer.reset())
-        self._touched.add(connection)
+        self._active_connections.add(connection)
 
     def _flush(self, direction: CallDirection) -> None:
         splicer = direction.connection.splicer
         if direction.outbox and direction.between_units:
             packets = splicer.insert(direction.forth, bytes(direction.outbox), self._now_ns)
-            self.undeliverable += packets is None and not direction.ended
+            if packets is None and not direction.ended:
+                self.undeliverable += 1
             direction.outbox.clear()
             self._send_all(packets or [])
         self._send_all(splicer.resume_end(direction.forth, self._now_ns))

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from raftmon.monitor.message_rules.bound_rule import HOLDS_TOO_MANY, BoundRule, KeptMessage
 from raftmon.monitor.message_rules.calls import CallRules
@@ -18,10 +18,10 @@ from raftmon.monitor.message_rules.interest import KINDS_WITH_WRITES, kinds_matc
 from raftmon.monitor.message_rules.spliced_connection import (
     MAX_WAITING,
     EditedDirection,
-    PutBack,
     QueuedUnit,
     SplicedConnection,
     UnitFate,
+    UnitInserter,
     head_of,
 )
 from raftmon.monitor.message_rules.splicing import SplicingRules
@@ -33,13 +33,11 @@ from raftmon.monitor.raft.message import MessageHead, RaftMessage
 from raftmon.monitor.rules.actions.decision import ActionEffect
 from raftmon.monitor.rules.actions.effects import draw_delay_ns
 from raftmon.monitor.rules.actions.kinds import Accept, Action, Delay, Duplicate, Forge, Hold, RewriteMessage
+from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name
 from raftmon.setup.topology import Link
-
-if TYPE_CHECKING:
-    from raftmon.monitor.control.node_signals import NodeSignals
 
 _MAX_CONNECTIONS = 1024
 _QUEUED = UnitFate(lost=True)
@@ -55,10 +53,12 @@ class SplicedRules(SplicingRules):
         assert codec.unit is not None
         self.unit = codec.unit
         self._connections: OrderedDict[Connection, SplicedConnection] = OrderedDict()
-        self._back = PutBack(self._connections, lambda packet: send(self._present(packet)), moves=not codec.in_order)
-        self._active = False  # whether any rule is on messages
-        self._unit: tuple[EditedDirection, bytes] | None = None  # the unit for which the rules are evaluated
-        self._whole: KeptMessage | None = None  # the last that was kept
+        self._inserter = UnitInserter(
+            self._connections, lambda packet: send(self._present(packet)), moves=not codec.in_order
+        )
+        self._has_message_rules = False  # whether any rule is on messages
+        self._current_unit: tuple[EditedDirection, bytes] | None = None  # the unit for which the rules are evaluated
+        self._last_kept: KeptMessage | None = None  # the last that was kept
 
     def check_taking(self, *, in_order: bool) -> None:
         if self.codec.in_order and not in_order:
@@ -68,18 +68,18 @@ class SplicedRules(SplicingRules):
 
     def load(self, rules: RuleSet, now_ns: int) -> None:
         super().load(rules, now_ns)
-        self._active = any(rule.stage == "message" for rule in rules)
+        self._has_message_rules = any(rule.stage == "message" for rule in rules)
 
     def deliver_kept(self, message: KeptMessage) -> None:
         """See ``MessageRules.deliver_kept``. The message goes back into its stream."""
-        self._back.give(message)
+        self._inserter.give(message)
 
     def deliver_again(self, message: RaftMessage, target: str, now_ns: int) -> None:
         """See ``MessageRules.deliver_again``. The message goes into an open stream of the link."""
         link = Link(message.source or "", target)
-        direction = self._back.open_stream(link)
+        direction = self._inserter.open_stream(link)
         if direction is not None:
-            self._back.give(KeptMessage(now_ns, link, head_of(message), (direction, message.raw)))
+            self._inserter.give(KeptMessage(now_ns, link, head_of(message), (direction, message.raw)))
             return
         raise InputError(
             f"no connection {link} is followed now, into which the message could be put: add a rule on messages of "
@@ -88,9 +88,9 @@ class SplicedRules(SplicingRules):
 
     def _forge(self, link: Link, action: Forge) -> None:
         """Put a forged message into the current stream. It is modelled on the last unit that passed there."""
-        assert self._unit is not None
+        assert self._current_unit is not None
         assert self.codec.forge is not None
-        direction, _ = self._unit
+        direction, _ = self._current_unit
         fields = {name: getattr(action, name) for name in ("term", "index", "log_term", "commit", "reject")}
         try:
             unit = self.codec.forge(action.kind, fields, direction.last_unit)
@@ -99,47 +99,56 @@ class SplicedRules(SplicingRules):
             if self._acting is not None:
                 self._acting.could_not_act(f"the message could not be forged ({error})")
             return
+
         head = MessageHead(action.kind, "spliced", None, None, action.term, action.log_term, action.index, 0)
-        self._back.give(KeptMessage(self._packet.now_ns, link, head, (direction, unit)))
+        self._inserter.give(KeptMessage(self._packet.now_ns, link, head, (direction, unit)))
 
     def _when_whole(self, link: Link, head: MessageHead, do: Callable[[KeptMessage], None]) -> None:
-        self._whole = KeptMessage(self._packet.now_ns, link, head, self._unit)
-        do(self._whole)  # the message is already complete
+        self._last_kept = KeptMessage(self._packet.now_ns, link, head, self._current_unit)
+        do(self._last_kept)  # the message is already complete
 
     def stats(self) -> dict[str, Any]:
-        found = super().stats()
-        lost, held = found["undeliverable"] + self._back.undeliverable, found["held"] + len(self._back)
-        return found | {"undeliverable": lost, "held": held}
+        stats = super().stats()
+        stats["undeliverable"] += self._inserter.undeliverable
+        stats["held"] += len(self._inserter)
+        return stats
 
     @property
     def due_ns(self) -> int | None:
-        return self._back.due_ns
+        return self._inserter.due_ns
 
     def tick(self, now_ns: int) -> None:
-        self._back.tick(now_ns)
+        self._inserter.tick(now_ns)
 
     def _effect(self, link: Link) -> ActionEffect | None:
         """Return the same effect for all links, as splicing needs both directions, or None if none is needed."""
-        asked = self._active or self.watch.waiting or self.table.open
-        return self._apply if asked or self._connections else None
+        is_needed = self._has_message_rules or self.watch.waiting or self.table.open
+        return self._apply if is_needed or self._connections else None
 
     def _connection(self, view: PacketView) -> SplicedConnection | None:
-        link, key = view.link, view.connection
+        link = view.link
+        key = view.connection
         assert link is not None
         assert key is not None
-        one = self._connections.get(key)
+
+        connection = self._connections.get(key)
         opens = (view.flags or 0) & (SYN | ACK) == SYN
-        if one is not None and not (opens and one.splicer.followed_by(link == one.directions[0].link, view.seq or 0)):
-            self._connections.move_to_end(key)
-            return one
-        back = Link(link.target, link.source)
-        if not (self._rules.get(link) or self._rules.get(back) or self.watch.waiting or self.table.open):
+        if connection is not None:
+            is_from_opener = link == connection.directions[0].link
+            reuses_ports = opens and connection.splicer.followed_by(is_from_opener, view.seq or 0)
+            if not reuses_ports:
+                self._connections.move_to_end(key)
+                return connection
+
+        reverse_link = Link(link.target, link.source)
+        if not (self._rules.get(link) or self._rules.get(reverse_link) or self.watch.waiting or self.table.open):
             return None
+
         if len(self._connections) >= _MAX_CONNECTIONS:
             self._connections.popitem(last=False)
         ports = view.source_port or 0, view.target_port or 0
-        one = self._connections[key] = SplicedConnection(self, link, ports, joined=not opens)
-        return one
+        connection = self._connections[key] = SplicedConnection(self, link, ports, joined=not opens)
+        return connection
 
     def report_too_large(self, link: Link) -> None:
         """Report a unit that passes unread for its size, to the rules that may match a large message."""
@@ -151,57 +160,64 @@ class SplicedRules(SplicingRules):
 
     def decide(self, direction: EditedDirection, unit: bytes) -> UnitFate:
         """Decide the fate of a unit: evaluate the rules for its messages."""
-        fate = self._asked(direction, unit)
+        fate = self._evaluate_rules(direction, unit)
         if self._to_forge:  # this stream is followed, and is between two messages
 
             def possible(link: Link, action: Forge) -> bool:
                 return self.codec.can_forge(action.kind, direction.last_unit if link == direction.link else b"")
 
             self._forge_what_waits(self._packet.now_ns, possible)
+
         if not self.codec.in_order or not direction.queue or fate is _QUEUED:
             return fate
         if not fate.lost or fate.instead:  # it passes after the queued units
-            self._back.enqueue(direction, QueuedUnit(fate.instead if fate.lost else unit))
+            self._inserter.enqueue(direction, QueuedUnit(fate.instead if fate.lost else unit))
         return UnitFate(lost=True)
 
-    def _asked(self, direction: EditedDirection, unit: bytes) -> UnitFate:
-        self._unit = direction, unit
+    def _evaluate_rules(self, direction: EditedDirection, unit: bytes) -> UnitFate:
+        self._current_unit = direction, unit
         try:
             heads = [head_of(message) for message in direction.read(unit)]
         except Exception as error:  # an error in a user's codec: the message passes, and the stream stays complete
             self.failed(error)
             return UnitFate()
+
         if not heads and (taken := direction.taken) is not None and not taken.lost:
             taken.item = direction, taken.item[1] + unit  # it belongs after that message, which has not been delivered
             return UnitFate(lost=True)
         if not heads and direction.dropped and unit.isspace():  # the end of that message's line
             return UnitFate(lost=True)
+
         for head in heads:
-            found = self._ask(direction.link, head)
-            if found is None:
+            decision = self._ask(direction.link, head)
+            if decision is None:
                 continue
-            bound, action = found
-            if bound is None:
-                direction.taken = self._whole if self.codec.in_order else None
+            bound, action = decision
+            if bound is None:  # the table has taken it
+                direction.taken = self._last_kept if self.codec.in_order else None
                 return UnitFate(lost=True)
-            return self._carry_out(bound, action, KeptMessage(self._packet.now_ns, direction.link, head, self._unit))
+            return self._carry_out(
+                bound, action, KeptMessage(self._packet.now_ns, direction.link, head, self._current_unit)
+            )
         return UnitFate()
 
     def _carry_out(self, bound: BoundRule, action: Action, message: KeptMessage) -> UnitFate:
+        """Apply a rule's action to a message. A unit that is delivered later is ``lost`` from its present position."""
         direction, unit = message.item
         now_ns = self._packet.now_ns
         if isinstance(action, Accept):
             return UnitFate()
         if isinstance(action, RewriteMessage):
             return self._rewrite(bound, action, message.head, unit)
-        if isinstance(action, Delay | Duplicate) and len(self._back) >= MAX_WAITING:
+        if isinstance(action, Delay | Duplicate) and len(self._inserter) >= MAX_WAITING:
             return self._pass_instead(bound, "too many messages were waiting for their delivery")
+
         if isinstance(action, Delay):
             due_ns = now_ns + draw_delay_ns(action, bound.gate.rng, bound.gate.drawn)
             if self.codec.in_order:
-                self._back.enqueue(direction, QueuedUnit(unit, due_ns))
+                self._inserter.enqueue(direction, QueuedUnit(unit, due_ns))
                 return _QUEUED
-            self._back.postpone(due_ns, direction, unit)
+            self._inserter.postpone(due_ns, direction, unit)
         elif isinstance(action, Hold):
             if len(bound.held) >= MAX_WAITING:
                 return self._pass_instead(bound, HOLDS_TOO_MANY)
@@ -209,14 +225,14 @@ class SplicedRules(SplicingRules):
                 queued = QueuedUnit(unit, held=True)
                 message.item = direction, queued
                 bound.held.append(message)
-                self._back.enqueue(direction, queued)
+                self._inserter.enqueue(direction, queued)
                 return _QUEUED
             bound.held.append(message)
         elif isinstance(action, Duplicate):
             if not action.gap_ms:
                 return UnitFate(copies=action.copies)
             for number in range(1, action.copies + 1):
-                self._back.postpone(now_ns + int(number * action.gap_ms * 1e6), direction, unit)
+                self._inserter.postpone(now_ns + int(number * action.gap_ms * 1e6), direction, unit)
             return UnitFate()
         else:
             return self._drop(bound, message.head, unit)

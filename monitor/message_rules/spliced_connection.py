@@ -10,7 +10,7 @@ import itertools
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from raftmon.monitor.message_rules.bound_rule import KeptMessage
 from raftmon.monitor.packets.tcp_table import Flow
@@ -24,13 +24,10 @@ from raftmon.monitor.splice.direction import Edit, Insert, Keep, Remove
 from raftmon.monitor.splice.splicer import Splicer
 from raftmon.setup.topology import Link
 
-if TYPE_CHECKING:
-    from raftmon.monitor.message_rules.spliced import SplicedRules
-
 _MAX_UNIT = 64 << 20
 _MAX_SEARCHED_AGAIN = 256 << 10  # for a ``unit`` that searches from the first byte with each segment
-_MAX_LIKE = 64 << 10
-_LEAST_BEGINNING = 8  # bytes that a codec needs for recognition (``Codec.begins``)
+_MAX_TEMPLATE_BYTES = 64 << 10
+_MIN_PREFIX_BYTES = 8  # bytes that a codec needs for recognition (``Codec.begins``)
 
 
 @dataclass(slots=True)
@@ -62,18 +59,35 @@ class UnitReader(Decoder):
         self.read.append(message)
 
 
+class UnitStage(Protocol):
+    """The stage that owns the connections and evaluates the rules. ``SplicedRules`` implements it."""
+
+    codec: Codec
+    reader: UnitReader
+    unit: Callable[[bytes | bytearray], int | None]
+    failed: Callable[[Exception], None]
+
+    def decide(self, direction: EditedDirection, unit: bytes) -> UnitFate:
+        """Evaluate the rules for the messages of a unit."""
+
+    def report_too_large(self, link: Link) -> None:
+        """Report a unit that passes unread for its size."""
+
+
 class EditedDirection:
     """One direction of a connection. It is the splicer's edit policy."""
 
-    def __init__(self, owner: SplicedRules, link: Link, connection: SplicedConnection, *, joined: bool) -> None:
-        self._owner, self.link, self.connection = owner, link, connection
+    def __init__(self, owner: UnitStage, link: Link, connection: SplicedConnection, *, joined: bool) -> None:
+        self._owner = owner
+        self.link = link
+        self.connection = connection
         self.forth = not connection.directions  # whether the first end sends it
         self._synchronised = not joined
         self._buffer = bytearray()
         self._progress = UnitProgress()
         self._max_searched = _MAX_UNIT if isinstance(owner.unit, ResumableUnit) else _MAX_SEARCHED_AGAIN
         self._withheld = 0  # bytes at the beginning of the buffer that were already removed
-        self._blind = 0  # remaining bytes of a message that is too large to buffer
+        self._oversized_remaining = 0  # remaining bytes of a message that is too large to buffer
         self.queue: deque[QueuedUnit] = deque()  # units that must not overtake each other
         self.taken: KeptMessage | None = None  # the last message that a table holds, if the order matters
         self.last_unit = b""
@@ -90,47 +104,65 @@ class EditedDirection:
     @property
     def between_messages(self) -> bool:
         """Whether data can be inserted now."""
-        return self._synchronised and not self._blind
+        return self._synchronised and not self._oversized_remaining
 
     def feed(self, data: bytes) -> list[Edit]:
         self.connection.begin_with(data, by_opener=self.forth)
-        if not self._synchronised and not self._blind:
-            codec = self._owner.codec
-            if not (codec.unit_begins(data) if codec.unit_begins is not None else codec.begins(data, False)):
+        if not self._synchronised and not self._oversized_remaining:
+            if not self._begins_with_unit(data):
                 self.unread += len(data)
                 return [Keep(len(data))]
             self._synchronised = True
-        out: list[Edit] = []
-        if self._blind:
-            through = min(self._blind, len(data))
-            self._blind -= through
-            data = data[through:]
-            self.unread += through
-            out.append(Keep(through))
+
+        edits: list[Edit] = []
+        if self._oversized_remaining:
+            skipped = min(self._oversized_remaining, len(data))
+            self._oversized_remaining -= skipped
+            data = data[skipped:]
+            self.unread += skipped
+            edits.append(Keep(skipped))
+
         self._buffer += data
-        while self._buffer:
-            size: int | None
-            try:
-                size = self._measure_unit()
-            except Exception as error:
-                if not isinstance(error, Malformed):
-                    self._owner.failed(error)
-                self._synchronised = False
-                size = len(self._buffer)
-            if size is not None and size > len(self._buffer) and size > _MAX_UNIT:
-                self._report_too_large()
-                self._blind = size - len(self._buffer)
-                size = len(self._buffer)
-            elif size is None and len(self._buffer) > self._max_searched:
-                self._report_too_large()
-                self._synchronised, size = False, len(self._buffer)
-            elif size is None or size > len(self._buffer):
-                break
-            out += self._unit(bytes(self._buffer[:size]), asked=self._synchronised and not self._blind)
-        out.append(Remove(len(self._buffer) - self._withheld))
+        while self._buffer and (size := self._find_next_cut()) is not None:
+            edits += self._take_unit(bytes(self._buffer[:size]), readable=self.between_messages)
+
+        # The receiver gets no part of a unit until it is complete and the rules have decided.
+        edits.append(Remove(len(self._buffer) - self._withheld))
         self.began_unit = bool(self._buffer) and not self._withheld
         self._withheld = len(self._buffer)
-        return out
+        return edits
+
+    def _begins_with_unit(self, segment: bytes) -> bool:
+        codec = self._owner.codec
+        if codec.unit_begins is not None:
+            return codec.unit_begins(segment)
+        return bool(codec.begins(segment, False))
+
+    def _find_next_cut(self) -> int | None:
+        """Return the size of the buffer's first unit, or None if it is incomplete.
+
+        If the unit is malformed or too large, return the size of the whole buffer, which then passes unread.
+        """
+        buffered = len(self._buffer)
+        try:
+            size = self._measure_unit()
+        except Exception as error:  # a user's codec may raise anything, and the stream must stay complete
+            if not isinstance(error, Malformed):
+                self._owner.failed(error)
+            self._synchronised = False
+            return buffered
+
+        if size is not None and size <= buffered:
+            return size
+        if size is not None and size > _MAX_UNIT:
+            self._report_too_large()
+            self._oversized_remaining = size - buffered
+            return buffered
+        if size is None and buffered > self._max_searched:
+            self._report_too_large()
+            self._synchronised = False
+            return buffered
+        return None
 
     def _report_too_large(self) -> None:
         if self.carries:
@@ -148,63 +180,76 @@ class EditedDirection:
 
     def finish(self) -> list[Edit]:
         """See ``EditPolicy.finish``. It inserts the beginning of a message that never became complete."""
-        rest, self._buffer, self._withheld = bytes(self._buffer), bytearray(), 0
+        rest = bytes(self._buffer)
+        self._buffer = bytearray()
+        self._withheld = 0
         return [Insert(rest)] if rest else []
 
-    def _unit(self, unit: bytes, *, asked: bool) -> list[Edit]:
-        before = min(self._withheld, len(unit))
-        self._withheld -= before
+    def _take_unit(self, unit: bytes, *, readable: bool) -> list[Edit]:
+        """Remove a unit from the buffer, and return its edits. The rules see it only if it is ``readable``."""
+        withheld = min(self._withheld, len(unit))
+        self._withheld -= withheld
         del self._buffer[: len(unit)]
         self._progress.resume = None
 
         framing = self._owner.unit
-        if asked and isinstance(framing, ResumableUnit) and framing.split is not None:
+        if readable and isinstance(framing, ResumableUnit) and framing.split is not None:
+            # Later units rely on the definitions in this one, so these pass whatever happens to the message.
             definitions, message = framing.split(unit)
             if definitions:
                 self.read(definitions)
                 return [
-                    Remove(len(unit) - before),
+                    Remove(len(unit) - withheld),
                     Insert(definitions),
-                    *self._decide(message, len(message), asked=True),
+                    *self._decide(message, len(message), readable=True),
                 ]
-        return self._decide(unit, before, asked=asked)
+        return self._decide(unit, withheld, readable=readable)
 
-    def _decide(self, unit: bytes, before: int, *, asked: bool) -> list[Edit]:
-        """Return the edits for a unit of which ``before`` bytes are already removed from the stream."""
-        fate = self._owner.decide(self, unit) if asked else UnitFate()
+    def _decide(self, unit: bytes, withheld: int, *, readable: bool) -> list[Edit]:
+        """Return the edits for a unit whose first ``withheld`` bytes are already removed from the stream."""
+        if readable:
+            fate = self._owner.decide(self, unit)
+        else:
+            fate = UnitFate()
+            self.unread += len(unit)
+
         self.dropped = fate.lost and not fate.instead
-        self.unread += 0 if asked else len(unit)
         if fate.lost:
-            return [Insert(fate.instead), Remove(len(unit) - before)]
-        return [Insert(unit[:before]), Keep(len(unit) - before), *([Insert(unit)] * fate.copies)]
+            return [Insert(fate.instead), Remove(len(unit) - withheld)]
+        copies = [Insert(unit)] * fate.copies
+        return [Insert(unit[:withheld]), Keep(len(unit) - withheld), *copies]
 
     def read(self, unit: bytes) -> list[RaftMessage]:
         """Return the messages in a unit."""
-        self.last_unit = unit if len(unit) <= _MAX_LIKE else self.last_unit
-        found = self.connection.read(self, unit)
-        self.carries = self.carries or bool(found)
-        return found
+        if len(unit) <= _MAX_TEMPLATE_BYTES:
+            self.last_unit = unit
+        messages = self.connection.read(self, unit)
+        self.carries = self.carries or bool(messages)
+        return messages
 
 
 class SplicedConnection:
     """A splicer with the decoders of its two directions."""
 
-    def __init__(self, owner: SplicedRules, link: Link, ports: tuple[int, int], *, joined: bool) -> None:
+    def __init__(self, owner: UnitStage, link: Link, ports: tuple[int, int], *, joined: bool) -> None:
         self.directions: tuple[EditedDirection, ...] = ()
-        for way in (link, Link(link.target, link.source)):
-            self.directions += (EditedDirection(owner, way, self, joined=joined),)
+        for directed_link in (link, Link(link.target, link.source)):
+            self.directions += (EditedDirection(owner, directed_link, self, joined=joined),)
         self.splicer = Splicer(self.directions[0], self.directions[1])
         flow = Flow(link.source, ports[0], link.target, ports[1], True, not joined)
         self._taps = owner.reader.taps_for(owner.codec, flow, flow.reverse)
-        self._reader, self._codec = owner.reader, owner.codec
+        self._reader = owner.reader
+        self._codec = owner.codec
         self._begun = joined
 
     def begin_with(self, data: bytes, *, by_opener: bool) -> None:
         """Check the first bytes of the connection. If the protocol is foreign, pass everything until a unit begins."""
         if not self._begun and not by_opener and self._has_complete_unit(data):
             return  # a server may speak first, as over HTTP/2; the opener's bytes identify the protocol
-        begins, self._begun = not self._begun and len(data) >= _LEAST_BEGINNING, True
-        if begins and guess((self._codec,), data[:MAX_SNIFFED], from_start=True) == "foreign":
+
+        can_identify = not self._begun and len(data) >= _MIN_PREFIX_BYTES
+        self._begun = True
+        if can_identify and guess((self._codec,), data[:MAX_SNIFFED], from_start=True) == "foreign":
             for direction in self.directions:
                 direction.wait_for_unit()
 
@@ -228,11 +273,14 @@ def head_of(message: RaftMessage) -> MessageHead:
     head = MessageHead(
         message.kind, "spliced", None, None, message.term, message.log_term, message.index, len(message.entries)
     )
-    head.commit, head.size, head.reject = message.commit, message.size, message.reject
+    head.commit = message.commit
+    head.size = message.size
+    head.reject = message.reject
     operations = [operation for entry in message.entries for operation in entry.operations]
     head.keys = [operation.key for operation in operations if operation.key]
     head.operations = [operation.name for operation in operations]
-    head.context, head.group = message.context or None, message.group
+    head.context = message.context or None
+    head.group = message.group
     head.logged = operations
     head.reject_hint = message.reject_hint
     head.snapshot_index = message.snapshot_index
@@ -245,12 +293,12 @@ def head_of(message: RaftMessage) -> MessageHead:
 
 
 MAX_WAITING = 10_000
-_AGAIN_NS = 10_000_000
+_RETRY_NS = 10_000_000
 _REDIAL_NS = 500_000_000
-_HOMELESS_NS = 10_000_000_000  # how long a message waits for its link's next connection
+_ORPHAN_TIMEOUT_NS = 10_000_000_000  # how long a message waits for its link's next connection
 
 
-class PutBack:
+class UnitInserter:
     """Puts messages into the streams of ``connections``, which are sorted with the newest last.
 
     ``send`` sends one finished packet. ``moves`` is whether a message may go into another connection than its own. That
@@ -265,58 +313,66 @@ class PutBack:
         *,
         moves: bool = True,
     ) -> None:
-        self._moves = moves
-        self._sent: deque[tuple[EditedDirection, bytes, int]] = deque(maxlen=MAX_WAITING)  # until they are received
-        self._homeless: deque[tuple[int, EditedDirection, bytes]] = deque(maxlen=MAX_WAITING)
-        self._look_ns = 0  # when to check their connections
+        self._may_change_connection = moves
+        self._unacknowledged: deque[tuple[EditedDirection, bytes, int]] = deque(
+            maxlen=MAX_WAITING
+        )  # until they are received
+        self._orphans: deque[tuple[int, EditedDirection, bytes]] = deque(maxlen=MAX_WAITING)
+        self._next_check_ns = 0  # when to check their connections
         self._connections = connections
         self._send = send
         self.undeliverable = 0
-        self._later: list[tuple[int, int, EditedDirection, bytes]] = []
+        self._scheduled: list[tuple[int, int, EditedDirection, bytes]] = []
         self._order = itertools.count()
-        self._given: deque[KeptMessage] = deque()  # to be put back at the next tick
+        self._released: deque[KeptMessage] = deque()  # to be put back at the next tick
 
     def __len__(self) -> int:
-        return len(self._later)
+        return len(self._scheduled)
 
     def give(self, message: KeptMessage) -> None:
         """Put a message back at the next tick. Can be called on any thread."""
-        self._given.append(message)
+        self._released.append(message)
 
     @property
     def due_ns(self) -> int | None:
         """The time for the next call of ``tick``, or None."""
-        due = [one.splicer.due_ns for one in self._connections.values() if one.splicer.due_ns is not None]
-        if self._later:
-            due.append(self._later[0][0])
-        if self._homeless or any(direction.connection.splicer.closed for direction, _, _ in self._sent):
-            due.append(self._look_ns)
-        return 0 if self._given else min(due, default=None)
+        times = [
+            connection.splicer.due_ns
+            for connection in self._connections.values()
+            if connection.splicer.due_ns is not None
+        ]
+        if self._scheduled:
+            times.append(self._scheduled[0][0])
+        if self._orphans or any(direction.connection.splicer.closed for direction, _, _ in self._unacknowledged):
+            times.append(self._next_check_ns)
+        return 0 if self._released else min(times, default=None)
 
     def tick(self, now_ns: int) -> None:
         """Put back the messages that are due, and retransmit unacknowledged data."""
-        self._move_to_next(now_ns)
-        while self._given:
-            message = self._given.popleft()
+        self._reroute_orphans(now_ns)
+        while self._released:
+            message = self._released.popleft()
             direction, item = message.item
             if direction.taken is message:
                 direction.taken = None
             if isinstance(item, QueuedUnit):
                 item.held = False
                 self.drain(direction, now_ns)
-            elif direction.ended and self._moves:
-                self.put(self._successor(direction) or direction, item, now_ns)
+            elif direction.ended and self._may_change_connection:
+                self.put(self._find_successor(direction) or direction, item, now_ns)
             else:
                 self.put(direction, item, now_ns)
-        while self._later and self._later[0][0] <= now_ns:
-            _, _, direction, unit = heapq.heappop(self._later)
+
+        while self._scheduled and self._scheduled[0][0] <= now_ns:
+            _, _, direction, unit = heapq.heappop(self._scheduled)
             if unit:
                 self.put(direction, unit, now_ns)
-            else:
+            else:  # an empty unit is a reminder to check the direction's queue
                 self.drain(direction, now_ns)
-        for one in self._connections.values():
-            if one.splicer.due_ns is not None and one.splicer.due_ns <= now_ns:
-                self._deliver(one.splicer.tick(now_ns))
+
+        for connection in self._connections.values():
+            if connection.splicer.due_ns is not None and connection.splicer.due_ns <= now_ns:
+                self._deliver(connection.splicer.tick(now_ns))
 
     def put(self, direction: EditedDirection, unit: bytes, now_ns: int, again: bytes | None = None) -> bool:
         """Put a unit into the stream, and return True. If that is impossible now, retry it later and return False.
@@ -325,48 +381,53 @@ class PutBack:
         """
         splicer = direction.connection.splicer
         if not direction.between_messages and not direction.ended:
-            self.postpone(now_ns + _AGAIN_NS, direction, unit if again is None else again)
+            self.postpone(now_ns + _RETRY_NS, direction, unit if again is None else again)
             return False
-        if direction.ended and self._moves:
-            self._homeless.append((now_ns + _HOMELESS_NS, direction, unit))
+        if direction.ended and self._may_change_connection:
+            self._orphans.append((now_ns + _ORPHAN_TIMEOUT_NS, direction, unit))
             return True
+
         packets = splicer.insert(direction.forth, unit, now_ns)
         if packets is None:
             self.undeliverable += 1
         else:
             self._deliver(packets)
-            if self._moves:
-                self._sent.append((direction, unit, splicer.through(direction.forth)[0]))
+            if self._may_change_connection:
+                end_offset = splicer.through(direction.forth)[0]
+                self._unacknowledged.append((direction, unit, end_offset))
         return True
 
-    def _move_to_next(self, now_ns: int) -> None:
+    def _reroute_orphans(self, now_ns: int) -> None:
         """Move messages from broken connections to the link's next connection."""
-        for _ in range(len(self._sent)):
-            direction, unit, place = self._sent.popleft()
+        for _ in range(len(self._unacknowledged)):
+            direction, unit, end_offset = self._unacknowledged.popleft()
             splicer = direction.connection.splicer
-            if splicer.through(direction.forth)[1] >= place:
+            acknowledged = splicer.through(direction.forth)[1]
+            if acknowledged >= end_offset:
                 continue
             if splicer.closed:
-                self._homeless.append((now_ns + _HOMELESS_NS, direction, unit))
+                self._orphans.append((now_ns + _ORPHAN_TIMEOUT_NS, direction, unit))
             else:
-                self._sent.append((direction, unit, place))
-        for _ in range(len(self._homeless)):
-            until_ns, direction, unit = self._homeless.popleft()
-            stream = self._successor(direction, now_ns - (until_ns - _HOMELESS_NS))
+                self._unacknowledged.append((direction, unit, end_offset))
+
+        for _ in range(len(self._orphans)):
+            until_ns, direction, unit = self._orphans.popleft()
+            orphaned_ns = until_ns - _ORPHAN_TIMEOUT_NS
+            stream = self._find_successor(direction, waited_ns=now_ns - orphaned_ns)
             if stream is not None and stream.between_messages:
                 self.put(stream, unit, now_ns)
             elif now_ns < until_ns:
-                self._homeless.append((until_ns, direction, unit))
+                self._orphans.append((until_ns, direction, unit))
             else:
                 self.undeliverable += 1
-        self._look_ns = now_ns + _AGAIN_NS
+        self._next_check_ns = now_ns + _RETRY_NS
 
     def postpone(self, due_ns: int, direction: EditedDirection, unit: bytes) -> None:
         """Put a unit into the stream at ``due_ns``. If MAX_WAITING others wait, count it as undeliverable instead."""
-        if len(self._later) >= MAX_WAITING:
+        if len(self._scheduled) >= MAX_WAITING:
             self.undeliverable += 1
         else:
-            heapq.heappush(self._later, (due_ns, next(self._order), direction, unit))
+            heapq.heappush(self._scheduled, (due_ns, next(self._order), direction, unit))
 
     def enqueue(self, direction: EditedDirection, queued: QueuedUnit) -> None:
         """Add a unit to the queue of its direction."""
@@ -384,23 +445,23 @@ class PutBack:
                 return
             direction.queue.popleft()
 
-    def _successor(self, ended: EditedDirection, waited_ns: int = 0) -> EditedDirection | None:
+    def _find_successor(self, ended: EditedDirection, waited_ns: int = 0) -> EditedDirection | None:
         """Return the stream for the messages of one that ended: preferably one that the same node dialled.
 
         Many nodes read requests only from the connections that they accepted, and responses from those they dialled.
         """
-        alike = [
+        same_dialler = [
             direction
             for connection in reversed(self._connections.values())
             for direction in connection.directions
             if direction.link == ended.link and direction.forth == ended.forth and not direction.ended
         ]
-        if len(alike) == 1:
-            return alike[0]
+        if len(same_dialler) == 1:
+            return same_dialler[0]
 
         # A silent stream that the other node dialled may never be read, so the message waits for a better one.
         stream = self.open_stream(ended.link)
-        return stream if stream is not None and (alike or stream.carries or waited_ns > _REDIAL_NS) else None
+        return stream if stream is not None and (same_dialler or stream.carries or waited_ns > _REDIAL_NS) else None
 
     def open_stream(self, link: Link) -> EditedDirection | None:
         """Return the newest open stream of a link, preferably one on which messages arrived. None if there is none.
@@ -409,8 +470,8 @@ class PutBack:
         has several routes between two nodes, and Raft's messages use one of them.
         """
         silent = None
-        for one in reversed(self._connections.values()):
-            for direction in one.directions:
+        for connection in reversed(self._connections.values()):
+            for direction in connection.directions:
                 if direction.link == link and not direction.ended:
                     if direction.carries:
                         return direction

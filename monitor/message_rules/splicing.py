@@ -36,9 +36,12 @@ class SplicingRules(MessageRules):
 
     def refuse(self, action: Action, whose: str, *, snapshot: bool) -> None:
         """See ``MessageRules.refuse``. The protocol may not support the action."""
-        codec, word = self.codec, type(action).__name__.lower()
-        if (why := codec.refuses.get(word)) is not None:
-            raise InputError(f"{whose}: {word} is impossible with {codec.name}: {why}; hold or cut the link instead")
+        codec = self.codec
+        keyword = type(action).__name__.lower()
+        if (reason := codec.refuses.get(keyword)) is not None:
+            raise InputError(
+                f"{whose}: {keyword} is impossible with {codec.name}: {reason}; hold or cut the link instead"
+            )
         if isinstance(action, Forge) and action.kind not in codec.forges:
             possible = ", ".join(sorted(codec.forges)) or "none"
             raise InputError(f"{whose}: a {action.kind} of {codec.name} cannot be forged (possible: {possible})")
@@ -52,13 +55,13 @@ class SplicingRules(MessageRules):
             )
 
         for name, _ in action.changes:
-            able = [kind for kind, locations in codec.rewriter.locations.items() if name in locations]
-            if not able:
+            supported = [kind for kind, locations in codec.rewriter.locations.items() if name in locations]
+            if not supported:
                 writable = sorted({field for locations in codec.rewriter.locations.values() for field in locations})
                 raise InputError(f"{whose}: {codec.name} cannot rewrite {name} (possible: {', '.join(writable)})")
-            if not set(kinds) <= set(able):
+            if not set(kinds) <= set(supported):
                 raise InputError(
-                    f"{whose}: {codec.name} can rewrite {name} only in {', '.join(able)}; name one of these kinds"
+                    f"{whose}: {codec.name} can rewrite {name} only in {', '.join(supported)}; name one of these kinds"
                 )
 
     def _can_deliver(self, head: MessageHead) -> bool:
@@ -69,22 +72,25 @@ class SplicingRules(MessageRules):
         view = decision.view
         if view.protocol != TCP or view.malformed or view.is_fragment or view.link is None:
             return False
-        one = self._connection(view)
-        if one is None:
+        connection = self._connection(view)
+        if connection is None:
             return False
+
         packet = self._packet = PacketAtHand(decision.now_ns)
         data = view.data if decision.data is None else decision.data
-        direction = one.directions[view.link != one.directions[0].link]
-        unread = direction.unread
+        direction = connection.directions[view.link != connection.directions[0].link]
+        unread_before = direction.unread
         direction.began_unit = False
-        outcome = one.splicer.packet(direction.forth, data, decision.now_ns)
-        if direction.unread > unread:
-            self.reach[direction.link].passed(direction.unread - unread, known=direction.carries)
+        outcome = connection.splicer.packet(direction.forth, data, decision.now_ns)
+        if direction.unread > unread_before:
+            self.reach[direction.link].passed(direction.unread - unread_before, known=direction.carries)
+
         comments = packet.comments
         if direction.began_unit:  # so that the recorder assigns a later packet's comment to this message
             comments.append(HELD)
         decision.rules += packet.acted
         decision.inject = (*decision.inject, *(self._present(packet) for packet in outcome.extra))
+
         if outcome.packet is None:
             decision.lose(", ".join(comments) or "spliced: comes again in order, or says nothing new")
             return True
@@ -97,8 +103,11 @@ class SplicingRules(MessageRules):
 
     def _rewrite(self, bound: BoundRule, action: RewriteMessage, head: MessageHead, unit: bytes) -> UnitFate:
         assert self.codec.rewriter is not None
-        changes = [FieldChange(name, getattr(head, name, None) or type(new)(), new) for name, new in action.changes]
-        changes = [change for change in changes if change.old != change.new]
+        changes = []
+        for name, new in action.changes:
+            old = getattr(head, name, None) or type(new)()  # a missing field counts as zero or empty
+            if old != new:
+                changes.append(FieldChange(name, old, new))
         if not changes:
             return UnitFate()
 

@@ -14,7 +14,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from raftmon.monitor.message_rules.bound_rule import (
     BoundRule,
@@ -47,21 +47,19 @@ from raftmon.monitor.rules.actions.kinds import (
 from raftmon.monitor.rules.conditions import Links, leaves
 from raftmon.monitor.rules.conditions.messages import KindIs, head_test
 from raftmon.monitor.rules.message_view import MessageView, call_with_view
+from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.rule import RuleGate, RuleSet
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 
-if TYPE_CHECKING:
-    from raftmon.monitor.control.node_signals import NodeSignals
-
 _FAULT_PREFIX = "fault-"  # of the rules that the driver's faults add
 _FORGE_PATIENCE_NS = 5_000_000_000
 
-_SHARE = 0.05
+_MAX_UNREAD_SHARE = 0.05
 """If a larger share of the messages passed unread, a fault on messages did not do what it reports."""
 
 
-_NOTHING_BYTES = 1000
+_TOLERATED_UNREAD_BYTES = 1000
 """This many bytes may pass without a message: greetings, or the end of a message that began before the rule."""
 
 
@@ -91,17 +89,17 @@ class Reach:
 
     def since(self, before: Reach) -> Reach:
         """Return the difference from the earlier counters ``before``."""
-        return Reach(*(getattr(self, one.name) - getattr(before, one.name) for one in fields(self)))
+        return Reach(*(getattr(self, counter.name) - getattr(before, counter.name) for counter in fields(self)))
 
     @property
     def blind(self) -> bool:
         """Whether data passed, but no message in it was read."""
-        return not self.read and self.unread_bytes + self.foreign_bytes > _NOTHING_BYTES
+        return not self.read and self.unread_bytes + self.foreign_bytes > _TOLERATED_UNREAD_BYTES
 
     @property
     def short(self) -> bool:
         """Whether rules missed a considerable share of the messages."""
-        return self.blind or self.unread > _SHARE * (self.read + self.unread)
+        return self.blind or self.unread > _MAX_UNREAD_SHARE * (self.read + self.unread)
 
 
 def reach_of(counters: Mapping[str, Any], links: Collection[Link] | None = None) -> Reach:
@@ -109,37 +107,39 @@ def reach_of(counters: Mapping[str, Any], links: Collection[Link] | None = None)
     by_link = (counters.get("messages") or {}).get("links") or {}
     wanted = None if links is None else set(map(str, links))
     rows = [row for link, row in by_link.items() if wanted is None or link in wanted]
-    return Reach(*(sum(int(row.get(one.name, 0)) for row in rows) for one in fields(Reach)))
+    return Reach(*(sum(int(row.get(counter.name, 0)) for row in rows) for counter in fields(Reach)))
 
 
 def unread_words(reach: Reach) -> str:
     """Describe what passed unread, as part of a sentence. Empty if nothing did."""
     if reach.blind:
-        return f"0 messages read in {_size(reach.unread_bytes + reach.foreign_bytes)} between nodes"
+        return f"0 messages read in {_format_size(reach.unread_bytes + reach.foreign_bytes)} between nodes"
     if not reach.unread:
         return ""
     return (
-        f"{reach.unread:,} packets ({_size(reach.unread_bytes)}) passed unread, and {reach.read:,} messages were read"
+        f"{reach.unread:,} packets ({_format_size(reach.unread_bytes)}) passed unread, "
+        f"and {reach.read:,} messages were read"
     )
 
 
 def what_rules_missed(counters: Mapping[str, Any]) -> list[str]:
     """Return messages for a run's summary about what rules on messages could not do, from ``monitor.json``."""
-    found = []
+    warnings = []
     reach = reach_of(counters)
     if reach.short:
-        found.append(f"rules on messages did not reach all: {unread_words(reach)}")
+        warnings.append(f"rules on messages did not reach all: {unread_words(reach)}")
+
     messages = counters.get("messages") or {}
     undelivered = int(messages.get("undeliverable") or 0) + int(messages.get("failed") or 0)
     if undelivered:
         errors = messages.get("errors") or []
-        why = f" ({errors[-1]})" if errors else ""
-        one = "one message" if undelivered == 1 else f"{undelivered:,} messages"
-        found.append(f"{one} that rules delayed, held, repeated or forged did not arrive{why}")
-    return found
+        reason = f" ({errors[-1]})" if errors else ""
+        subject = "one message" if undelivered == 1 else f"{undelivered:,} messages"
+        warnings.append(f"{subject} that rules delayed, held, repeated or forged did not arrive{reason}")
+    return warnings
 
 
-def _size(count: int) -> str:
+def _format_size(count: int) -> str:
     for unit, factor in (("MB", 1_000_000), ("kB", 1000)):
         if count >= factor:
             return f"{count / factor:.3g} {unit}" if count < 100 * factor else f"{count / factor:,.0f} {unit}"
@@ -182,7 +182,7 @@ class MessageRules:
         why_not: str | None = None,
     ) -> None:
         self.nodes = nodes
-        self.failed = _raised
+        self.failed = _reraise
         self.watch = TriggerWatch()
         self.table = MessageTable(self.deliver_kept)
         self.reach: defaultdict[Link, Reach] = defaultdict(Reach)
@@ -241,11 +241,11 @@ class MessageRules:
 
     def refuse(self, action: Action, whose: str, *, snapshot: bool) -> None:
         """Raise InputError if an action is impossible here. ``snapshot`` is whether it is for a MsgSnap."""
-        users = isinstance(action, MessageCall)
-        what = "has message(view), which acts" if users else "acts"
-        instead = "packet(view)" if users else "a rule on the link's packets"
+        is_function = isinstance(action, MessageCall)
+        verb = "has message(view), which acts" if is_function else "acts"
+        alternative = "packet(view)" if is_function else "a rule on the link's packets"
         raise InputError(
-            f"{whose} {what} on single messages, which is impossible: {self._why_not}; use {instead} instead"
+            f"{whose} {verb} on single messages, which is impossible: {self._why_not}; use {alternative} instead"
         )
 
     def refuse_rewrite(self, action: RewriteMessage, kinds: Collection[str], whose: str) -> None:
@@ -269,8 +269,9 @@ class MessageRules:
         for rule in rules:
             if rule.stage != "message":
                 continue
-            asked = list(leaves(rule.match))
-            snapshot = any(isinstance(leaf, KindIs) and leaf.kind == "MsgSnap" for leaf in asked)
+
+            conditions = list(leaves(rule.match))
+            snapshot = any(isinstance(leaf, KindIs) and leaf.kind == "MsgSnap" for leaf in conditions)
             self.refuse(rule.action, f"the rule {rule.name!r}", snapshot=snapshot)
             if not isinstance(rule.action, FATES | SIDE_EFFECTS | MessageCall):
                 raise InputError(
@@ -279,9 +280,11 @@ class MessageRules:
                 )
             if isinstance(rule.action, RewriteMessage):
                 self.refuse_rewrite(rule.action, kinds_matched(rule.match), f"the rule {rule.name!r}")
-            for leaf in asked:
+
+            for leaf in conditions:
                 if not isinstance(leaf, Links):
-                    head_test(leaf)
+                    head_test(leaf)  # raises if the condition does not apply to messages
+
             nodes = sorted(set(rules.names) - self._clients)
             if self._clients and nodes and not targets(rule, nodes):
                 raise InputError(
@@ -306,19 +309,22 @@ class MessageRules:
         """
         if link.source in self._clients or link.target in self._clients:
             return None
-        before = self._rules.get(link, ())
-        known = {id(bound.gate): bound for bound in before}
+
+        old_bounds = self._rules.get(link, ())
+        unmatched = {id(bound.gate): bound for bound in old_bounds}
         bounds = [
-            known.pop(id(gate)) if id(gate) in known else BoundRule(gate, head_test(gate.rule.match)) for gate in gates
+            unmatched.pop(id(gate)) if id(gate) in unmatched else BoundRule(gate, head_test(gate.rule.match))
+            for gate in gates
         ]
+
         # The first rule that matches decides, and a user's rule must not keep a fault from happening.
         self._rules[link] = tuple(sorted(bounds, key=lambda bound: not bound.gate.name.startswith(_FAULT_PREFIX)))
         for bound in bounds:
-            if isinstance(bound.gate.rule.action, Forge) and bound not in before:
+            if isinstance(bound.gate.rule.action, Forge) and bound not in old_bounds:
                 self._to_forge.append((link, bound))
-        for gone in known.values():  # a removed rule releases the messages that it held
-            while gone.held:
-                self.deliver_kept(gone.held.popleft())
+        for removed in unmatched.values():  # a removed rule releases the messages that it held
+            while removed.held:
+                self.deliver_kept(removed.held.popleft())
         return self._effect(link)
 
     # Methods for the control socket.
@@ -334,33 +340,35 @@ class MessageRules:
 
         ``undeliverable`` and ``held`` count messages, and ``links`` has what could be read on each link (``Reach``).
         """
-        held = sum(len(bound.held) for bound in self._bounds())
+        held = sum(len(bound.held) for bound in self._all_bound_rules())
         links = {str(link): asdict(reach) for link, reach in self.reach.items()}
         return {"undeliverable": self.undeliverable, "held": held, "links": links}
 
     def close(self) -> None:
         """Release the resources for delivering messages, when the monitor ends."""
 
-    def _bounds(self) -> list[BoundRule]:
+    def _all_bound_rules(self) -> list[BoundRule]:
         return [bound for bounds in self._rules.values() for bound in bounds]
 
     def held(self) -> list[dict[str, object]]:
         """Return the messages that rules hold now, the oldest first."""
-        kept = [(one, bound.gate.name) for bound in self._bounds() for one in bound.held]
-        return [one.to_json(name) for one, name in sorted(kept, key=lambda pair: pair[0].since_ns)]
+        kept = [(message, bound.gate.name) for bound in self._all_bound_rules() for message in bound.held]
+        return [message.to_json(name) for message, name in sorted(kept, key=lambda pair: pair[0].since_ns)]
 
     def release(self, name: str, count: int) -> list[dict[str, object]]:
         """Deliver and return the oldest ``count`` messages that a rule holds. Raises InputError if it holds none."""
-        bounds = [bound for bound in self._bounds() if bound.gate.name == name]
+        bounds = [bound for bound in self._all_bound_rules() if bound.gate.name == name]
         if not any(bound.held for bound in bounds):
-            holding = sorted({bound.gate.name for bound in self._bounds() if bound.held})
-            there = f"rules that hold some: {', '.join(holding)}" if holding else "no rule holds any"
-            raise InputError(f"the rule {name!r} holds no message; {there}")
+            holding = sorted({bound.gate.name for bound in self._all_bound_rules() if bound.held})
+            hint = f"rules that hold some: {', '.join(holding)}" if holding else "no rule holds any"
+            raise InputError(f"the rule {name!r} holds no message; {hint}")
+
         released: list[dict[str, object]] = []
-        while len(released) < count and (full := [bound for bound in bounds if bound.held]):
-            one = min(full, key=lambda bound: bound.held[0].since_ns).held.popleft()
-            self.deliver_kept(one)
-            released.append(one.to_json(name))
+        while len(released) < count and (holders := [bound for bound in bounds if bound.held]):
+            oldest_holder = min(holders, key=lambda bound: bound.held[0].since_ns)
+            message = oldest_holder.held.popleft()
+            self.deliver_kept(message)
+            released.append(message.to_json(name))
         return released
 
     # Evaluation of the rules.
@@ -374,10 +382,12 @@ class MessageRules:
         self.reach[link].read += 1
         if self.paused:
             return None
+
         if head.kind in LEADER_KINDS and head.term:
             self._led.heard(link.source, head.term)
         if self.watch.waiting:
             self.watch.feed(link, head, packet.now_ns)
+
         for bound in self._rules.get(link, ()):
             gate = bound.gate
             if isinstance(gate.rule.action, Forge) or not gate.in_window(packet.now_ns) or not bound.test(head):
@@ -395,6 +405,7 @@ class MessageRules:
                 self._begin_action(link, gate, head, action, ordinal)
             if isinstance(last, FATES):
                 return bound, last
+
         if not self.table.wants(head) or not self._can_deliver(head):
             return None
         self._acting = None
@@ -409,17 +420,20 @@ class MessageRules:
         self._forge(link, action)
 
     def _forge_what_waits(self, now_ns: int, possible: Callable[[Link, Forge], bool]) -> None:
+        """Send the forged messages whose rules are in their window, as soon as that is ``possible`` on their link."""
         for link, bound in list(self._to_forge):
-            gate, action = bound.gate, bound.gate.rule.action
+            gate = bound.gate
+            action = bound.gate.rule.action
             assert isinstance(action, Forge)
-            there = bound in self._rules.get(link, ())
-            if there and not gate.in_window(now_ns):
+            is_active = bound in self._rules.get(link, ())
+            if is_active and not gate.in_window(now_ns):
                 continue
-            if there and not possible(link, action):
+            if is_active and not possible(link, action):
                 _report_overdue_forge(bound, now_ns)
                 continue
+
             self._to_forge.remove((link, bound))
-            if there and gate.fires():
+            if is_active and gate.fires():
                 self._send_forged(link, gate, action)
                 self._elections.forged(gate, link, action, now_ns)
 
@@ -449,7 +463,7 @@ class MessageRules:
         return [chosen for chosen in actions if not isinstance(chosen, Release) or self._count_held(gate.name)]
 
     def _count_held(self, rule: str) -> int:
-        return sum(len(bound.held) for bound in self._bounds() if bound.gate.name == rule)
+        return sum(len(bound.held) for bound in self._all_bound_rules() if bound.gate.name == rule)
 
     def _begin_action(self, link: Link, gate: RuleGate, head: MessageHead, action: Action, ordinal: int) -> None:
         """Carry out a side effect, or describe a fate, which the caller of ``_ask`` carries out."""
@@ -496,5 +510,5 @@ def _report_overdue_forge(bound: BoundRule, now_ns: int) -> None:
         bound.gate.could_not_act("no message passed on its links after which this kind can be forged")
 
 
-def _raised(error: Exception) -> None:
+def _reraise(error: Exception) -> None:
     raise error

@@ -14,14 +14,16 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
-from raftmon.monitor.packets.view import ACK, SYN, TCP, PacketView
+from raftmon.monitor.packets.view import TCP, PacketView
 from raftmon.monitor.rules.actions.decision import ActionEffect, Decision, Order, Scene
 from raftmon.monitor.rules.actions.effects import bind
 from raftmon.monitor.rules.actions.kinds import Accept, Call, Corrupt, Rewrite
 from raftmon.monitor.rules.conditions import ALWAYS, Age, Always, Dialled, leaves
+from raftmon.monitor.rules.conditions.connections import ConnectionTable
 from raftmon.monitor.rules.language import write_rule
+from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.rule import Rule, RuleCounters, RuleGate, RuleSet, RunClock, Tallies, named_roles
 from raftmon.monitor.rules.scripts import UserCodeError, UserCodeHung, Watchdog, trimmed_traceback
 from raftmon.monitor.rules.verdict import ACCEPT, Copy, Verdict
@@ -29,77 +31,26 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import short_place
 from raftmon.setup.topology import Link
 
-if TYPE_CHECKING:
-    from raftmon.monitor.control.node_signals import NodeSignals
-    from raftmon.monitor.message_rules.stage import MessageRules
-
-_MOST_CONNECTIONS = 4096
-_AGAIN_NS = 10_000_000_000
-_FIRST_EPHEMERAL = 32768  # Linux's net.ipv4.ip_local_port_range begins here
-
-
-class ConnectionTable:
-    """The data on connections that conditions can query.
-
-    The side that sent the SYN opened the connection, the side that sent the SYN+ACK did not. If the connection is
-    older, the side with a port in ``listening`` was dialled. If that does not decide it, the side whose port is below
-    Linux's ephemeral range was dialled, provided that the other's port is inside the range. At most 4096 connections
-    are kept; the oldest is removed first.
-    """
-
-    def __init__(self, listening: Collection[int] = ()) -> None:
-        self._listening = frozenset(listening)
-        self._seen: dict[bytes, tuple[str | None, int]] = {}
-        self._newest: tuple[PacketView | None, tuple[str | None, int] | None] = None, None
-
-    def observe(self, view: PacketView) -> tuple[str | None, int] | None:
-        """Register a packet. Return who opened its connection, and when that was first seen. None without ports."""
-        if view is not self._newest[0]:  # several rules can query the same packet
-            self._newest = view, None if view.source_port is None else self._look_up(view)
-        return self._newest[1]
-
-    def _look_up(self, view: PacketView) -> tuple[str | None, int]:
-        key = view.flow
-        entry = self._seen.get(key)
-        if entry is None or (view.flags or 0) & SYN:
-            dialler = self._dialler(view)
-            if entry is not None:
-                # A repeated SYN does not make the connection younger. A new one on the same ports starts a new
-                # connection.
-                if entry[0] == dialler and view.now_ns - entry[1] < _AGAIN_NS:
-                    return entry
-                del self._seen[key]
-            elif len(self._seen) >= _MOST_CONNECTIONS:
-                del self._seen[next(iter(self._seen))]
-            entry = self._seen[key] = (dialler, view.now_ns)
-        return entry
-
-    def _dialler(self, view: PacketView) -> str | None:
-        flags = view.flags or 0
-        if flags & SYN:
-            return view.target if flags & ACK else view.source
-        source, target = view.source_port or 0, view.target_port or 0
-        for source_listens, target_listens in (
-            (source in self._listening, target in self._listening),
-            (source < _FIRST_EPHEMERAL, target < _FIRST_EPHEMERAL),
-        ):
-            if source_listens != target_listens:
-                return view.target if source_listens else view.source
-        return None
-
-    def dialler(self, view: PacketView) -> str | None:
-        """Return the name of the host that opened the packet's connection, or None if it is unknown."""
-        entry = self.observe(view)
-        return entry[0] if entry is not None else None
-
-    def age_ns(self, view: PacketView) -> int | None:
-        """Return the time since the connection was first seen on this link. None for packets without ports."""
-        entry = self.observe(view)
-        return view.now_ns - entry[1] if entry is not None else None
-
-
 Chain = Callable[[bytes, int], Verdict]
 """Returns the verdict on a packet, given its bytes and the time (CLOCK_MONOTONIC, ns)."""
+
+
+class MessageStage(Protocol):
+    """The stage for rules on messages, which follows a link's packet rules. ``MessageRules`` implements it."""
+
+    paused: bool
+
+    def check(self, rules: RuleSet) -> None:
+        """Raise InputError if a rule on messages could not be carried out."""
+
+    def load(self, rules: RuleSet, now_ns: int) -> None:
+        """Prepare the state that is kept per rule."""
+
+    def bind(self, link: Link, gates: Sequence[RuleGate]) -> ActionEffect | None:
+        """Return the effect of the link's message rules on a packet, or None if there is none."""
+
+    def skimmer(self, link: Link) -> Callable[[bytes], bool] | None:
+        """Return a cheap test of whether a packet passes without that effect, or None if there is none."""
 
 
 class LinkState:
@@ -130,17 +81,17 @@ class LinkState:
 class PacketRule(RuleGate):
     """A packet rule on one link: its compiled condition, and its action with the state."""
 
-    def __init__(self, rule: Rule, counters: RuleCounters, line: LinkState, clock: RunClock) -> None:
-        super().__init__(rule, counters, line.rng, clock=clock)
-        self.test = None if isinstance(rule.match, Always) else rule.match.compile(line.connections)
-        self.effect = bind(rule.action, replace(line.scene, rule=rule.name))
+    def __init__(self, rule: Rule, counters: RuleCounters, state: LinkState, clock: RunClock) -> None:
+        super().__init__(rule, counters, state.rng, clock=clock)
+        self.test = None if isinstance(rule.match, Always) else rule.match.compile(state.connections)
+        self.effect = bind(rule.action, replace(state.scene, rule=rule.name))
         self.user_code = isinstance(rule.action, Call | Rewrite)
         # The receiver's kernel discards a damaged packet unless its checksum is repaired.
         self.delivers_damage = not isinstance(rule.action, Corrupt) or rule.action.repair
         self.hung = False  # disabled, because its code did not return
 
 
-_MOST_LETTERS = 300
+_MAX_ERROR_CHARS = 300
 
 RESIZED_ADVICE = (
     "changed the length of TCP segments, which damages their stream: keep the length, or return rewrite(key=...) or "
@@ -169,7 +120,7 @@ class Engine:
         listening: Collection[int] = (),
         on_error: Callable[[str, str], None] | None = None,
         strict: bool = False,
-        message_stage: MessageRules | None = None,
+        message_stage: MessageStage | None = None,
         watchdog: Watchdog | None = None,
         nodes: NodeSignals | None = None,
     ) -> None:
@@ -185,11 +136,12 @@ class Engine:
         """How often a codec raised an exception, after which no rule was evaluated, and the first error."""
         self.ruleset = RuleSet()
         """The active rules."""
-        self._lines = [LinkState(link, seed, present, frozenset(listening), nodes) for link in links]
+        self._link_states = [LinkState(link, seed, present, frozenset(listening), nodes) for link in links]
+
         # Represents all rules on messages if their code fails.
-        stage = LinkState(Link("", ""), seed, None, frozenset())
-        every = Rule("messages", ALWAYS, Accept())
-        self._messages = PacketRule(every, RuleCounters(every, started_ns), stage, self.clock)
+        no_link = LinkState(Link("", ""), seed, None, frozenset())
+        placeholder = Rule("messages", ALWAYS, Accept())
+        self._message_placeholder = PacketRule(placeholder, RuleCounters(placeholder, started_ns), no_link, self.clock)
 
     def load(self, ruleset: RuleSet, now_ns: int) -> None:
         """Replace the active rules.
@@ -199,37 +151,39 @@ class Engine:
 
         Raises InputError, and changes nothing, if a rule on messages cannot be carried out here.
         """
-        names = {name for line in self._lines for name in (line.link.source, line.link.target)}
+        names = {name for state in self._link_states for name in (state.link.source, state.link.target)}
         for rule in ruleset:
             if roles := named_roles(rule, names):
                 raise InputError(
                     f"the rule {rule.name!r} is about the {' and the '.join(sorted(roles))}, which only a rule in a "
                     "line can be (raftmon ctl add, --rule): name the nodes"
                 )
+
         if self._nodes is not None:
             self._nodes.check(ruleset)
         if self._message_stage is not None:
             self._message_stage.check(ruleset)
             self._message_stage.load(ruleset, now_ns)
+
         self.tallies.load(ruleset, now_ns)
         self.ruleset = ruleset
-        for line in self._lines:
-            self._rebuild(line, ruleset, now_ns)
+        for state in self._link_states:
+            self._rebuild(state, ruleset, now_ns)
 
     def chain(self, link_id: int) -> Chain | None:
         """Return the function that evaluates packets of a link, or None if no rule concerns the link.
 
         Call this again after each ``load``. The function never raises, except UserCodeError if the engine is strict.
         """
-        return self._lines[link_id].chain
+        return self._link_states[link_id].chain
 
     def paused_chain(self, link_id: int) -> Chain | None:
         """Return the replacement for ``chain`` while rules are paused. It applies none, but follows edited streams.
 
         Their sequence numbers must still be translated, and an editor that missed bytes would wait for them.
         """
-        link = self._lines[link_id].link
-        effect = self._lines[link_id].message_effect
+        link = self._link_states[link_id].link
+        effect = self._link_states[link_id].message_effect
         stage = self._message_stage
         if stage is None or effect is None:
             return None
@@ -237,7 +191,7 @@ class Engine:
         def follow(data: bytes, now_ns: int) -> Verdict:
             stage.paused = True
             try:
-                decision = self._ask(effect, PacketView(data, link, now_ns), None)
+                decision = self._apply_message_rules(effect, PacketView(data, link, now_ns), None)
             finally:
                 stage.paused = False
             return ACCEPT if decision is None else decision.finish(Order())
@@ -250,9 +204,9 @@ class Engine:
         Call it from time to time. Returns True if ``chain`` now returns something else for any link.
         """
         settled = False
-        for line in self._lines:
-            if line.chain is not None and line.only_orders and line.order.horizon_ns <= now_ns:
-                line.chain = None
+        for state in self._link_states:
+            if state.chain is not None and state.only_orders and state.order.horizon_ns <= now_ns:
+                state.chain = None
                 settled = True
         return settled
 
@@ -273,66 +227,81 @@ class Engine:
                 "start_ns": start_ns,
                 "stop_ns": stop_ns,
                 "hits": hits,
-                "links": [str(line.link) for line in self._lines if rule.cuts(line.link)],
+                "links": [str(state.link) for state in self._link_states if rule.cuts(state.link)],
             }
             for rule, start_ns, stop_ns, hits in self.tallies.windows(now_ns)
             if rule.action.parsable
         ]
 
-    def _rebuild(self, line: LinkState, ruleset: RuleSet, now_ns: int) -> None:
+    def _rebuild(self, state: LinkState, ruleset: RuleSet, now_ns: int) -> None:
         """Compile the rules of a link. One that did not change keeps its object, and so its state."""
-        rules, stage = ruleset.for_link(line.link), self._message_stage
-        same = line.chain is not None and stage is None and rules and line.rules == rules
-        if same and all(bound.counters is self.tallies[name] for name, bound in line.bound.items()):
+        rules = ruleset.for_link(state.link)
+        stage = self._message_stage
+        is_unchanged = state.chain is not None and stage is None and rules and state.rules == rules
+        if is_unchanged and all(bound.counters is self.tallies[name] for name, bound in state.bound.items()):
             return  # most changes affect only a few links
-        line.rules = rules
-        bound, gates, line.bound, line.gates = line.bound, line.gates, {}, {}
-        for rule in rules:
-            name, counters = rule.name, self.tallies[rule.name]
-            if rule.stage == "message":
-                gate = gates.get(name)
-                if gate is None or gate.counters is not counters:
-                    gate = RuleGate(rule, counters, line.message_rng, self.user_error, self.clock)
-                line.gates[name] = gate
-            else:
-                old = bound.get(name)
-                kept = old is not None and old.counters is counters
-                line.bound[name] = old if old and kept else PacketRule(rule, counters, line, self.clock)
-        effect = None if stage is None else stage.bind(line.link, list(line.gates.values()))
-        line.message_effect = effect
-        line.only_orders = not line.bound and effect is None
-        if not line.only_orders or line.order.horizon_ns > now_ns:  # else later packets would overtake held ones
-            tracks = any(isinstance(leaf, Dialled | Age) for rule in rules for leaf in leaves(rule.match))
-            line.chain = self._chain(line, effect, tracks)
-        else:
-            line.chain = None
 
-    def _chain(self, line: LinkState, stage: ActionEffect | None, tracks: bool) -> Chain:
+        state.rules = rules
+        old_rules = state.bound
+        old_gates = state.gates
+        state.bound = {}
+        state.gates = {}
+        for rule in rules:
+            name = rule.name
+            counters = self.tallies[rule.name]
+            if rule.stage == "message":
+                gate = old_gates.get(name)
+                if gate is None or gate.counters is not counters:
+                    gate = RuleGate(rule, counters, state.message_rng, self.user_error, self.clock)
+                state.gates[name] = gate
+            else:
+                packet_rule = old_rules.get(name)
+                if packet_rule is None or packet_rule.counters is not counters:
+                    packet_rule = PacketRule(rule, counters, state, self.clock)
+                state.bound[name] = packet_rule
+
+        effect = None if stage is None else stage.bind(state.link, list(state.gates.values()))
+        state.message_effect = effect
+        state.only_orders = not state.bound and effect is None
+        if not state.only_orders or state.order.horizon_ns > now_ns:  # else later packets would overtake held ones
+            tracks_connections = any(isinstance(leaf, Dialled | Age) for rule in rules for leaf in leaves(rule.match))
+            state.chain = self._build_chain(state, effect, tracks_connections)
+        else:
+            state.chain = None
+
+    def _build_chain(self, state: LinkState, stage: ActionEffect | None, tracks: bool) -> Chain:
         """Return a function from bytes to a verdict. It applies the packet rules, then the rules on messages.
 
         ``tracks``: a rule needs to know which host opened a connection, so all packets are observed.
         """
-        link, order, act, ask = line.link, line.order, self._act, self._ask
-        observe = line.connections.observe if tracks else None
-        entries = tuple((one, one.test, one.windowed) for one in line.bound.values())
-        passes = None
+        # The closure runs for each packet, and finds local names faster than attributes.
+        link = state.link
+        order = state.order
+        apply_rule = self._apply_rule
+        apply_message_rules = self._apply_message_rules
+        observe = state.connections.observe if tracks else None
+        entries = tuple((rule, rule.test, rule.windowed) for rule in state.bound.values())
+        needs_no_rule = None
         if stage is not None and self._message_stage is not None and not entries and not tracks:
-            passes = self._message_stage.skimmer(link)
+            needs_no_rule = self._message_stage.skimmer(link)
 
         def evaluate(data: bytes, now_ns: int) -> Verdict:
-            if passes is not None and now_ns >= order.horizon_ns and passes(data):
+            if needs_no_rule is not None and now_ns >= order.horizon_ns and needs_no_rule(data):
                 return ACCEPT
+
             view = PacketView(data, link, now_ns)
             if observe is not None:
                 observe(view)
+
             decision = None
             for rule, test, windowed in entries:
                 if (test is None or test(view)) and (not windowed or rule.in_window(now_ns)):
-                    decision = act(rule, view, decision)
+                    decision = apply_rule(rule, view, decision)
                     if decision is not None and decision.ended:
                         break
             if stage is not None and (decision is None or not decision.lost):
-                decision = ask(stage, view, decision)
+                decision = apply_message_rules(stage, view, decision)
+
             if decision is not None:
                 return decision.finish(order)
             if now_ns < order.horizon_ns and (due_ns := order.clamp(view, now_ns)):
@@ -341,14 +310,15 @@ class Engine:
 
         return evaluate
 
-    def _act(self, rule: PacketRule, view: PacketView, decision: Decision | None) -> Decision | None:
+    def _apply_rule(self, rule: PacketRule, view: PacketView, decision: Decision | None) -> Decision | None:
         """Apply a rule that matched. Return the decision, or None if no rule has acted yet."""
         if rule.hung or not rule.fires():
             return decision
+
         decision = decision or Decision(view)
         data_before = decision.data
         corrupts_before = len(decision.corrupts)
-        if self._applied(rule, rule.effect, decision):
+        if self._run_effect(rule, rule.effect, decision):
             rule.acted(view.size)
             decision.rules.append(rule.name)
 
@@ -360,15 +330,15 @@ class Engine:
                 rule.counters.resized += 1
         return decision if decision.rules else None
 
-    def _ask(self, stage: ActionEffect, view: PacketView, decision: Decision | None) -> Decision | None:
+    def _apply_message_rules(self, stage: ActionEffect, view: PacketView, decision: Decision | None) -> Decision | None:
         """Apply the message rules to a packet that no packet rule has dropped, and return the decision."""
         decision = decision or Decision(view)
-        acted = not self._messages.hung and self._applied(self._messages, stage, decision)
+        acted = not self._message_placeholder.hung and self._run_effect(self._message_placeholder, stage, decision)
         return decision if acted or decision.rules else None
 
-    def _applied(self, rule: PacketRule, effect: ActionEffect, decision: Decision) -> bool:
+    def _run_effect(self, rule: PacketRule, effect: ActionEffect, decision: Decision) -> bool:
         """Apply an effect, and return whether it acted. Mistakes in user code never stop traffic."""
-        watched = rule.user_code or rule is self._messages
+        watched = rule.user_code or rule is self._message_placeholder
         if watched:
             self._watchdog.enter(rule.name)
         try:
@@ -382,7 +352,7 @@ class Engine:
         except UserCodeError:  # a user's message(view) in a strict run, already reported with its rule's name
             raise
         except (Exception, SystemExit) as error:
-            if rule is self._messages:
+            if rule is self._message_placeholder:
                 self.unread(error)
             else:
                 self.user_error(rule.name, rule.counters, error)
@@ -395,7 +365,7 @@ class Engine:
         """Count an exception of the code that reads messages. The first is reported, and a strict run raises it."""
         self.codec_failures["codec_failures"] += 1
         self.codec_failures["codec_failure"] = self.codec_failures["codec_failure"] or _describe_error(error)
-        self.user_error("messages", self._messages.counters, error)
+        self.user_error("messages", self._message_placeholder.counters, error)
 
     def user_error(self, name: str, counters: RuleCounters, error: BaseException) -> None:
         """Handle an exception of user code: count it, report the first one of each rule, and raise in a strict run."""
@@ -413,7 +383,7 @@ class Engine:
 
 def _describe_error(error: BaseException) -> str:
     """Format an exception as ``KeyError: 3 (my_rules.py:12)``."""
-    text = f"{type(error).__name__}: {error}"[:_MOST_LETTERS]
+    text = f"{type(error).__name__}: {error}"[:_MAX_ERROR_CHARS]
     return text if error.__traceback__ is None else f"{text} ({short_place(error)})"
 
 

@@ -13,7 +13,7 @@ import subprocess
 import time
 from collections.abc import Sequence
 
-from raftmon.monitor.control.node_signals import NodeSignals, start_ticks
+from raftmon.monitor.rules.node_signals import NodeSignals, start_ticks
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.raft.wire import chunk, frame, raftpb
 

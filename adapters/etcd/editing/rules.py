@@ -49,7 +49,7 @@ from raftmon.setup.network.nftables import HTTP_STARTS
 from raftmon.setup.topology import Link
 
 if TYPE_CHECKING:
-    from raftmon.monitor.control.node_signals import NodeSignals
+    from raftmon.monitor.rules.node_signals import NodeSignals
 
 _MAX_STREAMS = 1024
 _MAX_SPLICED_PER_LINK = 16

@@ -9,15 +9,15 @@ from __future__ import annotations
 
 import functools
 import struct
+from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar, Protocol
 
 from raftmon.driver.analysis.captures.effects import ALL_KEYS, FAIL, OK, BroadEffect, Effect, Impact
-from raftmon.monitor.packets.tcp_table import Flow
+from raftmon.driver.analysis.captures.operations import Observed
+from raftmon.monitor.packets.tcp_table import Budget, Flow
+from raftmon.monitor.raft.codecs.base import TapCounters
 from raftmon.monitor.raft.codecs.protobuf import Malformed
-
-if TYPE_CHECKING:
-    from raftmon.driver.analysis.captures.reader import Traffic
 
 CLIENT, SERVER = 0, 1
 _LARGEST = 1 << 29
@@ -42,6 +42,23 @@ Receiver = Callable[[bytes, Any], None]
 """Takes the next bytes of one side, and the packet that contained them (``Mark``)."""
 
 
+class CaptureContext(Protocol):
+    """The state that all conversations of a capture share. ``Traffic`` implements it."""
+
+    observed: Observed
+    taps: TapCounters
+    buffers: Budget
+    counts: Counter[str]
+    shared: dict[str, Any]
+    servers: dict[str, set[str]]
+
+    def time_ns(self, mark: Any) -> int:
+        """Return when the packet was captured."""
+
+    def acknowledges(self, response: Any, request: Any) -> bool:
+        """Whether the packet ``response`` acknowledges all of the packet ``request``."""
+
+
 class Conversation:
     """Base class of all protocols. ``name`` is that of the system."""
 
@@ -49,7 +66,7 @@ class Conversation:
     is_certain: ClassVar[bool] = True
     """Whether ``recognises`` proves the system. If not, the subclass calls ``confirm``."""
 
-    def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
+    def __init__(self, capture: CaptureContext, client: Flow, server: Flow, *, joined: bool) -> None:
         self.capture, self.observed, self.joined = capture, capture.observed, joined
         self.server = address(server)
         self.address = address(client)

@@ -33,7 +33,7 @@ from raftmon.driver.run.cluster.monitor_process import QUEUE_NUM, MonitorProcess
 from raftmon.driver.run.cluster.options import ClusterOptions, first_rules, spoken_codec
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorClient
-from raftmon.monitor.control.node_signals import start_ticks
+from raftmon.monitor.rules.node_signals import start_ticks
 from raftmon.setup.disks.disk import NodeDisk
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.network.firewall import Firewall

@@ -9,23 +9,21 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Literal, Protocol
+from typing import Literal, Protocol
 
 from raftmon.monitor.packets.tcp_table import Budget, Consumer, Flow
+from raftmon.monitor.raft.codecs.call_editor import ChooseEditor
 from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
-from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.directory import Directory
 from raftmon.monitor.raft.inferences import Inferences
 from raftmon.monitor.raft.message import Channel, RaftMessage
+from raftmon.monitor.raft.variant import Variant
 from raftmon.setup.plugins.user_code import short_place
-
-if TYPE_CHECKING:
-    from raftmon.monitor.raft.codecs.calls.editor import ChooseEditor
 
 MAX_SNIFFED = 4 << 10
 """The number of first bytes of a direction after which a codec must have accepted or rejected the connection."""
-_MOST_WHY = 200
-_HTTP2 = b"PRI * HTTP/2.0"
+_MAX_REASON_CHARS = 200
+_HTTP2_PREFACE = b"PRI * HTTP/2.0"
 
 
 @dataclass(slots=True)
@@ -51,7 +49,7 @@ class TapCounters:
         self.unparsed += size
         if not self.why:
             cause = error if error.__cause__ is None else error.__cause__
-            self.why = f"{type(cause).__name__}: {cause} ({short_place(cause)})"[:_MOST_WHY]
+            self.why = f"{type(cause).__name__}: {cause} ({short_place(cause)})"[:_MAX_REASON_CHARS]
 
 
 class Output(Protocol):
@@ -212,13 +210,14 @@ def guess(codecs: Sequence[Codec], start: bytes, *, from_start: bool) -> Codec |
     """
     undecided = False
     for codec in codecs:
-        answer = codec.begins(start, from_start)
-        if answer:
+        recognised = codec.begins(start, from_start)
+        if recognised:
             return codec
-        undecided |= answer is None
+        undecided |= recognised is None
+
     if undecided and len(start) < MAX_SNIFFED:
         return None
-    if start[:14] == _HTTP2[: len(start)] or is_tls(start):
+    if _HTTP2_PREFACE.startswith(start[: len(_HTTP2_PREFACE)]) or is_tls(start):
         return "foreign"
     if from_start:
         return "foreign"

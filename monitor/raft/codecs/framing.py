@@ -47,8 +47,8 @@ class FramedTap:
         self.joining = joined
         self.resume: object = None
         self._held = bytearray()
-        self._first = 0
-        self._passing = 0
+        self._first_packet = 0
+        self._bytes_to_skip = 0
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
         """See the class."""
@@ -65,90 +65,98 @@ class FramedTap:
     def message(self, kind: str, term: int, first: int, mark: int, raw: bytes) -> RaftMessage:
         """Return a message of this channel with its kind, term and position. All other fields are empty."""
         return RaftMessage(
-            self.out.now_ns,
-            kind,
-            self.channel.source,
-            self.channel.target,
-            term,
-            0,
-            0,
-            0,
-            (),
-            False,
-            0,
-            b"",
-            self.channel,
-            first,
-            mark,
-            len(raw),
-            raw,
+            time_ns=self.out.now_ns,
+            kind=kind,
+            source=self.channel.source,
+            target=self.channel.target,
+            term=term,
+            log_term=0,
+            index=0,
+            commit=0,
+            entries=(),
+            reject=False,
+            reject_hint=0,
+            context=b"",
+            channel=self.channel,
+            first_packet=first,
+            last_packet=mark,
+            size=len(raw),
+            raw=raw,
         )
 
     def lost(self) -> None:
         """Discard what was remembered of earlier messages, because bytes were lost."""
 
     def data(self, payload: bytes, mark: int) -> None:
-        if self._passing:
-            passed = min(self._passing, len(payload))
-            self._passing -= passed
-            payload = payload[passed:]
+        if self._bytes_to_skip:
+            skipped = min(self._bytes_to_skip, len(payload))
+            self._bytes_to_skip -= skipped
+            payload = payload[skipped:]
             if not payload:
                 return
+
         first = mark
         buffer: bytes | bytearray = payload
         if self._held:
             self._held += payload
             self.out.buffers.used += len(payload)
-            buffer, first = self._held, self._first
-        place = 0
-        while place < len(buffer):
+            buffer = self._held
+            first = self._first_packet
+
+        offset = 0
+        while offset < len(buffer):
             if self.joining and self.resume is None:
-                found = self.start_of(buffer, place)
-                if found < 0:
-                    self.out.taps.skipped += len(buffer) - place
-                    place = len(buffer)
+                start = self.start_of(buffer, offset)
+                if start < 0:
+                    self.out.taps.skipped += len(buffer) - offset
+                    offset = len(buffer)
                     break
-                self.out.taps.skipped += found - place
-                place = found
+                self.out.taps.skipped += start - offset
+                offset = start
+
             try:
-                stop = self.end_of(buffer, place)
+                stop = self.end_of(buffer, offset)
             except Malformed:
-                self._give_up(len(buffer) - place)
-                place = len(buffer)
+                self._resynchronise(len(buffer) - offset)
+                offset = len(buffer)
                 break
             if stop == MORE:
                 break
-            raw = bytes(buffer[place:stop])
+
+            raw = bytes(buffer[offset:stop])
             self.resume = None
             try:
-                follows = self.take(raw, first, mark)
+                trailing_bytes = self.take(raw, first, mark)
                 self.joining = False
             except Malformed as error:
                 if self.joining:
                     self.out.taps.skipped += len(raw)
                 else:
                     self.out.taps.not_understood(len(raw), error)
-                follows = 0
-            place, first = stop, mark
-            if follows:
-                self._passing = max(0, follows - (len(buffer) - place))
-                place = min(len(buffer), place + follows)
-        self._keep(buffer, place, first)
+                trailing_bytes = 0
+
+            offset = stop
+            first = mark
+            if trailing_bytes:
+                self._bytes_to_skip = max(0, trailing_bytes - (len(buffer) - offset))
+                offset = min(len(buffer), offset + trailing_bytes)
+        self._buffer_rest(buffer, offset, first)
 
     def hole(self, size: int) -> None:
-        if self._passing >= size:
-            self._passing -= size
+        if self._bytes_to_skip >= size:
+            self._bytes_to_skip -= size
             return
         self.out.taps.skipped += len(self._held)
-        self._forget()
-        self._passing = 0
+        self._clear_buffer()
+        self._bytes_to_skip = 0
         self.joining = True
         self.lost()
 
     def end(self) -> None:
-        self._forget()
+        self._clear_buffer()
 
-    def _give_up(self, size: int) -> None:
+    def _resynchronise(self, size: int) -> None:
+        """Count ``size`` bytes as not decoded, and search for the start of the next message."""
         if self.joining:
             self.out.taps.skipped += size
         else:
@@ -157,21 +165,23 @@ class FramedTap:
         self.resume = None
         self.lost()
 
-    def _keep(self, buffer: bytes | bytearray, place: int, first: int) -> None:
-        rest = len(buffer) - place
+    def _buffer_rest(self, buffer: bytes | bytearray, offset: int, first: int) -> None:
+        """Keep the unfinished message at ``offset``, which began in the packet ``first``, if the budget allows it."""
+        rest = len(buffer) - offset
         if buffer is self._held:
-            del self._held[:place]
-            self.out.buffers.used -= place
+            del self._held[:offset]
+            self.out.buffers.used -= offset
         elif rest:
-            self._held += buffer[place:]
+            self._held += buffer[offset:]
             self.out.buffers.used += rest
-        self._first = first
+        self._first_packet = first
+
         if rest > self.max_message or self.out.buffers.used > self.out.buffers.limit:
             size = len(self._held)
-            self._forget()
-            self._give_up(size)
+            self._clear_buffer()
+            self._resynchronise(size)
 
-    def _forget(self) -> None:
+    def _clear_buffer(self) -> None:
         self.out.buffers.used -= len(self._held)
         self._held.clear()
         self.resume = None
@@ -190,12 +200,14 @@ def pairs(
     """
 
     def pair(client: Flow, server: Flow, *, joined: bool) -> tuple[Consumer, Consumer]:
-        one, two = make(client, True, joined), make(server, False, joined)
-        one.peer, two.peer = two, one
+        client_tap = make(client, True, joined)
+        server_tap = make(server, False, joined)
+        client_tap.peer = server_tap
+        server_tap.peer = client_tap
         if not joined:
             address = f"{server.source}:{server.source_port}"
-            two.channel.source = one.channel.target = out.directory.party(address)
-            listens(two, address)
-        return one, two
+            server_tap.channel.source = client_tap.channel.target = out.directory.party(address)
+            listens(server_tap, address)
+        return client_tap, server_tap
 
     return pair

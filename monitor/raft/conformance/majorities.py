@@ -5,8 +5,8 @@ Each function returns True if the recording cannot tell.
 
 from __future__ import annotations
 
-from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.group import Group
+from raftmon.monitor.raft.variant import Variant
 
 
 def may_be_majority(group: Group, variant: Variant, term: int, supporters: set[str], index: int | None) -> bool:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.group import Group, Known
 from raftmon.monitor.raft.message import RaftMessage
+from raftmon.monitor.raft.variant import Variant
 
 
 def shown_entries(group: Group, variant: Variant, node: str) -> Iterator[Known]:

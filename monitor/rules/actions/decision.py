@@ -5,15 +5,12 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Literal
+from typing import Literal, Protocol
 
 from raftmon.monitor.packets.view import PacketView, with_payload
 from raftmon.monitor.rules.actions import kinds
 from raftmon.monitor.rules.verdict import Copy, Verdict
 from raftmon.setup.topology import Link
-
-if TYPE_CHECKING:
-    from raftmon.monitor.control.node_signals import NodeSignals
 
 _FLOW_LIMIT = 4096
 
@@ -33,21 +30,23 @@ class Order:
 
     def clamp(self, view: PacketView, due_ns: int) -> int:
         """Return the time at or after ``due_ns`` at which the packet may leave (0: immediately)."""
-        last = self._last_ns
+        last_due_ns = self._last_ns
         now_ns = view.now_ns
         if now_ns >= self.horizon_ns:
-            if last:
-                last.clear()
+            if last_due_ns:
+                last_due_ns.clear()
             if due_ns <= now_ns:
                 return 0
+
         flow = view.flow
         # If there are too many connections to remember, all others are kept in order as if they were one.
-        if flow not in last and len(last) >= _FLOW_LIMIT:
+        if flow not in last_due_ns and len(last_due_ns) >= _FLOW_LIMIT:
             flow = b""
-        due_ns = max(due_ns, last.get(flow, 0))
+
+        due_ns = max(due_ns, last_due_ns.get(flow, 0))
         if due_ns <= now_ns:
             return 0
-        last[flow] = due_ns
+        last_due_ns[flow] = due_ns
         self.horizon_ns = max(self.horizon_ns, due_ns)
         return due_ns
 
@@ -91,10 +90,12 @@ class Decision:
         """Replace the payload, and return whether that changed anything. Raises ValueError if it is too long."""
         if payload == self.payload():
             return False
+
         before = self.view.data if self.data is None else self.data
         after = with_payload(before, payload)
         if after is before:  # a fragment or a malformed packet
             return False
+
         self.data = after
         self.comments.append(f"rewrite {len(before)} B to {len(after)} B")
         return True
@@ -103,26 +104,31 @@ class Decision:
         """Return the verdict. ``order`` keeps the packet behind earlier ones of its connection."""
         rule = "+".join(self.rules)
         if self.verdict is not None:
-            given = self.verdict
-            return replace(given, rule=given.rule or rule, comment=given.comment or "user verdict")
+            user_verdict = self.verdict
+            return replace(user_verdict, rule=user_verdict.rule or rule, comment=user_verdict.comment or "user verdict")
+
         if not self.lost:
             for corrupt in self.corrupts:
                 corrupt(self)
-            due_ns = self._depart()
+            due_ns = self._compute_departure_ns()
         if self.lost:
             return Verdict((), rule, ", ".join(self.comments), self.inject, self.record)
+
         if self.keep_order:
             due_ns = order.clamp(self.view, due_ns)
         elif due_ns <= self.now_ns:
             due_ns = 0
+
         copies = [Copy(due_ns, self.data)]
         for count, gap_ns in self.duplicates:
             for _ in range(count):
-                later = (copies[-1].due_ns or self.now_ns) + gap_ns if gap_ns else copies[-1].due_ns
-                copies.append(Copy(later, self.data))
+                copy_due_ns = copies[-1].due_ns
+                if gap_ns:
+                    copy_due_ns = (copy_due_ns or self.now_ns) + gap_ns  # a due time of 0 means now
+                copies.append(Copy(copy_due_ns, self.data))
         return Verdict(tuple(copies), rule, ", ".join(self.comments), self.inject, self.record)
 
-    def _depart(self) -> int:
+    def _compute_departure_ns(self) -> int:
         """Return when the packet has passed all token buckets and delays. Sets ``lost`` if a bucket's queue is full."""
         due_ns = self.now_ns
         size = self.view.size if self.data is None else len(self.data)
@@ -132,6 +138,7 @@ class Decision:
                 self.lose("rate: queue full")
                 return 0
             due_ns = departure_ns
+
         if due_ns > self.now_ns:
             self.comments.append(f"rate: held {(due_ns - self.now_ns) / 1e6:.3f} ms")
         return due_ns + self.delay_ns
@@ -146,6 +153,13 @@ def node_of(action: kinds.Kill | kinds.Pause, link: Link) -> str:
     return {"source": link.source, "target": link.target}.get(action.node, action.node)
 
 
+class NodeActor(Protocol):
+    """Kills and pauses nodes. ``NodeSignals`` implements it."""
+
+    def act(self, action: kinds.Kill | kinds.Pause, node: str, rule: str, packet_ns: int) -> bool:
+        """Carry out the action. Return False if that was impossible."""
+
+
 @dataclass(frozen=True, slots=True)
 class Scene:
     """A link to which an action is bound, and what the action may use there.
@@ -156,5 +170,5 @@ class Scene:
     link: Link
     rng: random.Random
     present: Callable[[bytes], bytes] | None = None
-    nodes: NodeSignals | None = None
+    nodes: NodeActor | None = None
     rule: str = ""

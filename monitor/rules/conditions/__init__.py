@@ -12,16 +12,14 @@ import operator
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal
 
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.filters.parser import ROLES as ROLES
 from raftmon.monitor.rules.actions.kinds import check_number
+from raftmon.monitor.rules.conditions.connections import ConnectionTable
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
-
-if TYPE_CHECKING:
-    from raftmon.monitor.rules.engine import ConnectionTable
 
 Test = Callable[[PacketView], bool]
 Stage = Literal["packet", "message"]
@@ -90,13 +88,15 @@ class AllOf(_Parts):
 
     def specialise(self, link: Link) -> Match:
         """Return NEVER if any part is NEVER. Parts that are ALWAYS are left out."""
-        left = []
+        specialised_parts = []
         for part in self.parts:
-            special = part.specialise(link)
-            if isinstance(special, Never):  # a quick exit for rules on other links, of which there may be a thousand
+            specialised = part.specialise(link)
+            if isinstance(
+                specialised, Never
+            ):  # a quick exit for rules on other links, of which there may be a thousand
                 return NEVER
-            left.append(special)
-        return both(*left)
+            specialised_parts.append(specialised)
+        return both(*specialised_parts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,27 +119,30 @@ class Not(Match):
         return negate(self.part.specialise(link))
 
 
-def _joined(kind: type[AllOf | AnyOf], nothing: Match, decides: Match, parts: tuple[Match, ...]) -> Match:
-    """Combine the parts into one condition, without those like ``nothing``. One like ``decides`` is the result."""
+def _combine(kind: type[AllOf | AnyOf], neutral: Match, absorbing: Match, parts: tuple[Match, ...]) -> Match:
+    """Combine the parts into one condition. ``neutral`` parts are left out, and an ``absorbing`` one is the result."""
     flat: list[Match] = []
     for part in parts:
-        if isinstance(part, type(decides)):
-            return decides
+        if isinstance(part, type(absorbing)):
+            return absorbing
         if isinstance(part, kind):
             flat.extend(part.parts)
-        elif not isinstance(part, type(nothing)):
+        elif not isinstance(part, type(neutral)):
             flat.append(part)
-    return nothing if not flat else flat[0] if len(flat) == 1 else kind(tuple(flat))
+
+    if not flat:
+        return neutral
+    return flat[0] if len(flat) == 1 else kind(tuple(flat))
 
 
 def both(*parts: Match) -> Match:
     """Combine the parts with *and*, in the shortest form: nested ``AllOf`` are flattened, ALWAYS and NEVER resolved."""
-    return _joined(AllOf, ALWAYS, NEVER, parts)
+    return _combine(AllOf, ALWAYS, NEVER, parts)
 
 
 def either(*parts: Match) -> Match:
     """Combine the parts with *or*, in the shortest form."""
-    return _joined(AnyOf, NEVER, ALWAYS, parts)
+    return _combine(AnyOf, NEVER, ALWAYS, parts)
 
 
 def negate(part: Match) -> Match:
@@ -286,37 +289,45 @@ class Age(Match):
         check_number("an age in ms", self.age_ms, 0, 1e12)
 
 
-def _address(condition: Address, _connections: ConnectionTable) -> Test:
+_SOURCE_ADDRESS_OFFSETS = {4: 12, 6: 8}  # by IP version; the target address follows
+
+
+def _compile_address(condition: Address, _connections: ConnectionTable) -> Test:
     """Return a test that masks and compares the address as an integer."""
     network = ipaddress.ip_network(condition.network, strict=False)
-    version, width = network.version, 4 if network.version == 4 else 16
-    first, end = (12 if version == 4 else 8), condition.end
-    mask, wanted = int(network.netmask), int(network.network_address)
+    version = network.version
+    width = network.max_prefixlen // 8
+    source_offset = _SOURCE_ADDRESS_OFFSETS[version]
+    end = condition.end
+    mask = int(network.netmask)
+    wanted = int(network.network_address)
 
     def test(view: PacketView) -> bool:
-        if view.version != version or view.size < first + 2 * width:
+        if view.version != version or view.size < source_offset + 2 * width:
             return False
         data = view.data
-        if end != "target" and int.from_bytes(data[first : first + width], "big") & mask == wanted:
+        if end != "target" and int.from_bytes(data[source_offset : source_offset + width], "big") & mask == wanted:
             return True
-        middle = first + width
-        return end != "source" and int.from_bytes(data[middle : middle + width], "big") & mask == wanted
+        target_offset = source_offset + width
+        return end != "source" and int.from_bytes(data[target_offset : target_offset + width], "big") & mask == wanted
 
     return test
 
 
-def _not(condition: Not, connections: ConnectionTable) -> Test:
+def _compile_not(condition: Not, connections: ConnectionTable) -> Test:
     test = condition.part.compile(connections)
     return lambda view: not test(view)
 
 
-def _payload_matches(condition: PayloadMatches, _connections: ConnectionTable) -> Test:
+def _compile_payload_matches(condition: PayloadMatches, _connections: ConnectionTable) -> Test:
     search = re.compile(condition.pattern, re.DOTALL).search  # payloads do not consist of lines
     return lambda view: search(view.payload) is not None
 
 
-def _age(condition: Age, connections: ConnectionTable) -> Test:
-    limit, compare, age_ns = round(condition.age_ms * 1e6), COMPARE[condition.operator], connections.age_ns
+def _compile_age(condition: Age, connections: ConnectionTable) -> Test:
+    limit = round(condition.age_ms * 1e6)
+    compare = COMPARE[condition.operator]
+    age_ns = connections.age_ns
     return lambda view: (age := age_ns(view)) is not None and compare(age, limit)
 
 
@@ -332,17 +343,19 @@ TESTS: dict[type[Match], Callable[[Any, ConnectionTable], Callable[[Any], bool]]
     Never: lambda _x, _: lambda view: False,
     Links: lambda x, _: lambda view: view.link is not None and x.specialise(view.link) is ALWAYS,
     AllOf: lambda x, connections: functools.reduce(
-        lambda rest, one: lambda view: one(view) and rest(view), [one.compile(connections) for one in x.parts[::-1]]
+        lambda rest, first: lambda view: first(view) and rest(view),
+        [first.compile(connections) for first in x.parts[::-1]],
     ),
     AnyOf: lambda x, connections: functools.reduce(
-        lambda rest, one: lambda view: one(view) or rest(view), [one.compile(connections) for one in x.parts[::-1]]
+        lambda rest, first: lambda view: first(view) or rest(view),
+        [first.compile(connections) for first in x.parts[::-1]],
     ),
-    Not: _not,
+    Not: _compile_not,
     Port: lambda x, _: _PORTS[x.end](x.ports),
     ProtocolIs: lambda x, _: lambda view, number=x.number: view.protocol == number,
     Family: lambda x, _: lambda view, version=x.version: view.version == version,
     Flag: lambda x, _: lambda view, mask=x.mask: view.flags is not None and view.flags & mask == mask,
-    Address: _address,
+    Address: _compile_address,
     Fragment: lambda _x, _: lambda view: view.is_fragment,
     Malformed: lambda _x, _: lambda view: view.malformed is not None,
     Size: lambda x, _: (
@@ -352,8 +365,8 @@ TESTS: dict[type[Match], Callable[[Any, ConnectionTable], Callable[[Any], bool]]
         lambda view, compare=COMPARE[x.operator], size=x.size: compare(view.end - view.payload_offset, size)
     ),
     PayloadHas: lambda x, _: lambda view, needle=x.needle: view.data.find(needle, view.payload_offset, view.end) >= 0,
-    PayloadMatches: _payload_matches,
+    PayloadMatches: _compile_payload_matches,
     Dialled: lambda x, connections: lambda view, dialler=connections.dialler, hosts=x.hosts: dialler(view) in hosts,
-    Age: _age,
+    Age: _compile_age,
 }
 """Returns the test of each condition, given the condition and the engine's connection table."""

@@ -9,7 +9,6 @@ import orjson
 import pytest
 
 from raftmon.monitor.control.client import MonitorClient, Stop, TakenMessages, wait_until_ready
-from raftmon.monitor.control.node_signals import NodeSignals
 from raftmon.monitor.control.operations import Control
 from raftmon.monitor.control.server import ControlServer
 from raftmon.monitor.message_rules.stage import MessageRules
@@ -17,6 +16,7 @@ from raftmon.monitor.message_rules.triggers import parse_trigger
 from raftmon.monitor.recorder.leader_board import LeaderView
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.language import ruleset_from_items
+from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.scripts import Scripts
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Link

@@ -5,7 +5,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from raftmon.monitor.message_rules.spliced_connection import PutBack
+from raftmon.monitor.message_rules.spliced_connection import UnitInserter
 from raftmon.setup.topology import Link
 
 
@@ -23,7 +23,7 @@ def test_a_request_of_an_ended_connection(moves, expected):
     old = make_direction(ended=True)
     new = make_direction(ended=False)
     sent = []
-    put_back = PutBack(OrderedDict(old=old.connection, new=new.connection), sent.append, moves=moves)
+    put_back = UnitInserter(OrderedDict(old=old.connection, new=new.connection), sent.append, moves=moves)
 
     put_back.give(MagicMock(item=(old, b"request")))
     put_back.tick(0)

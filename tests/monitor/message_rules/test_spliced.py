@@ -178,7 +178,7 @@ def test_it_is_put_where_the_link_s_messages_go_not_into_the_newest_connection()
     bench.packet(1, 700, 0, flags=SYN, **back)
     bench.packet(0, 800, 701, flags=SYN | ACK, **back)
     bench.packet(1, 701, 801, frame("next_node_idx", next_node_idx=3), **back)
-    (direction,) = {bench.stage._back.open_stream(Link("n1", "n2"))}
+    (direction,) = {bench.stage._inserter.open_stream(Link("n1", "n2"))}
     assert direction.last_unit == APPEND
 
 
@@ -200,7 +200,7 @@ def test_a_recorded_message_goes_where_messages_go_and_not_into_a_newer_connecti
     for link, seq, ack, flags in ((0, 900, 0, SYN), (1, 300, 901, SYN | ACK), (0, 901, 301, ACK)):
         bench.packet(link, seq, ack, flags=flags, **newer)
     bench.packet(0, 901, 301, b"PING\r\n", **newer)
-    direction = bench.stage._back.open_stream(Link("n1", "n2"))
+    direction = bench.stage._inserter.open_stream(Link("n1", "n2"))
     assert direction.last_unit == request
 
 

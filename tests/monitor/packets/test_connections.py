@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftmon.monitor.packets.view import ACK, RST, SYN, PacketView
-from raftmon.monitor.rules.engine import ConnectionTable
+from raftmon.monitor.rules.conditions.connections import ConnectionTable
 from raftmon.monitor.rules.replay import craft
 from raftmon.setup.topology import Link
 

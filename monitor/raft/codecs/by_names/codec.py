@@ -10,7 +10,7 @@ from raftmon.monitor.packets.tcp_table import Consumer, Flow
 from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, Output, PairTaps
 from raftmon.monitor.raft.codecs.by_names import transports
 from raftmon.monitor.raft.codecs.by_names.reader import NamedReader
-from raftmon.monitor.raft.codecs.calls.editor import CallEditor
+from raftmon.monitor.raft.codecs.call_editor import CallEditor
 from raftmon.monitor.raft.codecs.calls.grpc import GrpcEditor
 from raftmon.monitor.raft.codecs.calls.http import REQUEST_START, HttpEditor
 from raftmon.monitor.raft.codecs.calls.json_stream import Habits, JsonEditor
@@ -18,7 +18,7 @@ from raftmon.monitor.raft.codecs.calls.net_rpc import NetRpcEditor
 from raftmon.monitor.raft.codecs.framings import JsonStreamTap, LengthPrefixedTap, taps_of, unit_of
 from raftmon.monitor.raft.codecs.grpc_calls import grpc_taps_of
 from raftmon.monitor.raft.codecs.http import http_taps_of
-from raftmon.monitor.raft.conformance.rules import Variant
+from raftmon.monitor.raft.variant import Variant
 from raftmon.setup.plugins.raft_wire import NAME, WireSettings, parse_settings
 
 _BEGINNINGS = {

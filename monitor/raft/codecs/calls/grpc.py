@@ -10,7 +10,7 @@ from __future__ import annotations
 from hpack import Decoder, HPACKError
 from hpack.hpack import encode_integer
 
-from raftmon.monitor.raft.codecs.calls.editor import CallEditor, Failure, Piece
+from raftmon.monitor.raft.codecs.call_editor import CallEditor, Failure, Piece
 from raftmon.monitor.raft.codecs.framings import UnitProgress
 from raftmon.monitor.raft.codecs.http2 import PREFACE, frame_unit
 from raftmon.monitor.raft.codecs.protobuf import Malformed

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from raftmon.monitor.raft.codecs.calls.editor import CallEditor, Failure, Piece
+from raftmon.monitor.raft.codecs.call_editor import CallEditor, Failure, Piece
 from raftmon.monitor.raft.codecs.framings import JsonEnd, UnitProgress
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 

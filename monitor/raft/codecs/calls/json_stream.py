@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import orjson
 
-from raftmon.monitor.raft.codecs.calls.editor import CallEditor, Failure, Piece
+from raftmon.monitor.raft.codecs.call_editor import CallEditor, Failure, Piece
 from raftmon.monitor.raft.codecs.framings import ResumableUnit, UnitProgress
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftmon.monitor.raft.codecs.calls.editor import CallEditor, Failure, Piece
+from raftmon.monitor.raft.codecs.call_editor import CallEditor, Failure, Piece
 from raftmon.monitor.raft.codecs.framings import UnitProgress
 from raftmon.monitor.raft.codecs.net_rpc import Continued, GobTypes, NetRpcTap, gob_message, gob_uint
 from raftmon.monitor.raft.codecs.protobuf import Malformed

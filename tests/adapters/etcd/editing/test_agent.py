@@ -14,8 +14,8 @@ import orjson
 import pytest
 
 from raftmon.adapters.etcd.editing.agent import PostAgent, encode_message
-from raftmon.monitor.control.node_signals import NodeSignals, start_ticks
 from raftmon.monitor.raft.message import KINDS
+from raftmon.monitor.rules.node_signals import NodeSignals, start_ticks
 from raftmon.testing import eventually
 
 PROPOSAL = encode_message(KINDS.index("MsgProp"), 1, 2)

@@ -6,7 +6,7 @@ import pytest
 
 from raftmon.monitor.packets.view import ICMP, UDP, PacketView
 from raftmon.monitor.rules.conditions import ALWAYS, NEVER, AllOf, Not, Port, both, either, negate
-from raftmon.monitor.rules.engine import ConnectionTable
+from raftmon.monitor.rules.conditions.connections import ConnectionTable
 from raftmon.monitor.rules.language import parse_match
 from raftmon.monitor.rules.replay import craft, parse_packet
 from raftmon.setup.errors import InputError

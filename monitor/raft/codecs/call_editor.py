@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from raftmon.monitor.raft.codecs.framings import UnitProgress
+from raftmon.monitor.raft.codecs.units import UnitProgress
 
 
 @dataclass(frozen=True, slots=True)

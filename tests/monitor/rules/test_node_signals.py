@@ -10,10 +10,10 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
-from raftmon.monitor.control.node_signals import NodeAct, NodeSignals, start_ticks
 from raftmon.monitor.rules.actions.kinds import Freeze, Kill, Pause
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.language import parse_rule, ruleset_from_items, write_rule
+from raftmon.monitor.rules.node_signals import NodeAct, NodeSignals, start_ticks
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link

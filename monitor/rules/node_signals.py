@@ -16,18 +16,27 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from raftmon.monitor.rules.actions.kinds import Freeze, Kill, Pause
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.setup.errors import InputError
 from raftmon.setup.util import syscalls
 
-if TYPE_CHECKING:
-    from raftmon.monitor.message_rules.bound_rule import MessageTable
-
-_GROUP = 4  # PIDFD_SIGNAL_PROCESS_GROUP, Linux 6.9
+_SIGNAL_PROCESS_GROUP = 4  # PIDFD_SIGNAL_PROCESS_GROUP, Linux 6.9
 _MAX_ACTS = 1000
+_START_TIME_FIELD = 19  # of /proc/PID/stat, counted from the field after the command's name
+
+
+class StopListener(Protocol):
+    """The table of the program that can resume frozen nodes (``MessageTable``)."""
+
+    @property
+    def open(self) -> bool:
+        """Whether such a program is connected."""
+
+    def report_stop(self, rule: str, packet_ns: int, done_ns: int) -> None:
+        """Report that a rule stopped all nodes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +56,7 @@ class NodeAct:
 def start_ticks(pid: int) -> int:
     """Return when a process started, in clock ticks since boot, which identifies it with its pid. Raises OSError."""
     text = Path(f"/proc/{pid}/stat").read_text()
-    return int(text.rpartition(")")[2].split()[19])
+    return int(text.rpartition(")")[2].split()[_START_TIME_FIELD])
 
 
 class NodeSignals:
@@ -61,7 +70,7 @@ class NodeSignals:
         self._reports = ThreadPoolExecutor(1, "node-acts")
         self.acts: deque[NodeAct] = deque(maxlen=_MAX_ACTS)
         self.missed = 0
-        self.keeper: MessageTable | None = None
+        self.keeper: StopListener | None = None
 
     def check(self, rules: RuleSet) -> None:
         """Raise InputError if a rule acts on nodes and that is impossible."""
@@ -72,9 +81,9 @@ class NodeSignals:
                     "the rule there"
                 )
             if isinstance(rule.action, Kill | Pause) and not self._possible:
-                word = type(rule.action).__name__.lower()
+                verb = type(rule.action).__name__.lower()
                 raise InputError(
-                    f"the rule {rule.name!r} cannot {word} a node: this monitor did not start the nodes; {word} it "
+                    f"the rule {rule.name!r} cannot {verb} a node: this monitor did not start the nodes; {verb} it "
                     "yourself when a trigger fires (raftmon ctl triggers), or use raftmon run"
                 )
 
@@ -87,9 +96,11 @@ class NodeSignals:
                 raise ProcessLookupError(f"pid {pid} is another process")
         except OSError as error:
             raise InputError(f"the process of {node} cannot be found: {error}") from error
-        if (before := self._pidfds.pop(node, None)) is not None:
-            os.close(before)
-        self._pidfds[node], self._pids[node] = pidfd, pid
+
+        if (old_pidfd := self._pidfds.pop(node, None)) is not None:
+            os.close(old_pidfd)
+        self._pidfds[node] = pidfd
+        self._pids[node] = pid
 
     def ended(self, node: str) -> bool:
         """Whether the node's process has ended. False if its process is not known."""
@@ -100,11 +111,13 @@ class NodeSignals:
         """Carry out ``kill``, ``pause`` or ``freeze``, on the loop's thread. Return False if that was impossible."""
         if isinstance(action, Freeze):
             return self._freeze(rule, packet_ns)
+
         kills = isinstance(action, Kill)
         if not self._send(node, signal.SIGKILL if kills else signal.SIGSTOP):
             self.missed += 1
             return False
-        self._tell(NodeAct(node, "killed" if kills else "paused", rule, packet_ns, time.monotonic_ns()))
+
+        self._report(NodeAct(node, "killed" if kills else "paused", rule, packet_ns, time.monotonic_ns()))
         if isinstance(action, Pause) and action.ms is not None:
             timer = threading.Timer(action.ms / 1000, self._resume, (node, self._pids[node], rule))
             timer.daemon = True
@@ -115,11 +128,12 @@ class NodeSignals:
         if self.keeper is None or not self.keeper.open:
             self.missed += 1
             return False
+
         for node in self._pidfds:
             self._send(node, signal.SIGSTOP)
         done_ns = time.monotonic_ns()
         self.keeper.report_stop(rule, packet_ns, done_ns)
-        self._tell(NodeAct(Freeze().node, "frozen", rule, packet_ns, done_ns))
+        self._report(NodeAct(Freeze().node, "frozen", rule, packet_ns, done_ns))
         return True
 
     def close(self) -> None:
@@ -132,14 +146,15 @@ class NodeSignals:
     def _resume(self, node: str, pid: int, rule: str) -> None:
         if self._pids.get(node) == pid and self._send(node, signal.SIGCONT):
             now_ns = time.monotonic_ns()
-            self._tell(NodeAct(node, "resumed", rule, now_ns, now_ns))
+            self._report(NodeAct(node, "resumed", rule, now_ns, now_ns))
 
     def _send(self, node: str, number: signal.Signals) -> bool:
         pidfd = self._pidfds.get(node)
         if pidfd is None:
             return False
+
         try:
-            syscalls.pidfd_send_signal(pidfd, number, _GROUP)
+            syscalls.pidfd_send_signal(pidfd, number, _SIGNAL_PROCESS_GROUP)
         except ProcessLookupError:
             return False
         except OSError:  # an older kernel: the group's leader is alive, so the group still belongs to it
@@ -150,6 +165,6 @@ class NodeSignals:
             return False
         return True
 
-    def _tell(self, act: NodeAct) -> None:
+    def _report(self, act: NodeAct) -> None:
         self.acts.append(act)
         self._reports.submit(self._on_act, act)
