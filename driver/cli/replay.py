@@ -21,7 +21,7 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import schedule_text
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.run.replay import options_of, replayed
-from raftmon.driver.search.faults.shrinker import counted, recorded_faults
+from raftmon.driver.search.faults.recorded import recorded_faults, with_nth_trigger
 from raftmon.driver.search.messages.replay import steps_again
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder, check_store, find_run
 from raftmon.driver.trials.oracle import SPARE_S
@@ -43,7 +43,9 @@ def by_messages(folder: RunFolder, config: RunConfig) -> RunConfig | None:
     results = folder.load(RESULTS) or {}
     faults = []
     for fault, row in recorded_faults(config, results):
-        waiting = fault if fault.when is not None else counted(folder, fault, row, results.get("began_ns") or 0)
+        waiting = (
+            fault if fault.when is not None else with_nth_trigger(folder, fault, row, results.get("began_ns") or 0)
+        )
         faults.append(fault if waiting is None else waiting)
     if not any(fault.when for fault in faults):
         return None

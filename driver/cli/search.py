@@ -24,7 +24,6 @@ from typing import Any
 import psutil
 
 from raftmon.adapters.options import system_option
-from raftmon.driver.cli import explore
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.disk_full import StoreRoom, written_if_room
@@ -36,11 +35,14 @@ from raftmon.driver.cli.findings import (
     print_incidents,
     verdict_of,
 )
+from raftmon.driver.cli.search_faults import parse_fault_kinds, print_exploration
 from raftmon.driver.cli.search_programs import search_programs
 from raftmon.driver.run.interruption import end_as_by_ctrl_c
 from raftmon.driver.scenarios.scenario import BEYOND_TCP
 from raftmon.driver.search.api.spec_loader import plays_programs
 from raftmon.driver.search.corpus import Corpus
+from raftmon.driver.search.faults.config import FaultSearchConfig, trial_config
+from raftmon.driver.search.faults.runner import search_faults
 from raftmon.driver.search.incidents import BROKEN_RULE
 from raftmon.driver.search.messages.generator import Drawn
 from raftmon.driver.search.messages.pool import INTERRUPTED, search_beside, search_far
@@ -254,10 +256,39 @@ def _search_in(ways: Sequence[str], arguments: argparse.Namespace, reports: dict
             return
 
 
+def _search_with_faults(arguments: argparse.Namespace) -> SearchReport:
+    """Search with faults in time, on the default cluster and workload of ``raftmon explore``."""
+    misplaced = _given(arguments, _OF_MESSAGES)
+    if misplaced and (arguments.faults or arguments.only):
+        chosen_by = "--faults" if arguments.faults else "--only faults"
+        raise InputError(
+            f"--{misplaced[0]} is about orders of messages, and {chosen_by} about faults in time: leave one out"
+        )
+
+    run = trial_config(
+        arguments.system,
+        arguments.server,
+        seed=None if arguments.seed is None else str(arguments.seed),
+        codecs=arguments.codec,
+        options=dict(map(system_option, arguments.options)),
+    )
+    config = FaultSearchConfig(
+        run=run,
+        minutes=arguments.minutes,
+        faults=None if arguments.faults == "all" else parse_fault_kinds(arguments.faults),
+        blind=arguments.blind,
+        fresh=arguments.fresh,
+        dask=arguments.dask,
+        store=arguments.store,
+    )
+    result = search_faults(config, say)
+    return SearchReport(result.to_json(), result.exit_status, partial(print_exploration, result))
+
+
 _SEARCHES: Mapping[str, Callable[[argparse.Namespace], SearchReport]] = {
     _API: search_programs,
     _ORDERS: search_orders,
-    _FAULTS: lambda arguments: explore.search_faults(_as_exploration(arguments)),
+    _FAULTS: _search_with_faults,
 }
 _NAMES = {_API: "programs over the API", _ORDERS: "orders of messages", _FAULTS: "faults in time"}
 
@@ -316,21 +347,6 @@ _OF_MESSAGES = ("copies", "losses", "late", "never", "jobs", "shrink", "output")
 def _given(arguments: argparse.Namespace, names: tuple[str, ...]) -> list[str]:
     made = parser()
     return [name for name in names if getattr(arguments, name) != made.get_default(name)]
-
-
-def _as_exploration(arguments: argparse.Namespace) -> argparse.Namespace:
-    if (arguments.faults or arguments.only) and (given := _given(arguments, _OF_MESSAGES)):
-        chosen_by = "--faults" if arguments.faults else "--only faults"
-        raise InputError(
-            f"--{given[0]} is about orders of messages, and {chosen_by} about faults in time: leave one out"
-        )
-    made = explore.parser().parse_args([])
-    for name in ("system", "server", "minutes", "store", "dask", "codec", "blind", "fresh", "json"):
-        setattr(made, name, getattr(arguments, name))
-    made.system_option = arguments.options
-    made.seed = None if arguments.seed is None else str(arguments.seed)
-    made.faults = None if arguments.faults == "all" else arguments.faults
-    return made
 
 
 def _check(arguments: argparse.Namespace) -> None:

@@ -16,57 +16,65 @@ from pathlib import Path
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.search_programs import shrink_program
-from raftmon.driver.run.replay import replayed
 from raftmon.driver.scenarios.loader import load_scenario
-from raftmon.driver.search.faults.shrinker import shrink
+from raftmon.driver.search.faults.shrinker import ShrinkConfig, ShrinkResult, shrink_run
 from raftmon.driver.search.messages.replay import steps_again
 from raftmon.driver.search.messages.scenario_file import check_scenario_file, keep_schedule
-from raftmon.driver.storage.run_folder import check_store, find_run
-from raftmon.driver.trials.oracle import Oracle
-from raftmon.driver.trials.pools import dask_workers
+from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.trials.repeats import shows_again
-from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, InputError
+from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN
+
+_BAR_COLUMNS = 20
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add("run", "a run's folder or a part of its name (default: the newest)", nargs="?", metavar="RUN|FILE.py")
-    made.add("-o --output FILE.py", "the scenario file (default: shrunk-NAME-TIME.py)", Path)
-    made.add("--trials N", "how often the scenario is run at the end", int, default=5)
-    made.share("dask", "json", minutes=15.0)
-    made.add_trust()
-    made.add_store()
+def parser(options: CommandParser) -> None:
+    options.add("run", "a run's folder or a part of its name (default: the newest)", nargs="?", metavar="RUN|FILE.py")
+    options.add("-o --output FILE.py", "the scenario file (default: shrunk-NAME-TIME.py)", Path)
+    options.add("--trials N", "how often the scenario is run at the end", int, default=5)
+    options.share("dask", "json", minutes=15.0)
+    options.add_trust()
+    options.add_store()
 
 
 def main(arguments: argparse.Namespace) -> int:
     """Shrink it, and say what is left."""
     if str(arguments.run).endswith(".py"):
         return _steps(arguments)
-    if not 0 < arguments.minutes <= 24 * 60 or arguments.trials < 1:
-        raise InputError("raftmon shrink needs --minutes above 0 (at most 1440) and --trials of at least 1")
-    folder = find_run(arguments.run, arguments.store)
-    config = replayed(folder, trusted=arguments.trust)
-    target = arguments.output or Path(f"shrunk-{folder.path.parent.name}-{folder.path.name[:15]}.py")
-    check_scenario_file(target)
-    check_store(arguments.store)
-    oracle = Oracle(frozenset(), arguments.store, say)
-    with dask_workers(arguments.dask, say) as pool:
-        if pool is not None:
-            oracle.once, oracle.at_once = pool.once, pool.count
-        found = shrink(folder, config, target=target, minutes=arguments.minutes, trials=arguments.trials, oracle=oracle)
+
+    config = ShrinkConfig(
+        run=arguments.run,
+        output=arguments.output,
+        minutes=arguments.minutes,
+        trials=arguments.trials,
+        dask=arguments.dask,
+        trust=arguments.trust,
+        store=arguments.store,
+    )
+    result = shrink_run(config, say)
     if arguments.json:
-        print_json(found.to_json())
+        print_json(result.to_json())
     else:
-        print(f"{found.runs} runs in {found.seconds:,.0f} s")
-        for number, step in enumerate(found.steps, 1):
-            print(f"  {number}. {step}")
-        for what, fails, of in found.curve if found.why_not is None else ():
-            print(f"  {'█' * round(20 * fails / of):<20} {fails} of {of}  {what}")
-        again = f"{found.path} fails {found.fails} of {found.of}: raftmon reproduce {found.path}"
-        print(again if found.why_not is None else f"no scenario: {found.why_not}")
-    if found.path is None:
+        _print_shrunk_run(result)
+
+    if result.path is None:
         return EXIT_UNKNOWN
-    return 0 if shows_again(found.fails, found.of) else EXIT_INVALID
+    return 0 if result.repeatable else EXIT_INVALID
+
+
+def _print_shrunk_run(result: ShrinkResult) -> None:
+    """Print the steps that are left, and how often each prefix of the faults fails."""
+    print(f"{result.runs} runs in {result.seconds:,.0f} s")
+    for number, step in enumerate(result.steps, 1):
+        print(f"  {number}. {step}")
+    if result.why_not is not None:
+        print(f"no scenario: {result.why_not}")
+        return
+
+    for prefix, fails, trials in result.curve:
+        bar = "█" * round(_BAR_COLUMNS * fails / trials)
+        print(f"  {bar:<{_BAR_COLUMNS}} {fails} of {trials}  {prefix}")
+    print(f"{result.path} fails {result.fails} of {result.of}: raftmon reproduce {result.path}")
 
 
 def _steps(arguments: argparse.Namespace) -> int:

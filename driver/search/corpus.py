@@ -23,7 +23,7 @@ from raftmon.setup.util.format_versions import check_format
 
 CORPUS_FORMAT = 1
 """The version of the corpus format. A corpus without a file ``format`` has version 1."""
-_CURVE = "trial,seconds,states,new,failing,schedule\n"
+_CURVE_HEADER = "trial,seconds,states,new,failing,schedule\n"
 
 
 class Playable(Protocol):
@@ -66,7 +66,7 @@ class Corpus(Generic[S]):
     reached: Counter[str] = field(default_factory=Counter)
     kept: list[KeptSchedule[S]] = field(default_factory=list)
     curve: list[tuple[float, int]] = field(default_factory=list)
-    _heard: int = 0  # bytes of states.txt
+    _states_offset: int = 0  # bytes of states.txt
     _rarities: list[float] = field(default_factory=list)  # of ``kept``, until the next trial
 
     @classmethod
@@ -76,35 +76,24 @@ class Corpus(Generic[S]):
         Schedules for which ``read`` raises KeyError or InputError are skipped. If ``read`` is None, all schedules are.
         Raises InputError if the folder cannot be written, has other contents, or was written by a newer raftmon.
         """
-        made = cls(folder)
+        corpus = cls(folder)
         try:
-            if fresh and (folder / "states.txt").exists():
-                shutil.rmtree(folder)
-            if folder.exists() and any(folder.iterdir()) and not (folder / "states.txt").exists():
-                raise InputError(f"{folder} exists and is no exploration: give --name another name")
-            folder.mkdir(parents=True, exist_ok=True)
-            states, format = folder / "states.txt", folder / "format"
-            if format.exists():
-                text = format.read_text(errors="replace").strip()
-                check_format(folder, int(text) if text.isdecimal() else text, CORPUS_FORMAT)
-            elif not states.exists():
-                states.touch()
-                format.write_text(f"{CORPUS_FORMAT}\n")
-            made.hear_others()
-            if read is not None:
-                kept = folder / "schedules.jsonl"
-                for line in kept.read_bytes().splitlines() if kept.exists() else ():
-                    made._adopt(line, read)
-            if not (folder / "curve.csv").exists():
-                (folder / "curve.csv").write_text(_CURVE)
+            _prepare_folder(folder, fresh=fresh)
+            corpus.hear_others()
+
+            schedules_file = folder / "schedules.jsonl"
+            if read is not None and schedules_file.exists():
+                for line in schedules_file.read_bytes().splitlines():
+                    corpus._load_schedule(line, read)
         except OSError as error:
             raise InputError(f"{folder} cannot be written ({error.strerror}): give --store another folder") from error
-        return made
+        return corpus
 
-    def _adopt(self, line: bytes, read: Callable[[Mapping[str, Any]], S]) -> None:
+    def _load_schedule(self, line: bytes, read: Callable[[Mapping[str, Any]], S]) -> None:
         try:
             value = orjson.loads(line)
-            schedule, states = read(value), frozenset(map(str, value["states"]))
+            schedule = read(value)
+            states = frozenset(map(str, value["states"]))
             cost_s = float(value.get("cost_s", 1.0))
         except (orjson.JSONDecodeError, KeyError, TypeError, ValueError, InputError):
             return  # a torn last line, a fault of another version, or a schedule of another kind
@@ -115,22 +104,26 @@ class Corpus(Generic[S]):
         """Read the states that parallel searches have written since the last call."""
         if self.folder is None:
             return
+
         with (self.folder / "states.txt").open("rb") as file:
-            file.seek(self._heard)
-            whole, end, _ = file.read().rpartition(b"\n")
-        self.states.update(whole.decode(errors="replace").split())
-        self._heard += len(whole) + len(end)
+            file.seek(self._states_offset)
+            # Another search may be in the middle of its last line.
+            complete_lines, newline, _ = file.read().rpartition(b"\n")
+        self.states.update(complete_lines.decode(errors="replace").split())
+        self._states_offset += len(complete_lines) + len(newline)
 
     def add(self, schedule: S, states: Set[str], seconds: float, failing: str, *, cost_s: float = 1.0) -> int:
         """Count a trial, and keep its schedule if it reached new states. Return the number of new states."""
         self.hear_others()
         self._rarities.clear()
+
         new = [state for state in sorted(states) if state not in self.states]
         self.states.update(new)
         self.reached.update(states)
         if new:
             self.kept.append(KeptSchedule(schedule, frozenset(states), cost_s=cost_s))
         self.curve.append((seconds, len(self.states)))
+
         if self.folder is not None:
             if new:
                 with (self.folder / "states.txt").open("a") as file:
@@ -147,18 +140,42 @@ class Corpus(Generic[S]):
         """Return a kept schedule, or None. One that reached rare states quickly is more likely (AFLFast, CCS 2016)."""
         if not self.kept:
             return None
+
         if not self._rarities:
             # Squared, or the many states that every trial reaches would outweigh the few that only this one did.
             worth = {state: 1 / count**2 for state, count in self.reached.items()}
-            self._rarities = [sum(map(worth.__getitem__, one.states)) for one in self.kept]
-        kept = zip(self._rarities, self.kept, strict=True)
-        energies = [rarity / (1 + one.chosen) / one.cost_s for rarity, one in kept]
+            self._rarities = [sum(map(worth.__getitem__, entry.states)) for entry in self.kept]
+
+        rated = zip(self._rarities, self.kept, strict=True)
+        energies = [rarity / (1 + entry.chosen) / entry.cost_s for rarity, entry in rated]
         (chosen,) = random.choices(self.kept, energies)
         chosen.chosen += 1
         return chosen
 
 
-_LATELY = 0.3
+def _prepare_folder(folder: Path, *, fresh: bool) -> None:
+    """Create the missing files of a corpus. Raises InputError if the folder has other contents or a newer format."""
+    states_file = folder / "states.txt"
+    if fresh and states_file.exists():
+        shutil.rmtree(folder)
+    if folder.exists() and any(folder.iterdir()) and not states_file.exists():
+        raise InputError(f"{folder} exists and is no exploration: give --name another name")
+    folder.mkdir(parents=True, exist_ok=True)
+
+    format_file = folder / "format"
+    if format_file.exists():
+        text = format_file.read_text(errors="replace").strip()
+        check_format(folder, int(text) if text.isdecimal() else text, CORPUS_FORMAT)
+    elif not states_file.exists():
+        states_file.touch()
+        format_file.write_text(f"{CORPUS_FORMAT}\n")
+
+    if not (folder / "curve.csv").exists():
+        (folder / "curve.csv").write_text(_CURVE_HEADER)
+
+
+_MIN_REWARD = 0.1  # keeps a kind of schedule in use while it finds no new states
+_NEWEST_WEIGHT = 0.3
 """Weight of the newest trial in the average of new states per second."""
 
 
@@ -168,12 +185,12 @@ class Guide(Generic[S]):
 
     corpus: Corpus[S]
     random: Random
-    _yields: dict[bool, float] = field(default_factory=lambda: {False: 1.0, True: 1.0})  # by ``mutated``
+    _new_states_per_s: dict[bool, float] = field(default_factory=lambda: {False: 1.0, True: 1.0})  # by ``mutated``
 
     def next(self, fresh: Callable[[], S], changed: Callable[[S, S | None], S]) -> S:
         """Return ``fresh()``, or the result of ``changed`` for a kept schedule and another that may provide steps."""
-        drawn = self._yields[False] / sum(self._yields.values())
-        parent = None if self.random.random() < drawn else self.corpus.choose(self.random)
+        share_of_fresh = self._new_states_per_s[False] / sum(self._new_states_per_s.values())
+        parent = None if self.random.random() < share_of_fresh else self.corpus.choose(self.random)
         if parent is None:
             return fresh()
         other = self.corpus.choose(self.random)
@@ -182,5 +199,7 @@ class Guide(Generic[S]):
     def learn(self, schedule: S, states: Set[str], seconds: float, failing: str = "", *, cost_s: float = 1.0) -> int:
         """Record the states that a trial reached. Return the number of new ones."""
         new = self.corpus.add(schedule, states, seconds, failing, cost_s=cost_s)
-        self._yields[schedule.mutated] += _LATELY * ((new + 0.1) / cost_s - self._yields[schedule.mutated])
+        rate = (new + _MIN_REWARD) / cost_s
+        averages = self._new_states_per_s
+        averages[schedule.mutated] += _NEWEST_WEIGHT * (rate - averages[schedule.mutated])
         return new

@@ -46,13 +46,18 @@ def asked_system(text: str) -> AskedSystem:
     """Parse ``nats@2.12.6(sync_interval=always)``. Version and settings are optional. Raises InputError if invalid."""
     if text.endswith(FILE_SUFFIXES):
         return AskedSystem(text)
-    spec, opened, rest = text.partition("(")
-    settings = tuple(word.strip() for word in rest[:-1].split(",")) if opened else ()
-    if opened and (not rest.endswith(")") or not all(word.partition("=")[0] and "=" in word for word in settings)):
-        raise InputError(f"the system {text!r} cannot be read: write its settings as {spec}(NAME=VALUE,NAME=VALUE)")
-    name, version, _ = spec.partition("@")
-    has_server = bool(version) and not spec.endswith(FILE_SUFFIXES)
-    return AskedSystem(name if has_server else spec, spec if has_server else None, settings)
+
+    spec, parenthesis, rest = text.partition("(")
+    settings: tuple[str, ...] = ()
+    if parenthesis:
+        settings = tuple(setting.strip() for setting in rest.removesuffix(")").split(","))
+        are_pairs = all("=" in setting and not setting.startswith("=") for setting in settings)
+        if not rest.endswith(")") or not are_pairs:
+            raise InputError(f"the system {text!r} cannot be read: write its settings as {spec}(NAME=VALUE,NAME=VALUE)")
+
+    if "@" in spec and not spec.endswith(FILE_SUFFIXES):
+        return AskedSystem(name=spec.partition("@")[0], server=spec, settings=settings)
+    return AskedSystem(name=spec, settings=settings)
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,8 +106,10 @@ class Matrix:
                 raise InputError(
                     f"the sweep's list of {field} has an entry twice: use --repeat for more runs of a cell"
                 )
+
         for system in self.systems:
             asked_system(system)
+
         if self.repeat < 1:
             raise InputError(f"--repeat is {self.repeat}: give 1 or more")
         if self.count > MOST_CELLS:
@@ -149,19 +156,23 @@ class Matrix:
     def from_json(cls, value: Mapping[str, Any], where: str = "the matrix") -> Matrix:
         """Parse a matrix. Raises InputError that names the invalid entry. ``where`` is its source, for the message."""
         defaults = {field.name: field.default for field in dataclasses.fields(cls)}
-        given: dict[str, Any] = {}
-        for name, found in value.items():
+        entries: dict[str, Any] = {}
+        for name, entry in value.items():
             if name not in defaults:
                 raise InputError(f"{where}: there is no entry {name!r} (available: {', '.join(defaults)})")
-            number, kind = isinstance(defaults[name], int), int if name == "nodes" else str
-            if number and type(found) is int:
-                given[name] = found
-            elif not number and isinstance(found, list | tuple) and all(type(one) is kind for one in found):
-                given[name] = tuple(found)
-            else:
-                wanted = "a whole number" if number else f"a list of {'numbers' if kind is int else 'texts'}"
-                raise InputError(f"{where}: {name} is {found!r}: give {wanted}")
-        return cls(**given)
+
+            if isinstance(defaults[name], int):
+                if type(entry) is not int:  # isinstance would accept a bool
+                    raise InputError(f"{where}: {name} is {entry!r}: give a whole number")
+                entries[name] = entry
+                continue
+
+            item_type = int if name == "nodes" else str
+            if not isinstance(entry, list | tuple) or any(type(item) is not item_type for item in entry):
+                items = "numbers" if item_type is int else "texts"
+                raise InputError(f"{where}: {name} is {entry!r}: give a list of {items}")
+            entries[name] = tuple(entry)
+        return cls(**entries)
 
     @classmethod
     def from_toml(cls, path: Path) -> Matrix:
@@ -174,7 +185,7 @@ def split_list(text: str, option: str) -> tuple[str, ...]:
 
     Commas in parentheses do not separate entries, and + joins faults. Raises InputError if an entry is empty.
     """
-    found = tuple(parts_of(text))
-    if not all(found):
+    entries = tuple(parts_of(text))
+    if not all(entries):
         raise InputError(f"{option} {text!r} has an empty entry")
-    return tuple(",".join(parts_of(one, "+")) for one in found) if option == "--faults" else found
+    return tuple(",".join(parts_of(entry, "+")) for entry in entries) if option == "--faults" else entries

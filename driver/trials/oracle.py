@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import threading
 from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -13,17 +13,18 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.replay import options_of
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.pools import run_once
-from raftmon.driver.trials.repeats import Policy, Repeats
+from raftmon.driver.trials.repeats import Policy, Repeats, confirm
 
 SPARE_S = 120.0
 """Time limit of a run, in addition to the clients' work."""
+_SEQUENTIAL_BATCH = 2  # runs at a time in a sequential test, for which two equal results are often enough
 
 
 def failing_checkers(results: Mapping[str, Any] | None) -> frozenset[str]:
     """Return the names of the checkers that returned *invalid*. The availability checker never does."""
     checkers = (results or {}).get("checkers") or {}
     return frozenset(
-        name for name, one in checkers.items() if isinstance(one, Mapping) and one.get("valid") == "invalid"
+        name for name, result in checkers.items() if isinstance(result, Mapping) and result.get("valid") == "invalid"
     )
 
 
@@ -42,37 +43,46 @@ class Oracle:
     at_once: int = 1
     runs: int = 0
     last_failing: Path | None = None
-    _known: dict[tuple[str, ...], Repeats] = field(default_factory=dict)
+    _cache: dict[tuple[str, ...], Repeats] = field(default_factory=dict)
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def fails(self, config: RunConfig, what: str) -> bool:
-        """Whether a configuration fails often (see ``Repeats.often``). ``what`` describes it in messages."""
+    def fails(self, config: RunConfig, description: str) -> bool:
+        """Whether a configuration fails often, by ``Policy.SEQUENTIAL``. ``description`` names it in the message."""
         options = tuple(options_of(config))
-        known = self._known.get(options, Repeats())
-        while (often := Policy.SEQUENTIAL.decide_early(known)) is None:
-            known += self.repeats(config, min(self.at_once, 2))  # two equal results are often enough
-        self._known[options] = known
-        self.say(f"{what}: {'still fails' if often else 'does not fail'} ({known.shown} of {known.of})")
-        return often
+        if options not in self._cache:
+            batch_sizes = itertools.repeat(min(self.at_once, _SEQUENTIAL_BATCH))
+            self._cache[options] = confirm(lambda size: self.repeats(config, size), batch_sizes, Policy.SEQUENTIAL)
+
+        repeats = self._cache[options]
+        fails_often = Policy.SEQUENTIAL.accepts(repeats)
+        self.say(f"{description}: {'still fails' if fails_often else 'does not fail'} ({repeats})")
+        return fails_often
 
     def repeats(self, config: RunConfig, times: int) -> Repeats:
         """Execute a configuration ``times`` times, each with another seed, and count the failures."""
-        with ThreadPoolExecutor(max(1, min(times, self.at_once))) as pool:
-            shown = sum(pool.map(self._try_once, [config] * times))
-        return Repeats(shown, times - shown)
+        return confirm(self.fails_once, [config] * times, Policy.MAJORITY, jobs=self.at_once, exhaustive=True)
 
-    def _try_once(self, config: RunConfig) -> bool:
+    def fails_once(self, config: RunConfig) -> bool:
+        """Execute one run with a new seed, and return whether it failed."""
         with self._lock:
             self.runs += 1
             # The recorded seed comes first. A failure that needs one seed is not a failure of the system.
-            seeded = config if self.runs == 1 else replace(config, seed=f"{config.seed}-{self.runs}")
-        row = self.once(options_of(seeded), self.store, timeout_s=config.duration_s + SPARE_S)
+            if self.runs > 1:
+                config = replace(config, seed=f"{config.seed}-{self.runs}")
+
+        row = self.once(options_of(config), self.store, timeout_s=config.duration_s + SPARE_S)
         failed = bool(failing_checkers(row.get("results")) & self.wanted)
         if row.get("path"):
-            removed: Path | None = Path(row["path"])
-            if failed:
-                with self._lock:
-                    removed, self.last_failing = self.last_failing, removed
-            if removed is not None and RunFolder(removed).is_run:
-                RunFolder(removed).remove()
+            self._keep_newest_failure(Path(row["path"]), failed=failed)
         return failed
+
+    def _keep_newest_failure(self, run: Path, *, failed: bool) -> None:
+        """Remove a run that passed. One that failed replaces ``last_failing``."""
+        obsolete: Path | None = run
+        if failed:
+            with self._lock:
+                obsolete = self.last_failing
+                self.last_failing = run
+
+        if obsolete is not None and RunFolder(obsolete).is_run:
+            RunFolder(obsolete).remove()

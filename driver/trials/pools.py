@@ -193,7 +193,7 @@ def row_of(results: Mapping[str, Any]) -> dict[str, Any]:
 
 
 Row = dict[str, Any]
-_TASK_DEATHS = 3
+DASK_RETRIES = 3
 _LOOK_S = 60.0  # interval between checks for new workers
 
 
@@ -315,7 +315,7 @@ class DaskWorkers:
         try:
             while (left_s := deadline - time.monotonic()) > 0:
                 for what, arguments in itertools.islice(tasks, max(0, self.count - len(on))):
-                    on[self.client.submit(do, *arguments, pure=False, retries=_TASK_DEATHS)] = what
+                    on[self.client.submit(do, *arguments, pure=False, retries=DASK_RETRIES)] = what
                 if not on:
                     return
                 ended: list[Any] = []
@@ -329,7 +329,7 @@ class DaskWorkers:
 
     def once(self, options: Sequence[str], store: Path, *, timeout_s: float) -> Row:
         """Execute ``run_once`` on a worker, and copy the run's folder into ``store``. Any thread may call this."""
-        task = self.client.submit(done_far_away, tuple(options), timeout_s, pure=False, retries=_TASK_DEATHS)
+        task = self.client.submit(done_far_away, tuple(options), timeout_s, pure=False, retries=DASK_RETRIES)
         row = _brought(task, store)
         return {**row, "results": RunFolder(Path(row["path"])).load(RESULTS) if row.get("path") else None}
 

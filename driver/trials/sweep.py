@@ -47,23 +47,31 @@ class Ledger:
         try:
             self._connection = sqlite3.connect(path)
             self._connection.row_factory = sqlite3.Row
-            found = self._connection.execute("PRAGMA user_version").fetchone()[0]
-            check_format(path, found, LEDGER_FORMAT)
-            there = {row["name"] for row in self._connection.execute("PRAGMA table_info(runs)")}
-            if not there:
-                columns = ", ".join(f"{name} {kind}" for name, kind in _COLUMNS.items())
-                self._connection.execute(f"CREATE TABLE runs ({columns})")
-                self._connection.execute(f"PRAGMA user_version = {LEDGER_FORMAT}")
-            elif "key" not in there:
-                raise InputError(f"{path} is no ledger of a sweep (its runs have no key): give --name another name")
-            elif missing := [name for name in _COLUMNS if name not in there]:
-                keep_copy(self._connection, path, found)
-                with self._connection:
-                    for name in missing:
-                        self._connection.execute(f"ALTER TABLE runs ADD COLUMN {name} {_COLUMNS[name]}")
-                    self._connection.execute(f"PRAGMA user_version = {LEDGER_FORMAT}")
+            self._create_or_migrate(path)
         except sqlite3.Error as error:
             raise InputError(f"{path} is no ledger of a sweep ({error}): give --name another name") from error
+
+    def _create_or_migrate(self, path: Path) -> None:
+        """Create the table of runs, or add the columns that it lacks."""
+        stored_format = self._connection.execute("PRAGMA user_version").fetchone()[0]
+        check_format(path, stored_format, LEDGER_FORMAT)
+
+        stored_columns = {row["name"] for row in self._connection.execute("PRAGMA table_info(runs)")}
+        if not stored_columns:
+            columns = ", ".join(f"{name} {kind}" for name, kind in _COLUMNS.items())
+            self._connection.execute(f"CREATE TABLE runs ({columns})")
+            self._connection.execute(f"PRAGMA user_version = {LEDGER_FORMAT}")
+            return
+        if "key" not in stored_columns:
+            raise InputError(f"{path} is no ledger of a sweep (its runs have no key): give --name another name")
+
+        missing = [name for name in _COLUMNS if name not in stored_columns]
+        if missing:
+            keep_copy(self._connection, path, stored_format)
+            with self._connection:
+                for name in missing:
+                    self._connection.execute(f"ALTER TABLE runs ADD COLUMN {name} {_COLUMNS[name]}")
+                self._connection.execute(f"PRAGMA user_version = {LEDGER_FORMAT}")
 
     def close(self) -> None:
         """Close the file."""
@@ -76,9 +84,9 @@ class Ledger:
     def add(self, cell: Cell, row: Mapping[str, Any]) -> bool:
         """Store a cell's row durably. Return False if it was there already."""
         values = [cell.key, *(getattr(cell, name) for name in CELL_COLUMNS), *(row.get(name) for name in COLUMNS)]
-        marks = ", ".join("?" * len(values))
+        placeholders = ", ".join("?" * len(values))
         with self._connection:
-            sql = f"INSERT OR IGNORE INTO runs ({', '.join(_COLUMNS)}) VALUES ({marks})"
+            sql = f"INSERT OR IGNORE INTO runs ({', '.join(_COLUMNS)}) VALUES ({placeholders})"
             return self._connection.execute(sql, values).rowcount == 1
 
     def rows(self) -> list[dict[str, Any]]:
@@ -96,7 +104,8 @@ class Sweep(Ledger):
 
     def __init__(self, folder: Path, matrix: Matrix) -> None:
         super().__init__(folder / "ledger.sqlite")
-        self.folder, self.matrix = folder, matrix
+        self.folder = folder
+        self.matrix = matrix
 
     def missing(self) -> list[Cell]:
         """Return the cells that have not ended yet."""
@@ -107,18 +116,21 @@ class Sweep(Ledger):
         self, workers: Workers, store: Path, timeout_s: float, keep: str, say: Callable[[Cell, Row, str], None]
     ) -> None:
         """Run the missing cells. ``say`` gets each run that ended, and the estimated remaining time."""
-        missing, done, began_s = self.missing(), 0, time.monotonic()
+        missing = self.missing()
+        done = 0
+        began_s = time.monotonic()
+
         for cell, row in workers.run(missing, store, timeout_s):
             row.pop("results", None)
             thin(row, keep)
             if self.add(cell, row):
                 done += 1
                 left_s = (time.monotonic() - began_s) / done * (len(missing) - done)
-                place = self.matrix.count - len(missing) + done
-                say(cell, row, f"{place} of {self.matrix.count}, about {_time(left_s)} left")
+                done_in_all = self.matrix.count - len(missing) + done
+                say(cell, row, f"{done_in_all} of {self.matrix.count}, about {_format_duration(left_s)} left")
 
 
-def _time(seconds: float) -> str:
+def _format_duration(seconds: float) -> str:
     if seconds < 90:
         return f"{seconds:.0f} s"
     return f"{seconds / 60:.0f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"
@@ -135,26 +147,15 @@ def open_sweep(store: Path, name: str | None, matrix: Matrix | None, *, resume: 
             raise InputError("--resume needs --name, or the same lists as before, to know which sweep is meant")
         name = f"sweep-{matrix.digest}"
     check_name(name)
+
     folder = store / name
-    recorded = None
-    try:
-        if (folder / MATRIX).exists():
-            recorded = Matrix.from_json(orjson.loads((folder / MATRIX).read_bytes()), str(folder / MATRIX))
-    except (OSError, orjson.JSONDecodeError) as error:
-        why = f"{folder / MATRIX} cannot be read ({error})"
-        raise InputError(f"{why}: remove that sweep, or give --name another name") from error
+    recorded = _read_matrix(folder / MATRIX)
     if recorded is None:
         if resume:
             raise InputError(f"there is no sweep {name} in {store} to resume: leave --resume out to start it")
         assert matrix is not None
-        if folder.exists():
-            raise InputError(f"{folder} exists and is no sweep: give --name another name")
-        try:
-            folder.mkdir(parents=True)
-            (folder / MATRIX).write_bytes(orjson.dumps(matrix.to_json(), option=orjson.OPT_INDENT_2))
-        except OSError as error:
-            raise InputError(f"the store {store} cannot be written ({error.strerror}): give --store another") from error
-        return Sweep(folder, matrix)
+        return _create_sweep(store, name, matrix)
+
     if matrix is not None and matrix != recorded:
         raise InputError(
             f"the sweep {name} was begun with other lists (see {folder / MATRIX}): give --name another name"
@@ -164,13 +165,39 @@ def open_sweep(store: Path, name: str | None, matrix: Matrix | None, *, resume: 
     return Sweep(folder, recorded)
 
 
+def _read_matrix(path: Path) -> Matrix | None:
+    """Return the matrix of a sweep, or None if the file is missing. Raises InputError if it is damaged."""
+    try:
+        if not path.exists():
+            return None
+        return Matrix.from_json(orjson.loads(path.read_bytes()), str(path))
+    except (OSError, orjson.JSONDecodeError) as error:
+        raise InputError(f"{path} cannot be read ({error}): remove that sweep, or give --name another name") from error
+
+
+def _create_sweep(store: Path, name: str, matrix: Matrix) -> Sweep:
+    """Create the folder of a new sweep. Raises InputError if it exists or cannot be written."""
+    folder = store / name
+    if folder.exists():
+        raise InputError(f"{folder} exists and is no sweep: give --name another name")
+
+    try:
+        folder.mkdir(parents=True)
+        (folder / MATRIX).write_bytes(orjson.dumps(matrix.to_json(), option=orjson.OPT_INDENT_2))
+    except OSError as error:
+        raise InputError(f"the store {store} cannot be written ({error.strerror}): give --store another") from error
+    return Sweep(folder, matrix)
+
+
 def thin(row: Row, keep: str) -> None:
     """Remove the parts of a valid run that ``keep`` excludes. If that is the whole run, its ``path`` becomes None."""
     if row.get("verdict") != "valid" or keep == "all" or not row.get("path"):
         return
+
     folder = RunFolder(Path(row["path"]))
     if not folder.is_run:
         return
+
     if keep == "failed":
         folder.remove()
         row["path"] = None
@@ -205,21 +232,23 @@ def summary_table(rows: Sequence[dict[str, Any]]) -> Table:
     groups: dict[tuple[Any, ...], list[dict[str, Any]]] = defaultdict(list)
     for row in rows:
         groups[tuple(row[name] for name in _GROUP)].append(row)
-    shown = [name for name in _GROUP if len({row[name] for row in rows}) > 1] or ["system"]
+
+    varying = [name for name in _GROUP if len({row[name] for row in rows}) > 1] or ["system"]
     table = Table(box=None, pad_edge=False, header_style="dim")
-    for name in shown:
+    for name in varying:
         table.add_column(name, overflow="fold")
     for name in (*_VERDICTS, "ok", "p50", "p99", "outage", "terms"):
         table.add_column(name, justify="right")
-    for key, found in groups.items():
+
+    for key, rows_of_cell in groups.items():
         medians = []
-        for name, form in _MEDIANS:
-            values = [row[name] for row in found if row[name] is not None]
-            medians.append(form.format(median(values)) if values else "–")
-        names = dict(zip(_GROUP, key, strict=True))
-        counts = [sum(row["verdict"] == verdict for row in found) for verdict in _VERDICTS]
+        for name, template in _MEDIANS:
+            values = [row[name] for row in rows_of_cell if row[name] is not None]
+            medians.append(template.format(median(values)) if values else "–")
+        parameters = dict(zip(_GROUP, key, strict=True))
+        counts = [sum(row["verdict"] == verdict for row in rows_of_cell) for verdict in _VERDICTS]
         table.add_row(
-            *(str(names[name]) for name in shown), *(str(count) if count else "–" for count in counts), *medians
+            *(str(parameters[name]) for name in varying), *(str(count) if count else "–" for count in counts), *medians
         )
     return table
 
@@ -255,6 +284,7 @@ def junit(rows: Sequence[Mapping[str, Any]], name: str) -> bytes:
         skipped=str(sum(row["verdict"] == "unknown" for row in rows)),
         time=f"{sum(row['seconds'] or 0 for row in rows):.2f}",
     )
+
     for row in rows:
         case = ET.SubElement(
             suite,
@@ -267,6 +297,7 @@ def junit(rows: Sequence[Mapping[str, Any]], name: str) -> bytes:
         if kind is not None:
             element = ET.SubElement(case, kind, message=_NOT_XML.sub("?", row["sentence"] or ""))
             element.text = f"run: {row['path'] or 'none'}"
+
     ET.indent(suite)
     text: bytes = ET.tostring(suite, encoding="utf-8")
     return b'<?xml version="1.0" encoding="utf-8"?>\n' + text + b"\n"

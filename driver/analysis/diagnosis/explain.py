@@ -28,7 +28,7 @@ from raftmon.driver.analysis.diagnosis.evidence import (
     Witnessed,
     led_together,
 )
-from raftmon.driver.analysis.diagnosis.known_bugs import looks_like
+from raftmon.driver.analysis.diagnosis.known_bugs import Symptoms, looks_like, symptoms_of
 from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS, format_rule_count
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.wire.checker import written_value
@@ -407,7 +407,7 @@ class Explanation:
 
     The evidence consists of lists of lines. ``clients`` has the results that clients got. ``wire`` has what was
     proposed and committed, and which messages arrived twice. ``nodes`` has what each node stores, and what its disk
-    kept over a restart. ``known`` names a similar known bug.
+    kept over a restart. ``known`` names a known bug that has the ``symptoms``.
     """
 
     checker: str
@@ -417,10 +417,11 @@ class Explanation:
     wire: tuple[str, ...]
     nodes: tuple[str, ...]
     known: str = ""
+    symptoms: Symptoms | None = None
 
     def to_json(self) -> dict[str, Any]:
         """Return plain values."""
-        return asdict(self)
+        return {name: value for name, value in asdict(self).items() if name != "symptoms"}
 
 
 def explain(evidence: Evidence, config: Mapping[str, Any] | None = None) -> Explanation:
@@ -443,6 +444,7 @@ def explain(evidence: Evidence, config: Mapping[str, Any] | None = None) -> Expl
         wire=tuple(wire) or ("nothing about these operations" if decoded else "no Raft message was decoded",),
         nodes=tuple(nodes) or ("they were not asked, and none was restarted",),
         known=looks_like(evidence, config or {}),
+        symptoms=symptoms_of(evidence, config or {}),
     )
 
 

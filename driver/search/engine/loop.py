@@ -13,7 +13,7 @@ from typing import Generic
 from raftmon.driver.search.engine.backlog import Backlog
 from raftmon.driver.search.engine.budget import Budget, Turn
 from raftmon.driver.search.engine.records import Candidate, Case, Dismissal, Finding, Result, SearchResult, Slot, Trial
-from raftmon.driver.search.engine.search import Search
+from raftmon.driver.search.engine.search import Search, TrialSkipped
 from raftmon.driver.search.engine.triage import Dismissed, Postponed, Triage
 from raftmon.setup.errors import RaftmonError
 
@@ -43,12 +43,16 @@ class Engine(Generic[Case, Result]):
     cancel_trials: Callable[[], None] = lambda: None
     """Ends the trials for which other threads wait, after an interruption or an error."""
     progress_s: float = 10.0
+    execute: Callable[[Case], Result] | None = None
+    """Has a worker call the search's ``execute``. By default, the engine's threads call it."""
 
     def __post_init__(self) -> None:
         self.result: SearchResult[Case, Result] = SearchResult()
         self.backlog = Backlog(self.search.is_explained)
         self.began_at = 0.0
         self.cancelled = False
+        self._execute = self.execute or self.search.execute
+        self._cause_of_last_skip: BaseException | None = None
         self._ends_at = 0.0
         self._last_progress_at = 0.0
         self._active_lanes = self.lanes
@@ -76,6 +80,9 @@ class Engine(Generic[Case, Result]):
         finally:
             for candidate in self.backlog.waiting:
                 self.result.dismiss(candidate, Dismissal.TIMED_OUT)
+
+        if not self.result.trials and self._cause_of_last_skip is not None:
+            raise self._cause_of_last_skip
         return self.result
 
     def report(self, finding: Finding[Case, Result]) -> None:
@@ -151,7 +158,11 @@ class Engine(Generic[Case, Result]):
         with self._changed:
             case = self.search.generate(slot)
 
-        outcome = self.search.execute(case)
+        try:
+            outcome = self._execute(case)
+        except TrialSkipped as skip:
+            self._cause_of_last_skip = skip.__cause__
+            return
 
         with self._changed:
             self.result.trials += 1
@@ -163,7 +174,7 @@ class Engine(Generic[Case, Result]):
     def _rerun(self, original: Candidate[Case, Result]) -> None:
         """Execute a candidate without the causes of earlier findings. If it then passes, it was a duplicate."""
         case = self.search.without_known_causes(original)
-        outcome = self.search.execute(case)
+        outcome = self._execute(case)
 
         with self._changed:
             candidate = self.search.observe(Trial(original.number, case, outcome, original.after_s, is_rerun=True))
@@ -239,7 +250,10 @@ class Engine(Generic[Case, Result]):
     def _run_triage(self, candidate: Candidate[Case, Result]) -> None:
         """Report the finding of a candidate, or queue the candidate again. Raises Dismissed."""
         turn = self._plan_turn(candidate)
-        triage = Triage(self.search, candidate, turn) if self.triage is None else self.triage(candidate, turn)
+        if self.triage is None:
+            triage = Triage(self.search, candidate, turn, self._execute)
+        else:
+            triage = self.triage(candidate, turn)
 
         is_unconfirmed = candidate.confirmed_at == math.inf
         if is_unconfirmed and turn.deadline - turn.clock() < self.budget.shrink_s * _MIN_SHARE_TO_BEGIN:

@@ -10,6 +10,13 @@ from raftmon.driver.search.engine.records import Candidate, Case, Finding, Resul
 from raftmon.driver.trials.repeats import Policy
 
 
+class TrialSkipped(Exception):
+    """Raised by ``Search.execute``, from its cause, if a new case did not run and the search shall continue.
+
+    If no trial runs at all, the search ends with the last cause.
+    """
+
+
 class Search(abc.ABC, Generic[Case, Result]):
     """A way to search for bugs. It needs the four abstract methods. The others have defaults.
 

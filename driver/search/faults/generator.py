@@ -62,9 +62,17 @@ POOL: tuple[tuple[str, Mapping[str, str]], ...] = (
 TRIGGERS = ("leader changes", "MsgVote", "MsgVoteResp", "MsgPreVote", "MsgSnap", "MsgApp nth 100", "MsgAppResp nth 300")
 """Triggers of faults, for systems whose messages the monitor decodes live."""
 
-LEAST_S, MOST_S = 0.05, 2.0
+_MIN_FAULT_S = 0.05
+_MAX_FAULT_S = 2.0
 MOST_FAULTS = 4
 _STEP_S = 0.05
+_SHARE_REVERSED = 0.3  # of the mutations of links
+_ROLES = ("leader", "follower", "one")
+_MUTATIONS = (
+    *("move", "move", "stretch", "replace kind", "add", "remove", "borrow", "repeat"),
+    *("add trigger", "add trigger", "shift trigger", "retarget"),
+)
+"""Mutations that are listed twice are drawn twice as often."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,23 +98,24 @@ class Schedule:
         return lambda value: cls(tuple(PlannedFault(**fault) for fault in value["faults"]), seconds)
 
 
-def _one_message(when: str, step: int) -> str:
+def _shift_trigger(when: str, step: int) -> str:
     """Return the trigger for one message later or earlier (``nth``, counted from 1)."""
     text, _, number = when.partition(" nth ")
     moved = int(number or 1) + step
     return f"{text} nth {moved}" if moved > 1 else text
 
 
-def _renamed(links: str, nodes: Sequence[str], random: Random) -> str:
+def _shuffle_links(links: str, nodes: Sequence[str], random: Random) -> str:
     """Return the links with other nodes, or with the opposite direction."""
-    if random.random() < 0.3:
+    if random.random() < _SHARE_REVERSED:
         return re.sub(r"(\w+)->(\w+)", r"\2->\1", links)
-    others = dict(zip(nodes, random.sample(list(nodes), len(nodes)), strict=True))
-    return re.sub(r"\w+", lambda name: others[name.group()], links)
+
+    new_names = dict(zip(nodes, random.sample(list(nodes), len(nodes)), strict=True))
+    return re.sub(r"\w+", lambda name: new_names[name.group()], links)
 
 
 @dataclass(slots=True)
-class FaultDrawer:
+class FaultGenerator:
     """Draws schedules of ``seconds`` from ``pool``.
 
     ``triggers`` are texts of ``@when``, which a fault may have instead of a time. ``nodes`` are the ends of links. With
@@ -125,92 +134,101 @@ class FaultDrawer:
     def fresh(self) -> Schedule:
         """Return a new schedule with one to three faults."""
         count = self.random.choice((1, 1, 2, 2, 3))
-        return self._schedule([self._fault() for _ in range(count)])
+        return self._build_schedule([self._draw_fault() for _ in range(count)])
 
     def mutated(self, parent: Schedule, other: Schedule | None = None) -> Schedule:
         """Return ``parent`` with one to three changes. One may be a fault taken from ``other``."""
         faults = list(parent.faults)
         for _ in range(self.random.choice((1, 1, 2, 3))):
-            self._change(faults, other)
-        return replace(self._schedule(self._caused(faults[:MOST_FAULTS] or [self._fault()])), mutated=True)
+            self._mutate_once(faults, other)
 
-    def _change(self, faults: list[PlannedFault], other: Schedule | None) -> None:
+        faults = self._ensure_timed_fault(faults[:MOST_FAULTS] or [self._draw_fault()])
+        return replace(self._build_schedule(faults), mutated=True)
+
+    def _mutate_once(self, faults: list[PlannedFault], other: Schedule | None) -> None:
+        """Apply one random mutation to ``faults``, in place. A mutation that is impossible changes nothing."""
         if not faults:
-            faults.append(self._fault())
+            faults.append(self._draw_fault())
             return
-        at = self.random.randrange(len(faults))
-        change: Any = self.random.choice(
-            (
-                *("move", "move", "stretch", "another", "add", "leave out", "lend", "follow"),
-                *("wait", "wait", "one message", "swap"),
-            )
-        )
-        if change == "one message" and faults[at].when is None:
-            change = "wait"  # it has no message yet
-        if change == "move":
-            faults[at] = self._placed(faults[at], faults[at].start_s + self.random.gauss(0, 0.3))
-        elif change == "stretch":
-            lasting_s = (faults[at].stop_s - faults[at].start_s) * self.random.choice((0.3, 0.6, 1.5, 3.0))
-            faults[at] = self._placed(faults[at], faults[at].start_s, lasting_s)
-        elif change == "another":
-            name, options = self._kind()
-            faults[at] = replace(faults[at], name=name, options=dict(options))
-        elif change == "add":
-            faults.append(self._fault())
-        elif change == "leave out" and len(faults) > 1:
-            faults.pop(at)
-        elif change == "wait" and self.triggers:
-            lasting_s = min(faults[at].stop_s - faults[at].start_s, self.seconds / 2)
-            faults[at] = replace(faults[at], start_s=0.0, stop_s=lasting_s, when=self.random.choice(self.triggers))
-        elif change == "one message":
-            faults[at] = replace(faults[at], when=_one_message(faults[at].when or "", self.random.choice((-1, 1))))
-        elif change == "swap":
-            faults[at] = replace(faults[at], options=self._swapped(faults[at].options))
-        elif change == "lend" and other is not None and other.faults:
-            faults.append(self.random.choice(other.faults))
-        elif change == "follow":  # the same again, right after it
-            faults.append(self._placed(faults[at], faults[at].stop_s + _STEP_S))
 
-    def _swapped(self, options: Mapping[str, str]) -> dict[str, str]:
+        index = self.random.randrange(len(faults))
+        fault = faults[index]
+        lasting_s = fault.stop_s - fault.start_s
+        mutation = self.random.choice(_MUTATIONS)
+        if mutation == "shift trigger" and fault.when is None:
+            mutation = "add trigger"
+
+        if mutation == "move":
+            faults[index] = self._move_to(fault, fault.start_s + self.random.gauss(0, 0.3))
+        elif mutation == "stretch":
+            factor = self.random.choice((0.3, 0.6, 1.5, 3.0))
+            faults[index] = self._move_to(fault, fault.start_s, lasting_s * factor)
+        elif mutation == "replace kind":
+            name, options = self._draw_kind()
+            faults[index] = replace(fault, name=name, options=dict(options))
+        elif mutation == "add":
+            faults.append(self._draw_fault())
+        elif mutation == "remove" and len(faults) > 1:
+            faults.pop(index)
+        elif mutation == "add trigger" and self.triggers:
+            trigger = self.random.choice(self.triggers)
+            faults[index] = replace(fault, start_s=0.0, stop_s=min(lasting_s, self.seconds / 2), when=trigger)
+        elif mutation == "shift trigger":
+            faults[index] = replace(fault, when=_shift_trigger(fault.when or "", self.random.choice((-1, 1))))
+        elif mutation == "retarget":
+            faults[index] = replace(fault, options=self._retarget(fault.options))
+        elif mutation == "borrow" and other is not None and other.faults:
+            faults.append(self.random.choice(other.faults))
+        elif mutation == "repeat":
+            faults.append(self._move_to(fault, fault.stop_s + _STEP_S))
+
+    def _retarget(self, options: Mapping[str, str]) -> dict[str, str]:
         """Return the options with other nodes, links and roles."""
-        found = dict(options)
+        new_options = dict(options)
         for option, value in options.items():
             if option == "links":
-                found[option] = _renamed(value, self.nodes, self.random)
+                new_options[option] = _shuffle_links(value, self.nodes, self.random)
             elif option in ("node", "where"):
-                found[option] = self.random.choice(("leader", "follower", "one"))
-        if "where" not in options and "kind" in options:
-            found["where"] = self.random.choice(("leader", "follower", "one"))
-        return found
+                new_options[option] = self.random.choice(_ROLES)
 
-    def _caused(self, faults: list[PlannedFault]) -> list[PlannedFault]:
+        is_fault_of_messages = "kind" in options
+        if is_fault_of_messages and "where" not in options:
+            new_options["where"] = self.random.choice(_ROLES)
+        return new_options
+
+    def _ensure_timed_fault(self, faults: list[PlannedFault]) -> list[PlannedFault]:
         """Return the faults. If all wait for an election, which only a fault causes, the first one gets a time."""
-        steady = any(fault.when is None or fault.when.split()[0] in STEADY_KINDS for fault in faults)
-        return faults if steady else [self._placed(faults[0], self.random.uniform(0.1, 1.0)), *faults[1:]]
+        if any(fault.when is None or fault.when.split()[0] in STEADY_KINDS for fault in faults):
+            return faults
+        return [self._move_to(faults[0], self.random.uniform(0.1, 1.0)), *faults[1:]]
 
-    def _kind(self) -> tuple[str, Mapping[str, str]]:
+    def _draw_kind(self) -> tuple[str, Mapping[str, str]]:
+        """Return the name and the options of the next fault."""
         if not self.deal:
             return self.random.choice(self.pool)
+
         if not self._deck:
-            places = {at: at + self.random.gauss(0, len(self.pool) / 10) for at in range(len(self.pool))}
-            self._deck = [self.pool[at] for at in sorted(places, key=places.__getitem__, reverse=True)]
+            # Shuffle only a little, so that the hard faults at the start of the pool still come early.
+            spread = len(self.pool) / 10
+            ranks = {index: index + self.random.gauss(0, spread) for index in range(len(self.pool))}
+            self._deck = [self.pool[index] for index in sorted(ranks, key=ranks.__getitem__, reverse=True)]
         return self._deck.pop()
 
-    def _fault(self) -> PlannedFault:
-        name, options = self._kind()
-        start_s = self.random.uniform(0.1, self.seconds - LEAST_S)
+    def _draw_fault(self) -> PlannedFault:
+        name, options = self._draw_kind()
+        start_s = self.random.uniform(0.1, self.seconds - _MIN_FAULT_S)
         lasting_s = self.random.choice((0.1, 0.3, 0.6, 1.0, 1.5)) * self.random.uniform(0.5, 1.5)
-        return self._placed(PlannedFault(name, 0.0, lasting_s, dict(options)), start_s)
+        return self._move_to(PlannedFault(name, 0.0, lasting_s, dict(options)), start_s)
 
-    def _placed(self, fault: PlannedFault, start_s: float, lasting_s: float | None = None) -> PlannedFault:
+    def _move_to(self, fault: PlannedFault, start_s: float, lasting_s: float | None = None) -> PlannedFault:
         """Return the fault at this time, moved into the trial and to a multiple of 50 ms."""
         lasting_s = fault.stop_s - fault.start_s if lasting_s is None else lasting_s
-        lasting_s = min(max(lasting_s, LEAST_S), MOST_S, self.seconds - _STEP_S)
+        lasting_s = min(max(lasting_s, _MIN_FAULT_S), _MAX_FAULT_S, self.seconds - _STEP_S)
         start_s = min(max(start_s, _STEP_S), self.seconds - lasting_s)
         start_s = round(int(start_s / _STEP_S) * _STEP_S, 3)
         return replace(fault, start_s=start_s, stop_s=round(start_s + lasting_s, 3), when=None)
 
-    def _schedule(self, faults: Sequence[PlannedFault]) -> Schedule:
+    def _build_schedule(self, faults: Sequence[PlannedFault]) -> Schedule:
         kept = sorted(faults[:MOST_FAULTS], key=lambda fault: (fault.start_s, fault.name))
         return Schedule(tuple(kept), self.seconds)
 

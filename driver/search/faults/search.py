@@ -1,334 +1,243 @@
-"""Explores a system: draws schedules of faults, runs them, and keeps those that reached new states of the cluster.
+"""The search over faults: draws schedules of faults, and keeps those that reached new states of the cluster.
 
 Every violation on a warm cluster is repeated in separate runs. A confirmed one is an ordinary run, which can be
-checked, shrunk and replayed. With Dask, each worker runs batches on its own cluster, and the corpus stays in this
-process.
+checked, shrunk and replayed.
 """
 
 from __future__ import annotations
 
-import contextlib
-import itertools
-import time
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from functools import partial
+from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from raftmon.adapters.hooks import CRASH, POWER_CUT, hooks
-from raftmon.adapters.registry import system, system_kind
+from raftmon.driver.analysis.diagnosis.known_bugs import Symptoms
+from raftmon.driver.analysis.results.verdict import explain_run
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.run.faults.registry import fault_kind
-from raftmon.driver.run.faults.schedule import PlannedFault, fault_and_options, schedule_text
-from raftmon.driver.run.plan import make_plan
 from raftmon.driver.search.corpus import Corpus, Guide
-from raftmon.driver.search.faults.generator import POOL, TRIGGERS, FaultDrawer, Schedule
-from raftmon.driver.search.incidents import NOT_RECOVERED, Incident, read_broken_rules
+from raftmon.driver.search.engine.budget import Turn
+from raftmon.driver.search.engine.records import Candidate, Finding, SearchResult, Slot, Trial
+from raftmon.driver.search.engine.report import (
+    verdict_of,
+)
+from raftmon.driver.search.engine.search import Search, TrialSkipped
+from raftmon.driver.search.engine.triage import Triage
+from raftmon.driver.search.faults.config import FaultSearchConfig, FoundViolation
+from raftmon.driver.search.faults.executor import FaultCase, FaultTrialResult
+from raftmon.driver.search.faults.generator import FaultGenerator, Schedule
+from raftmon.driver.search.faults.scenario_file import scenario_text
+from raftmon.driver.search.incidents import NOT_RECOVERED, Incident
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.trials.oracle import Oracle
-from raftmon.driver.trials.pools import DaskWorkers, run_once, worker_folder
-from raftmon.driver.trials.worker_process import Apart
+from raftmon.driver.trials.pool import WorkerPool
+from raftmon.driver.trials.pools import run_once
+from raftmon.driver.trials.repeats import Policy
+from raftmon.driver.trials.shrinker import Shrinker
+from raftmon.driver.trials.worker import Say
 from raftmon.setup.errors import InputError, RaftmonError
 
-CONFIRM = 5
-"""Number of separate runs that repeat a violation."""
+_MAX_REASON_CHARS = 200
+
+FaultCandidate = Candidate[FaultCase, FaultTrialResult]
+FaultFinding = Finding[FaultCase, FaultTrialResult]
 
 
-Trials = Generator[tuple[Schedule, dict[str, Any]], None, None]
-"""Yields each schedule with the result of ``Arena.trial``."""
+class FaultSearch(Search[FaultCase, FaultTrialResult]):
+    """Runs schedules of faults on the warm clusters of ``pool``. ``once`` executes a separate run (``run_once``)."""
 
+    policy = Policy.AT_LEAST_ONCE
 
-class WarmCluster:
-    """A cluster in its own process and sandbox, which runs one schedule after another (``arena``).
+    def __init__(
+        self,
+        config: FaultSearchConfig,
+        corpus: Corpus[Schedule],
+        generator: FaultGenerator,
+        pool: WorkerPool[FaultCase, FaultTrialResult],
+        say: Say,
+        once: Callable[..., dict[str, Any]] = run_once,
+    ) -> None:
+        self.config = config
+        self.corpus = corpus
+        self.pool = pool
+        self.say = say
+        self.once = once
+        self.repeats = config.confirm
+        self.incidents: list[Incident] = []
+        self.violations: list[FoundViolation] = []
+        self._generator = generator
+        self._guide = Guide(corpus, generator.random)
+        self._kinds_of_violation: set[str] = set()
 
-    ``close`` removes its folder in the store. The folder stays, with the messages and the nodes' logs, if the cluster
-    cannot start, if a trial failed, or if the cluster has not recovered.
-    """
+    def generate(self, slot: Slot) -> FaultCase:
+        """Return a new schedule, or a mutation of one in the corpus."""
+        if self.config.blind:
+            return FaultCase(slot.number, self._generator.fresh())
+        return FaultCase(slot.number, self._guide.next(self._generator.fresh, self._generator.mutated))
 
-    def __init__(self, config: RunConfig, store: Path, name: str) -> None:
-        self._folder = RunFolder.create(store, name)
-        self._keeps_folder = False
-        self._folder.save("config.json", {"config": config.to_json()})
-        self._process = Apart("raftmon.driver.search.faults.worker", self._folder.path / "arena.log")
+    def execute(self, case: FaultCase) -> FaultTrialResult:
+        """Run a schedule. If one of Dask's workers cannot do that, the search continues without this trial."""
         try:
-            self._process.ask({"config": config.to_json(), "folder": str(self._folder.path)})
-        except BaseException:
-            self._process.close()
-            raise
+            return self.pool.execute(case)
+        except (RaftmonError, OSError) as error:
+            if self.config.dask is None:
+                raise
+            self.say(f"      a worker's trial failed: {type(error).__name__}: {str(error)[:_MAX_REASON_CHARS]}")
+            raise TrialSkipped from error
 
-    def play(self, number: int, faults: Sequence[PlannedFault]) -> dict[str, Any]:
-        """Return the result of ``Arena.trial``, with ``history`` (bytes) if it failed.
+    def simplify(self, case: FaultCase) -> Iterator[FaultCase]:
+        """Yield the schedule without each of its faults."""
+        faults = case.schedule.faults
+        for index in reversed(range(len(faults))):
+            shorter = replace(case.schedule, faults=faults[:index] + faults[index + 1 :])
+            yield replace(case, schedule=shorter)
 
-        ``cluster`` is the cluster's folder, if that is kept.
-        """
-        try:
-            answer = self._process.ask({"number": number, "faults": [fault.to_json() for fault in faults]})
-        except RaftmonError as error:
-            answer = _aborted_trial(error)
-            for incident in read_broken_rules(self._folder.path)[:1]:
-                answer["failing"]["invariants"] = f"invalid: {incident['sentence']}"
-        else:
-            if answer["failing"]:
-                answer["history"] = RunFolder(Path(answer["folder"])).history.read_bytes()
-
-        if answer["failing"] or answer["unrecovered"]:
-            self._keeps_folder = True
-            answer["cluster"] = str(self._folder.path)
-        return answer
-
-    def close(self) -> None:
-        """End the cluster, and remove its folder unless that is evidence."""
-        self._process.close()
-        if not self._keeps_folder:
-            self._folder.remove()
-
-
-@dataclass(slots=True)
-class FoundViolation:
-    """A violation. ``path`` is a run that shows it. It failed again in ``again`` of ``of`` separate runs.
-
-    ``cluster`` is the folder of the warm cluster on which it was first seen, or None if that was on a Dask worker.
-    """
-
-    path: str
-    schedule: str
-    checkers: list[str]
-    sentence: str
-    again: int
-    of: int
-    trial: int
-    seconds: float
-    cluster: str | None = None
-
-
-@dataclass(slots=True)
-class Explored:
-    """The result of an exploration. ``states`` counts all states of the corpus, ``new`` only the new ones."""
-
-    trials: int = 0
-    clusters: int = 0
-    seconds: float = 0.0
-    states: int = 0
-    new: int = 0
-    kept: int = 0
-    found: list[FoundViolation] = field(default_factory=list)
-    unavailable: int = 0
-    incidents: list[Incident] = field(default_factory=list)
-
-
-@dataclass(slots=True)
-class Explorer:
-    """Explores a system until the time is over or a violation was found. If ``blind``, all schedules are new."""
-
-    config: RunConfig
-    corpus: Corpus[Schedule]
-    drawer: FaultDrawer
-    store: Path
-    start: Callable[[], WarmCluster]
-    say: Callable[[str], None]
-    warm: bool = True
-    blind: bool = False
-    go_on: bool = False
-    confirm: int = CONFIRM
-    once: Callable[..., dict[str, Any]] = run_once
-    _guide: Guide[Schedule] = field(init=False)
-
-    def __post_init__(self) -> None:
-        self._guide = Guide(self.corpus, self.drawer.random)
-
-    def explore(self, minutes: float, trials: Callable[[Explored, float], Trials] | None = None) -> Explored:
-        """Run schedules for ``minutes``. ``trials`` can run them on other machines (``trials_far_away``)."""
-        result, began_s = Explored(states=len(self.corpus.states)), time.monotonic()
-        with contextlib.closing((trials or self._trials)(result, minutes * 60)) as played:
-            for schedule, answer in played:
-                if self.take(result, schedule, answer, time.monotonic() - began_s):
-                    break
-        result.seconds = round(time.monotonic() - began_s, 1)
-        result.new = len(self.corpus.states) - result.states
-        result.states, result.kept = len(self.corpus.states), len(self.corpus.kept)
-        return result
-
-    def _trials(self, result: Explored, seconds: float) -> Trials:
-        until_s = time.monotonic() + seconds
-        cluster: WarmCluster | None = None
-        try:
-            while time.monotonic() < until_s:
-                if cluster is None:
-                    cluster = self.start()
-                    result.clusters += 1
-                schedule = self.next_schedule()
-                answer = _played(cluster, result.trials + 1, schedule.faults)
-                if _is_over(answer) or not self.warm:
-                    cluster.close()  # before a violation is tried again
-                    cluster = None
-                yield schedule, answer
-        finally:
-            if cluster is not None:
-                cluster.close()
-
-    def take(self, result: Explored, schedule: Schedule, answer: dict[str, Any], seconds: float) -> bool:
-        """Learn from a trial, and confirm a new kind of violation. Return whether the exploration ends with it."""
-        result.trials += 1
-        failing = tuple(sorted(answer["failing"]))
-        new = self._guide.learn(schedule, set(answer["states"]), seconds, "+".join(failing))
-        self._tell(result.trials, schedule, answer, new)
-        if not failing:
-            if answer.get("unrecovered"):
-                sentence = f"after {schedule.text}: {answer['odd']}"
-                incident = Incident(kind=NOT_RECOVERED, rule="", sentence=sentence, run=answer.get("cluster"))
-                result.incidents.append(incident)
-            return False
-        if list(failing) in [one.checkers for one in result.found]:
-            if answer.get("cluster"):
-                RunFolder(Path(answer["cluster"])).remove()  # the first one of this kind is kept
-            return False
-        result.found.append(self._confirmed(schedule, answer, result.trials, seconds))
-        return not self.go_on
-
-    def next_schedule(self) -> Schedule:
-        """Return the next schedule (see ``Guide``)."""
-        return self.drawer.fresh() if self.blind else self._guide.next(self.drawer.fresh, self.drawer.mutated)
-
-    def _tell(self, number: int, schedule: Schedule, answer: dict[str, Any], new: int) -> None:
-        states = f"{len(self.corpus.states)} states" + (f", {new} new" if new else "")
-        self.say(f"{number:>4}  {states:<22}  {schedule.text}")
-        if answer["odd"]:
-            self.say(f"      a fresh cluster: {answer['odd'].splitlines()[0][:200]}")
-
-    def _confirmed(self, schedule: Schedule, answer: dict[str, Any], trial: int, seconds: float) -> FoundViolation:
-        """Save the violation as a run's folder, and repeat its schedule in runs of their own."""
-        sentences = answer["failing"]
-        sentence = next(iter(sentences.values()))
-        self.say(f"      {sentence}")
-        config = replace(self.config, faults=schedule_text(schedule.faults), duration_s=schedule.seconds)
-        path = self._kept(config, answer)
-        oracle = Oracle(frozenset(sentences), self.store, self.say, self.once)
-        again = oracle.repeats(replace(config, name=path.parent.name), self.confirm).shown
-        best = oracle.last_failing or path
-        if self.confirm:
-            self.say(f"      it failed again in {again} of {self.confirm} runs of its own: {best}")
-        return FoundViolation(
-            str(best),
-            schedule.text,
-            sorted(sentences),
-            sentence,
-            again,
-            self.confirm,
-            trial,
-            round(seconds, 1),
-            cluster=answer.get("cluster"),
+    def to_scenario(self, finding: FaultFinding) -> str:
+        """Return a scenario that expects the same checkers to fail. Raises InputError if the run needs a topology."""
+        output = self.config.output
+        return scenario_text(
+            self.as_separate_run(finding.case),
+            finding.case.schedule.faults,
+            checkers=sorted(finding.result.failing),
+            seen=finding.sentence,
+            origin=f"trial {finding.case.number} of a search with seed {self.config.run.seed}",
+            folder=None if output is None else output.parent,
         )
 
-    def _kept(self, config: RunConfig, answer: dict[str, Any]) -> Path:
-        """Save the trial as a run's folder, with its history, configuration and verdict. Return the path."""
-        kept = RunFolder.create(self.store, f"found-{config.system_name}-{config.workload}")
-        kept.save("config.json", {"config": config.to_json(), "nodes": {}})
-        kept.history.write_bytes(answer.get("history", b""))
-        checkers = {
-            name: {"valid": "invalid", "checker": name, "sentence": sentence}
-            for name, sentence in answer["failing"].items()
-        }
-        results = {
-            "valid": "invalid",
-            "sentences": list(answer["failing"].values()),
-            "reasons": [],
-            "checkers": checkers,
-            "faults": answer["faults"],
-            "began_ns": answer.get("began_ns"),
-            "config": config.to_json(),
-        }
-        kept.save(RESULTS, results)
-        return kept.path
+    def as_separate_run(self, case: FaultCase) -> RunConfig:
+        """Return the configuration of a run that has the faults of a case."""
+        return replace(self.config.run, faults=case.schedule.text, duration_s=case.schedule.seconds)
+
+    def failure(self, result: FaultTrialResult) -> str | None:
+        """Return the sentence of the first checker that failed, or None."""
+        return next(iter(result.failing.values()), None)
+
+    def observe(self, trial: Trial[FaultCase, FaultTrialResult]) -> FaultCandidate | None:
+        """Add a trial to the corpus. It is a candidate if no earlier trial failed with the same checkers."""
+        schedule = trial.case.schedule
+        result = trial.result
+        failed_checkers = "+".join(sorted(result.failing))
+        new_states = self._guide.learn(schedule, result.states, trial.after_s, failed_checkers)
+        self._say_trial(trial, new_states)
+
+        if not result.failing:
+            if result.unrecovered:
+                sentence = f"after {schedule.text}: {result.trouble}"
+                self.incidents.append(Incident(kind=NOT_RECOVERED, rule="", sentence=sentence, run=result.cluster))
+            return None
+
+        if failed_checkers in self._kinds_of_violation:
+            if result.cluster is not None:
+                RunFolder(Path(result.cluster)).remove()  # the first one of this kind is kept
+            return None
+
+        self._kinds_of_violation.add(failed_checkers)
+        return super().observe(trial)
+
+    def is_finished(self, result: SearchResult[FaultCase, FaultTrialResult]) -> bool:
+        """Whether there is a violation, repeatable or not, and the user wants no further ones."""
+        return bool(self._kinds_of_violation) and not self.config.go_on
+
+    def describe_progress(self, result: SearchResult[FaultCase, FaultTrialResult]) -> None:
+        """Return no message, because every trial has its own."""
+
+    def _say_trial(self, trial: Trial[FaultCase, FaultTrialResult], new_states: int) -> None:
+        states = f"{len(self.corpus.states)} states"
+        if new_states:
+            states += f", {new_states} new"
+        self.say(f"{trial.number:>4}  {states:<22}  {trial.case.schedule.text}")
+
+        if trial.result.trouble:
+            self.say(f"      a fresh cluster: {trial.result.trouble.splitlines()[0][:_MAX_REASON_CHARS]}")
 
 
-def possible_pool(config: RunConfig, names: tuple[str, ...] | None = None) -> list[tuple[str, dict[str, str]]]:
-    """Return possible faults of ``POOL``, or ``names``. Raises InputError if a name is impossible or none is left."""
-    adapter = system(config.system, config.adapter_options())
-    kind_of = partial(fault_kind, nodes=tuple(f"n{number}" for number in range(1, config.nodes + 1)))
-    wanted = POOL if names is None else [fault_and_options(name, kind_of) for name in names]
-    if names is None and system_kind(config.system).server_is_command:
-        unclaimed = {CRASH, POWER_CUT}.difference(hooks(adapter).survives)
-        wanted = [(name, dict(options)) for name, options in wanted if kind_of(name).hard not in unclaimed]
+class FaultTriage(Triage[FaultCase, FaultTrialResult]):
+    """Repeats a violation in separate runs, because earlier trials may have damaged the warm cluster."""
 
-    found = []
-    for name, options in wanted:
-        fault = PlannedFault(name, 0.1, 0.2, options)
+    search: FaultSearch
+
+    def __init__(self, search: FaultSearch, candidate: FaultCandidate, turn: Turn) -> None:
+        super().__init__(search, candidate, turn)
+        self.shrinks = search.config.shrink_minutes is not None and search.repeats > 0
+        store = search.config.store
+        self._saved_trial = _save_as_run(candidate.result, search.as_separate_run(candidate.case), store)
+        self._oracle = Oracle(frozenset(candidate.result.failing), store, search.say, search.once)
+
+    @property
+    def _failed_run(self) -> Path:
+        """Return the newest separate run that failed, or else the saved trial."""
+        return self._oracle.last_failing or self._saved_trial
+
+    def run(self) -> FaultFinding:
+        """Triage the candidate, and add it to the search's violations."""
+        finding = super().run()
+        violation = FoundViolation(
+            path=str(self._failed_run),
+            schedule=finding.case.schedule.text,
+            checkers=sorted(finding.result.failing),
+            sentence=finding.sentence,
+            again=finding.repeats.shown,
+            of=finding.repeats.of,
+            trial=self.candidate.number,
+            seconds=round(self.candidate.after_s, 1),
+            cluster=finding.result.cluster,
+            verdict=verdict_of(finding.repeatable, finding.known_as),
+        )
+        self.search.violations.append(violation)
+        return finding
+
+    def confirm(self) -> None:
+        """Repeat the schedule. If the user wants no repeats, the violation counts as it is."""
+        self.search.say(f"      {self.finding.sentence}")
+        if not self.search.repeats:
+            self.finding.repeatable = True
+            return
+
+        super().confirm()
+        self.search.say(f"      it failed again in {self.finding.repeats} runs of its own: {self._failed_run}")
+
+    def attempt(self, case: FaultCase) -> bool:
+        """Whether one separate run fails."""
+        return self._oracle.fails_once(self._config_of_repeat(case))
+
+    def shrink(self) -> None:
+        """Remove faults as long as most separate runs fail."""
+
+        def still_fails(case: FaultCase) -> FaultCase | None:
+            return case if self._oracle.fails(self._config_of_repeat(case), f"with {case.schedule.text}") else None
+
+        shrinker = Shrinker(stop=self.must_stop_shrinking)
+        self.finding.case = shrinker.simplify(self.finding.case, self.search.simplify, still_fails)
+
+    def symptoms(self) -> list[Symptoms]:
+        """Return the symptoms that the diagnosis finds in the failed run."""
         try:
-            make_plan(replace(config, faults=schedule_text([fault])), adapter)
-        except InputError:
-            if names is not None:
-                raise
-            continue
-        found.append((name, dict(options)))
-    if not found:
-        raise InputError(f"--faults: none of them can be done to {config.system} with {config.nodes} nodes")
-    return found
+            explanations = explain_run(RunFolder(self._failed_run))
+        except InputError:  # an aborted trial has no history
+            return []
+        return [explanation.symptoms for explanation in explanations if explanation.known and explanation.symptoms]
+
+    def _config_of_repeat(self, case: FaultCase) -> RunConfig:
+        """Return a run that is stored next to the saved trial."""
+        return replace(self.search.as_separate_run(case), name=self._saved_trial.parent.name)
 
 
-def possible_triggers(config: RunConfig, pool: Sequence[tuple[str, dict[str, str]]]) -> list[str]:
-    """Return the triggers that faults can wait for. Empty if the monitor does not decode messages live."""
-    adapter = system(config.system, config.adapter_options())
-    found = []
-    for when in TRIGGERS:
-        name, options = pool[0]
-        with contextlib.suppress(InputError):
-            make_plan(replace(config, faults=schedule_text([PlannedFault(name, 0.0, 0.2, options, when)])), adapter)
-            found.append(when)
-    return found
+def _save_as_run(trial: FaultTrialResult, config: RunConfig, store: Path) -> Path:
+    """Save a failed trial as a run's folder, with its history, configuration and verdict. Return the path."""
+    folder = RunFolder.create(store, f"found-{config.system_name}-{config.workload}")
+    folder.save("config.json", {"config": config.to_json(), "nodes": {}})
+    folder.history.write_bytes(trial.history)
 
-
-def _played(cluster: WarmCluster, number: int, faults: Sequence[PlannedFault]) -> dict[str, Any]:
-    try:
-        return cluster.play(number, faults)
-    except RaftmonError as error:
-        return _aborted_trial(error)
-
-
-def _aborted_trial(error: RaftmonError) -> dict[str, Any]:
-    """Return the result of a trial that could not be completed, as when no node answers the clients any more."""
-    return {"failing": {}, "states": [], "odd": str(error), "unrecovered": True, "faults": []}
-
-
-def _is_over(answer: Mapping[str, Any]) -> bool:
-    """Whether a cluster cannot be used any more after this trial."""
-    return bool(answer["odd"] or answer["failing"])
-
-
-BATCH = 6
-"""The number of schedules per task, which share one start of a cluster."""
-
-
-def played_far_away(
-    arena: RunConfig, name: str, first: int, schedules: Sequence[Sequence[PlannedFault]]
-) -> list[dict[str, Any]]:
-    """Run schedules on a warm cluster of this worker, and return the results of ``Arena.trial``.
-
-    Trials are numbered from ``first``. If the cluster cannot be used any more, the other schedules have no result.
-    """
-    answers: list[dict[str, Any]] = []
-    with worker_folder("explore") as folder, contextlib.closing(WarmCluster(arena, folder, name)) as cluster:
-        for number, faults in enumerate(schedules, first):
-            answers.append({**_played(cluster, number, faults), "cluster": None})  # the worker's folder is removed
-            if _is_over(answers[-1]):
-                break
-    return answers
-
-
-def trials_far_away(
-    explorer: Explorer, pool: DaskWorkers, arena: RunConfig, result: Explored, seconds: float, *, batch: int = BATCH
-) -> Trials:
-    """Run schedules on every worker of ``pool``, with ``batch`` schedules per task (1 if clusters are cold)."""
-    size, name = batch if explorer.warm else 1, f"warm-{explorer.config.system_name}"
-
-    def batches() -> Iterator[tuple[Sequence[Schedule], tuple[Any, ...]]]:
-        for first in itertools.count(1, size):
-            schedules = [explorer.next_schedule() for _ in range(size)]
-            yield schedules, (arena, name, first, [one.faults for one in schedules])
-
-    for schedules, future in pool.stream(played_far_away, batches(), seconds):
-        result.clusters += 1
-        if (error := future.exception()) is None:
-            yield from zip(schedules, future.result(), strict=False)
-        else:
-            explorer.say(f"      a worker's batch failed: {type(error).__name__}: {str(error)[:200]}")
+    checkers = {
+        name: {"valid": "invalid", "checker": name, "sentence": sentence} for name, sentence in trial.failing.items()
+    }
+    results = {
+        "valid": "invalid",
+        "sentences": list(trial.failing.values()),
+        "reasons": [],
+        "checkers": checkers,
+        "faults": trial.faults,
+        "began_ns": trial.began_ns,
+        "config": config.to_json(),
+    }
+    folder.save(RESULTS, results)
+    return folder.path

@@ -7,7 +7,7 @@ import pytest
 
 from raftmon.driver.analysis.run_diff import differences, first_difference, likeliest_naming
 from raftmon.driver.run.faults.schedule import PlannedFault
-from raftmon.driver.search.faults.shrinker import counted, triggered
+from raftmon.driver.search.faults.recorded import trigger_variants, with_nth_trigger
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.tracker import ClusterChange
@@ -72,10 +72,10 @@ def test_a_fault_waits_for_the_rare_message_before_it_or_counts_appends(tmp_path
     folder = run(tmp_path, [*appends[:2], ("MsgVote", "n2", "n3"), *appends], "n1")
     fault = PlannedFault("halves", 0.3, 1.3)
     row = {"start_ns": 450_000_000}
-    found = [one.when for one in triggered(folder, fault, row)]
+    found = [one.when for one in trigger_variants(folder, fault, row)]
     assert found == ["n2->n3 MsgVote", "n1->n2 MsgApp"]
-    assert all(one.stop_s == 1.0 for one in triggered(folder, fault, row))
-    assert counted(folder, fault, row, 0).when == "MsgVote"
-    assert counted(folder, fault, {"start_ns": 5_000_000_000}, 0) is None  # nothing of late
-    assert counted(folder, fault, {"start_ns": 250_000_000}, 150_000_000).when == "MsgApp"
-    assert counted(folder, fault, {"start_ns": 250_000_000}, 0).when == "MsgApp nth 2"
+    assert all(one.stop_s == 1.0 for one in trigger_variants(folder, fault, row))
+    assert with_nth_trigger(folder, fault, row, 0).when == "MsgVote"
+    assert with_nth_trigger(folder, fault, {"start_ns": 5_000_000_000}, 0) is None  # nothing of late
+    assert with_nth_trigger(folder, fault, {"start_ns": 250_000_000}, 150_000_000).when == "MsgApp"
+    assert with_nth_trigger(folder, fault, {"start_ns": 250_000_000}, 0).when == "MsgApp nth 2"

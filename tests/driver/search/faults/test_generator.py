@@ -9,13 +9,13 @@ from hypothesis import strategies as st
 from raftmon.driver.run.faults.registry import fault_kind, fault_kinds
 from raftmon.driver.run.faults.schedule import fault_text, plan_faults
 from raftmon.driver.search.corpus import Corpus
-from raftmon.driver.search.faults.generator import MOST_FAULTS, POOL, TRIGGERS, FaultDrawer, Schedule
+from raftmon.driver.search.faults.generator import MOST_FAULTS, POOL, TRIGGERS, FaultGenerator, Schedule
 
 KNOWN = [one for one in POOL if one[0] in fault_kinds()]
 
 
 def chain(seed: int, length: int, triggers: tuple[str, ...] = TRIGGERS) -> list[Schedule]:
-    drawer = FaultDrawer(KNOWN, 3.0, Random(seed), triggers)
+    drawer = FaultGenerator(KNOWN, 3.0, Random(seed), triggers)
     found = [drawer.fresh()]
     for _ in range(length):
         found.append(drawer.mutated(found[-1], found[0]))
@@ -54,14 +54,14 @@ def test_mutation_reaches_triggers_and_every_number_of_faults() -> None:
 
 def test_every_kind_is_dealt_once_before_any_comes_again() -> None:
     pool = [(f"kind-{number}", {}) for number in range(12)]
-    drawer = FaultDrawer(pool, 3.0, Random(3), deal=True)
+    drawer = FaultGenerator(pool, 3.0, Random(3), deal=True)
     drawn: list[str] = []
     while len(drawn) < 24:
         drawn += [fault.name for fault in drawer.fresh().faults]
     assert len(set(drawn[:9])) == 9  # a schedule's faults are sorted by time, so the deck's end is a little blurred
     assert all(drawn.count(name) <= 3 for name, _ in pool)
     assert {"kind-0", "kind-1"} & set(drawn[:4]), "the first ones come early"
-    blind = FaultDrawer(pool, 3.0, Random(3))
+    blind = FaultGenerator(pool, 3.0, Random(3))
     assert len({fault.name for _ in range(6) for fault in blind.fresh().faults}) < 12
 
 

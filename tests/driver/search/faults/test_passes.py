@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.registry import fault_kind
 from raftmon.driver.run.faults.schedule import PlannedFault, fault_text, plan_faults, schedule_text
-from raftmon.driver.search.faults.shrinker import REDUCTIONS, squeezed
+from raftmon.driver.search.faults.reductions import REDUCTIONS, move_faults_early
 
 TIMES = st.lists(st.tuples(st.floats(0, 30), st.floats(0.1, 9)), max_size=5)
 
@@ -19,7 +19,7 @@ TIMES = st.lists(st.tuples(st.floats(0, 30), st.floats(0.1, 9)), max_size=5)
 @given(TIMES)
 def test_squeezed_faults_keep_their_order_length_and_overlaps(times: list[tuple[float, float]]) -> None:
     faults = [PlannedFault("halves", start, start + lasting) for start, lasting in sorted(times)]
-    moved, duration_s = squeezed(faults)
+    moved, duration_s = move_faults_early(faults)
     moved.sort(key=lambda fault: fault.start_s)
     for before, after in zip(faults, moved, strict=True):
         assert abs((after.stop_s - after.start_s) - (before.stop_s - before.start_s)) < 1e-6

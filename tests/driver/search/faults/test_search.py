@@ -4,17 +4,26 @@ tries every violation again.
 
 import sys
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any
 
 import pytest
 
+from raftmon.driver.cli import explore as command
 from raftmon.driver.run.config import RunConfig
+from raftmon.driver.scenarios.loader import load_scenario
 from raftmon.driver.search.corpus import Corpus
-from raftmon.driver.search.faults.generator import FaultDrawer, Schedule
-from raftmon.driver.search.faults.search import Explored, Explorer, possible_pool
+from raftmon.driver.search.engine.records import Slot, Trial
+from raftmon.driver.search.faults import worker
+from raftmon.driver.search.faults.config import FaultSearchConfig, FaultSearchResult, trial_config
+from raftmon.driver.search.faults.executor import FaultCase, FaultTrialResult
+from raftmon.driver.search.faults.generator import FaultGenerator, Schedule
+from raftmon.driver.search.faults.runner import possible_pool, run_fault_search
+from raftmon.driver.search.faults.search import FaultSearch
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.trials.pool import WorkerPool
 from raftmon.setup.errors import InputError, RaftmonError
 
 POOL = [("halves", {}), ("kill-leader", {}), ("pause-all", {})]
@@ -23,55 +32,72 @@ POOL = [("halves", {}), ("kill-leader", {}), ("pause-all", {})]
 class Cluster:
     """States are the faults' names and how many there are; ``broken`` faults together break it."""
 
-    made = 0
-
     def __init__(self, broken: frozenset[str] = frozenset(), odd_every: int = 0, gone_at: int = 0) -> None:
         self.broken, self.odd_every, self.gone_at, self.closed = broken, odd_every, gone_at, False
 
-    def play(self, number: int, faults: tuple[Any, ...]) -> dict[str, Any]:
+    def execute(self, case: FaultCase | None, _say: object) -> FaultTrialResult:
         assert not self.closed
+        if case is None:
+            return FaultTrialResult()
+
+        number = case.number
+        faults = case.schedule.faults
         if number == self.gone_at:
             raise RaftmonError("it is gone\nand more")
         names = {fault.name for fault in faults}
         failing = {"register": "invalid: stale"} if self.broken and self.broken <= names else {}
         odd = "n1 ended by itself" if self.odd_every and number % self.odd_every == 0 else None
-        return {"failing": failing, "states": [*names, str(len(faults))], "odd": odd, "faults": [], "folder": None}
+        return FaultTrialResult(failing, frozenset({*names, str(len(faults))}), trouble=odd)
 
     def close(self) -> None:
         self.closed = True
 
 
-def explorer(tmp_path: Path, once: Any = None, **cluster: Any) -> tuple[Explorer, list[Cluster], list[str]]:
-    started: list[Cluster] = []
-    said: list[str] = []
+@pytest.fixture
+def explorer(monkeypatch: pytest.MonkeyPatch) -> Any:
+    """Return a function that creates a search whose workers have a ``Cluster`` instead of a sandbox."""
 
-    def start() -> Cluster:
-        started.append(Cluster(**cluster))
-        return started[-1]
+    def create(store: Path, once: Any = None, **cluster: Any) -> tuple[FaultSearch, list[Cluster], list[str]]:
+        started: list[Cluster] = []
+        said: list[str] = []
 
-    made = Explorer(
-        RunConfig(system="memory", seed="s"),
-        Corpus.open(tmp_path / "c", Schedule.reader(3.0)),
-        FaultDrawer(POOL, 3.0, Random(1)),
-        tmp_path,
-        start,
-        said.append,
-        once=once or (lambda *_args, **_kw: {"results": None}),
-    )
-    return made, started, said
+        def start(*_: object) -> Cluster:
+            started.append(Cluster(**cluster))
+            return started[-1]
+
+        monkeypatch.setattr(worker, "SandboxWorker", start)
+        config = FaultSearchConfig(run=RunConfig(system="memory", seed="s"), store=store)
+        search = FaultSearch(
+            config,
+            Corpus.open(store / "c", Schedule.reader(3.0)),
+            FaultGenerator(POOL, 3.0, Random(1)),
+            WorkerPool(partial(worker.FaultWorker, config.run), 1, store),
+            said.append,
+            once=once or (lambda *_args, **_kw: {"results": None}),
+        )
+        return search, started, said
+
+    return create
 
 
-def test_new_states_are_kept_and_known_ones_are_not_counted_again(tmp_path: Path) -> None:
-    made, started, said = explorer(tmp_path)
-    result = made.explore(0.005)
+def explore(search: FaultSearch, trials: int, **options: Any) -> FaultSearchResult:
+    """Run a search on a clock by which each trial takes a minute."""
+    search.config = replace(search.config, minutes=trials, **options)
+    with search.pool:
+        return run_fault_search(search, clock=lambda: 60.0 * len(search.corpus.curve))
+
+
+def test_new_states_are_kept_and_known_ones_are_not_counted_again(explorer, tmp_path: Path) -> None:
+    search, started, said = explorer(tmp_path)
+    result = explore(search, 12)
     assert result.trials > 5
     assert result.clusters == len(started) == 1
     assert started[0].closed
     assert result.states == result.new <= len(POOL) + 4
     again, *_ = explorer(tmp_path)
     assert len(again.corpus.states) == result.states
-    assert [one.schedule for one in again.corpus.kept] == [one.schedule for one in made.corpus.kept]
-    assert again.explore(0.005).new <= 7 - result.states
+    assert [one.schedule for one in again.corpus.kept] == [one.schedule for one in search.corpus.kept]
+    assert explore(again, 12).new <= 7 - result.states
     assert any("new" in line for line in said)
 
 
@@ -85,15 +111,15 @@ def test_a_corpus_of_a_newer_raftmon_is_refused_and_one_without_a_number_goes_on
         Corpus.open(tmp_path / "c", Schedule.reader(3.0))
 
 
-def test_an_odd_cluster_or_one_that_is_gone_is_replaced(tmp_path: Path) -> None:
-    made, started, said = explorer(tmp_path, odd_every=3, gone_at=4)
-    result = made.explore(0.005)
+def test_an_odd_cluster_or_one_that_is_gone_is_replaced(explorer, tmp_path: Path) -> None:
+    search, started, said = explorer(tmp_path, odd_every=3, gone_at=4)
+    result = explore(search, 12)
     assert len(started) == result.clusters > 2
     assert all(one.closed for one in started)
     assert any("a fresh cluster: it is gone" in line for line in said)
 
 
-def test_a_violation_is_kept_tried_again_and_ends_it(tmp_path: Path) -> None:
+def test_a_violation_is_kept_tried_again_and_ends_it(explorer, tmp_path: Path) -> None:
     tried: list[tuple[str, ...]] = []
 
     def once(options: tuple[str, ...], store: Path, *, timeout_s: float) -> dict[str, Any]:
@@ -103,8 +129,8 @@ def test_a_violation_is_kept_tried_again_and_ends_it(tmp_path: Path) -> None:
         checkers = {"register": {"valid": "invalid"}} if failed else {}
         return {"results": {"checkers": checkers}, "path": str(folder.path)}
 
-    made, _, _ = explorer(tmp_path, once, broken=frozenset({"halves", "kill-leader"}))
-    (found,) = made.explore(1.0).found
+    search, _, _ = explorer(tmp_path, once, broken=frozenset({"halves", "kill-leader"}))
+    (found,) = explore(search, 1000).found
     assert "halves" in found.schedule
     assert "kill-leader" in found.schedule
     assert (found.again, found.of) == (2, 5)
@@ -114,36 +140,35 @@ def test_a_violation_is_kept_tried_again_and_ends_it(tmp_path: Path) -> None:
     assert sum(path.is_dir() for path in (tmp_path / "again").iterdir()) == 1  # the newest that failed
 
 
-def test_one_that_never_fails_again_is_still_a_run_that_can_be_looked_at(tmp_path: Path) -> None:
-    made, _, _ = explorer(tmp_path, broken=frozenset({"halves"}))
-    (found,) = made.explore(1.0).found
+def test_one_that_never_fails_again_is_still_a_run_that_can_be_looked_at(explorer, tmp_path: Path) -> None:
+    search, _, _ = explorer(tmp_path, broken=frozenset({"halves"}))
+    (found,) = explore(search, 1000).found
     assert found.again == 0
     results = RunFolder(Path(found.path)).load(RESULTS)
     assert results["valid"] == "invalid"
     assert results["config"]["faults"] == found.schedule
 
 
-def test_it_goes_on_where_it_is_told_to(tmp_path: Path) -> None:
-    made, _, _ = explorer(tmp_path, broken=frozenset({"halves"}))
-    made.go_on = True
-    result = made.explore(0.005)
+def test_it_goes_on_where_it_is_told_to(explorer, tmp_path: Path) -> None:
+    search, _, _ = explorer(tmp_path, broken=frozenset({"halves"}))
+    result = explore(search, 12, go_on=True)
     assert len(result.found) == 1  # of its kind
     assert result.trials > 5
 
 
 @pytest.mark.slow
-def test_what_brings_new_states_is_done_more_often(tmp_path: Path) -> None:
-    made, *_ = explorer(tmp_path)
-    result = Explored()
+def test_what_brings_new_states_is_done_more_often(explorer, tmp_path: Path) -> None:
+    search, *_ = explorer(tmp_path)
     seen = {False: 0, True: 0}
     for number in range(300):  # a system where only mutated schedules reach anything new
-        schedule = made.next_schedule()
+        case = search.generate(Slot(number, 0, number))
+        schedule = case.schedule
         seen[schedule.mutated] += number >= 100
         states = [f"{number}-{each}" for each in range(5)] if schedule.mutated or not number else []
-        made.take(result, schedule, {"failing": {}, "states": states, "odd": None}, float(number))
+        search.observe(Trial(number, case, FaultTrialResult(states=frozenset(states)), float(number)))
     assert seen[True] > 3 * seen[False] > 0
-    made.blind = True
-    assert not any(made.next_schedule().mutated for _ in range(30))
+    search.config = replace(search.config, blind=True)
+    assert not any(search.generate(Slot(1, 0, 0)).schedule.mutated for _ in range(30))
 
 
 def test_the_pool_is_what_the_cluster_can_do() -> None:
@@ -158,13 +183,42 @@ def test_the_pool_is_what_the_cluster_can_do() -> None:
         possible_pool(replace(config, nodes=3), ("no-such-fault",))
 
 
-def test_a_cluster_that_is_lost_in_a_trial_is_reported(tmp_path: Path) -> None:
+def test_a_cluster_that_is_lost_in_a_trial_is_reported(explorer, tmp_path: Path) -> None:
     search, _, _ = explorer(tmp_path, gone_at=1)
-    (incident,) = search.explore(0.005).incidents
+    (incident,) = explore(search, 12).incidents
     assert incident["kind"] == "not recovered"
     assert "it is gone" in incident["sentence"]
 
 
-def test_a_cluster_that_need_not_recover_is_only_replaced(tmp_path: Path) -> None:
+def test_a_cluster_that_need_not_recover_is_only_replaced(explorer, tmp_path: Path) -> None:
     search, _, _ = explorer(tmp_path, odd_every=1)
-    assert search.explore(0.005).incidents == []
+    assert explore(search, 12).incidents == []
+
+
+def test_a_violation_is_shrunk_and_written_as_a_scenario_on_request(explorer, tmp_path: Path) -> None:
+    def once(options: tuple[str, ...], store: Path, *, timeout_s: float) -> dict[str, Any]:
+        fails = "halves" in options[options.index("--fault") + 1]
+        return {"results": {"checkers": {"register": {"valid": "invalid" if fails else "valid"}}}}
+
+    search, _, _ = explorer(tmp_path, once, broken=frozenset({"halves", "kill-leader"}))
+    (violation,) = explore(search, 1000, shrink_minutes=1, output=tmp_path / "bug.py").found
+    assert (violation.verdict, violation.again) == ("new", 5)
+    assert load_scenario(str(tmp_path / "bug.py")).scenario.needs == "halves"
+
+
+def test_a_cluster_that_cannot_start_ends_the_search_and_keeps_its_folder(
+    explorer, tmp_path: Path, monkeypatch
+) -> None:
+    def refuse(*_: object) -> None:
+        raise RaftmonError("n1 did not start")
+
+    monkeypatch.setattr(Cluster, "execute", refuse)
+    search, _, _ = explorer(tmp_path)
+    with pytest.raises(RaftmonError, match="n1 did not start"):
+        explore(search, 12)
+    assert list(tmp_path.glob("warm-memory/*/config.json"))
+
+
+def test_python_has_the_defaults_of_the_command() -> None:
+    arguments = command.parser().parse_args(["--system", "memory", "--seed", "1"])
+    assert command._read_config(arguments) == FaultSearchConfig(run=trial_config("memory", seed="1"))

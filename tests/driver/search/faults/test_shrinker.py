@@ -16,7 +16,9 @@ from raftmon.driver.scenarios import stage as stages
 from raftmon.driver.scenarios.loader import load_scenario
 from raftmon.driver.scenarios.runner import Side
 from raftmon.driver.search.faults import shrinker as module
-from raftmon.driver.search.faults.shrinker import recorded_faults, scenario_text, shrink
+from raftmon.driver.search.faults.recorded import recorded_faults
+from raftmon.driver.search.faults.scenario_file import scenario_text
+from raftmon.driver.search.faults.shrinker import shrink
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.trials.oracle import Oracle, failing_checkers
 from raftmon.setup.errors import InputError

@@ -1,0 +1,36 @@
+"""What ``raftmon explore`` and ``raftmon search --only faults`` share: the list of faults, and the output."""
+
+from __future__ import annotations
+
+from raftmon.driver.cli.findings import headline, print_finding, print_incidents
+from raftmon.driver.search.faults.config import FaultSearchResult, FoundViolation
+from raftmon.driver.trials.matrix import split_list
+
+
+def parse_fault_kinds(text: str | None) -> tuple[str, ...] | None:
+    """Return the entries of ``--faults``, or None if it was not given."""
+    # With the exact name of the option, ``split_list`` would join a+b to a schedule, as a sweep needs it.
+    return None if text is None else split_list(text, "--faults ")
+
+
+def print_exploration(result: FaultSearchResult) -> None:
+    """Print the number of trials, the violations and the incidents."""
+    last_trial_s = result.curve[-1][0] if result.curve else 0.0  # ``seconds`` includes the repeats that followed
+    print(headline(result.trials, last_trial_s, result.states, result.new, result.corpus))
+
+    for violation in result.found:
+        _print_violation(violation)
+    print_incidents(result.incidents)
+    if not result.found and not result.incidents:
+        print("no violation was found")
+
+
+def _print_violation(violation: FoundViolation) -> None:
+    lines = [("schedule", violation.schedule), ("after", f"{violation.seconds:.0f} s, in trial {violation.trial}")]
+    if violation.of:
+        lines.append(("again", f"{violation.again} of {violation.of} runs of its own"))
+    lines.append(("run", violation.path))
+    if violation.cluster is not None:
+        lines.append(("cluster", violation.cluster))
+    lines.append(("next", f"raftmon shrink {violation.path}"))
+    print_finding(violation.verdict, violation.sentence, lines)

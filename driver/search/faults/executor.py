@@ -1,0 +1,232 @@
+"""Runs schedules of faults on a warm cluster, inside the sandbox of a ``FaultWorker``.
+
+The cluster keeps running. After each trial all faults are healed. Each trial has its own keys (the workload's
+``prefix``).
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from raftmon.adapters.hooks import hooks
+from raftmon.driver.analysis.diagnosis.explain import tampered
+from raftmon.driver.analysis.results.recovery import exceeds_promises, recovery_result
+from raftmon.driver.analysis.results.results import FinalReads, RunFacts
+from raftmon.driver.analysis.results.verdict import judged
+from raftmon.driver.analysis.results.wire import new_violations
+from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.run.clients.fleet import ClientFleet
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.cluster.health import nodes_answering, quorum_answers
+from raftmon.driver.run.config import RunConfig
+from raftmon.driver.run.faults.schedule import PlannedFault
+from raftmon.driver.run.faults.worker import FaultWorkers
+from raftmon.driver.run.final_reads import ask_stores, read_back
+from raftmon.driver.run.plan import RunPlan, make_plan
+from raftmon.driver.search.faults.generator import Schedule, keeps_warm
+from raftmon.driver.search.messages.in_flight import ActiveFault, mark, states_since
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.workloads.registry import workload
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.recorder.leader_board import caught_up
+from raftmon.setup.util.waiting import until
+
+_LEAD_S = 0.15  # for all clients to learn when they begin
+_DECODE_S = 60.0  # on a busy machine, the recorder decodes nothing until it is asked to
+_HEAL_S = 20.0
+_FINAL_READS_S = 3.0
+_ASK_STORES_S = 1.0
+_CHECK_ALIVE_S = 0.2
+_RECOVER_S = 10.0  # for a cluster that need not recover
+
+
+@dataclass(frozen=True, slots=True)
+class FaultCase:
+    """The schedule of a trial. Its ``number`` determines the keys and the seed of the clients."""
+
+    number: int
+    schedule: Schedule
+
+
+@dataclass(slots=True)
+class FaultTrialResult:
+    """What one schedule did to a warm cluster."""
+
+    failing: dict[str, str] = field(default_factory=dict)
+    """The sentence of each checker that returned *invalid*, by its name."""
+    states: frozenset[str] = frozenset()
+    """The states of the cluster that its messages showed."""
+    trouble: str | None = None
+    """Why the cluster cannot be used any more, for example because a node died."""
+    unrecovered: bool = False
+    """Whether there is trouble although the system promises to survive the faults."""
+    faults: list[dict[str, Any]] = field(default_factory=list)
+    """The rows of the faults for results.json."""
+    began_ns: int | None = None
+    history: bytes = b""
+    """The contents of history.jsonl, if the trial failed."""
+    cluster: str | None = None
+    """The cluster's folder, if that is kept."""
+
+
+class FaultExecutor:
+    """Runs trials on one cluster. ``plan`` has a fault of every kind that may be requested."""
+
+    def __init__(self, cluster: Cluster, plan: RunPlan, folder: Path) -> None:
+        self._cluster = cluster
+        self._plan = plan
+        self._folder = folder
+        self._new_violations = new_violations(cluster.folder.path)
+        self._survives = tuple(hooks(cluster.adapter).survives)
+        self._faults: list[dict[str, Any]] = []  # of all trials, because damage may show in a later one
+
+    def execute(self, case: FaultCase) -> FaultTrialResult:
+        """Run clients under faults, heal the cluster, and check the history."""
+        cluster = self._cluster
+        config = _config_of_trial(self._plan.config, case.number)
+        folder = RunFolder(self._folder / "trials" / f"{case.number:05}")
+        folder.path.mkdir(parents=True)
+
+        with contextlib.closing(open_store(cluster.folder.path / "messages.sqlite")) as database:
+            start_mark = mark(database)
+            began_ns, fault_rows = self._run_clients(folder, config, list(case.schedule.faults), case.number)
+            self._faults += fault_rows
+
+            must_recover = self._must_recover()
+            trouble = self._await_recovery(config.start_timeout_s if must_recover else _RECOVER_S)
+            work = workload(config.workload, config.workload_parameters())
+            final_reads = read_back(cluster, work, config.op_timeout_s, folder, most_s=_FINAL_READS_S)
+            ask_stores(cluster, _ASK_STORES_S, folder)
+
+            caught_up(cluster.folder.path, _DECODE_S)
+            violations = self._new_violations()
+            states = states_since(database, start_mark, _list_active_faults(fault_rows))
+
+        results = self._check_history(folder)
+        if trouble is not None:
+            results += self._check_recovery(began_ns, final_reads)
+        failing = {result.checker: result.sentence for result in results if result.valid is Valid.NO}
+        if violations:
+            failing["invariants"] = f"invalid: {violations[0]}"
+
+        fault_errors = (str(row["error"]) for row in fault_rows if row["error"])
+        return FaultTrialResult(
+            failing=failing,
+            states=frozenset(states),
+            trouble=trouble or next(fault_errors, None),
+            unrecovered=trouble is not None and must_recover,
+            faults=fault_rows,
+            began_ns=began_ns,
+            history=folder.history.read_bytes() if failing else b"",
+        )
+
+    def _check_history(self, folder: RunFolder) -> list[Result]:
+        """Return the checkers' results for the history in a trial's folder."""
+        history = read_history(folder.path)
+        # A trial's folder has no config.json, which would have the promises.
+        history.meta.config = {**history.meta.config, "promises": dict(hooks(self._cluster.adapter).promises)}
+        nodes = self._cluster.topology.node_names()
+        return judged(folder, history, self._plan.config.workload, nodes, trusted=True)
+
+    def _run_clients(
+        self, folder: RunFolder, config: RunConfig, faults: list[PlannedFault], number: int
+    ) -> tuple[int, list[dict[str, Any]]]:
+        """Run the clients under the faults. Return the time at which they began, and the row of each fault."""
+        cluster = self._cluster
+        fleet = ClientFleet(cluster.topology, folder.path, config.client_plan(), cluster.launch)
+        workers = FaultWorkers(cluster, faults, f"{config.seed}/{number}")
+        try:
+            fleet.start()
+            fleet.wait_connected(check=cluster.check_alive)
+
+            began_ns = time.monotonic_ns() + round(_LEAD_S * 1e9)
+            fleet.begin(began_ns, config.duration_s)
+            workers.begin(began_ns)
+
+            end_ns = began_ns + round(config.duration_s * 1e9)
+            while time.monotonic_ns() < end_ns:
+                cluster.check_alive()
+                left_s = max(0.0, (end_ns - time.monotonic_ns()) / 1e9)
+                time.sleep(min(_CHECK_ALIVE_S, left_s))
+
+            workers.end(_HEAL_S)
+            fleet.join()
+        finally:
+            fleet.close()
+        return began_ns, [record.to_json() for record in workers.records]
+
+    def _must_recover(self) -> bool:
+        """Whether all nodes have to serve again after the faults so far."""
+        config = self._plan.config
+        has_lasting_rules = any("@" not in rule for rule in config.rules)
+        return not (
+            config.allow_crash or has_lasting_rules or exceeds_promises(self._faults, config.nodes, self._survives)
+        )
+
+    def _await_recovery(self, patience_s: float) -> str | None:
+        """Wait until every node serves, and return None. Otherwise return what is wrong with the cluster."""
+        deaths: list[str] = []
+
+        def is_decided() -> bool:
+            deaths.extend(self._cluster.deaths())
+            return bool(deaths) or self._all_serve()
+
+        if not until(is_decided, patience_s):
+            return f"not every node serves {patience_s:g} s after the heal"
+        return deaths[0] if deaths else None
+
+    def _check_recovery(self, began_ns: int, final_reads: FinalReads) -> list[Result]:
+        """Judge a cluster that has not recovered, as a run is judged."""
+        cluster = self._cluster
+        facts = RunFacts(
+            began_ns=began_ns,
+            ended_ns=time.monotonic_ns(),
+            stayed_down=cluster.stayed_down(),
+            running=list(cluster.alive()),
+            final_reads=final_reads,
+            faults=[_without_heal_timeout(fault) for fault in self._faults],
+        )
+        if not facts.stayed_down and self._must_recover():  # only then did the cluster get the full time
+            facts.health_after = quorum_answers(cluster, self._plan.config.op_timeout_s)
+        plan = {**self._plan.to_json(), "survives": self._survives}
+        return recovery_result(facts, plan, None, tampered(cluster.folder.path))
+
+    def _all_serve(self) -> bool:
+        self._cluster.check_alive()
+        topology = self._cluster.topology
+        return len(nodes_answering(self._cluster, 0.5)) == len(topology.nodes)
+
+
+def _without_heal_timeout(fault: dict[str, Any]) -> dict[str, Any]:
+    """Return a fault's record without the error that its restarted nodes were late. That is the system's failure."""
+    is_late = fault.get("hard") and "not healed within" in (fault["error"] or "")
+    return {**fault, "error": None} if is_late else fault
+
+
+def _config_of_trial(config: RunConfig, number: int) -> RunConfig:
+    options = (f"prefix=t{number}-",) if keeps_warm(config.workload) else ()
+    return replace(config, seed=f"{config.seed}/{number}", workload_options=(*config.workload_options, *options))
+
+
+def _list_active_faults(rows: list[dict[str, Any]]) -> list[ActiveFault]:
+    """Return the period of each fault that took place. One that was not healed lasts until now."""
+    return [
+        ActiveFault(row["name"], row["start_ns"], row["stop_ns"] or time.monotonic_ns())
+        for row in rows
+        if row["start_ns"] is not None and row["did"]
+    ]
+
+
+def serve_trials(config: RunConfig, folder: Path, cases: Iterator[FaultCase | None]) -> Iterator[FaultTrialResult]:
+    """Start a cluster, and yield the result of each case. None only waits for the start, and gets an empty result."""
+    plan = make_plan(config)
+    with Cluster.create(plan.cluster_plan(), RunFolder(folder)) as cluster:
+        executor = FaultExecutor(cluster, plan, folder)
+        for case in cases:
+            yield FaultTrialResult() if case is None else executor.execute(case)
