@@ -7,17 +7,26 @@ at once how far it is: the events up to there must have arrived.
 from __future__ import annotations
 
 import contextlib
+import itertools
+import json
+import re
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from random import Random
 from typing import Any
 
 from raftmon.adapters.api_spec import ApiScript
+from raftmon.adapters.clients.script_text import escape_braces
 from raftmon.adapters.etcd.observer import ASK_S, EtcdObserver, member_api
 from raftmon.adapters.etcd.request_client import EtcdRequests
 from raftmon.adapters.etcd.semantics import MOST_EVENTS, ORDERS, TO_THE_END, changed, end_lease
 from raftmon.search import ANY, Api, ApiObject, RequestKind
 from raftmon.setup.topology import Host
+
+_LEASE = "{lease}"
+_LEASE_FLAG = "--lease={lease}"
+_WORDS_WITH_VARIABLE = (_LEASE, _LEASE_FLAG)
+"""The only arguments of etcdctl that a script evaluates. No key equals one, because keys have a prefix."""
 
 
 def _words(request: str, a: Mapping[str, Any]) -> list[str] | None:
@@ -25,7 +34,7 @@ def _words(request: str, a: Mapping[str, Any]) -> list[str] | None:
     if request == "put":
         kept = a.get("keeps")
         options = [f"--ignore-{kept}"] if kept else []
-        options += ["--lease={lease}"] if a["lease"] and kept != "lease" else []
+        options += [_LEASE_FLAG] if a["lease"] and kept != "lease" else []
         return ["put", f"A/{a['key']}", *([] if kept == "value" else [a["value"]]), *options]
     if request in ("delete", "get"):
         first, end = a["range"]
@@ -35,7 +44,7 @@ def _words(request: str, a: Mapping[str, Any]) -> list[str] | None:
         return ["lease", "grant", str(a["ttl_s"])]
     if request == "compact":
         return ["compact", str(a["revision"]), *["--physical"] * a.get("physical", False)]
-    return ["lease", "revoke", "{lease}"] if request == "revoke" else None
+    return ["lease", "revoke", _LEASE] if request == "revoke" else None
 
 
 def _of_read(a: Mapping[str, Any]) -> Iterator[str]:
@@ -47,19 +56,46 @@ def _of_read(a: Mapping[str, Any]) -> Iterator[str]:
 _SORTED = {"down": "--order=DESCEND", "created": "--sort-by=CREATE", "changed": "--sort-by=MODIFY"}
 
 
-def _line(request: str, a: Mapping[str, Any], _times: int) -> str | None:
+def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str | None:
+    """Return the line of a script that sends a request, or None if etcdctl cannot send it."""
     if request == "txn":
-        lines = [f'ver("A/{one["key"]}") = "{one["version"]}"' for one in a["if"]]
-        for side in ("then", "else"):
-            parts = [_words(kind, part) for kind, part in a[side]]
-            lines += ["", *(" ".join(part or ()) for part in parts)]
-            if None in parts:  # an inner transaction
-                return None
-        return f"ctl('txn', given={chr(10).join([*lines, '', ''])!r})"
-    if (words := _words(request, a)) is None:
+        return _transaction_line(arguments)
+
+    words = _words(request, arguments)
+    if words is None:
         return None
-    called = f"ctl({', '.join(('f' if '{' in word else '') + repr(word) for word in words)})"
-    return f"lease = {called}.split()[1]" if request == "grant" else called
+    literals = [f"f{word!r}" if word in _WORDS_WITH_VARIABLE else repr(word) for word in words]
+    call = f"ctl({', '.join(literals)})"
+    return f"lease = {call}.split()[1]" if request == "grant" else call
+
+
+def _transaction_line(transaction: Mapping[str, Any]) -> str | None:
+    """Return the line that sends a transaction. etcdctl reads the conditions and both branches as three paragraphs."""
+    lines = []
+    for condition in transaction["if"]:
+        key = _quote(f"A/{condition['key']}")
+        lines.append(f'ver({key}) = "{condition["version"]}"')
+
+    for branch in ("then", "else"):
+        lines.append("")
+        for request, arguments in transaction[branch]:
+            words = _words(request, arguments)
+            if words is None:  # an inner transaction
+                return None
+            lines.append(" ".join(map(_transaction_word, words)))
+
+    text = "\n".join(lines) + "\n\n"
+    return f"ctl('txn', given=f{text!r})"
+
+
+def _transaction_word(word: str) -> str:
+    is_plain = word in _WORDS_WITH_VARIABLE or re.fullmatch(r"[\w./=-]+", word)
+    return word if is_plain else _quote(word)
+
+
+def _quote(text: str) -> str:
+    """Return text as a string literal of Go, which etcdctl parses, for use inside an f-string."""
+    return escape_braces(json.dumps(text, ensure_ascii=False))
 
 
 def _response(state: Mapping[str, Any], _request: str, _arguments: Mapping[str, Any]) -> Sequence[Any]:
@@ -314,13 +350,22 @@ class EtcdDeclaration(Api):
         began_s: float,
         ended_s: float,
     ) -> Iterator[dict[str, Any]]:
-        """Yield the state with and without each lease whose time may be over."""
+        """Yield the state without each subset of the leases whose time may be over."""
         yield state
-        for lease, until_s in list(state["leases"].values()):
-            if ended_s > until_s - _EARLY_S:
-                other = dict(state)
-                end_lease(other, lease)
-                yield other
+
+        overdue = [lease for lease, until_s in state["leases"].values() if ended_s > until_s - _EARLY_S]
+        if not overdue:
+            return
+
+        # A response shows a lease's end only if it has keys or the request names it. Others can end at a later request.
+        visible = {pair[4] for pair in state["keys"].values()} | set(_named_leases(arguments))
+        overdue = [lease for lease in overdue if lease in visible]
+        for count in range(1, len(overdue) + 1):
+            for expired in itertools.combinations(overdue, count):
+                later_state = dict(state)
+                for lease in expired:
+                    end_lease(later_state, lease)
+                yield later_state
 
     def fading(self, state: dict[str, Any], now_s: float) -> list[str]:
         """Return the keys of leases whose time may be over."""
@@ -330,6 +375,15 @@ class EtcdDeclaration(Api):
     def shown(self, state: dict[str, Any]) -> dict[str, Any]:
         """Return the cells that a member should have: the revision, and the keys without their leases."""
         return {"revision": ANY, **{key: pair[:4] for key, pair in state["keys"].items()}}
+
+
+def _named_leases(arguments: Mapping[str, Any]) -> Iterator[int]:
+    """Yield the leases that a request names, also in the branches of a transaction."""
+    if arguments.get("lease"):
+        yield arguments["lease"]
+    for branch in ("then", "else"):
+        for _request, inner_arguments in arguments.get(branch, ()):
+            yield from _named_leases(inner_arguments)
 
 
 def _rotate(hosts: Sequence[Host]) -> None:

@@ -13,6 +13,7 @@ from typing import Any
 
 from raftmon.adapters.api_spec import ApiScript
 from raftmon.adapters.base import Adapter
+from raftmon.adapters.clients.script_text import prefixed_key
 from raftmon.adapters.nats.adapter import MONITOR_PORT
 from raftmon.adapters.nats.request_client import (
     EXPECTED,
@@ -138,20 +139,21 @@ def _settings(shape: Mapping[str, Any]) -> str:
 
 
 def _line(request: str, a: Mapping[str, Any], _times: int) -> str | None:
+    subject = prefixed_key("{s}.", a.get("subject"))
     if request in ("publish", "publish_if"):
         headers = {"Nats-Rollup": "sub"} if a.get("rollup") else {}
         if "expect" in a:
             headers[EXPECTED] = str(a["expect"])
         more = f", headers={headers}" if headers else ""
-        return f'do(js.publish(f"{{s}}.{a["subject"]}", bytes({a["size"] or 1}){more}))'
+        return f"do(js.publish({subject}, bytes({a['size'] or 1}){more}))"
     if request == "remove_key":
         headers = {OPERATION: MARKERS[a["purge"]], **({"Nats-Rollup": "sub"} if a["purge"] else {})}
-        return f'do(js.publish(f"{{s}}.{a["subject"]}", b"", headers={headers}))'
+        return f'do(js.publish({subject}, b"", headers={headers}))'
     if request == "delete":
         return f"do(js.delete_msg(s, {a['message']}))"
     if request == "purge":
-        subject = "" if a["subject"] is None else f', subject=f"{{s}}.{a["subject"]}"'
-        return f"do(js.purge_stream(s{subject}{', keep=' + str(a['keep']) if a['keep'] else ''}))"
+        only = "" if a["subject"] is None else f", subject={subject}"
+        return f"do(js.purge_stream(s{only}{', keep=' + str(a['keep']) if a['keep'] else ''}))"
     if request == "update":
         return f"do(js.update_stream({_settings(a['shape'])}))"
     if request == "elect":

@@ -41,10 +41,27 @@ def _operations(name: str, request: str, a: Mapping[str, Any]) -> list[dict[str,
     return [operation("mutate", a["row"], mutations=[add])]
 
 
-def _line(request: str, a: Mapping[str, Any], times: int) -> str:
-    given = {**a, "number": "#"} if times > 1 else a
-    operations = ", ".join(map(repr, _operations("@", request, given))).replace("'@", "s + '").replace("'#'", "number")
-    return f"ask({operations})"
+# Placeholders for the variables of a script. OVSDB allows no NUL in a string, so no key contains them.
+_OBJECT_MARK = "\0object"
+_NUMBER_MARK = "\0number"
+
+
+def _line(request: str, arguments: Mapping[str, Any], times: int) -> str:
+    if times > 1:
+        arguments = {**arguments, "number": _NUMBER_MARK}
+    operations = _operations(_OBJECT_MARK, request, arguments)
+    return f"ask({', '.join(map(_source, operations))})"
+
+
+def _source(value: Any) -> str:
+    """Return a JSON value as Python source, with the script's variables instead of their placeholders."""
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{key!r}: {_source(item)}" for key, item in value.items()) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(_source, value)) + "]"
+    if isinstance(value, str) and value.startswith(_OBJECT_MARK):
+        return f"s + {value.removeprefix(_OBJECT_MARK)!r}"
+    return "number" if value == _NUMBER_MARK else repr(value)
 
 
 def _expected(state: Mapping[str, Any]) -> dict[str, Any]:

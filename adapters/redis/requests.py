@@ -13,6 +13,7 @@ from typing import Any
 from redis.exceptions import BusyLoadingError, ResponseError
 
 from raftmon.adapters.api_spec import ApiScript
+from raftmon.adapters.clients.script_text import prefixed_key
 from raftmon.adapters.outcomes import judge
 from raftmon.adapters.redis.client import CLIENT_PORT, REFUSALS, connected
 from raftmon.search import ANY, Api, ApiObject, Call, NotDone, RequestKind
@@ -104,7 +105,7 @@ def _declared(line: str) -> tuple[str, RequestKind]:
 
 def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str:
     words = [
-        f'f"{{s}}:{arguments[word]}"' if _argument(word) in _KEYS else repr(arguments.get(word, word))
+        prefixed_key("{s}:", arguments[word]) if _argument(word) in _KEYS else repr(arguments.get(word, word))
         for word in request.split()
     ]
     return f"db.execute_command({', '.join(words)})"

@@ -11,6 +11,7 @@ from kazoo.protocol.serialization import Close
 from kazoo.protocol.states import ZnodeStat
 
 from raftmon.adapters.api_spec import ApiScript
+from raftmon.adapters.clients.script_text import prefixed_key
 from raftmon.adapters.zookeeper.adapter import CLIENT_PORT
 from raftmon.adapters.zookeeper.client import close_in_background, started_session
 from raftmon.search import Api, ApiObject, NotDone, RequestKind
@@ -96,7 +97,7 @@ class ZooKeeperRequests:
 
 def _line(request: str, a: Mapping[str, Any], times: int) -> str | None:
     def words(node: str, *more: Any) -> str:
-        return ", ".join([f'f"/{{s}}/{node}"', *map(repr, more)])
+        return ", ".join([prefixed_key("/{s}/", node), *map(repr, more)])
 
     if request == "end_session" or a.get("ephemeral"):
         return None

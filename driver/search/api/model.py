@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import islice
 from typing import Any
 
 import orjson
@@ -21,18 +22,35 @@ from raftmon.driver.search.api.findings import FindingKind, fits, short
 MOST_STATES = 400
 _MOST_OPEN = 5
 """Maximum number of request chains with an unknown outcome. If there are more, the model is no longer used."""
+_MAX_EXAMPLES = 3  # in a description
 
 
 @dataclass(frozen=True)
-class _Possible:
-    """A state, and chains of requests that may still take effect, each in order."""
+class _Possibility:
+    """A state, and the ``pending`` chains of requests that may still take effect, each in order."""
 
     state: State
-    open: tuple[tuple[Call, ...], ...] = ()
+    pending: tuple[tuple[Call, ...], ...] = ()
 
     @cached_property
     def key(self) -> bytes:
-        return orjson.dumps([self.state, self.open], option=orjson.OPT_SORT_KEYS | orjson.OPT_NON_STR_KEYS)
+        return orjson.dumps([self.state, self.pending], option=orjson.OPT_SORT_KEYS | orjson.OPT_NON_STR_KEYS)
+
+
+@dataclass(frozen=True, slots=True)
+class _Expectation:
+    """The cells that a node has in one possible state. Those in ``fading`` may have expired."""
+
+    cells: Mapping[str, Any]
+    fading: set[str]
+
+    @property
+    def required(self) -> set[str]:
+        return set(self.cells) - self.fading
+
+    def explains(self, actual: Mapping[str, Any]) -> bool:
+        all_expected = all(cell in self.cells and fits(self.cells[cell], value) for cell, value in actual.items())
+        return all_expected and self.required <= actual.keys()
 
 
 class PossibleStates:
@@ -40,13 +58,14 @@ class PossibleStates:
 
     def __init__(self, api: Api, state: State) -> None:
         self._api = api
-        self.modelled = self.judged = api.model is not None
-        self._states = [_Possible(state)]
+        self.modelled = api.model is not None
+        self.judged = self.modelled
+        self._possibilities = [_Possibility(state)]
 
     @property
     def one(self) -> State:
         """Return any of the possible states. Values of requests are chosen to fit it."""
-        return self._states[0].state
+        return self._possibilities[0].state
 
     def after(self, call: Call, response: Any, began_s: float, ended_s: float) -> str | None:
         """Keep the states that explain a response. If there are none, return a message, else None."""
@@ -54,90 +73,128 @@ class PossibleStates:
             return None
         if self._api.in_order:
             self.settle()
-        if len(self._states) == 1 and not self._states[0].open:  # nearly always: nothing needs a copy
-            drifted = list(self._api.drift(self._states[0].state, *call, response, began_s, ended_s))
-            if len(drifted) == 1:
-                documented = self._modelled(drifted[0], call, response)
-                self._states = [_Possible(drifted[0])]
-                return None if fits(documented, response) else self._unexplained(call, response, [documented])
-        return self._explained(call, response, began_s, ended_s)
 
-    def _explained(self, call: Call, response: Any, began_s: float, ended_s: float) -> str | None:
-        kept: dict[bytes, _Possible] = {}
-        expected: list[Any] = []
-        for possible in self._spread():
-            for drifted in self._api.drift(possible.state, *call, response, began_s, ended_s):
+        # Nearly always a single state is possible. The model can then change it without a copy.
+        first = self._possibilities[0]
+        if len(self._possibilities) == 1 and not first.pending:
+            states = self._drift(first.state, call, response, began_s, ended_s)
+            if len(states) == 1:
+                documented = self._apply(states[0], call, response)
+                self._possibilities = [_Possibility(states[0])]
+                return None if fits(documented, response) else self._reject(call, response, [documented])
+
+        return self._filter_by_response(call, response, began_s, ended_s)
+
+    def _filter_by_response(self, call: Call, response: Any, began_s: float, ended_s: float) -> str | None:
+        """Apply a request to a copy of each state, and keep those with this response. See ``after``."""
+        matching: dict[bytes, _Possibility] = {}
+        other_responses: list[Any] = []
+        for possibility in self._expand_pending():
+            for drifted in self._drift(possibility.state, call, response, began_s, ended_s):
                 state = self._api.copied(drifted)
-                documented = self._modelled(state, call, response)
+                documented = self._apply(state, call, response)
                 if fits(documented, response):
-                    left = _Possible(state, possible.open)
-                    kept[left.key] = left
-                elif documented not in expected:
-                    expected.append(documented)
-        if kept:
-            self._states = list(kept.values())
-            return None
-        return self._unexplained(call, response, expected) if self.judged else None  # else there were too many states
+                    successor = _Possibility(state, possibility.pending)
+                    matching[successor.key] = successor
+                elif documented not in other_responses:
+                    other_responses.append(documented)
 
-    def _unexplained(self, call: Call, response: Any, expected: Sequence[Any]) -> str:
+        if matching:
+            self._possibilities = list(matching.values())
+            return None
+        if not self.judged:  # there were too many states
+            return None
+        return self._reject(call, response, other_responses)
+
+    def _drift(self, state: State, call: Call, response: Any, began_s: float, ended_s: float) -> list[State]:
+        """Return what a state may have become by itself, as by an expiry. Empty if there are too many states."""
+        states = list(islice(self._api.drift(state, *call, response, began_s, ended_s), MOST_STATES + 1))
+        if len(states) > MOST_STATES:
+            self.judged = False
+            return []
+        return states
+
+    def _reject(self, call: Call, response: Any, expected: Sequence[Any]) -> str:
+        """Stop using the model, and describe a response that it does not explain."""
         self.judged = False
-        wanted = " or ".join(short(one) for one in expected[:3])
-        return f"{call[0]} {short(dict(call[1]))} returned {short(response)}; documented is {wanted}"
+        request, arguments = call
+        documented = " or ".join(map(short, expected[:_MAX_EXAMPLES]))
+        return f"{request} {short(dict(arguments))} returned {short(response)}; documented is {documented}"
 
     def lost(self, chain: Sequence[Call]) -> None:
         """Add requests without a response. Any prefix of them may still take effect."""
         if self.judged and chain:
-            self._states = [_Possible(one.state, (*one.open, tuple(chain))) for one in self._states]
-            self.judged = len(self._states[0].open) <= _MOST_OPEN
+            self._possibilities = [_Possibility(old.state, (*old.pending, tuple(chain))) for old in self._possibilities]
+            self.judged = len(self._possibilities[0].pending) <= _MOST_OPEN
 
     def settle(self) -> None:
         """Assume that requests without a response have taken effect by now, or never will."""
-        if self.judged and any(one.open for one in self._states):
-            settled = {one.key: one for one in (_Possible(one.state) for one in self._spread())}
-            self._states = list(settled.values()) or self._states
+        if self.judged and any(possibility.pending for possibility in self._possibilities):
+            settled = [_Possibility(possibility.state) for possibility in self._expand_pending()]
+            distinct = {possibility.key: possibility for possibility in settled}
+            self._possibilities = list(distinct.values()) or self._possibilities
 
     def wrong(self, cells: Mapping[str, Any], now_s: float) -> tuple[FindingKind, str] | None:
         """Return (kind, description) if no possible state explains a node's contents. None if ``judged`` is false."""
-        found = [(self._api.shown(one.state), set(self._api.fading(one.state, now_s))) for one in self._spread()]
-        for expected, fading in found:
-            there = all(cell in expected and fits(expected[cell], value) for cell, value in cells.items())
-            if there and all(cell in cells or cell in fading for cell in expected):
-                return None
-        if not self.judged:
+        expectations = [
+            _Expectation(self._api.shown(possibility.state), set(self._api.fading(possibility.state, now_s)))
+            for possibility in self._expand_pending()
+        ]
+        if not self.judged or any(expectation.explains(cells) for expectation in expectations):
             return None
-        must = set.intersection(*(set(expected) - fading for expected, fading in found))
-        if lost := sorted(cell for cell in must if cell not in cells):
-            values = [(cell, found[0][0][cell]) for cell in lost]
-            return FindingKind.LOST, f"{len(lost)} of {len(must)} cells that must be there are missing: {short(values)}"
-        if back := sorted(cell for cell in cells if all(cell not in expected for expected, _ in found)):
-            values = [(cell, cells[cell]) for cell in back]
-            return FindingKind.BACK, f"{counted(len(back), 'removed cell')} came back: {short(values)}"
-        odd = [cell for cell, value in cells.items() if not any(fits(one.get(cell), value) for one, _ in found)]
-        wanted = {cell: next(one[cell] for one, _ in found if cell in one) for cell in odd[:3]}
-        rows = [f"{cell} is {short(cells[cell], 80)}, not {short(value, 80)}" for cell, value in wanted.items()]
-        return FindingKind.OTHER, "; ".join(rows) or f"no possible state has these cells together: {short(dict(cells))}"
+        return _describe_mismatch(cells, expectations)
 
-    def _modelled(self, state: State, call: Call, response: Any) -> Any:
+    def _apply(self, state: State, call: Call, response: Any) -> Any:
+        """Apply a request to a state, and return the documented response."""
         assert self._api.model is not None
         return self._api.model(state, *call, response)
 
-    def _spread(self) -> list[_Possible]:
-        """Return the states after every possible part of the open requests. Empty if there are too many."""
+    def _expand_pending(self) -> list[_Possibility]:
+        """Return the states after every possible part of the pending requests. Empty if there are too many."""
         if not self.judged:
             return []
-        found = {one.key: one for one in self._states}
-        todo = [one for one in self._states if one.open]
-        while todo:
-            one = todo.pop()
-            for index, chain in enumerate(one.open):
-                state = self._api.copied(one.state)
-                self._modelled(state, chain[0], None)
-                rest = tuple(left for left in (*one.open[:index], chain[1:], *one.open[index + 1 :]) if left)
-                more = _Possible(state, rest)
-                if (key := more.key) not in found:
-                    found[key] = more
-                    todo.append(more)
-            if len(found) > MOST_STATES:
+
+        reached = {possibility.key: possibility for possibility in self._possibilities}
+        to_expand = [possibility for possibility in self._possibilities if possibility.pending]
+        while to_expand:
+            possibility = to_expand.pop()
+            for index in range(len(possibility.pending)):
+                successor = self._advance_chain(possibility, index)
+                if successor.key not in reached:
+                    reached[successor.key] = successor
+                    to_expand.append(successor)
+
+            if len(reached) > MOST_STATES:
                 self.judged = False
                 return []
-        return list(found.values())
+        return list(reached.values())
+
+    def _advance_chain(self, possibility: _Possibility, index: int) -> _Possibility:
+        """Return the possibility after the first request of the pending chain ``index`` has taken effect."""
+        chains = list(possibility.pending)
+        state = self._api.copied(possibility.state)
+        self._apply(state, chains[index][0], None)
+
+        chains[index] = chains[index][1:]
+        return _Possibility(state, tuple(chain for chain in chains if chain))
+
+
+def _describe_mismatch(cells: Mapping[str, Any], expectations: Sequence[_Expectation]) -> tuple[FindingKind, str]:
+    """Return the most severe way in which a node's cells contradict all possible states, and a description."""
+    states = [expectation.cells for expectation in expectations]
+
+    required = set.intersection(*(expectation.required for expectation in expectations))
+    lost = [(cell, states[0][cell]) for cell in sorted(required) if cell not in cells]
+    if lost:
+        return FindingKind.LOST, f"{len(lost)} of {len(required)} cells that must be there are missing: {short(lost)}"
+
+    revived = [(cell, cells[cell]) for cell in sorted(cells) if all(cell not in state for state in states)]
+    if revived:
+        return FindingKind.BACK, f"{counted(len(revived), 'removed cell')} came back: {short(revived)}"
+
+    altered = [cell for cell, value in cells.items() if not any(fits(state.get(cell), value) for state in states)]
+    examples = []
+    for cell in altered[:_MAX_EXAMPLES]:
+        expected = next(state[cell] for state in states if cell in state)
+        examples.append(f"{cell} is {short(cells[cell], 80)}, not {short(expected, 80)}")
+    return FindingKind.OTHER, "; ".join(examples) or f"no possible state has these cells together: {short(dict(cells))}"

@@ -20,6 +20,7 @@ from raftmon.adapters.api_spec import RECREATE, Api, ApiScript
 from raftmon.driver.scenarios.loader import Loaded
 from raftmon.driver.scenarios.runner import Reproduced
 from raftmon.driver.scenarios.scenario import as_name, in_short, scenario_source
+from raftmon.driver.search.api import markdown
 from raftmon.driver.search.api.causes import is_private
 from raftmon.driver.search.api.findings import FindingKind
 from raftmon.driver.search.api.program import FaultStep, Program, RequestStep, Step, program_of
@@ -249,69 +250,69 @@ def write_report(target: Path, loaded: Loaded, version: str, rates: Mapping[str,
 
     ``version`` is ``SYSTEM@RELEASE``. ``rates`` maps versions to results, such as ``8 of 8``.
     """
-    scenario, data = loaded.scenario, _data(loaded)
-    api, server = declared_api(scenario.system), resolve(version)
-    assert api.script is not None
+    scenario = loaded.scenario
+    data = _data(loaded)
+    api = declared_api(scenario.system)
+    server = resolve(version)
     program = program_of(data["PROGRAM"], api.requests)
-    ran = tried_scripts(api, program, server.path, scenario.options)
+    script_run = tried_scripts(api, program, server.path, scenario.options)
+
+    blocks = [f"# {scenario.title[0].upper()}{scenario.title[1:]} ({server.system} {server.version})"]
     kind = FindingKind(data["PROGRAM"].get("finding", FindingKind.OTHER))
-    private = loaded.folder is not None and is_private(api, kind, program)  # raftmon's own bugs are public already
-    steps = [f"{number}. {step}" for number, step in enumerate(program.steps, 1)]
-    shape = ", ".join(f"{name}={value}" for name, value in program.objects[0].items())
-    package, places = api.script.client_package, [*sys.path, str(server.path.parent / CLIENTS)]
-    installed = next(iter(importlib.metadata.distributions(name=package, path=places)), None)
-    client = f"{package} of the same release" if installed is None else f"{package} {installed.version}"
-    expected = f"{scenario.promise} {scenario.promise_source}".strip()
-    lines = [
-        f"# {scenario.title[0].upper()}{scenario.title[1:]} ({server.system} {server.version})",
-        "",
-        *([PRIVATE, ""] if private else []),
+    is_published = loaded.folder is None  # the bugs that come with raftmon
+    if not is_published and is_private(api, kind, program):
+        blocks.append(PRIVATE)
+
+    promise = f"{scenario.promise} {scenario.promise_source}".strip()
+    blocks += [
         "### Observed behavior",
-        "",
-        seen,
-        "",
-        *steps,
-        "",
-        *([f"With {shape}.", ""] if shape else []),
+        markdown.escape(seen),
+        *_describe_program(program),
         "### Expected behavior",
-        "",
-        expected or "What was acknowledged is there, and all servers agree.",
-        "",
+        promise or "What was acknowledged is there, and all servers agree.",
         "### Server and client version",
-        "",
-        "| server | shows it |",
-        "|---|---|",
-        *(f"| {name} | {rate} |" for name, rate in rates.items()),
-        "",
-        f"Client: {client}.",
-        "",
+        markdown.table(("server", "shows it"), rates.items()),
+        f"Client: {_describe_client(api, server.path)}.",
         "### Host environment",
-        "",
         f"{platform.system()} {platform.machine()}, all servers on one machine.",
-        "",
         "### Steps to reproduce",
-        "",
-        "```python",
-        ran.text.rstrip(),
-        "```",
-        "",
-        f"The script {ran.outcome}. It printed:",
-        "",
-        "```text",
-        ran.printed,
-        "```",
-        "",
+        markdown.code_block(script_run.text.rstrip(), "python"),
+        f"The script {script_run.outcome}. It printed:",
+        markdown.code_block(script_run.printed, "text"),
     ]
+
     if "CONTROL" in data:
         control = program_of(data["CONTROL"], api.requests)
-        against = tried_scripts(api, control, server.path, scenario.options, once=True)
-        without = f"The same without `{scenario.control_without}`" if scenario.control_without else "The control"
-        lines += [f"{without} prints:", "", "```text", against.printed, "```", ""]
+        control_run = tried_scripts(api, control, server.path, scenario.options, once=True)
+        omitted = scenario.control_without
+        subject = f"The same without {markdown.code_span(omitted)}" if omitted else "The control"
+        blocks += [f"{subject} prints:", markdown.code_block(control_run.printed, "text")]
     if scenario.sources:
-        lines += ["### Related", "", *(f"- {one}" for one in scenario.sources), ""]
-    with written_whole(target) as partial:
-        partial.write_text("\n".join(lines))
-    return ran
+        blocks += ["### Related", "\n".join(f"- {source}" for source in scenario.sources)]
+
+    with written_whole(target) as temporary:
+        temporary.write_text("\n\n".join(blocks) + "\n")
+    return script_run
+
+
+def _describe_program(program: Program) -> Iterator[str]:
+    """Yield the Markdown for a program's steps, and for its object's settings if it has any."""
+    yield "\n".join(f"{number}. {markdown.escape(str(step))}" for number, step in enumerate(program.steps, 1))
+
+    settings = ", ".join(f"{name}={value}" for name, value in program.objects[0].items())
+    if settings:
+        yield f"With {markdown.escape(settings)}."
+
+
+def _describe_client(api: Api, server: Path) -> str:
+    """Return the name and version of the client that the script uses."""
+    assert api.script is not None
+    package = api.script.client_package
+    search_path = [*sys.path, str(server.parent / CLIENTS)]
+
+    for distribution in importlib.metadata.distributions(name=package, path=search_path):
+        return f"{package} {distribution.version}"
+    return f"{package} of the same release"
 
 
 def _data(loaded: Loaded) -> Mapping[str, Any]:
