@@ -21,7 +21,7 @@ import pytest
 from raftmon.adapters.registry import system
 from raftmon.driver.cli import main
 from raftmon.driver.cli.commands import command_module
-from raftmon.driver.cli.run import config_of
+from raftmon.driver.cli.run_options import config_of
 from raftmon.driver.run.plan import make_plan
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.util.waiting import eventually

@@ -29,7 +29,7 @@ from raftmon.adapters.registry import system_kind
 from raftmon.driver.analysis.results.statistics import Observation, observe
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, machine, print_json, say, show
-from raftmon.driver.cli.sweep import check_matrix
+from raftmon.driver.cli.run_options import check_matrix
 from raftmon.driver.quantities import read_typed_text
 from raftmon.driver.scenarios.experiments.published import (
     EXPERIMENTS,

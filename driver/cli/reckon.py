@@ -8,18 +8,16 @@ raftmon reckon etcd-pre-vote wan uniform partial-partition --number-nodes 5 --ra
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-import orjson
-
 from raftmon.adapters.registry import system_kind, with_server
+from raftmon.driver.analysis.exports.reckon import write_results
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.cli.run import carry_out, draw_seed, shell
+from raftmon.driver.cli.live_run import carry_out, make_shell
+from raftmon.driver.cli.run_options import draw_seed
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.setup.errors import InputError
 
 FAILURES = {
@@ -79,7 +77,8 @@ def main(arguments: argparse.Namespace) -> int:
     target = Path(arguments.result_location)
     if not target.absolute().parent.is_dir():
         raise InputError(f"--result-location {target}: there is no folder {target.absolute().parent}")
-    folder, results, console = carry_out(config, arguments.store, shell(config) if arguments.debug else None)
+
+    folder, results, console = carry_out(config, arguments.store, make_shell(config) if arguments.debug else None)
     console.print(box(results, str(folder.path), verbose=True))
     if not arguments.debug:
         count = write_results(folder, target)
@@ -93,6 +92,7 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
         raise InputError("zookeeper-fle is reckon's own build of ZooKeeper; there is zookeeper")
     if arguments.threads < 1 or arguments.number_clients < 1:
         raise InputError("--threads and --number-clients must be at least 1")
+
     hosts = arguments.number_nodes if arguments.topo_type == "wan" else arguments.number_clients
     parameters = ("max_key", "payload_size", "write_ratio")
     return RunConfig(
@@ -131,51 +131,3 @@ def _system_options(arguments: argparse.Namespace) -> dict[str, Any]:
         return {}
     election_ms = int(arguments.failure_timeout * 1000)
     return {"election_ms": election_ms, "heartbeat_ms": max(1, election_ms // 10)}
-
-
-def reckon_results(events: Iterable[dict[str, Any]], wall_minus_monotonic_ns: int) -> list[dict[str, Any]]:
-    """Return the entries of reckon's result file for the events of a history, in order of their ends.
-
-    Times are Unix seconds. ``result`` is ``Success`` or the error, and ``clientid`` the number of the client host, from
-    0, as a string. Operations that never returned are left out, because reckon cancels them.
-    """
-
-    def seconds(time_ns: int) -> float:
-        return (time_ns + wall_minus_monotonic_ns) / 1e9
-
-    entries = []
-    calls: dict[int, dict[str, Any]] = {}
-    for event in events:
-        if event["type"] == "invoke":
-            calls[event["process"]] = event
-            continue
-        call = calls.pop(event["process"], None)
-        host = str(call.get("host")) if call else ""
-        if call is None or not host.startswith("c") or call["f"] not in ("read", "write"):
-            continue
-        error = event.get("error") or ("" if event["type"] == "ok" else event["type"])
-        entries.append(
-            {
-                "kind": "result",
-                "t_submitted": seconds(call["time_ns"]),
-                "t_result": seconds(event["time_ns"]),
-                "result": error or "Success",
-                "op_kind": call["f"],
-                "clientid": str(int(host[1:]) - 1),
-                "other": {"target": call.get("node"), "expected_start": seconds(call.get("due_ns", call["time_ns"]))},
-            }
-        )
-    return entries
-
-
-def write_results(folder: RunFolder, target: Path) -> int:
-    """Write reckon's result file for a run, and return the number of entries. Raises InputError if it fails."""
-    config = folder.read(CONFIG)
-    apart_ns = int(config.get("wall_ns", 0)) - int(config.get("monotonic_ns", 0))
-    with folder.history.open("rb") as lines:
-        entries = reckon_results((orjson.loads(line) for line in lines if line.endswith(b"\n")), apart_ns)
-    try:
-        target.write_bytes(orjson.dumps(entries))
-    except OSError as error:
-        raise InputError(f"--result-location {target} cannot be written: {error.strerror}") from error
-    return len(entries)

@@ -9,265 +9,33 @@ raftmon run --server etcd@3.5.1 --fault none --json
 from __future__ import annotations
 
 import argparse
-import os
-import secrets
-import subprocess
 import sys
 from collections.abc import Callable
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import orjson
 
-from raftmon.adapters.hooks import nodes_needed
-from raftmon.adapters.options import system_option
-from raftmon.adapters.registry import node_servers, system, system_meant, system_names, with_server
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.cli.ignored_options import describe_ignored_options
-from raftmon.driver.quantities import duration_s, latency_ms, loss_percent
-from raftmon.driver.run.config import DEFAULT_FAULTS, RunConfig
-from raftmon.driver.run.faults.schedule import with_whole_paths
-from raftmon.driver.run.interruption import end_as_by_ctrl_c
-from raftmon.driver.run.plan import make_plan, provide
-from raftmon.driver.storage.run_folder import RunFolder, check_store, enter_sandbox, find_run
-from raftmon.driver.workloads.registry import workload_names
-from raftmon.setup.errors import InputError
-from raftmon.setup.plugins.names import servers_of
-from raftmon.setup.plugins.registry import whole_path
-from raftmon.setup.process.limits import check_processes, process_limit
-from raftmon.setup.process.python_child import module_command
+from raftmon.driver.cli.live_run import carry_out, make_shell
+from raftmon.driver.cli.run_options import (
+    add_run_command_line,
+    config_of,
+    draw_seed,
+    read_program_options,
+)
+from raftmon.driver.run.plan import make_plan
+from raftmon.driver.storage.run_folder import find_run
 from raftmon.setup.process.sandbox import inside
 
 if TYPE_CHECKING:
-    from raftmon.driver.analysis.results.results import Results
-
-LOG_WIDTH = 120
-"""Columns of the output where it goes to a file or a pipe."""
-_CLIENT_OVERTIME_S = 60.0
-_CLIENT_TIMEOUT_S = 3600.0
+    pass
 
 
 @command(__doc__)
 def parser(made: CommandParser) -> None:
-    made.usage = "raftmon run [options]"
-    made.lists_given_options = True
-    made.share("json")
-    add_run_options(made)
-    made.group("output, and runs again")
-    made.add("--replay RUN", "the configuration and seed of a recorded run; options are ignored")
-    made.add_trust("with --replay: ")
-    made.add("-d --shell", "open a prompt with the live cluster, without clients")
-    made.add("-v --verbose", "end with everything that was counted, not one screen")
-    made.add("--serve", "show the run live in a browser; prints the address (see raftmon serve)")
-
-
-def add_run_options(made: CommandParser) -> None:
-    """The options that make a RunConfig, for every command that runs clusters."""
-    made.group("cluster")
-    systems = f"{', '.join(system_names())}, a .py or a .toml file (default: that of --server, or etcd)"
-    made.add("--system NAME", systems, default="etcd")
-    made.add(
-        "--server SPEC",
-        "the server: etcd@3.4.23, etcd@3.5.1 or a path; n1=SPEC,n2=SPEC mixes versions (default: the system's own, "
-        "see raftmon servers)",
-    )
-    made.add("--nodes N", "nodes of the cluster", int, default=3)
-    made.add("--leader NODE", "the node that leads when clients begin (default: whoever is elected)")
-    made.add("--system-option K=V", "the adapter's own options (docs/adapters.md)", many=True)
-    made.add("--server-flag FLAG", "a further flag for the server; repeatable", many=True)
-    made.add_start_timeout()
-    made.add("--topology NAME", "simple, wan, wan:REGION,… or FILE.toml", default="simple")
-    made.add("--link-latency T", "one-way latency of every link: 20ms (default: none)", default="0")
-    made.add("--link-jitter T", "its jitter, both ways round: 2ms (default: none)", default="0")
-    made.add("--link-loss P", "packets lost on every link: 1%% (default: none)", default="0")
-    made.group("clients")
-    made.add("--duration T", "how long clients work: 20, 90s, 5m", default="20")
-    made.add("--clients N", "client threads in all", int, default=5)
-    made.add("--client-hosts N", "hosts that the clients are spread over", int, default=1)
-    made.add("--workload NAME", ", ".join(workload_names()), default="register")
-    made.add("--workload-option K=V", "its own options (docs/workloads.md)", many=True)
-    made.add(
-        "--client COMMAND",
-        "your own program instead of clients and workload; repeat it for further hosts (docs/applications.md)",
-        action="append",
-    )
-    made.add("--instances N", "run each --client on N hosts, as a service that is stopped after --duration", int)
-    made.add(
-        "--client-timeout T",
-        "the programs have to end by themselves within this time (default for a single --client: --duration plus "
-        "60s, or 1h without --duration)",
-    )
-    made.add("--keys N", "keys they work on", int, default=5)
-    made.add("--rate R", "operations a second in all (default: as fast as answers come)", float)
-    made.add("--arrival HOW", "with --rate: uniform or poisson", default="uniform")
-    made.add("--op-timeout T", "how long a client waits for an answer", default="2s")
-    made.add("--pin NODE", "all clients talk to this node (default: spread over all)")
-    made.add("--lie LIST", "only with --system memory: the lies it tells (stale-read,lost-write,…)")
-    made.group("faults and rules")
-    made.add(
-        "--fault LIST",
-        "NAME, NAME@10s..20s or NAME@when(term > 5)..3s, or none; `raftmon list faults` has the names",
-        default=DEFAULT_FAULTS,
-    )
-    made.add("--mtbf T", "with --fault random: mean time between faults", default="5")
-    made.add("--rule RULE", "a rule from the start: 'n1->n2 drop 10%%'; repeatable", many=True)
-    made.add("--rules FILE.py", "your own rules in Python; repeatable", many=True)
-    made.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
-    made.add("--strict", "an exception in your rules ends the run")
-    made.add(
-        "--allow-crash",
-        "accept nodes that end by themselves, and a cluster that does not come back (default: invalid where the "
-        "system promises to survive the faults)",
-    )
-    made.group("monitor and record")
-    made.add("--seed N", "random seed (default: random; -v and the report name it)")
-    made.add("--name NAME", "the folder under the store (default: SYSTEM-WORKLOAD)")
-    made.add("--store DIR", "where runs are kept", Path, default=Path("store"))
-    made.add("--keep-data", "keep the nodes' data after a valid verdict, too")
-    made.add("--no-record", "do not record packets")
-    made.add(
-        "--codec CODEC",
-        "reads the nodes' messages: a name (raftmon list codecs), or your own FILE.py; repeatable",
-        many=True,
-    )
-    made.add("--transparent", "nodes know each other by their real addresses")
-    made.add("--no-monitor", "no queue at all, for comparison (only with --fault none)")
-
-
-def config_of(arguments: argparse.Namespace) -> RunConfig:
-    """The RunConfig that the options mean. Raises InputError."""
-    options: dict[str, Any] = dict(system_option(text) for text in arguments.system_option)
-    if arguments.lie:
-        if arguments.system != "memory":
-            raise InputError(f"--lie is for --system memory alone: {arguments.system} tells its own")
-        options["lie"] = arguments.lie.split(",")
-        options["lie_seed"] = arguments.seed
-    fault = arguments.fault
-    if arguments.system == "memory" and fault == DEFAULT_FAULTS:
-        fault = "none"
-    given, servers = servers_of(arguments.server)
-    arguments.system = system_meant(arguments.system, given or next(iter(servers.values()), None))
-    server = with_server(arguments.system, given, {}).get("server")
-    servers = node_servers(arguments.system, servers)
-    return RunConfig(
-        system=whole_path(arguments.system),
-        server=server,
-        nodes=arguments.nodes,
-        clients=arguments.clients,
-        client_hosts=arguments.client_hosts,
-        keys=arguments.keys,
-        rate=arguments.rate,
-        faults=with_whole_paths(fault),
-        duration_s=duration_s(arguments.duration, "--duration"),
-        transparent=arguments.transparent,
-        seed=arguments.seed,
-        name=arguments.name,
-        op_timeout_s=duration_s(arguments.op_timeout, "--op-timeout"),
-        workload=whole_path(arguments.workload),
-        pin=arguments.pin,
-        rules=tuple(arguments.rule),
-        scripts=tuple(os.path.abspath(path) for path in arguments.rules),
-        rule_options=tuple(arguments.rule_option),
-        strict=arguments.strict,
-        codecs=tuple(map(whole_path, arguments.codec)),
-        monitored=not arguments.no_monitor,
-        record=not arguments.no_record,
-        server_flags=tuple(arguments.server_flag),
-        options=options,
-        servers=servers,
-        keep_data=arguments.keep_data,
-        workload_options=tuple(arguments.workload_option),
-        arrival=arguments.arrival,
-        topology=arguments.topology,
-        link_latency_ms=latency_ms(arguments.link_latency),
-        link_jitter_ms=latency_ms(arguments.link_jitter),
-        link_loss_percent=loss_percent(arguments.link_loss),
-        mtbf_s=duration_s(arguments.mtbf, "--mtbf"),
-        start_timeout_s=arguments.start_timeout,
-        leader=arguments.leader,
-        allow_crash=arguments.allow_crash,
-        **_read_program_options(arguments),
-    )
-
-
-def _read_program_options(arguments: argparse.Namespace) -> dict[str, Any]:
-    """Return the fields of RunConfig that describe the user's programs."""
-    programs = tuple(arguments.client or ())
-    if arguments.client_timeout is not None:
-        timeout_s = duration_s(arguments.client_timeout, "--client-timeout")
-    elif len(programs) != 1 or arguments.instances is not None:
-        timeout_s = None
-    elif "--duration" in getattr(arguments, "given_options", ()):
-        timeout_s = duration_s(arguments.duration, "--duration") + _CLIENT_OVERTIME_S
-    else:
-        timeout_s = _CLIENT_TIMEOUT_S
-    return {"programs": programs, "instances": arguments.instances, "client_timeout_s": timeout_s}
-
-
-def _serve_live(store: Path) -> None:
-    """Start ``raftmon serve`` outside of the sandbox; it ends soon after this process, whose pid the run keeps."""
-    store.mkdir(parents=True, exist_ok=True)
-    command = module_command("raftmon.driver.cli", "serve", "--store", str(store), "--while-pid", str(os.getpid()))
-    subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, start_new_session=True)
-
-
-def carry_out(
-    config: RunConfig,
-    store: Path,
-    interact: Callable[[Any, Any], Any] | None = None,
-    *,
-    quiet: bool = False,
-    serve: bool = False,
-    in_memory: bool = False,
-) -> tuple[RunFolder, Results, NeutralConsole]:
-    """Check the configuration, enter the sandbox, execute the run, and show its progress.
-
-    Returns the run's folder, its results, and the console, which is standard error if ``quiet``. ``interact`` and
-    ``in_memory`` are passed to ``run``. With ``serve``, a browser can show the run while it lasts.
-    """
-    check_store(store)
-    adapter = system(config.system, config.adapter_options())
-    provide(make_plan(config, adapter))  # what is wrong with it is said before anything starts
-    if not inside():
-        # Four threads of the driver, the sandbox's two, and the monitor's and the recorder's six.
-        needed = 4 + config.client_hosts + config.clients + (8 + config.nodes if nodes_needed(adapter) else 0)
-        check_processes(needed, process_limit())
-        if serve:
-            _serve_live(store)
-    if nodes_needed(adapter):
-        enter_sandbox()
-    # What only the command inside needs is imported there: the outer process waits, and a refused run needs none of it.
-    from raftmon.driver.run.runner import run
-    from raftmon.driver.run.screen import RunScreen
-
-    end_as_by_ctrl_c()
-    console = NeutralConsole(stderr=quiet, highlight=False, width=None if sys.stdout.isatty() else LOG_WIDTH)
-    screen = RunScreen(console)
-    try:
-        folder, results = run(config, store, screen, interact, in_memory=in_memory)
-        return folder, results, console
-    finally:
-        screen.close()
-
-
-def shell(config: RunConfig) -> Callable[[Any, Any], None]:
-    """Return a function for ``carry_out`` that opens a Python prompt with the live cluster."""
-
-    def interact(cluster: Any, _: Any) -> None:
-        from raftmon.driver.testing.shell import open_shell
-
-        open_shell(cluster, config.seed)
-
-    return interact
-
-
-def draw_seed(arguments: argparse.Namespace) -> None:
-    """Choose a seed if none was given; the command inside the sandbox must have the same."""
-    if arguments.seed is None:
-        arguments.seed = secrets.token_hex(4)
-        sys.orig_argv.extend(["--seed", arguments.seed])
+    add_run_command_line(made)
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -280,11 +48,12 @@ def main(arguments: argparse.Namespace) -> int:
 
         config = replayed(find_run(arguments.replay, arguments.store), trusted=arguments.trust)
         if arguments.client or arguments.instances or arguments.client_timeout:
-            config = replace(config, **_read_program_options(arguments))
+            config = replace(config, **read_program_options(arguments))
+
     interact: Callable[[Any, Any], Any] | None = None
-    if arguments.shell:  # whoever sits at the prompt does all that is done
+    if arguments.shell:  # the user injects faults at the prompt
         config = replace(config, faults="none")
-        interact = shell(config)
+        interact = make_shell(config)
     if config.programs:
         from raftmon.driver.run.external_client import OwnProgram
 
@@ -297,8 +66,8 @@ def main(arguments: argparse.Namespace) -> int:
     folder, results, console = carry_out(config, arguments.store, interact, quiet=arguments.json, serve=arguments.serve)
     results = replace(results, warnings=[*ignored, *results.warnings])
     if arguments.json:
-        found = {"path": str(folder.path), **results.to_json()}
-        sys.stdout.write(orjson.dumps(found, default=str).decode() + "\n")
+        output = {"path": str(folder.path), **results.to_json()}
+        sys.stdout.write(orjson.dumps(output, default=str).decode() + "\n")
     else:
         from raftmon.driver.analysis.results.summary import box
 

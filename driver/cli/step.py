@@ -26,7 +26,7 @@ from raftmon.adapters.registry import with_server
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.cli.run import carry_out as execute
+from raftmon.driver.cli.live_run import carry_out as execute
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.config import RunConfig

@@ -13,17 +13,14 @@ from __future__ import annotations
 import argparse
 import contextlib
 import dataclasses
-from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say, show
 from raftmon.driver.cli.disk_full import until_full
-from raftmon.driver.cli.run import config_of
-from raftmon.driver.cli.run import parser as run_parser
+from raftmon.driver.cli.run_options import check_matrix
 from raftmon.driver.quantities import duration_s
-from raftmon.driver.run.plan import make_plan, provide
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.trials.matrix import LISTS, Cell, Matrix, split_list
 from raftmon.driver.trials.pools import Row, workers
@@ -53,45 +50,39 @@ def parser(made: CommandParser) -> None:
     made.add_store()
 
 
-def _matrix(arguments: argparse.Namespace) -> Matrix | None:
-    """What is asked for; None if nothing is said (``--resume --name``)."""
-    texts = {name: text for name in LISTS if (text := getattr(arguments, name)) is not None}
-    given: dict[str, Any] = {name: split_list(text, f"--{name}") for name, text in texts.items()}
-    if "nodes" in given:
-        if not all(word.isdigit() for word in given["nodes"]):
+def _read_matrix(arguments: argparse.Namespace) -> Matrix | None:
+    """Return the matrix that the options describe. None if ``--resume`` is to take the stored one."""
+    fields: dict[str, Any] = {}
+    for name in LISTS:
+        if (text := getattr(arguments, name)) is not None:
+            fields[name] = split_list(text, f"--{name}")
+    for name in ("repeat", "seed"):
+        if (number := getattr(arguments, name)) is not None:
+            fields[name] = number
+    if arguments.options:
+        fields["options"] = tuple(arguments.options)
+
+    if "nodes" in fields:
+        if not all(word.isdigit() for word in fields["nodes"]):
             raise InputError(f"--nodes {arguments.nodes}: give whole numbers with commas")
-        given["nodes"] = tuple(map(int, given["nodes"]))
-    given |= {name: number for name in ("repeat", "seed") if (number := getattr(arguments, name)) is not None}
-    given |= {"options": tuple(arguments.options)} if arguments.options else {}
+        fields["nodes"] = tuple(map(int, fields["nodes"]))
+
     if arguments.matrix is not None:
-        return dataclasses.replace(Matrix.from_toml(arguments.matrix), **given)
-    return Matrix(**given) if given or not arguments.resume else None
-
-
-def check_matrix(matrix: Matrix) -> None:
-    """``check_cells`` of each cell's first run."""
-    check_cells(Matrix.cells(dataclasses.replace(matrix, repeat=1)))
-
-
-def check_cells(cells: Iterable[Cell]) -> None:
-    """Refuse a cell that cannot be run before any is. Raises InputError that names it."""
-    options = run_parser()
-    for cell in cells:
-        try:
-            provide(make_plan(config_of(options.parse_args(list(cell.options)))))
-        except InputError as error:
-            raise InputError(f"{cell.key}: {error}") from error
+        return dataclasses.replace(Matrix.from_toml(arguments.matrix), **fields)
+    if arguments.resume and not fields:
+        return None
+    return Matrix(**fields)
 
 
 def main(arguments: argparse.Namespace) -> int:
     """Do what is missing, print the table."""
-    matrix = _matrix(arguments)
+    matrix = _read_matrix(arguments)
     check_store(arguments.store)
     timeout_s = duration_s(arguments.timeout, "--timeout")
     if matrix is not None:
         check_matrix(matrix)
 
-    def ended(cell: Cell, row: Row, where: str) -> None:
+    def report_run(cell: Cell, row: Row, where: str) -> None:
         say(f"{row['verdict']:<8} {cell.key}  ({where})")
         if row["verdict"] != "valid":
             say(f"         {row['sentence']}\n         {row.get('path') or ''}")
@@ -101,9 +92,10 @@ def main(arguments: argparse.Namespace) -> int:
         with workers(arguments.dask, arguments.jobs, say) as pool:
             try:
                 with until_full(arguments.store):
-                    sweep.run(pool, arguments.store, timeout_s, arguments.keep, ended)
+                    sweep.run(pool, arguments.store, timeout_s, arguments.keep, report_run)
             except KeyboardInterrupt:
                 say("interrupted: --resume goes on with it")
+
         rows = sweep.rows()
         for path in (sweep.folder / "runs.csv", arguments.csv):
             if path is not None:
@@ -113,9 +105,10 @@ def main(arguments: argparse.Namespace) -> int:
                 path.write_bytes(junit(rows, sweep.folder.name))
         if arguments.parquet is not None:
             write_parquet(rows, arguments.parquet)
+
         if arguments.json:
-            found = {"path": str(sweep.folder), "count": sweep.matrix.count, "done": len(rows), "runs": rows}
-            print_json(found)
+            output = {"path": str(sweep.folder), "count": sweep.matrix.count, "done": len(rows), "runs": rows}
+            print_json(output)
         else:
             show(summary_table(rows), 140)
             print(f"{len(rows)} of {sweep.matrix.count} runs; every run is a row of {sweep.folder / 'runs.csv'}")

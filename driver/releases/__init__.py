@@ -1,5 +1,6 @@
-"""``raftmon bisect``, ``upgrade-check``, ``change-check`` and ``atlas``: what releases and commits do.
+"""Compares releases and commits, for ``raftmon bisect``, ``upgrade-check``, ``change-check`` and ``atlas``.
 
-``bisect`` runs scenarios on releases until ``bayesian_search`` finds one change. ``tables`` has the atlas's cells,
-and sorts releases. ``atlas_page`` draws the tables.
+``bisect_runner`` has ``bisect`` run a scenario until ``bayesian_search`` finds one change. ``git`` and ``builds`` make
+servers of commits. ``upgrade`` checks an upgrade, and ``regression`` a changed server. ``atlas`` measures the
+``tables`` that ``atlas_page`` draws.
 """

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import orjson
 
-from raftmon.driver.cli.atlas import renewed as renewed_table
 from raftmon.driver.escaping import markdown_code, markdown_link, markdown_table, markdown_text
+from raftmon.driver.releases.atlas import refresh_texts as renewed_table
 from raftmon.driver.releases.atlas_page import markdown
 from raftmon.driver.releases.tables import AtlasCell, AtlasTable
 from raftmon.driver.scenarios.loader import by_any_name

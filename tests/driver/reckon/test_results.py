@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import orjson
 
-from raftmon.driver.cli.reckon import reckon_results, write_results
+from raftmon.driver.analysis.exports.reckon import reckon_results, write_results
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 
 EVENTS = [

@@ -9,8 +9,8 @@ from html.parser import HTMLParser
 import pytest
 from markdown_it import MarkdownIt
 
-from raftmon.driver.cli import atlas, main
-from raftmon.driver.releases import bisect
+from raftmon.driver.cli import main
+from raftmon.driver.releases import atlas, bisect
 from raftmon.driver.releases.atlas_page import html, markdown
 from raftmon.driver.releases.tables import AtlasCell, AtlasRow, AtlasTable, joined
 from raftmon.driver.scenarios.loader import by_any_name
@@ -120,7 +120,7 @@ class _Pool:
 
 def test_systems_under_faults_are_a_sweep_that_is_gone_on_with(tmp_path):
     matrix, pool = Matrix(systems=("etcd", "nats"), faults=("none", "halves"), repeat=3), _Pool()
-    table = atlas.measured_faults(matrix, tmp_path, pool, 10.0, lambda text: None)
+    table = atlas.measure_faults(matrix, tmp_path, pool, 10.0, lambda text: None)
     assert [row.name for row in table.rows] == ["etcd", "nats"]
     assert (table.rows[0].cells["none"].said, table.rows[0].cells["none"].facts) == ("valid", ())
     assert table.rows[0].promise.startswith("Strict serializability")
@@ -136,7 +136,7 @@ def test_systems_under_faults_are_a_sweep_that_is_gone_on_with(tmp_path):
     assert "--fault halves" in found.command
     assert len(pool.done) == table.runs == 12
     assert table.seconds == 120.0
-    assert atlas.measured_faults(matrix, tmp_path, pool, 10.0, lambda text: None) == table
+    assert atlas.measure_faults(matrix, tmp_path, pool, 10.0, lambda text: None) == table
     assert len(pool.done) == 12
 
 
@@ -267,7 +267,7 @@ def test_tables_of_two_machines_become_one_page_without_measuring(tmp_path, monk
 def test_a_bug_that_has_another_name_today_is_known_by_its_old_one():
     table = _measured("etcd", "etcd-20418", [("etcd@3.5.1", "3 of 3")], "one machine")
     cell = replace(table.rows[0].cells["etcd@3.5.1"], command="raftmon reproduce etcd-20418 --affected etcd@3.5.1")
-    (row,) = atlas.renewed(replace(table, rows=(replace(table.rows[0], cells={"a": cell}),)), by_any_name()).rows
+    (row,) = atlas.refresh_texts(replace(table, rows=(replace(table.rows[0], cells={"a": cell}),)), by_any_name()).rows
     assert (row.name, row.cells["a"].command) == (
         "etcd-copied-read",
         "raftmon reproduce etcd-copied-read --affected etcd@3.5.1",

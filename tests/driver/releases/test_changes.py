@@ -8,9 +8,10 @@ from xml.etree import ElementTree
 import pytest
 from markdown_it import MarkdownIt
 
-from raftmon.driver.cli import change_check, main
-from raftmon.driver.cli.change_check import cells, compared
+from raftmon.driver.cli import change_check, main, two_servers
 from raftmon.driver.cli.disk_full import StoreRoom
+from raftmon.driver.releases import regression
+from raftmon.driver.releases.regression import compare_runs, make_cells
 
 
 def row(outage_ms=300.0, verdict="valid", broken=(), sentence="said"):
@@ -53,22 +54,22 @@ BASE = [row(ms) for ms in (300.0, 320.0, 310.0, 900.0, 305.0)]
     ],
 )
 def test_a_change_is_worse_by_a_new_violation_or_by_outages_that_chance_does_not_explain(base, change, answer, why):
-    found = compared("halves", base, change)
+    found = compare_runs("halves", base, change)
     assert found.answer == answer
     assert why in found.why
 
 
 def test_where_servers_differ_both_run_more_often_until_it_is_sure_or_enough():
     odd = [*BASE[1:], row(broken=["register"])]
-    assert compared("halves", BASE, odd, 1, 20).more == 5
-    assert compared("halves", BASE * 3, odd * 3, 1, 20).more == 5
-    assert compared("halves", BASE * 4, odd * 4, 1, 20).more == 0
-    assert compared("halves", BASE, BASE, 1, 20).more == 0
-    assert compared("halves", BASE * 2, [row(broken=["register"])] * 10, 1, 20).more == 0
+    assert compare_runs("halves", BASE, odd, 1, 20).more == 5
+    assert compare_runs("halves", BASE * 3, odd * 3, 1, 20).more == 5
+    assert compare_runs("halves", BASE * 4, odd * 4, 1, 20).more == 0
+    assert compare_runs("halves", BASE, BASE, 1, 20).more == 0
+    assert compare_runs("halves", BASE * 2, [row(broken=["register"])] * 10, 1, 20).more == 0
 
 
 def test_both_servers_have_the_same_runs_and_take_turns_in_coming_first():
-    made = list(cells("etcd", ("base", "new"), "set", ("halves", "none"), 2, 7, ("--nodes", "5")))
+    made = list(make_cells("etcd", ("base", "new"), "set", ("halves", "none"), 2, 7, ("--nodes", "5")))
     assert [one.system for one in made] == ["base", "new"] * 2 + ["new", "base"] * 2
     assert len({one.key for one in made}) == 8
     of = {name: [one.options[4:] for one in made if one.system == name] for name in ("base", "new")}
@@ -88,9 +89,9 @@ class _Pool:
 
 
 def test_the_answer_is_a_comment_and_a_case_for_each_fault(monkeypatch, tmp_path, capfd):
-    monkeypatch.setattr(change_check, "LocalWorkers", _Pool)
+    monkeypatch.setattr(regression, "LocalWorkers", _Pool)
     monkeypatch.setattr(change_check, "check_cells", list)
-    monkeypatch.setattr(change_check, "with_server", lambda system, spec, options: {"server": spec})
+    monkeypatch.setattr(two_servers, "with_server", lambda system, spec, options: {"server": spec})
     command = ["change-check", "--from", "etcd@3.5.30", "--to", "./new|1", "--faults", "halves,kill-leader", "--json"]
     comment, cases = tmp_path / "comment.md", tmp_path / "cases.xml"
     assert main([*command, "--markdown", str(comment), "--junit", str(cases), "--store", str(tmp_path / "store")]) == 1
@@ -118,9 +119,9 @@ def test_what_a_run_found_stays_text_in_the_comment(monkeypatch, tmp_path):
                 found["results"]["checkers"]["register"]["sentence"] = hostile
                 yield cell, found
 
-    monkeypatch.setattr(change_check, "LocalWorkers", Pool)
+    monkeypatch.setattr(regression, "LocalWorkers", Pool)
     monkeypatch.setattr(change_check, "check_cells", list)
-    monkeypatch.setattr(change_check, "with_server", lambda system, spec, options: {"server": spec})
+    monkeypatch.setattr(two_servers, "with_server", lambda system, spec, options: {"server": spec})
     comment = tmp_path / "comment.md"
     command = ["change-check", "--from", "etcd@3.5.30", "--to", "./new", "--faults", "halves", "--store"]
     assert main([*command, str(tmp_path / "store"), "--markdown", str(comment)]) == 1
@@ -137,9 +138,9 @@ def test_a_full_disk_ends_the_comparison_with_what_was_compared(monkeypatch, tmp
             yield made[1], row() | {"verdict": "error"}
             raise AssertionError("it went on")
 
-    monkeypatch.setattr(change_check, "LocalWorkers", Pool)
+    monkeypatch.setattr(regression, "LocalWorkers", Pool)
     monkeypatch.setattr(change_check, "check_cells", list)
-    monkeypatch.setattr(change_check, "with_server", lambda system, spec, options: {"server": spec})
+    monkeypatch.setattr(two_servers, "with_server", lambda system, spec, options: {"server": spec})
     command = ["change-check", "--from", "etcd@3.5.30", "--to", "./new", "--faults", "halves", "--store"]
     assert main([*command, str(tmp_path / "store")]) == os.EX_SOFTWARE
     output, errors = capfd.readouterr()
@@ -157,7 +158,7 @@ def test_a_full_disk_ends_the_comparison_with_what_was_compared(monkeypatch, tmp
     ],
 )
 def test_what_cannot_be_compared_is_refused_before_any_run(options, sentence, tmp_path, capfd, monkeypatch):
-    monkeypatch.setattr(change_check, "with_server", lambda system, spec, options: {"server": "/the/same"})
+    monkeypatch.setattr(two_servers, "with_server", lambda system, spec, options: {"server": "/the/same"})
     command = ["change-check", "--from", "etcd@3.5", "--to", "etcd@3.5.36", "--store", str(tmp_path / "store")]
     assert main([*command, *options]) == os.EX_USAGE
     assert sentence in capfd.readouterr().err

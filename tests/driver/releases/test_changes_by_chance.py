@@ -7,7 +7,14 @@ from collections import Counter
 
 import pytest
 
-from raftmon.driver.cli.change_check import FEWEST_RUNS, MOST_RUNS, ChangeVerdict, Compared, compared, together
+from raftmon.driver.releases.regression import (
+    FEWEST_RUNS,
+    MOST_RUNS,
+    ChangeVerdict,
+    FaultComparison,
+    combine_verdicts,
+    compare_runs,
+)
 
 VALID = {"verdict": "valid", "sentence": "", "path": "/run", "results": {}}
 INVALID = VALID | {
@@ -22,21 +29,25 @@ def a_run(chance: random.Random, invalid: float, outage_ms: float) -> dict[str, 
     return row | {"outage_ms": outage_ms and chance.lognormvariate(0, 0.6) * outage_ms}
 
 
-def one_fault(chance: random.Random, faults: int, base: tuple[float, float], change: tuple[float, float]) -> Compared:
+def one_fault(
+    chance: random.Random, faults: int, base: tuple[float, float], change: tuple[float, float]
+) -> FaultComparison:
     """Runs of both servers, as many as are asked for."""
     rows: tuple[list[dict[str, object]], list[dict[str, object]]] = ([], [])
     more = FEWEST_RUNS
     while more:
         for made, kind in zip(rows, (base, change), strict=True):
             made += [a_run(chance, *kind) for _ in range(more)]
-        found = compared("halves", *rows, faults, MOST_RUNS)
+        found = compare_runs("halves", *rows, faults, MOST_RUNS)
         more = found.more
     return found
 
 
 def answers(times: int, faults: int, base: tuple[float, float], change: tuple[float, float]) -> Counter[ChangeVerdict]:
     chance = random.Random(f"{faults} {base} {change}")
-    return Counter(together([one_fault(chance, faults, base, change) for _ in range(faults)]) for _ in range(times))
+    return Counter(
+        combine_verdicts([one_fault(chance, faults, base, change) for _ in range(faults)]) for _ in range(times)
+    )
 
 
 @pytest.mark.slow

@@ -6,8 +6,9 @@ from collections import Counter
 
 import pytest
 
-from raftmon.driver.cli import bisect, main
+from raftmon.driver.cli import main
 from raftmon.driver.releases import bisect as answers
+from raftmon.driver.releases import builds
 
 SHOWN, NOT = "shown", "not shown"
 SCENARIO = """
@@ -75,7 +76,7 @@ def played(tmp_path, monkeypatch):
         "__kwdefaults__",
         {**answers.ScenarioAnswers.__init__.__kwdefaults__, "play": play_once},
     )
-    monkeypatch.setattr(bisect, "cache_home", lambda: tmp_path / "cache")
+    monkeypatch.setattr(builds, "cache_home", lambda: tmp_path / "cache")
     monkeypatch.chdir(tmp_path)
     (tmp_path / "late.py").write_text(SCENARIO)
     return made

@@ -2,9 +2,9 @@
 
 import pytest
 
+from raftmon.adapters.options import system_option
 from raftmon.adapters.registry import SYSTEMS, system
-from raftmon.driver.cli.atlas import PROMISED, RECOMMENDED, documented, with_recommended
-from raftmon.driver.cli.run import system_option
+from raftmon.driver.releases.documented import PROMISED, RECOMMENDED, find_promise, with_recommended
 from raftmon.driver.trials.matrix import asked_system
 from raftmon.setup.errors import InputError
 
@@ -28,6 +28,6 @@ def test_a_release_that_does_not_know_them_is_refused():
 
 
 def test_a_system_with_recommended_settings_has_a_promise_of_its_own():
-    assert documented("nats@2.12.6(sync_interval=always)") == RECOMMENDED["nats"]
-    assert documented("nats(sync_interval=10s)") == documented("nats") == PROMISED["nats"]
-    assert documented("./mine.py") is None
+    assert find_promise("nats@2.12.6(sync_interval=always)") == RECOMMENDED["nats"]
+    assert find_promise("nats(sync_interval=10s)") == find_promise("nats") == PROMISED["nats"]
+    assert find_promise("./mine.py") is None

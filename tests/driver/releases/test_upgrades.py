@@ -7,8 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from raftmon.adapters.etcd.adapter import EtcdAdapter
-from raftmon.driver.cli import change_check, main, upgrade_check
-from raftmon.driver.cli.upgrade_check import judged, stages, stages_with_a_past
+from raftmon.driver.cli import main, two_servers, upgrade_check
+from raftmon.driver.releases import upgrade
+from raftmon.driver.releases.upgrade import judge_stage, stages, stages_with_a_past
 from raftmon.driver.run.faults.registry import fault_kind, random_faults
 from raftmon.driver.run.faults.schedule import plan_faults
 from raftmon.setup.binaries.servers import resolve
@@ -66,7 +67,7 @@ def test_every_fault_ends_before_its_run_and_the_way_back_is_the_system_s_own(as
     ],
 )
 def test_no_fault_is_found_only_if_the_run_is_valid_and_every_node_serves_with_what_it_was_given(row, answer, why):
-    found, said = judged({"sentence": "said", **row})
+    found, said = judge_stage({"sentence": "said", **row})
     assert found == answer
     assert why in said
 
@@ -127,13 +128,13 @@ def test_a_program_counts_only_if_it_needs_a_node_of_the_new_version(pool, monke
 def pool(monkeypatch):
     """Instead of clusters; servers are what their names say."""
     monkeypatch.setattr(_Pool, "faults", {})
-    monkeypatch.setattr(upgrade_check, "LocalWorkers", _Pool)
+    monkeypatch.setattr(upgrade, "LocalWorkers", _Pool)
     monkeypatch.setattr(upgrade_check, "check_cells", list)
     monkeypatch.setattr(upgrade_check, "search_programs", _searched)
-    monkeypatch.setattr(change_check, "with_server", lambda system, spec, options: {"server": f"/{spec}"})
+    monkeypatch.setattr(two_servers, "with_server", lambda system, spec, options: {"server": f"/{spec}"})
     versions = {"etcd": "3.4.23"}
     monkeypatch.setattr(
-        upgrade_check, "resolve", lambda spec: SimpleNamespace(version=versions.get(spec, spec.partition("@")[2]))
+        upgrade, "resolve", lambda spec: SimpleNamespace(version=versions.get(spec, spec.partition("@")[2]))
     )
     return _Pool
 
@@ -195,6 +196,6 @@ def test_options_that_no_run_takes_are_refused_before_any(tmp_path, capfd):
 
 
 def test_the_same_server_twice_is_refused(monkeypatch, capfd):
-    monkeypatch.setattr(change_check, "with_server", lambda system, spec, options: {"server": "/the/same"})
+    monkeypatch.setattr(two_servers, "with_server", lambda system, spec, options: {"server": "/the/same"})
     assert main(["upgrade-check", "--from", "etcd@3.5", "--to", "etcd@3.5.36"]) == 64
     assert "are the same server" in capfd.readouterr().err

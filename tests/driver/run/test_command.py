@@ -7,7 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftmon.driver.cli.run import config_of, parser
+from raftmon.driver.cli.run import parser
+from raftmon.driver.cli.run_options import config_of
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.replay import options_of
 

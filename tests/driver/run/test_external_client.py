@@ -10,7 +10,8 @@ import pytest
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import client_outages
 from raftmon.driver.cli import main
-from raftmon.driver.cli.run import config_of, parser
+from raftmon.driver.cli.run import parser
+from raftmon.driver.cli.run_options import config_of
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.run.replay import options_of

@@ -31,7 +31,7 @@ def test_nodes_may_take_longer_to_start_on_a_busy_machine_unless_the_user_gave_a
 def test_a_run_under_too_low_a_limit_ends_before_it_starts(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("raftmon.driver.cli.run.process_limit", lambda: 8)
+    monkeypatch.setattr("raftmon.driver.cli.live_run.process_limit", lambda: 8)
     store = tmp_path / "store"
     assert main(["run", "--system", "memory", "--store", str(store)]) == 70
     assert "this user may have 8 processes and threads (`ulimit -u`)" in capsys.readouterr().err

@@ -6,12 +6,12 @@ from random import Random
 import pytest
 
 from raftmon.adapters.base import Definite
-from raftmon.driver.cli.run import servers_of
 from raftmon.driver.run.faults import versions as downgrades
 from raftmon.driver.run.faults.base import Unavailable
 from raftmon.driver.run.faults.registry import make_fault
 from raftmon.setup.binaries.servers import ServerBinary
 from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.names import servers_of
 from raftmon.setup.topology import Host
 from tests.driver.run.faults.fake_target import FakeTarget
 

@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from raftmon.driver.cli.run import config_of, parser
+from raftmon.driver.cli.run import parser
+from raftmon.driver.cli.run_options import config_of
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.scenarios import stage as stages

@@ -1,0 +1,89 @@
+"""Executes a run in the command's own process, with its progress on the terminal."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from raftmon.adapters.hooks import nodes_needed
+from raftmon.adapters.registry import system
+from raftmon.driver.cli.console import NeutralConsole
+from raftmon.driver.run.config import RunConfig
+from raftmon.driver.run.interruption import end_as_by_ctrl_c
+from raftmon.driver.run.plan import make_plan, provide
+from raftmon.driver.storage.run_folder import RunFolder, check_store, enter_sandbox
+from raftmon.setup.process.limits import check_processes, process_limit
+from raftmon.setup.process.python_child import module_command
+from raftmon.setup.process.sandbox import inside
+
+if TYPE_CHECKING:
+    from raftmon.driver.analysis.results.results import Results
+LOG_WIDTH = 120
+"""Columns of the output where it goes to a file or a pipe."""
+_DRIVER_THREADS = 4
+_SANDBOX_THREADS = 8  # two of the sandbox itself, six of the monitor and the recorder
+
+
+def carry_out(
+    config: RunConfig,
+    store: Path,
+    interact: Callable[[Any, Any], Any] | None = None,
+    *,
+    quiet: bool = False,
+    serve: bool = False,
+    in_memory: bool = False,
+) -> tuple[RunFolder, Results, NeutralConsole]:
+    """Check the configuration, enter the sandbox, execute the run, and show its progress.
+
+    Returns the run's folder, its results, and the console, which is standard error if ``quiet``. ``interact`` and
+    ``in_memory`` are passed to ``run``. With ``serve``, a browser can show the run while it lasts.
+    """
+    check_store(store)
+    adapter = system(config.system, config.adapter_options())
+    provide(make_plan(config, adapter))  # refuses an invalid configuration before anything starts
+
+    if not inside():
+        threads = _DRIVER_THREADS + config.client_hosts + config.clients
+        if nodes_needed(adapter):
+            threads += _SANDBOX_THREADS + config.nodes
+        check_processes(threads, process_limit())
+
+        if serve:
+            _serve_live(store)
+    if nodes_needed(adapter):
+        enter_sandbox()
+
+    # What only the command inside needs is imported there: the outer process waits, and a refused run needs none of it.
+    from raftmon.driver.run.runner import run
+    from raftmon.driver.run.screen import RunScreen
+
+    end_as_by_ctrl_c()
+    console = NeutralConsole(stderr=quiet, highlight=False, width=None if sys.stdout.isatty() else LOG_WIDTH)
+    screen = RunScreen(console)
+    try:
+        folder, results = run(config, store, screen, interact, in_memory=in_memory)
+        return folder, results, console
+    finally:
+        screen.close()
+
+
+def make_shell(config: RunConfig) -> Callable[[Any, Any], None]:
+    """Return a function for ``carry_out`` that opens a Python prompt with the live cluster."""
+
+    def interact(cluster: Any, _: Any) -> None:
+        from raftmon.driver.testing.shell import open_shell
+
+        open_shell(cluster, config.seed)
+
+    return interact
+
+
+def _serve_live(store: Path) -> None:
+    """Start ``raftmon serve`` outside of the sandbox; it ends soon after this process, whose pid the run keeps."""
+    store.mkdir(parents=True, exist_ok=True)
+    command = module_command("raftmon.driver.cli", "serve", "--store", str(store), "--while-pid", str(os.getpid()))
+    subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, start_new_session=True)

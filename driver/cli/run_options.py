@@ -1,0 +1,218 @@
+"""The options that describe a run, which all commands that start clusters share."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import secrets
+import sys
+from collections.abc import Iterable
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from raftmon.adapters.options import system_option
+from raftmon.adapters.registry import node_servers, system_meant, system_names, with_server
+from raftmon.driver.cli.arguments import CommandParser
+from raftmon.driver.quantities import duration_s, latency_ms, loss_percent
+from raftmon.driver.run.config import DEFAULT_FAULTS, RunConfig
+from raftmon.driver.run.faults.schedule import with_whole_paths
+from raftmon.driver.run.plan import make_plan, provide
+from raftmon.driver.trials.matrix import Cell, Matrix
+from raftmon.driver.workloads.registry import workload_names
+from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.names import servers_of
+from raftmon.setup.plugins.registry import whole_path
+
+if TYPE_CHECKING:
+    pass
+_CLIENT_OVERTIME_S = 60.0
+_CLIENT_TIMEOUT_S = 3600.0
+
+
+def add_run_command_line(made: CommandParser) -> None:
+    """Add all options of a single run: those of ``add_run_options``, and those for its output."""
+    made.usage = "raftmon run [options]"
+    made.lists_given_options = True
+    made.share("json")
+    add_run_options(made)
+    made.group("output, and runs again")
+    made.add("--replay RUN", "the configuration and seed of a recorded run; options are ignored")
+    made.add_trust("with --replay: ")
+    made.add("-d --shell", "open a prompt with the live cluster, without clients")
+    made.add("-v --verbose", "end with everything that was counted, not one screen")
+    made.add("--serve", "show the run live in a browser; prints the address (see raftmon serve)")
+
+
+def add_run_options(made: CommandParser) -> None:
+    """Add the options that make a RunConfig, for every command that runs clusters."""
+    made.group("cluster")
+    systems = f"{', '.join(system_names())}, a .py or a .toml file (default: that of --server, or etcd)"
+    made.add("--system NAME", systems, default="etcd")
+    made.add(
+        "--server SPEC",
+        "the server: etcd@3.4.23, etcd@3.5.1 or a path; n1=SPEC,n2=SPEC mixes versions (default: the system's own, "
+        "see raftmon servers)",
+    )
+    made.add("--nodes N", "nodes of the cluster", int, default=3)
+    made.add("--leader NODE", "the node that leads when clients begin (default: whoever is elected)")
+    made.add("--system-option K=V", "the adapter's own options (docs/adapters.md)", many=True)
+    made.add("--server-flag FLAG", "a further flag for the server; repeatable", many=True)
+    made.add_start_timeout()
+    made.add("--topology NAME", "simple, wan, wan:REGION,… or FILE.toml", default="simple")
+    made.add("--link-latency T", "one-way latency of every link: 20ms (default: none)", default="0")
+    made.add("--link-jitter T", "its jitter, both ways round: 2ms (default: none)", default="0")
+    made.add("--link-loss P", "packets lost on every link: 1%% (default: none)", default="0")
+    made.group("clients")
+    made.add("--duration T", "how long clients work: 20, 90s, 5m", default="20")
+    made.add("--clients N", "client threads in all", int, default=5)
+    made.add("--client-hosts N", "hosts that the clients are spread over", int, default=1)
+    made.add("--workload NAME", ", ".join(workload_names()), default="register")
+    made.add("--workload-option K=V", "its own options (docs/workloads.md)", many=True)
+    made.add(
+        "--client COMMAND",
+        "your own program instead of clients and workload; repeat it for further hosts (docs/applications.md)",
+        action="append",
+    )
+    made.add("--instances N", "run each --client on N hosts, as a service that is stopped after --duration", int)
+    made.add(
+        "--client-timeout T",
+        "the programs have to end by themselves within this time (default for a single --client: --duration plus "
+        "60s, or 1h without --duration)",
+    )
+    made.add("--keys N", "keys they work on", int, default=5)
+    made.add("--rate R", "operations a second in all (default: as fast as answers come)", float)
+    made.add("--arrival HOW", "with --rate: uniform or poisson", default="uniform")
+    made.add("--op-timeout T", "how long a client waits for an answer", default="2s")
+    made.add("--pin NODE", "all clients talk to this node (default: spread over all)")
+    made.add("--lie LIST", "only with --system memory: the lies it tells (stale-read,lost-write,…)")
+    made.group("faults and rules")
+    made.add(
+        "--fault LIST",
+        "NAME, NAME@10s..20s or NAME@when(term > 5)..3s, or none; `raftmon list faults` has the names",
+        default=DEFAULT_FAULTS,
+    )
+    made.add("--mtbf T", "with --fault random: mean time between faults", default="5")
+    made.add("--rule RULE", "a rule from the start: 'n1->n2 drop 10%%'; repeatable", many=True)
+    made.add("--rules FILE.py", "your own rules in Python; repeatable", many=True)
+    made.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
+    made.add("--strict", "an exception in your rules ends the run")
+    made.add(
+        "--allow-crash",
+        "accept nodes that end by themselves, and a cluster that does not come back (default: invalid where the "
+        "system promises to survive the faults)",
+    )
+    made.group("monitor and record")
+    made.add("--seed N", "random seed (default: random; -v and the report name it)")
+    made.add("--name NAME", "the folder under the store (default: SYSTEM-WORKLOAD)")
+    made.add("--store DIR", "where runs are kept", Path, default=Path("store"))
+    made.add("--keep-data", "keep the nodes' data after a valid verdict, too")
+    made.add("--no-record", "do not record packets")
+    made.add(
+        "--codec CODEC",
+        "reads the nodes' messages: a name (raftmon list codecs), or your own FILE.py; repeatable",
+        many=True,
+    )
+    made.add("--transparent", "nodes know each other by their real addresses")
+    made.add("--no-monitor", "no queue at all, for comparison (only with --fault none)")
+
+
+def config_of(arguments: argparse.Namespace) -> RunConfig:
+    """Return the RunConfig that the options describe. Raises InputError."""
+    options: dict[str, Any] = dict(system_option(text) for text in arguments.system_option)
+    if arguments.lie:
+        if arguments.system != "memory":
+            raise InputError(f"--lie is for --system memory alone: {arguments.system} tells its own")
+        options["lie"] = arguments.lie.split(",")
+        options["lie_seed"] = arguments.seed
+
+    fault = arguments.fault
+    if arguments.system == "memory" and fault == DEFAULT_FAULTS:
+        fault = "none"
+
+    common_server, servers = servers_of(arguments.server)
+    arguments.system = system_meant(arguments.system, common_server or next(iter(servers.values()), None))
+    server = with_server(arguments.system, common_server, {}).get("server")
+    servers = node_servers(arguments.system, servers)
+
+    return RunConfig(
+        system=whole_path(arguments.system),
+        server=server,
+        nodes=arguments.nodes,
+        clients=arguments.clients,
+        client_hosts=arguments.client_hosts,
+        keys=arguments.keys,
+        rate=arguments.rate,
+        faults=with_whole_paths(fault),
+        duration_s=duration_s(arguments.duration, "--duration"),
+        transparent=arguments.transparent,
+        seed=arguments.seed,
+        name=arguments.name,
+        op_timeout_s=duration_s(arguments.op_timeout, "--op-timeout"),
+        workload=whole_path(arguments.workload),
+        pin=arguments.pin,
+        rules=tuple(arguments.rule),
+        scripts=tuple(os.path.abspath(path) for path in arguments.rules),
+        rule_options=tuple(arguments.rule_option),
+        strict=arguments.strict,
+        codecs=tuple(map(whole_path, arguments.codec)),
+        monitored=not arguments.no_monitor,
+        record=not arguments.no_record,
+        server_flags=tuple(arguments.server_flag),
+        options=options,
+        servers=servers,
+        keep_data=arguments.keep_data,
+        workload_options=tuple(arguments.workload_option),
+        arrival=arguments.arrival,
+        topology=arguments.topology,
+        link_latency_ms=latency_ms(arguments.link_latency),
+        link_jitter_ms=latency_ms(arguments.link_jitter),
+        link_loss_percent=loss_percent(arguments.link_loss),
+        mtbf_s=duration_s(arguments.mtbf, "--mtbf"),
+        start_timeout_s=arguments.start_timeout,
+        leader=arguments.leader,
+        allow_crash=arguments.allow_crash,
+        **read_program_options(arguments),
+    )
+
+
+def read_program_options(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Return the fields of RunConfig that describe the user's programs."""
+    programs = tuple(arguments.client or ())
+    if arguments.client_timeout is not None:
+        timeout_s = duration_s(arguments.client_timeout, "--client-timeout")
+    elif len(programs) != 1 or arguments.instances is not None:
+        timeout_s = None
+    elif "--duration" in getattr(arguments, "given_options", ()):
+        timeout_s = duration_s(arguments.duration, "--duration") + _CLIENT_OVERTIME_S
+    else:
+        timeout_s = _CLIENT_TIMEOUT_S
+    return {"programs": programs, "instances": arguments.instances, "client_timeout_s": timeout_s}
+
+
+def draw_seed(arguments: argparse.Namespace) -> None:
+    """Choose a seed if none was given; the command inside the sandbox must have the same."""
+    if arguments.seed is None:
+        arguments.seed = secrets.token_hex(4)
+        sys.orig_argv.extend(["--seed", arguments.seed])
+
+
+def check_matrix(matrix: Matrix) -> None:
+    """Raise InputError if a cell of the matrix cannot be run."""
+    check_cells(replace(matrix, repeat=1).cells())
+
+
+def check_cells(cells: Iterable[Cell]) -> None:
+    """Raise InputError that names the first cell that cannot be run.
+
+    A cell holds a command line, because the user's words after ``--`` are part of it and a child process executes it.
+    """
+    options = CommandParser("run", summary="", example="")
+    add_run_command_line(options)
+
+    for cell in cells:
+        try:
+            config = config_of(options.parse_args(list(cell.options)))
+            provide(make_plan(config))
+        except InputError as error:
+            raise InputError(f"{cell.key}: {error}") from error

@@ -1,0 +1,259 @@
+"""Measures the tables of the atlas: known bugs by release, and systems by fault."""
+
+from __future__ import annotations
+
+import contextlib
+import shlex
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from statistics import median
+from typing import Any
+
+import orjson
+
+from raftmon.driver.checkers.availability.checker import Label
+from raftmon.driver.checkers.base import Valid
+from raftmon.driver.histories.readers.encodings import utf8_of
+from raftmon.driver.releases.bisect import ScenarioAnswers
+from raftmon.driver.releases.documented import find_promise
+from raftmon.driver.releases.tables import BAD, GOOD, OPEN, AtlasCell, AtlasRow, AtlasTable, in_order
+from raftmon.driver.scenarios.loader import AttemptOutcome, Loaded, by_any_name
+from raftmon.driver.scenarios.runner import to_reproduce
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.trials.matrix import Matrix
+from raftmon.driver.trials.pools import Workers, workers
+from raftmon.driver.trials.sweep import open_sweep
+from raftmon.setup.binaries.servers import cache_folder
+from raftmon.setup.errors import InputError
+
+_CAP_TEXTS = {
+    Label.CP: "consistent, unavailable in part",
+    Label.AP: "available, inconsistent",
+    Label.NEITHER: "neither consistent nor available",
+    Label.INCONSISTENT: "inconsistent",
+    Label.UNHURT: "consistent and available",
+}
+"""What a table says for the labels of a run with a fault."""
+
+
+@dataclass(frozen=True, slots=True)
+class AtlasConfig:
+    """What to measure: each of ``scenarios`` ``runs`` times on ``releases``, and the systems and faults of ``matrix``.
+
+    ``provenance`` is the date and the machine, which each table states. ``timeout_s`` limits one run of the matrix.
+    """
+
+    store: Path
+    scenarios: Sequence[Loaded] = ()
+    releases: Sequence[str] = ()
+    runs: int = 3
+    matrix: Matrix | None = None
+    timeout_s: float = 600.0
+    jobs: int | None = None
+    dask: str | None = None
+    provenance: str = ""
+
+
+def measure_atlas(config: AtlasConfig, say: Callable[[str], None]) -> list[AtlasTable]:
+    """Do the runs that the store lacks, and return a table of bugs per system and the table of faults."""
+    tables = list(_measure_bugs(config, say))
+    if config.matrix is not None:
+        with workers(config.dask, config.jobs, say) as pool:
+            tables.append(measure_faults(config.matrix, config.store, pool, config.timeout_s, say, config.provenance))
+    return tables
+
+
+def _measure_bugs(config: AtlasConfig, say: Callable[[str], None]) -> Iterator[AtlasTable]:
+    """Yield a table per system, with a row per scenario and a column per release."""
+    for system in dict.fromkeys(map(_system_name, config.scenarios)):
+        releases = in_order(release for release in config.releases if release.partition("@")[0] == system)
+        if not releases:
+            continue
+        bugs = [loaded for loaded in config.scenarios if _system_name(loaded) == system]
+        rows = tuple(_measure_bug(config, loaded, releases, say) for loaded in bugs)
+        yield AtlasTable(f"Known bugs of {system}, by release", releases, rows, system, (config.provenance,))
+
+
+def _measure_bug(config: AtlasConfig, loaded: Loaded, releases: Sequence[str], say: Callable[[str], None]) -> AtlasRow:
+    """Run a scenario until each release has ``config.runs`` attempts, and return its row."""
+    say(f"{loaded.scenario.name}: {loaded.scenario.title}")
+    with contextlib.closing(ScenarioAnswers(loaded, config.store, config.jobs or 1, say)) as answers:
+        missing_attempts = []
+        for release in releases:
+            missing_attempts += [release] * (config.runs - answers[release].of)
+        answers.ask(missing_attempts)
+
+        cells = {release: _make_bug_cell(config, answers, release) for release in releases}
+    return _add_scenario_texts(AtlasRow(loaded.scenario.name, "", cells), loaded)
+
+
+def _make_bug_cell(config: AtlasConfig, answers: ScenarioAnswers, release: str) -> AtlasCell:
+    """Return the cell that says how often a release showed the bug, with the command that repeats it."""
+    loaded = answers.loaded
+    name = loaded.scenario.name if loaded.folder is None else f"./{Path(loaded.where).name}"
+    command = f"raftmon reproduce {shlex.quote(name)} --affected {shlex.quote(release)} --control none"
+    if config.runs > 1:
+        command += f" --repeat {config.runs}"
+
+    attempts = answers[release]
+    run = _relative_run_path(attempts.run, config.store)
+    completed = attempts.of - attempts.not_set_up
+    if completed == 0:
+        why = _strip_local_paths(answers.unusable(release) or attempts.said[AttemptOutcome.NOT_SET_UP], config.store)
+        return AtlasCell("not set up", OPEN, command, why, run, attempts.of, attempts.seconds)
+
+    if attempts.shown == completed:
+        meaning = BAD
+    elif attempts.shown:
+        meaning = OPEN
+    else:
+        meaning = GOOD
+    text = f"{attempts.shown} of {completed}"
+    why = _strip_local_paths(attempts.said[AttemptOutcome.SHOWN], config.store)
+    return AtlasCell(text, meaning, command, why, run, attempts.of, attempts.seconds, attempts.shown)
+
+
+def measure_faults(
+    matrix: Matrix, store: Path, pool: Workers, timeout_s: float, say: Callable[[str], None], measured: str = ""
+) -> AtlasTable:
+    """Return systems by faults for a matrix with one workload. Cells that an earlier call measured are kept."""
+    exists = (store / f"sweep-{matrix.digest}").is_dir()
+    with contextlib.closing(open_sweep(store, None, matrix, resume=exists)) as sweep:
+        sweep.run(
+            pool, store, timeout_s, "thin", lambda cell, row, where: say(f"{row['verdict']} {cell.key} ({where})")
+        )
+        runs = sweep.rows()
+
+    (workload,) = matrix.workloads
+    rows = []
+    for system in matrix.systems:
+        cells = {fault: _make_fault_cell(matrix, system, fault, runs, store) for fault in matrix.faults}
+        rows.append(_add_promise(AtlasRow(system, "", cells)))
+    return AtlasTable(f"Systems under faults, workload {workload}", matrix.faults, tuple(rows), measured=(measured,))
+
+
+def _make_fault_cell(
+    matrix: Matrix, system: str, fault: str, all_runs: Sequence[Mapping[str, Any]], store: Path
+) -> AtlasCell:
+    """Return a cell with the worst verdict, the details of a run that had it, and the median of the longest outages."""
+    cell = next(cell for cell in matrix.cells() if (cell.system, cell.fault) == (system, fault))
+    command = shlex.join(["raftmon", "run", *cell.options])
+    runs = [run for run in all_runs if (run["system"], run["fault"]) == (system, fault)]
+    if not runs:
+        return AtlasCell("not measured", OPEN, command)
+
+    verdicts = [run["verdict"] for run in runs]
+    worst = next((verdict for verdict in ("invalid", "unknown", "error") if verdict in verdicts), "valid")
+    worst_run = runs[verdicts.index(worst)]
+
+    results = RunFolder(Path(worst_run["path"])).load(RESULTS) if worst_run["path"] else None
+    checkers: Mapping[str, Any] = (results or {}).get("checkers") or {}
+    availability = (checkers.get("availability") or {}).get("details") or {}
+    sentences = filter(None, (worst_run["sentence"], availability.get("sentence")))
+    why = " ".join(sentence.removesuffix(".") + "." for sentence in sentences)
+
+    facts = list(_summarize_run(checkers, availability))
+    outages_ms = [run["outage_ms"] for run in runs if run["outage_ms"] is not None]
+    if outages_ms and median(outages_ms):
+        facts.append(f"silent {median(outages_ms) / 1000:.1f} s")
+
+    return AtlasCell(
+        said=worst if verdicts.count(worst) == len(runs) else f"{worst} {verdicts.count(worst)} of {len(runs)}",
+        means={"valid": GOOD, "invalid": BAD}.get(worst, OPEN),
+        command=command,
+        why=_strip_local_paths(why, store),
+        run=_relative_run_path(worst_run["path"], store),
+        runs=len(runs),
+        seconds=sum(run["seconds"] or 0.0 for run in runs),
+        facts=tuple(facts),
+    )
+
+
+def _summarize_run(checkers: Mapping[str, Any], availability: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the results of a run in a few words each: its CAP label, anomalies by kind, unanswered requests."""
+    windows = availability.get("windows") or ()
+    partitioned = any(window["links"] for window in windows)  # without one, CAP does not apply
+    if windows and availability["label"] in _CAP_TEXTS and (partitioned or availability["label"] != Label.UNHURT):
+        yield _CAP_TEXTS[availability["label"]]
+
+    for result in checkers.values():
+        anomalies = (result.get("details") or {}).get("anomalies") if result["valid"] == Valid.NO else None
+        if isinstance(anomalies, dict):
+            yield ", ".join(f"{count:,} {kind}" for kind, count in anomalies.items())
+
+    if unanswered := sum(counts["operations"] - counts["answered"] for counts in availability.get("served") or ()):
+        yield f"{unanswered:,} request{'s' if unanswered > 1 else ''} without an answer"
+
+
+def read_tables(path: Path) -> list[AtlasTable]:
+    """Parse the output of ``raftmon atlas --json``, and update its descriptions. Raises InputError."""
+    try:
+        tables = [AtlasTable.from_json(table) for table in orjson.loads(utf8_of(path.read_bytes()))["tables"]]
+    except OSError as error:
+        raise InputError(f"--join {path}: it cannot be read ({error.strerror})") from error
+    except (ValueError, KeyError, TypeError, AttributeError) as error:
+        raise InputError(f"--join {path}: this is not what raftmon atlas --json prints") from error
+    known = by_any_name()
+    return [refresh_texts(table, known) for table in tables]
+
+
+def refresh_texts(table: AtlasTable, known: Mapping[str, Loaded]) -> AtlasTable:
+    """Return a table that was measured earlier, with the present texts of systems and ``known`` scenarios."""
+    if not table.system:
+        return replace(table, rows=tuple(map(_add_promise, table.rows)))
+    rows = (_add_scenario_texts(row, known[row.name]) if row.name in known else row for row in table.rows)
+    return replace(table, rows=tuple(rows))
+
+
+def _add_scenario_texts(row: AtlasRow, loaded: Loaded) -> AtlasRow:
+    """Return the row with the current name and descriptions of its scenario."""
+    scenario = loaded.scenario
+    control = to_reproduce(loaded).control
+    cells = {
+        release: replace(cell, command=cell.command.replace(f" {row.name} ", f" {scenario.name} "))
+        for release, cell in row.cells.items()
+    }
+    return replace(
+        row,
+        name=scenario.name,
+        cells=cells,
+        about=scenario.title,
+        sources=scenario.sources,
+        fixed=scenario.fixed,
+        promise=scenario.promise,
+        promise_source=scenario.promise_source,
+        needs=scenario.needs,
+        control=control.label if control else scenario.why_no_control,
+        fixed_in=scenario.fixed_in,
+        fixed_source=scenario.fixed_source,
+        status=scenario.status.value,
+        status_source=scenario.status_source,
+    )
+
+
+def _add_promise(row: AtlasRow) -> AtlasRow:
+    documentation = find_promise(row.name)
+    return (
+        replace(row, promise=documentation.promise, promise_source=documentation.source)
+        if documentation is not None
+        else row
+    )
+
+
+def _system_name(loaded: Loaded) -> str:
+    return loaded.affected.partition("@")[0]
+
+
+def _relative_run_path(path: str | None, store: Path) -> str | None:
+    """Return a run's path relative to the store's parent, or None if the run is not in the store."""
+    run = Path(path or "/").resolve()
+    home = store.resolve()
+    return str(Path(store.name) / run.relative_to(home)) if run.is_relative_to(home) and run.is_dir() else None
+
+
+def _strip_local_paths(sentence: str, store: Path) -> str:
+    """Return a sentence without the locations of the cache and the store, because the page is published."""
+    for folder in (cache_folder(), store.resolve().parent):
+        sentence = sentence.replace(f"{folder}/", "")
+    return sentence

@@ -1,0 +1,270 @@
+"""Decides with statistical tests whether a changed server is worse than its base."""
+
+from __future__ import annotations
+
+import enum
+import functools
+import itertools
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from statistics import median
+from typing import Any
+
+from raftmon.driver.trials.matrix import Cell
+from raftmon.driver.trials.pools import LocalWorkers
+
+FEWEST_RUNS = 5
+"""With fewer runs of each server, no difference of their outages is significant."""
+MOST_RUNS = 20
+"""The limit on the runs of each server if the servers differ."""
+_SIGNIFICANCE = 0.01
+_INTERIM_SHARE = 0.1  # of the significance level, for all comparisons before the last one
+_MENTION_P_VALUE = 0.05  # a difference up to this p-value is mentioned
+_MIN_OUTAGE_DIFFERENCE_MS = 100.0
+Row = Mapping[str, Any]
+
+
+class ChangeVerdict(enum.StrEnum):
+    """The result for one fault, or for all of them."""
+
+    FINE = "no worse"
+    WORSE = "worse"
+    OPEN = "not known"
+
+
+@dataclass(frozen=True, slots=True)
+class FaultComparison:
+    """One fault: ``outage_ms`` are the medians of the longest outages, base and change; ``run`` shows the reason.
+
+    ``runs`` is the number of runs of each server. ``more`` of each are wanted before the answer is final.
+    """
+
+    fault: str
+    answer: ChangeVerdict
+    why: str
+    outage_ms: tuple[float | None, float | None]
+    run: str | None
+    runs: int = 0
+    more: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeConfig:
+    """Two servers to compare. ``runs`` counts per fault and server. ``options`` are those of ``raftmon run``."""
+
+    system: str
+    base: str
+    change: str
+    faults: Sequence[str]
+    store: Path
+    workload: str = "register"
+    runs: int = FEWEST_RUNS
+    max_runs: int = MOST_RUNS
+    seed: int = 1
+    timeout_s: float = 600.0
+    options: Sequence[str] = ()
+
+    def plan_runs(self, faults: Sequence[str], count: int, done: int = 0) -> list[Cell]:
+        """Return the next ``count`` runs of each server under each fault, after ``done`` runs of each."""
+        servers = (self.base, self.change)
+        return list(make_cells(self.system, servers, self.workload, faults, count, self.seed + done, self.options))
+
+
+class ChangeCheck:
+    """Runs both servers in turn until each fault has a verdict. The results remain if a full disk ends ``run``."""
+
+    def __init__(self, config: ChangeConfig) -> None:
+        self.config = config
+        self._rows: dict[tuple[str, str], list[Row]] = defaultdict(list)  # by fault and server
+        self._final: dict[str, FaultComparison] = {}
+
+    def run(self, say: Callable[[str], None], on_failed_run: Callable[[], None]) -> None:
+        """Do the runs in rounds. A fault under which the servers differ, but not significantly, gets another round."""
+        config = self.config
+        pool = LocalWorkers(1, say)  # parallel runs would disturb the outages that are compared
+        batch = config.plan_runs(config.faults, config.runs)
+        while batch:
+            for number, (cell, row) in enumerate(pool.run(batch, config.store, config.timeout_s), 1):
+                if row["verdict"] == "error":
+                    on_failed_run()
+                self._rows[cell.fault, cell.system].append(row)
+                say(f"{row['verdict']:<8} {cell.fault} with {cell.system}  ({number} of {len(batch)})")
+
+            next_batch = []
+            for fault in dict.fromkeys(cell.fault for cell in batch):
+                comparison = self._compare(fault)
+                if comparison.more:
+                    say(f"{fault}: {comparison.why}; {comparison.more} more runs of each")
+                    next_batch += config.plan_runs([fault], comparison.more, done=comparison.runs)
+                else:
+                    self._final[fault] = comparison
+            batch = next_batch
+
+    def comparisons(self) -> list[FaultComparison]:
+        """Return the result for each fault."""
+        return [self._final.get(fault) or self._compare_unfinished(fault) for fault in self.config.faults]
+
+    def rows(self, fault: str) -> tuple[list[Row], list[Row]]:
+        """Return the runs under a fault: those of the base, and those of the change."""
+        return self._rows[fault, self.config.base], self._rows[fault, self.config.change]
+
+    def _compare(self, fault: str) -> FaultComparison:
+        base, change = self.rows(fault)
+        return compare_runs(fault, base, change, len(self.config.faults), self.config.max_runs)
+
+    def _compare_unfinished(self, fault: str) -> FaultComparison:
+        """Return the result for a fault whose runs a full disk ended: WORSE if that is proven, else OPEN."""
+        base, change = self.rows(fault)
+        if base and change:
+            comparison = self._compare(fault)
+            if comparison.answer is ChangeVerdict.WORSE:
+                return comparison
+
+        why = f"the disk was full; runs of the base: {len(base)}, of the change: {len(change)}"
+        runs = min(len(base), len(change))
+        return FaultComparison(fault, ChangeVerdict.OPEN, why, outage_ms=(None, None), run=None, runs=runs)
+
+
+def make_cells(
+    system: str,
+    servers: Sequence[str],
+    workload: str,
+    faults: Sequence[str],
+    runs: int,
+    seed: int,
+    options: Sequence[str],
+) -> Iterator[Cell]:
+    """Yield the runs. The first side alternates with the seeds, so that a slow period affects both equally."""
+    number = 0
+    for run_seed in range(seed, seed + runs):
+        ordered_servers = servers if run_seed % 2 else servers[::-1]
+        for fault, server in itertools.product(faults, ordered_servers):
+            run_options = (
+                *("--system", system),
+                *("--server", server),
+                *("--workload", workload),
+                *("--fault", fault),
+                *("--seed", str(run_seed)),
+                *("--name", "change-check"),
+                *options,
+            )
+            yield Cell(number, server, workload, fault, "simple", nodes=0, seed=str(run_seed), options=run_options)
+            number += 1
+
+
+def combine_verdicts(comparisons: Sequence[FaultComparison]) -> ChangeVerdict:
+    """Return WORSE if the change is worse under one of the faults, else OPEN if one is undecided, else FINE."""
+    worst_first = (ChangeVerdict.WORSE, ChangeVerdict.OPEN, ChangeVerdict.FINE)
+    return min((comparison.answer for comparison in comparisons), key=worst_first.index)
+
+
+def compare_runs(
+    fault: str, base: Sequence[Row], change: Sequence[Row], faults: int = 1, most: int = 0
+) -> FaultComparison:
+    """Compare the rows of both servers' runs; one of ``faults`` comparisons, with at most ``most`` runs of each.
+
+    Two things make a change worse: a checker says *invalid* more often than with the base (Fisher's exact test), or
+    clients are left alone for longer (Mann and Whitney's rank test). Both are one-sided. A server beside itself is
+    called worse in at most 1% of comparisons, all faults together (Bonferroni). Where the servers differ, both run more
+    often. Until the last look a difference counts only at a tenth of that level, so that looking several times costs
+    nothing (Haybittle 1971, Peto 1976). What differs then without being sure is not known.
+    """
+    runs = min(len(base), len(change))
+    is_last = runs >= most
+    significance = _SIGNIFICANCE / faults * (1.0 if is_last else _INTERIM_SHARE)
+    outage_ms = (_median_outage_ms(base), _median_outage_ms(change))
+
+    if differences := list(_find_differences(base, change, is_last=is_last)):
+        clearest = min(differences, key=lambda difference: difference.p_value)
+        if clearest.p_value <= significance:
+            why = clearest.summary + clearest.evidence
+            return FaultComparison(fault, ChangeVerdict.WORSE, why, outage_ms, clearest.run, runs)
+        why = f"{clearest.summary}, which chance may explain{clearest.evidence}"
+        more_runs = 0 if is_last else min(runs, most - runs)
+        return FaultComparison(fault, ChangeVerdict.OPEN, why, outage_ms, clearest.run, runs, more_runs)
+
+    for side, rows in (("the base", base), ("the change", change)):
+        for row in rows:
+            if row["verdict"] not in ("valid", "invalid"):
+                why = f"a run of {side} has no verdict: {row['sentence']}"
+                return FaultComparison(fault, ChangeVerdict.OPEN, why, outage_ms, row["path"], runs)
+
+    checkers = _count_violations(change)
+    why = f"invalid as with the base: {', '.join(checkers)}" if checkers else ""
+    return FaultComparison(fault, ChangeVerdict.FINE, why, outage_ms, None, runs)
+
+
+@dataclass(frozen=True, slots=True)
+class _Difference:
+    """A respect in which the change looks worse than its base, and a run that shows it."""
+
+    p_value: float
+    summary: str
+    run: str | None
+    evidence: str = ""
+
+
+def _find_differences(base: Sequence[Row], change: Sequence[Row], *, is_last: bool) -> Iterator[_Difference]:
+    """Yield each checker that fails more often with the change, and longer outages. They need not be significant."""
+    base_counts = _count_violations(base)
+    change_counts = _count_violations(change)
+    for checker, count in change_counts.items():
+        base_count = base_counts[checker]
+        if count / len(change) <= base_count / len(base):
+            continue
+        p_value = _p_value_of_violations(count, len(change), base_count, len(base))
+        if is_last and base_count and p_value > _MENTION_P_VALUE:
+            continue  # both servers break this rule about equally often
+
+        example = next(row for row in change if checker in _violations(row))
+        yield _Difference(
+            p_value=p_value * len(change_counts),  # Bonferroni's correction for several checkers
+            summary=f"{checker}, in {count} of {len(change)} runs and in {base_count} of {len(base)} with the base",
+            run=example["path"],
+            evidence=f": {_violations(example)[checker]}",
+        )
+
+    p_value = _p_value_of_outages(_outages_ms(base), _outages_ms(change))
+    if p_value <= _MENTION_P_VALUE:
+        longest = max(change, key=lambda row: row["outage_ms"] or 0.0)
+        yield _Difference(p_value, "nobody was served for longer than with the base", longest["path"])
+
+
+def _outages_ms(rows: Sequence[Row]) -> list[float]:
+    return [row["outage_ms"] for row in rows if row["outage_ms"] is not None]
+
+
+def _median_outage_ms(rows: Sequence[Row]) -> float | None:
+    outages_ms = _outages_ms(rows)
+    return median(outages_ms) if outages_ms else None
+
+
+def _violations(row: Row) -> dict[str, str]:
+    """Return the sentence of each checker that found a run invalid, by the checker's name."""
+    checkers = (row["results"] or {}).get("checkers") or {}
+    return {name: result["sentence"] for name, result in checkers.items() if result["valid"] == "invalid"}
+
+
+def _count_violations(rows: Sequence[Row]) -> Counter[str]:
+    """Return for each checker the number of runs that it found invalid."""
+    return Counter(checker for row in rows for checker in _violations(row))
+
+
+@functools.cache
+def _p_value_of_violations(invalid: int, runs: int, base_invalid: int, base_runs: int) -> float:
+    """Return the p-value of the change being *invalid* more often than its base (Fisher's exact test)."""
+    from scipy.stats import fisher_exact  # its import takes longer than the rest of the command
+
+    table = [[invalid, runs - invalid], [base_invalid, base_runs - base_invalid]]
+    return float(fisher_exact(table, alternative="greater").pvalue)
+
+
+def _p_value_of_outages(before: Sequence[float], after: Sequence[float]) -> float:
+    """Return the p-value of the outages ``after`` being longer. It is 1 for too few runs or a small difference."""
+    if min(len(before), len(after)) < FEWEST_RUNS or median(after) - median(before) < _MIN_OUTAGE_DIFFERENCE_MS:
+        return 1.0
+    from scipy.stats import mannwhitneyu
+
+    return float(mannwhitneyu(after, before, alternative="greater").pvalue)
