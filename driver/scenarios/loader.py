@@ -21,7 +21,8 @@ from raftmon.setup.plugins.loader import load_module
 from raftmon.setup.plugins.names import by_name
 from raftmon.setup.plugins.registry import is_file, unknown, whole_path
 
-AFFECTED, CONTROL = "affected", "control"
+AFFECTED = "affected"
+CONTROL = "control"
 Play = Callable[[Stage], str | None]
 
 
@@ -54,8 +55,8 @@ class Loaded:
 
     def server(self, version: str) -> str | None:
         """Return the server of a ``version``, as ``raftmon servers`` takes it. None for a user's own system."""
-        own = is_file(self.scenario.system) and version == _plain_name(self.scenario.system)
-        return None if own else version
+        is_users_system = is_file(self.scenario.system) and version == _plain_name(self.scenario.system)
+        return None if is_users_system else version
 
 
 def _plain_name(system: str) -> str:
@@ -63,10 +64,13 @@ def _plain_name(system: str) -> str:
     return system.rsplit("/", 1)[-1].partition(".py")[0].removesuffix(".toml")
 
 
-def _loaded(module: ModuleType, where: str, name: str, system: str = "") -> Loaded:
+def _read_module(module: ModuleType, where: str, name: str, system: str = "") -> Loaded:
     """Return the scenario of a module. ``name`` and ``system`` are those of a scenario that has none itself."""
-    scenario, data = getattr(module, "SCENARIO", None), vars(module)
-    play = data.get("play", _play_program(data) if "PROGRAM" in data else None)
+    data = vars(module)
+    scenario = data.get("SCENARIO")
+    default_play = _make_default_play(data) if "PROGRAM" in data else None
+    play = data.get("play", default_play)
+
     if not isinstance(scenario, Scenario) or not callable(play):
         raise InputError(f"{where} is no scenario: it needs SCENARIO = Scenario(...) and def play(stage)")
     if bool(scenario.fixed_in) != bool(scenario.fixed_source) or not isinstance(scenario.fixed_in, tuple | list):
@@ -76,65 +80,82 @@ def _loaded(module: ModuleType, where: str, name: str, system: str = "") -> Load
         )
     if not (scenario.system or system):
         raise InputError(f"{where} names no system: write Scenario(system=...)")
+
     kind = SYSTEMS.get(scenario.system or system)
-    page = kind.promised.source if scenario.promise and kind and kind.promised else ""
+    promises_page = kind.promised.source if scenario.promise and kind and kind.promised else ""
     addresses = (scenario.report, scenario.related_report, scenario.proposed_fix, *scenario.sources)
     scenario = replace(
         scenario,
         sources=tuple(dict.fromkeys(filter(None, addresses))),
         name=scenario.name or as_name(name),
         system=scenario.system or system,
-        promise_source=scenario.promise_source or page,
+        promise_source=scenario.promise_source or promises_page,
     )
     return Loaded(scenario, play, where, data)
 
 
-def _play_program(data: Mapping[str, Any]) -> Play:
+def _make_default_play(data: Mapping[str, Any]) -> Play:
     """Return ``play`` for a module that has none, but a program over the server's API (docs/search.md)."""
 
     def play(stage: Stage) -> str | None:
         """Play ``PROGRAM``, or on the control ``CONTROL`` if that has other steps (``control_without``)."""
         control = data["CONTROL"] if stage.scenario.control_without else None
-        found: str | None = by_name("raftmon.scenario:play_program")(stage, data["PROGRAM"], control)
-        return found
+        anomaly: str | None = by_name("raftmon.scenario:play_program")(stage, data["PROGRAM"], control)
+        return anomaly
 
     return play
 
 
-def _known_bugs() -> Iterator[str]:
+def _list_bug_modules() -> Iterator[str]:
+    """Yield the names of the modules in each system's folder ``bugs``."""
     for system in pkgutil.iter_modules(adapters.__path__, f"{adapters.__name__}."):
         spec = importlib.util.find_spec(f"{system.name}.bugs") if system.ispkg else None
         if spec is not None:
-            yield from (one.name for one in pkgutil.iter_modules(spec.submodule_search_locations, f"{spec.name}."))
+            yield from (
+                module.name for module in pkgutil.iter_modules(spec.submodule_search_locations, f"{spec.name}.")
+            )
 
 
 def scenarios() -> dict[str, Loaded]:
     """Return the scenarios of raftmon by name."""
-    found = {}
-    for name in sorted(_known_bugs(), key=lambda one: one.rpartition(".")[2]):
+    by_scenario_name = {}
+    for name in sorted(_list_bug_modules(), key=lambda dotted_name: dotted_name.rpartition(".")[2]):
         *_, system, _, module = name.split(".")
-        loaded = _loaded(importlib.import_module(name), name, module, system)
-        found[loaded.scenario.name] = replace(loaded, where=loaded.scenario.name)
-    return found
+        loaded = _read_module(importlib.import_module(name), name, module, system)
+        by_scenario_name[loaded.scenario.name] = replace(loaded, where=loaded.scenario.name)
+    return by_scenario_name
 
 
 def by_any_name() -> dict[str, Loaded]:
     """Return the scenarios of raftmon by name and by former name."""
-    found = scenarios()
-    return found | {old: one for one in found.values() for old in one.scenario.formerly}
+    current = scenarios()
+    return current | {former_name: loaded for loaded in current.values() for former_name in loaded.scenario.formerly}
+
+
+def _load_file(name: str) -> Loaded:
+    """Return the scenario of a user's file. The paths that it names are resolved from the file's folder."""
+    path = Path(name).resolve()
+    if not path.is_file():
+        raise InputError(f"there is no file {name}: name a scenario (raftmon reproduce --list) or a .py file")
+
+    loaded = _read_module(load_module(Path(name), "scenario"), str(path), path.stem)
+    folder = path.parent
+    declared = loaded.scenario
+    scenario = replace(
+        declared,
+        system=whole_path(declared.system, folder),
+        workload=whole_path(declared.workload, folder),
+        codecs=tuple(whole_path(codec, folder) for codec in declared.codecs),
+        rules=tuple(whole_path(rules, folder) for rules in declared.rules),
+    )
+    return replace(loaded, scenario=scenario, folder=folder)
 
 
 def load_scenario(name: str) -> Loaded:
     """Return a scenario, given its name, a former name, or a ``.py`` file. Raises InputError if there is none."""
     if name.endswith(".py"):
-        path = Path(name).resolve()
-        if not path.is_file():
-            raise InputError(f"there is no file {name}: name a scenario (raftmon reproduce --list) or a .py file")
-        loaded, folder = _loaded(load_module(Path(name), "scenario"), str(path), path.stem), path.parent
-        own = loaded.scenario
-        paths: dict[str, Any] = {name: whole_path(getattr(own, name), folder) for name in ("system", "workload")}
-        paths |= {name: tuple(whole_path(one, folder) for one in getattr(own, name)) for name in ("codecs", "rules")}
-        return replace(loaded, scenario=replace(own, **paths), folder=folder)
+        return _load_file(name)
+
     known = by_any_name()
     if name not in known:
         raise unknown("scenario", name, scenarios(), ", or a .py file", "raftmon reproduce --list")

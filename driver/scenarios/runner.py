@@ -7,13 +7,14 @@ import hashlib
 import statistics
 import time
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from raftmon.adapters.registry import with_servers
 from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, Loaded, by_any_name
+from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentSettings
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, list_runs
 from raftmon.driver.trials.pools import side_by_side
@@ -59,13 +60,14 @@ class Side:
         """Return the exit status if no attempt could be set up."""
         return EXIT_USAGE if self.mistakes else EXIT_UNKNOWN
 
-    def add(self, result: dict[str, Any]) -> None:
+    def add(self, result: AttemptResult) -> None:
         """Count one attempt."""
         self.of += 1
         self.shown += result["outcome"] == AttemptOutcome.SHOWN
         self.not_set_up += result["outcome"] == AttemptOutcome.NOT_SET_UP
         self.mistakes += bool(result.get("mistake"))
         self.seconds += result["seconds"]
+
         if result["sentence"]:
             self.sentences.append(result["sentence"])
             self.said[result["outcome"]] = self.said[result["outcome"]] or result["sentence"]
@@ -98,18 +100,21 @@ class Reproduced:
     @property
     def exit_status(self) -> int:
         """Return 0 if only the affected version has the bug, 2 (or 64) if no attempt could be set up, else 1."""
-        control_silent = self.control is None or not self.control.shown
-        if control_silent and (self.affected.shown or not self.affected.of):  # not of: only the control was asked for
-            if self.control is not None and self.control.of and self.control.not_set_up == self.control.of:
-                return self.control.broken_status
-            return EXIT_VALID
-        if control_silent and self.affected.not_set_up == self.affected.of:
-            return self.affected.broken_status
-        return EXIT_INVALID
+        affected = self.affected
+        control = self.control
+        if control is not None and control.shown:
+            return EXIT_INVALID
+
+        # The affected version has no attempts if only the control was requested.
+        if affected.of and not affected.shown:
+            return affected.broken_status if affected.not_set_up == affected.of else EXIT_INVALID
+        if control is not None and control.of and control.not_set_up == control.of:
+            return control.broken_status
+        return EXIT_VALID
 
     def to_json(self) -> dict[str, Any]:
         """Return the results for ``--json``. ``control`` is null if there is no version without the bug."""
-        names = (
+        scenario_fields = (
             "promise",
             "promise_source",
             "needs",
@@ -124,58 +129,71 @@ class Reproduced:
             "name": self.scenario.name,
             "affected": self.affected.to_json(),
             "control": self.control.to_json() if self.control else None,
-            **{name: getattr(self.scenario, name) for name in names},
+            **{name: getattr(self.scenario, name) for name in scenario_fields},
         }
 
 
 def to_reproduce(loaded: Loaded, affected: str | None = None, control: str | None = None) -> Reproduced:
     """Return a scenario without attempts, on these or its default versions. ``control`` may be ``none``."""
     scenario = loaded.scenario
-    shown_on = affected or loaded.affected
-    options = dict(scenario.control_options)
+    affected_version = affected or loaded.affected
+    control_options = dict(scenario.control_options)
     if scenario.control_without:
-        options["without"] = scenario.control_without
-    of_options = shown_on if options else "none"  # the same server, with other settings or fewer steps
-    against = control or (scenario.control[0] if scenario.control else of_options)
-    return Reproduced(scenario, Side(shown_on), Side(against, options) if against != "none" else None)
+        control_options["without"] = scenario.control_without
+
+    if control:
+        control_version = control
+    elif scenario.control:
+        control_version = scenario.control[0]
+    elif control_options:
+        control_version = affected_version  # the same server, with other settings or fewer steps
+    else:
+        control_version = "none"
+
+    control_side = None if control_version == "none" else Side(control_version, control_options)
+    return Reproduced(scenario, Side(affected_version), control_side)
 
 
-Found = Sequence[tuple[Loaded, Reproduced]]
+Reproductions = Sequence[tuple[Loaded, Reproduced]]
 
 
-def new_call(found: Found) -> str:
+def new_call(reproductions: Reproductions) -> str:
     """Return an identifier for a call of the command: its time, and a digest of the scenarios and versions."""
-    return f"{datetime.datetime.now(datetime.UTC):%Y%m%dT%H%M%S.%fZ}-{_digest(found)}"
+    return f"{datetime.datetime.now(datetime.UTC):%Y%m%dT%H%M%S.%fZ}-{_digest(reproductions)}"
 
 
-def call_to_resume(store: Path, found: Found) -> str | None:
+def call_to_resume(store: Path, reproductions: Reproductions) -> str | None:
     """Return the newest call in the store for the same scenarios and versions, or None."""
-    calls = {str(config.get("call")) for config, _ in _attempts(store)}
-    return max((call for call in calls if call.endswith(f"-{_digest(found)}")), default=None)
+    calls = {str(config.get("call")) for config, _ in _read_attempts(store)}
+    return max((call for call in calls if call.endswith(f"-{_digest(reproductions)}")), default=None)
 
 
-def made_by(call: str, store: Path) -> dict[tuple[str, str, int], dict[str, Any]]:
+def made_by(call: str, store: Path) -> dict[tuple[str, str, int], AttemptResult]:
     """Return the results of a call by scenario, side and seed, without those that could not be set up."""
-    done = {}
-    for config, attempt in _attempts(store):
+    results = {}
+    for config, attempt in _read_attempts(store):
         if config.get("call") == call and attempt["outcome"] != AttemptOutcome.NOT_SET_UP:
             side = CONTROL if config["control"] else AFFECTED
-            done[str(config["scenario"]), side, int(config["config"]["seed"])] = attempt
-    return done
+            results[str(config["scenario"]), side, int(config["config"]["seed"])] = attempt
+    return results
 
 
 def recorded(store: Path, scenarios: Sequence[Loaded]) -> list[tuple[Loaded, Reproduced]]:
     """Return the recorded results of scenarios on their default versions. Those without attempts are left out."""
-    found = {loaded.scenario.name: to_reproduce(loaded) for loaded in scenarios}
-    for config, attempt in _attempts(store):
-        into = found.get(str(config.get("scenario")))
-        side = into and (into.control if config.get("control") else into.affected)
-        if side and side.version == config.get("server"):
+    results = {loaded.scenario.name: to_reproduce(loaded) for loaded in scenarios}
+    for config, attempt in _read_attempts(store):
+        result = results.get(str(config.get("scenario")))
+        if result is None:
+            continue
+        side = result.control if config.get("control") else result.affected
+        if side is not None and side.version == config.get("server"):
             side.add(attempt)
-    return [(one, found[one.scenario.name]) for one in scenarios if found[one.scenario.name].affected.of]
+
+    pairs = [(loaded, results[loaded.scenario.name]) for loaded in scenarios]
+    return [(loaded, result) for loaded, result in pairs if result.affected.of]
 
 
-def _attempts(store: Path) -> Iterator[tuple[dict[str, Any], dict[str, Any]]]:
+def _read_attempts(store: Path) -> Iterator[tuple[dict[str, Any], AttemptResult]]:
     """Yield the configuration and the result of every attempt in a store, oldest first, with present scenario names."""
     known = by_any_name()
     for folder in list_runs(store):
@@ -183,14 +201,18 @@ def _attempts(store: Path) -> Iterator[tuple[dict[str, Any], dict[str, Any]]]:
         if isinstance(attempt, dict):
             config = folder.load(CONFIG) or {}
             name = str(config.get("scenario"))
-            yield {**config, "scenario": known[name].scenario.name if name in known else name}, attempt
+            present_name = known[name].scenario.name if name in known else name
+            yield {**config, "scenario": present_name}, cast(AttemptResult, attempt)
 
 
-def _digest(found: Found) -> str:
-    versions = [
-        ((*loaded.scenario.formerly, loaded.scenario.name)[0], one.affected.version, one.control and one.control.label)
-        for loaded, one in found
-    ]  # by the first name, for calls that were interrupted under it
+def _digest(reproductions: Reproductions) -> str:
+    """Return a short hash of the scenarios and their versions."""
+    versions = []
+    for loaded, result in reproductions:
+        # The oldest name is used, so that a call can be resumed after a scenario was renamed.
+        oldest_name = (*loaded.scenario.formerly, loaded.scenario.name)[0]
+        control_label = result.control.label if result.control else None
+        versions.append((oldest_name, result.affected.version, control_label))
     return hashlib.sha256(repr(sorted(versions, key=str)).encode()).hexdigest()[:12]
 
 
@@ -198,19 +220,33 @@ ATTEMPT_S = 300.0
 """How long one attempt may take before it is ended: *could not be set up*."""
 
 _MOST_SERVERS = 8
-"""So many further servers the steps of a scenario may name."""
+"""The number of additional servers that the steps of a scenario may name."""
 
-Outcome = dict[str, Any]
+Outcome = AttemptResult
 
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """A planned attempt. ``side`` is AFFECTED or CONTROL."""
+    """A planned attempt. ``side`` is AFFECTED or CONTROL. ``experiment`` is set for a published experiment."""
 
     loaded: Loaded
     side: str
     version: str
     seed: int
+    experiment: ExperimentSettings | None = None
+
+    @property
+    def server(self) -> str | None:
+        """Return the specification of the server, or None for the system's default."""
+        return self.experiment.server if self.experiment else self.loaded.server(self.version)
+
+    @property
+    def time_limit_s(self) -> float:
+        """Return how long the attempt may take, including a slow start and the length of an experiment."""
+        limit_s = ATTEMPT_S + max(0.0, self.loaded.scenario.start_timeout_s - START_S)
+        if self.experiment is not None:
+            limit_s += self.experiment.cut_s + self.experiment.after_s
+        return limit_s
 
     @property
     def of(self) -> tuple[str, str]:
@@ -219,23 +255,22 @@ class Attempt:
 
 
 def attempts(
-    found: Sequence[tuple[Loaded, Reproduced]], repeat: int, seed: int, only: str | None = None
+    reproductions: Sequence[tuple[Loaded, Reproduced]], repeat: int, seed: int, only: str | None = None
 ) -> list[Attempt]:
     """Return the attempts in rounds, one on each version, so that an interruption leaves no scenario without any."""
-    made = []
-    for number in range(repeat):
-        for loaded, one in found:
-            for name, side in ((AFFECTED, one.affected), (CONTROL, one.control)):
-                if side is not None and only in (None, name):
-                    made.append(Attempt(loaded, name, side.version, seed + number))
-    return made
+    planned = []
+    for round_number in range(repeat):
+        for loaded, result in reproductions:
+            for side_name, side in ((AFFECTED, result.affected), (CONTROL, result.control)):
+                if side is not None and only in (None, side_name):
+                    planned.append(Attempt(loaded, side_name, side.version, seed + round_number))
+    return planned
 
 
 def play_all(
-    wanted: Sequence[Attempt], jobs: int, play: Callable[[Attempt], Outcome], say: Callable[[str], None]
+    wanted: Iterable[Attempt], jobs: int, play: Callable[[Attempt], Outcome], say: Callable[[str], None]
 ) -> Iterator[tuple[Attempt, Outcome]]:
-    """Run every attempt once, up to ``jobs`` at a time, and yield them in the order in which they end (see
-    ``side_by_side``).
+    """Run every attempt once, up to ``jobs`` at a time, and yield them in the order in which they end.
 
     Some scenarios require to run alone. An attempt that could not be set up next to others is repeated alone, which is
     reported through ``say``, and the second result counts. It is not repeated if the scenario's file has an error, or
@@ -243,79 +278,84 @@ def play_all(
     """
     hopeless: set[tuple[str, str]] = set()
 
-    def spoiled(one: Attempt, outcome: Outcome) -> bool:
-        again = outcome["outcome"] == AttemptOutcome.NOT_SET_UP and not outcome.get("mistake")
-        if again:
-            say(f"{one.of[0]} on {one.version} could not be set up beside others: to be made again alone")
-        return again
+    def needs_retry_alone(attempt: Attempt, outcome: Outcome) -> bool:
+        is_retried = outcome["outcome"] == AttemptOutcome.NOT_SET_UP and not outcome.get("mistake")
+        if is_retried:
+            say(
+                f"{attempt.loaded.scenario.name} on {attempt.version} could not be set up beside others: to be made again alone"
+            )
+        return is_retried
 
-    played = side_by_side(
+    results = side_by_side(
         wanted,
         lambda: jobs,
         play,
-        alone=lambda one: one.loaded.scenario.alone,
-        spoiled=spoiled,
-        worth=lambda one: (one.of[0], one.version) not in hopeless,
+        alone=lambda attempt: attempt.loaded.scenario.alone,
+        spoiled=needs_retry_alone,
+        worth=lambda attempt: (attempt.loaded.scenario.name, attempt.version) not in hopeless,
     )
-    for one, outcome in played:
+
+    for attempt, outcome in results:
         if outcome["outcome"] == AttemptOutcome.NOT_SET_UP:
-            hopeless.add((one.of[0], one.version))
-        yield one, outcome
+            hopeless.add((attempt.loaded.scenario.name, attempt.version))
+        yield attempt, outcome
 
 
 def left_s(left: Collection[Attempt], spent_s: Mapping[tuple[str, str], Sequence[float]], jobs: int) -> float | None:
     """Estimate the time for the remaining attempts by those of the same scenario, or all. None before any has ended."""
-    known = {of: statistics.fmean(took) for of, took in spent_s.items() if took}
-    if not known:
+    mean_s = {key: statistics.fmean(durations) for key, durations in spent_s.items() if durations}
+    if not mean_s:
         return None
-    usual = statistics.fmean(known.values())
-    alone = sum(known.get(one.of, usual) for one in left if one.loaded.scenario.alone)
-    beside = sum(known.get(one.of, usual) for one in left if not one.loaded.scenario.alone)
-    return alone + beside / jobs
+
+    default_s = statistics.fmean(mean_s.values())
+    serial_s = sum(mean_s.get(attempt.of, default_s) for attempt in left if attempt.loaded.scenario.alone)
+    parallel_s = sum(mean_s.get(attempt.of, default_s) for attempt in left if not attempt.loaded.scenario.alone)
+    return serial_s + parallel_s / jobs
 
 
-def play_once(one: Attempt, store: Path, call: str) -> Outcome:
+def play_once(attempt: Attempt, store: Path, call: str) -> Outcome:
     """Make one attempt in its own process. ``call`` is saved in the run's folder (see ``made_by``).
 
     A server that is missing is installed first, which may take longer than an attempt. Raises RaftmonError, with the
     exit status of the attempt, if raftmon itself failed or refused.
     """
-    scenario = one.loaded.scenario
-    with_servers(scenario.system, one.loaded.server(one.version), {})
-    limit_s = ATTEMPT_S + max(0.0, scenario.start_timeout_s - START_S)
-    began_s = time.time()
-    order = {
-        "where": one.loaded.where,
-        "version": one.version,
-        "seed": f"{one.seed}",
-        "store": str(store),
-        "control": one.side == CONTROL,
-        "start_s": scenario.start_timeout_s,
-        "call": call,
-        "began_s": began_s,
-    }
+    scenario = attempt.loaded.scenario
+    with_servers(scenario.system, attempt.server, {})  # installs them here, because the sandbox has no network
+    request = AttemptRequest(
+        where=attempt.loaded.where,
+        version=attempt.version,
+        server=attempt.server,
+        seed=str(attempt.seed),
+        store=str(store),
+        is_control=attempt.side == CONTROL,
+        start_timeout_s=scenario.start_timeout_s,
+        call=call,
+        began_s=time.time(),
+        experiment=attempt.experiment,
+    )
+
     with kept("raftmon.driver.scenarios.worker") as process:
         try:
-            outcome = process.ask(order, limit_s)
+            result = process.ask(request, attempt.time_limit_s)
             for _ in range(_MOST_SERVERS):
-                if not (missing := outcome.get("missing")):
+                if not (missing_server := result.get("missing")):
                     break
-                resolve(missing)  # a server that the steps name, which a sandbox cannot fetch
-                outcome = process.ask(order, limit_s)
-            return outcome
+                resolve(missing_server)  # a server that the steps name
+                result = process.ask(request, attempt.time_limit_s)
         except TookTooLong as error:
-            return not_set_up(str(error), began_s)
+            return not_set_up(str(error), request.began_s)
+    return cast(AttemptResult, result)
 
 
 def play_on(version: str, loaded: Loaded, repeat: int, store: Path, say: Callable[[str], None]) -> Side:
     """Run the attempts on one version in turn. ``say`` is called for each. Raises as ``play_once`` does."""
-    found = to_reproduce(loaded, version, "none")
-    call = new_call([(loaded, found)])
-    for number, one in enumerate(attempts([(loaded, found)], repeat, 1), 1):
-        outcome = play_once(one, store, call)
-        found.affected.add(outcome)
+    result = to_reproduce(loaded, version, "none")
+    call = new_call([(loaded, result)])
+    for number, attempt in enumerate(attempts([(loaded, result)], repeat, 1), 1):
+        outcome = play_once(attempt, store, call)
+        result.affected.add(outcome)
         say(f"{version} {number} of {repeat}: {outcome['outcome']} ({outcome['seconds']:.1f} s)")
-    return found.affected
+    return result.affected
 
 
 def not_set_up(why: str, began_s: float) -> Outcome:

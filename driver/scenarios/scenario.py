@@ -24,23 +24,18 @@ def scenario_source(
     ``of`` says where the scenario came from, ``fields`` are those of ``Scenario``, and ``play`` are the lines that play
     it. They may call ``uses``, a function of ``raftmon.scenario``, and name what the lines of ``data`` define.
     """
-    return "\n".join(
-        (
-            f'"""{of}"""',
-            "",
-            f"from raftmon.scenario import Scenario{f', {uses}' if uses else ''}",
-            "",
-            "SCENARIO = Scenario(",
-            *(f"    {name}={value!r}," for name, value in fields),
-            ")",
-            "",
-            *((*data, "") if data else ()),
-            "",
-            "def play(stage):",
-            *(f"    {line}" for line in play),
-            "",
-        )
-    )
+    imports = f"Scenario, {uses}" if uses else "Scenario"
+    lines = [f'"""{of}"""', "", f"from raftmon.scenario import {imports}", ""]
+
+    lines.append("SCENARIO = Scenario(")
+    lines += [f"    {name}={value!r}," for name, value in fields]
+    lines += [")", ""]
+    if data:
+        lines += [*data, ""]
+
+    lines += ["", "def play(stage):"]
+    lines += [f"    {line}" for line in play]
+    return "\n".join(lines) + "\n"
 
 
 def as_name(text: str) -> str:

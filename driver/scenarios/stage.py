@@ -48,7 +48,7 @@ ETCD_CLIENT_PORT = 2379
 _READ_S = 5.0
 _STORES_S = 2.0
 _LOOK_AGAIN_S = 0.1
-_AT_ONCE = (*MISTAKES, CouldNotSetUp, ServerMissing)
+_NOT_RETRIED = (*MISTAKES, CouldNotSetUp, ServerMissing)
 """Exceptions that are raised immediately, because waiting does not help."""
 
 
@@ -88,20 +88,22 @@ class Stage:
         """Return a client for etcd's own API at a node."""
         if not self.inner.adapter.name.startswith("etcd"):
             raise RaftmonError(f"{self.inner.adapter.name} has no etcd API: use stage.client")
-        api = by_name("raftmon.adapters.etcd.api:EtcdApi")
+
+        api_class = by_name("raftmon.adapters.etcd.api:EtcdApi")
         tls = TlsIdentity.of_client(self.inner.folder.path) if hooks(self.inner.adapter).clients_use_tls else None
-        made: EtcdApi = api(f"{self.inner.topology.host(node).address}:{ETCD_CLIENT_PORT}", timeout_s, tls=tls)
-        self._stack.callback(made.close)
-        return made
+        client: EtcdApi = api_class(f"{self.inner.topology.host(node).address}:{ETCD_CLIENT_PORT}", timeout_s, tls=tls)
+        self._stack.callback(client.close)
+        return client
 
     def beside_server(self, program: str) -> str:
         """Return the path of a program next to the server, such as etcdctl. Raises CouldNotSetUp if it is missing."""
-        topology, folder = self.inner.topology, self.inner.folder.path
+        topology = self.inner.topology
+        folder = self.inner.folder.path
         server = Path(self.inner.adapter.command(topology.nodes[0], topology, folder).argv[0])
-        found = shutil.which(program, path=str(server.parent))
-        if found is None:
+        path = shutil.which(program, path=str(server.parent))
+        if path is None:
             raise CouldNotSetUp(f"there is no {program} beside {server}")
-        return found
+        return path
 
     def judge(self, workload: str | None = None) -> list[Result]:
         """Check the history so far, and return the results of the workload's checkers."""
@@ -110,14 +112,14 @@ class Stage:
 
     def violation(self, invariant: str | None = None) -> str | None:
         """Return a description of the first message that violated this rule of Raft (default: any rule), or None."""
-        found = new_violations(self.inner.folder.path)()
-        return next((str(one) for one in found if invariant in (None, one.rule)), None)
+        violations = new_violations(self.inner.folder.path)()
+        return next((str(violation) for violation in violations if invariant in (None, violation.rule)), None)
 
     def ask_wire(self, query: str, *values: object) -> Any:
         """Return the first value of an SQL query on the messages (docs/messages-reference.md), or None."""
         caught_up(self.inner.folder.path)
-        with contextlib.closing(open_store(self.inner.folder.path / "messages.sqlite")) as record:
-            row = record.execute(query, values).fetchone()
+        with contextlib.closing(open_store(self.inner.folder.path / "messages.sqlite")) as database:
+            row = database.execute(query, values).fetchone()
         return row[0] if row is not None else None
 
     def delivered(self) -> int:
@@ -130,16 +132,16 @@ class Stage:
     def term(self) -> int:
         """Return the newest term of the recorded messages, or 0."""
         caught_up(self.inner.folder.path)
-        with contextlib.closing(open_store(self.inner.folder.path / "messages.sqlite")) as record:
-            return newest_term(record, busiest_group(record), time.monotonic_ns())
+        with contextlib.closing(open_store(self.inner.folder.path / "messages.sqlite")) as database:
+            return newest_term(database, busiest_group(database), time.monotonic_ns())
 
     def outage_ms(self, from_ns: int, to_ns: int) -> float:
         """Return the longest time without a response to any client, between two times (CLOCK_MONOTONIC).
 
         It is 0 if that is less than 500 ms. Working clients are included once their ``with`` block has ended.
         """
-        found = outages(read_history(self.inner.folder.path), from_ns, to_ns)
-        return max((one["ms"] for one in found), default=0.0)
+        gaps = outages(read_history(self.inner.folder.path), from_ns, to_ns)
+        return max((gap["ms"] for gap in gaps), default=0.0)
 
     def until_wire(self, ask: Callable[[], T | None], timeout_s: float = 3.0) -> T | None:
         """See ``within``. The default time suffices for ``ask_wire``, since messages are recorded with a delay."""
@@ -147,11 +149,11 @@ class Stage:
 
     def within(self, ask: Callable[[], T | None], timeout_s: float) -> T | None:
         """Return the first true result of ``ask`` within a time, or None. Exceptions are treated as by ``until``."""
-        return until(lambda: attempt(ask, _AT_ONCE)[0], timeout_s) or None
+        return until(lambda: attempt(ask, _NOT_RETRIED)[0], timeout_s) or None
 
     def anomaly(self, workload: str | None = None) -> str | None:
         """Return the message of the first checker whose result is *invalid*, or None."""
-        return next((one.sentence for one in self.judge(workload) if one.valid is Valid.NO), None)
+        return next((result.sentence for result in self.judge(workload) if result.valid is Valid.NO), None)
 
     def work_under(
         self, faults: str, seconds: float, workload: str | None = None, seed: str | None = None, **options: Any
@@ -169,18 +171,23 @@ class Stage:
 
     def read_back(self, workload: str | None = None) -> None:
         """Read the workload's data through every node, as the last phase of a run does: its keys, or its queues."""
-        name = make_workload(whole_path(workload or self.scenario.workload, self._folder))
-        read_back(self.inner, name, _READ_S)
+        instance = make_workload(whole_path(workload or self.scenario.workload, self._folder))
+        read_back(self.inner, instance, _READ_S)
 
     def broken(self, *checkers: str, workload: str | None = None) -> str | None:
         """Return the message of the first of these checkers (default: all) whose result is *invalid*, or None."""
-        folder, topology = self.inner.folder, self.inner.topology
+        folder = self.inner.folder
+        topology = self.inner.topology
         ask_stores(self.inner, _STORES_S)
         caught_up(folder.path)
-        history, name = read_history(folder.path), workload or self.scenario.workload
+
+        history = read_history(folder.path)
+        name = workload or self.scenario.workload
         results = judged(folder, history, name, topology.node_names(), trusted=True, live=True)
-        found = (one for one in results if one.valid is Valid.NO and (not checkers or one.checker in checkers))
-        return next((one.sentence for one in found), None)
+        anomalies = (
+            result for result in results if result.valid is Valid.NO and (not checkers or result.checker in checkers)
+        )
+        return next((result.sentence for result in anomalies), None)
 
     def leader(self, timeout_s: float = 30.0) -> str:
         """Wait for a leader, and return its name."""
@@ -191,28 +198,28 @@ class Stage:
 
         An exception of ``ask``, such as a client's, counts as *not yet*; mistakes such as a NameError are raised.
         """
-        last: Exception | None = None
+        last_error: Exception | None = None
 
-        def asked() -> Any:
-            nonlocal last
-            answer, last = attempt(ask, _AT_ONCE)
+        def try_once() -> Any:
+            nonlocal last_error
+            answer, last_error = attempt(ask, _NOT_RETRIED)
             return answer
 
         try:
-            return eventually(asked, what, timeout_s)
+            return eventually(try_once, what, timeout_s)
         except NotInTime as error:
-            why = f" ({with_place(last)})" if last is not None else ""
+            why = f" ({with_place(last_error)})" if last_error is not None else ""
             raise CouldNotSetUp(f"{error}{why}") from error
 
     def write(self, node: str, key: str, value: Any, timeout_s: float = 30.0) -> None:
         """Write through a node until an attempt is acknowledged. Raises CouldNotSetUp if none is within the time."""
         client = self.client(node)
 
-        def done() -> bool:
+        def try_write() -> bool:
             client.write(key, value)
             return True
 
-        self.until(done, f"a write through {node}", timeout_s)
+        self.until(try_write, f"a write through {node}", timeout_s)
 
     def read(self, node: str, key: str, timeout_s: float = 30.0) -> Any:
         """Return the key's value, read through a node. Raises CouldNotSetUp if no attempt succeeds within the time."""
@@ -228,18 +235,20 @@ class Stage:
         Use it for bugs that make a cluster unavailable, after all faults have ended. The history records the reads.
         """
         clients = {node: self.client(node, 2.0) for node in self.nodes}
-        words = dict.fromkeys(self.nodes, "nothing")
+        last_errors = dict.fromkeys(self.nodes, "nothing")
+
         deadline = time.monotonic() + seconds
         while time.monotonic() < deadline:
             for node, client in clients.items():
                 try:
                     client.read(key)
                 except (Definite, Indefinite) as error:
-                    words[node] = str(error)
+                    last_errors[node] = str(error)
                 else:
                     return None
             time.sleep(0.2)
-        reasons = "; ".join(f"{node} says: {word}" for node, word in words.items())
+
+        reasons = "; ".join(f"{node} says: {message}" for node, message in last_errors.items())
         return f"no node answered a read for {seconds:g} s; {reasons}"
 
     def wait(self, seconds: float) -> None:
@@ -265,15 +274,16 @@ class Stage:
 
     def native(self, node: str, timeout_s: float = 5.0) -> Any:
         """Return a new official client of a node, which records no history. Raises CouldNotSetUp if there is none."""
-        system = self.inner.adapter
-        if not isinstance(system, Native):
+        adapter = self.inner.adapter
+        if not isinstance(adapter, Native):
             raise CouldNotSetUp(
-                f"the adapter {system.name} has no native client: use stage.client, or connect to stage.address"
+                f"the adapter {adapter.name} has no native client: use stage.client, or connect to stage.address"
             )
-        made = system.native(self.inner.topology.host(node), timeout_s)
-        if callable(close := getattr(made, "close", None)):
+
+        client = adapter.native(self.inner.topology.host(node), timeout_s)
+        if callable(close := getattr(client, "close", None)):
             self._stack.callback(attempt, close, ())  # it may fail: the node is dead
-        return made
+        return client
 
     def start(self, node: str, *, server: str | None = None, flags: Sequence[str] = (), empty: bool = False) -> None:
         """Start a node, or restart it (SIGTERM). Returns as soon as its process runs.
@@ -289,8 +299,8 @@ class Stage:
         """Return None as soon as a node serves clients. Otherwise return its last output, or that the time is over."""
         deadline = time.monotonic() + timeout_s
         while True:
-            if (words := self.ended(node)) is not None:
-                return words
+            if (last_output := self.ended(node)) is not None:
+                return last_output
             with contextlib.suppress(Exception):  # it cannot answer yet
                 if self.inner.serves(node, 1.0):
                     return None
@@ -300,9 +310,10 @@ class Stage:
 
     def ended(self, node: str) -> str | None:
         """Return the last output of a node that ended by itself and is down, else None."""
-        for words in self.inner.deaths():
-            nodes = (name for name in self.cluster.nodes if re.search(rf"(^| of ){name} ended", words))
-            self._ended.setdefault(next(nodes, ""), words)
+        for death in self.inner.deaths():
+            # A death reads "n1 ended ..." or "PROGRAM of n1 ended ...".
+            nodes = (name for name in self.cluster.nodes if re.search(rf"(^| of ){name} ended", death))
+            self._ended.setdefault(next(nodes, ""), death)
         return None if node in self.inner.alive() else self._ended.get(node)
 
     def hand_over(self, node: str, timeout_s: float = 30.0) -> None:
@@ -323,7 +334,7 @@ class Stage:
 
     def members(self) -> dict[str, str]:
         """Return ``voter`` or ``learner`` for each member of the cluster, by its node, as the leader knows them."""
-        return self._changing("list").roles()
+        return self._member_changes("list").roles()
 
     def add(self, node: str, *, learner: bool = False, start: bool = True) -> None:
         """Add a node to the cluster, and start it with an empty disk.
@@ -331,26 +342,29 @@ class Stage:
         The node was removed before, or is one of the scenario's ``spares`` (n4 in a cluster of three). A ``learner``
         has no vote until it is promoted. Unless ``start``, the node becomes a member but does not run.
         """
-        members = self._changing("add", learners=learner)
+        members = self._member_changes("add", learners=learner)
         self._ended.pop(node, None)
-        with _refused():
+        with _translate_refusal():
             members.add(node, learner=learner, start=start)
 
     def promote(self, node: str, timeout_s: float = 40.0) -> None:
         """Give a learner a vote, as soon as the system allows it."""
-        with _refused():
-            self._changing("promote", learners=True).promote(node, timeout_s)
+        with _translate_refusal():
+            self._member_changes("promote", learners=True).promote(node, timeout_s)
 
     def remove(self, node: str) -> None:
         """Remove a node from the cluster, and kill it."""
-        with _refused():
-            self._changing("remove").remove(node)
+        with _translate_refusal():
+            self._member_changes("remove").remove(node)
 
-    def _changing(self, what: str, *, learners: bool = False) -> MemberChanges:
-        missing = next((kind for kind in (Members, Learners) if self.inner.capability(kind) is None), None)
-        if missing is Members or (learners and missing is Learners):
-            name, whom = self.inner.adapter.name, "learners" if learners else "members"
-            raise CouldNotSetUp(f"the adapter {name} cannot {what} {whom} (capability {missing.__name__})")
+    def _member_changes(self, what: str, *, learners: bool = False) -> MemberChanges:
+        """Return the helper that changes members. Raises CouldNotSetUp if the adapter cannot do ``what``."""
+        subject = "learners" if learners else "members"
+        required = (Members, Learners) if learners else (Members,)
+        for capability in required:
+            if self.inner.capability(capability) is None:
+                name = self.inner.adapter.name
+                raise CouldNotSetUp(f"the adapter {name} cannot {what} {subject} (capability {capability.__name__})")
         return MemberChanges(self.inner)
 
     def _known_members(self) -> Sequence[str]:
@@ -363,7 +377,7 @@ class Stage:
 
 
 @contextlib.contextmanager
-def _refused() -> Iterator[None]:
+def _translate_refusal() -> Iterator[None]:
     """Turn a refusal of the system into CouldNotSetUp."""
     try:
         yield

@@ -15,7 +15,7 @@ from raftmon.driver.scenarios.runner import Reproduced, Side, to_reproduce
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.scenarios.status import format_status, link_report, link_status
 
-Found = Sequence[tuple[Loaded, Reproduced]]
+Reproductions = Sequence[tuple[Loaded, Reproduced]]
 HEAD = """# Bugs that raftmon reproduces
 
 `raftmon reproduce NAME` runs a scenario on an affected version and on a control. *m of n*: attempts that showed it.
@@ -58,27 +58,28 @@ class _Row(NamedTuple):
     cells: list[str]
 
 
-def time_taken(found: Found) -> str:
+def time_taken(reproductions: Reproductions) -> str:
     """Format the number of attempts and the sum of their times."""
-    sides = _sides(found)
+    sides = _list_sides(reproductions)
     seconds = sum(side.seconds for side in sides)
     took = f"{seconds / 60:.0f} minutes" if seconds >= 120 else f"{seconds:.0f} s"
     return f"{counted(sum(side.of for side in sides), 'attempt')}, {took} in all"
 
 
-def results(found: Found) -> Table:
+def results(reproductions: Reproductions) -> Table:
     """Return a table with a row per scenario."""
     table = Table(box=None, pad_edge=False, header_style="dim")
     for name in ("name", "affected", "shown", "control", "shown", "seconds"):
         table.add_column(name, justify="right" if name in ("shown", "seconds") else "left")
-    for _, one in found:
+
+    for loaded, result in reproductions:
         table.add_row(
-            one.scenario.name,
-            one.affected.version,
-            _counts(one.affected) if one.affected.of else "–",
-            one.control.label if one.control else "–",
-            _counts(one.control) if one.control else "–",
-            f"{sum(side.seconds for side in _sides([(_, one)])):.1f}",
+            result.scenario.name,
+            result.affected.version,
+            _format_counts(result.affected) if result.affected.of else "–",
+            result.control.label if result.control else "–",
+            _format_counts(result.control) if result.control else "–",
+            f"{sum(side.seconds for side in _list_sides([(loaded, result)])):.1f}",
         )
     return table
 
@@ -89,7 +90,7 @@ def listed(scenarios: Iterable[Loaded]) -> Table:
     for name in ("name", "what", "needs", "affected", "control", "tried", "report", "status"):
         table.add_column(name, no_wrap=True)
     for loaded in scenarios:
-        table.add_row(loaded.scenario.name, loaded.scenario.title, *(fact for _, fact in _facts(loaded)))
+        table.add_row(loaded.scenario.name, loaded.scenario.title, *(fact for _, fact in _list_facts(loaded)))
     return table
 
 
@@ -97,11 +98,12 @@ def described(scenarios: Iterable[Loaded]) -> Iterator[str]:
     """Yield the lines that ``raftmon reproduce --list`` prints on a terminal: a paragraph per scenario."""
     for loaded in scenarios:
         yield f"{loaded.scenario.name}: {loaded.scenario.title}"
-        yield from (f"  {name:<9} {fact}" for name, fact in _facts(loaded))
+        yield from (f"  {name:<9} {fact}" for name, fact in _list_facts(loaded))
 
 
-def _facts(loaded: Loaded) -> Iterator[tuple[str, str]]:
-    scenario, control = loaded.scenario, to_reproduce(loaded).control
+def _list_facts(loaded: Loaded) -> Iterator[tuple[str, str]]:
+    scenario = loaded.scenario
+    control = to_reproduce(loaded).control
     yield "needs", scenario.needs
     yield "affected", ", ".join(scenario.affected)
     yield "control", control.label if control else scenario.why_no_control or "–"
@@ -119,35 +121,46 @@ def format_report_cell(scenario: Scenario) -> str:
     return markdown_link(scenario.fixed_source, "the fix") or "–"
 
 
-def page(found: Found, machine: str, there: str = "") -> str:
-    """Return docs/atlas-bugs.md with these results. Rows of other scenarios are taken from ``there``, the old page.
+def page(reproductions: Reproductions, machine: str, old_page: str = "") -> str:
+    """Return docs/atlas-bugs.md with these results. Rows of other scenarios are taken from ``old_page``.
 
     The page names the machines of those rows, too.
     """
-    rows = _rows_of(there)
-    for loaded, one in found:
+    rows = _parse_rows(old_page)
+    for loaded, result in reproductions:
         rows.pop(loaded.scenario.name, None)
-        rows[one.scenario.name] = _row(loaded, one, _counts(one.affected), _counts(one.control) if one.control else "–")
-    earlier = _MEASURED.search(there) if len(rows) > len(found) else None
-    machines = [*(earlier[1].split(_AND) if earlier else ()), markdown_text(machine)]
-    return _page(f"Measured on {_AND.join(dict.fromkeys(machines))}.", rows)
+        rows[result.scenario.name] = _make_row(
+            loaded, result, _format_counts(result.affected), _format_counts(result.control) if result.control else "–"
+        )
+
+    earlier_machines = _MEASURED.search(old_page) if len(rows) > len(reproductions) else None
+    machines = [*(earlier_machines[1].split(_AND) if earlier_machines else ()), markdown_text(machine)]
+    return _format_page(f"Measured on {_AND.join(dict.fromkeys(machines))}.", rows)
 
 
-def renewed(there: str, known: Mapping[str, Loaded]) -> str:
-    """Return the page ``there`` with its counts, but with the current texts of the ``known`` scenarios."""
-    measured = _MEASURED.search(there)
-    old = {known[name].scenario.name: row for name, row in _rows_of(there).items() if name in known}
-    rows = {name: row for name, row in _rows_of(there).items() if name not in known}
+def renewed(old_page: str, known: Mapping[str, Loaded]) -> str:
+    """Return ``old_page`` with its counts, but with the current texts of the ``known`` scenarios."""
+    measured = _MEASURED.search(old_page)
+    page_rows = _parse_rows(old_page)
+    old_rows = {known[name].scenario.name: row for name, row in page_rows.items() if name in known}
+    rows = {name: row for name, row in page_rows.items() if name not in known}
+
     for loaded in known.values():
-        one, name = to_reproduce(loaded), loaded.scenario.name
-        row = rows[name] = _row(loaded, one, _NOT_MEASURED, _NOT_MEASURED if one.control else "–")
-        for version in (3, 5) if name in old else ():
-            if old[name].cells[version] == row.cells[version]:
-                row.cells[version + 1] = old[name].cells[version + 1]
-    return _page(measured[0] if measured else "", rows)
+        name = loaded.scenario.name
+        result = to_reproduce(loaded)
+        row = _make_row(loaded, result, _NOT_MEASURED, _NOT_MEASURED if result.control else "–")
+        rows[name] = row
+        if name not in old_rows:
+            continue
+
+        # A count is in the column after its version. It stays valid if that version is unchanged.
+        for column in (_COLUMNS.index("affected"), _COLUMNS.index("control")):
+            if old_rows[name].cells[column] == row.cells[column]:
+                row.cells[column + 1] = old_rows[name].cells[column + 1]
+    return _format_page(measured[0] if measured else "", rows)
 
 
-def _page(measured: str, rows: Mapping[str, _Row]) -> str:
+def _format_page(measured: str, rows: Mapping[str, _Row]) -> str:
     paragraphs = [measured] if measured else []
     for heading in (_FOUND_HEADING, _KNOWN_HEADING):
         cells = [row.cells for _, row in sorted(rows.items()) if row.heading == heading]
@@ -156,19 +169,19 @@ def _page(measured: str, rows: Mapping[str, _Row]) -> str:
     return HEAD + "\n\n".join(paragraphs) + "\n"
 
 
-def _row(loaded: Loaded, one: Reproduced, affected: str, control: str) -> _Row:
+def _make_row(loaded: Loaded, result: Reproduced, affected_count: str, control_count: str) -> _Row:
     scenario = loaded.scenario
-    words = (
+    plain_cells = (
         scenario.name,
         scenario.seen,
         scenario.needs,
-        one.affected.version,
-        affected,
-        one.control.label if one.control else scenario.why_no_control,
-        control,
+        result.affected.version,
+        affected_count,
+        result.control.label if result.control else scenario.why_no_control,
+        control_count,
     )
     cells = [
-        *map(markdown_text, words),
+        *map(markdown_text, plain_cells),
         link_status(scenario.status, scenario.fixed_in, scenario.status_source, scenario.fixed),
         format_report_cell(scenario),
         markdown_text(scenario.newest_tried or "–"),
@@ -176,17 +189,18 @@ def _row(loaded: Loaded, one: Reproduced, affected: str, control: str) -> _Row:
     return _Row(_FOUND_HEADING if scenario.found_with_raftmon else _KNOWN_HEADING, cells)
 
 
-def _rows_of(there: str) -> dict[str, _Row]:
+def _parse_rows(old_page: str) -> dict[str, _Row]:
     """Return the rows of a page by name.
 
     The rows of earlier versions end with the status. Some also lack what a bug needs, or have the seconds.
     """
     rows = {}
     heading = _KNOWN_HEADING
-    for line in there.splitlines():
+    for line in old_page.splitlines():
         if line in (_FOUND_HEADING, _KNOWN_HEADING):
             heading = line
 
+        # Split at bars that are not escaped.
         cells = [cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
         if len(cells) == _COLUMNS_TO_STATUS + 1:
             del cells[-2]
@@ -195,16 +209,17 @@ def _rows_of(there: str) -> dict[str, _Row]:
         if len(cells) == _COLUMNS_TO_STATUS:
             cells += ["–"] * (len(_COLUMNS) - len(cells))
 
+        # The pattern excludes the header and the line below it.
         if len(cells) == len(_COLUMNS) and re.fullmatch(r"(?!name$)[\w.-]*\w[\w.-]*", cells[0]):
             rows[cells[0]] = _Row(heading, cells)
     return rows
 
 
-def _counts(side: Side) -> str:
+def _format_counts(side: Side) -> str:
     """``4 of 5``, and how many of them could not be set up."""
     broken = f" ({side.not_set_up} not set up)" if side.not_set_up else ""
     return f"{side.shown} of {side.of}{broken}"
 
 
-def _sides(found: Found) -> list[Side]:
-    return [side for _, one in found for side in (one.affected, one.control) if side is not None]
+def _list_sides(reproductions: Reproductions) -> list[Side]:
+    return [side for _, result in found for side in (result.affected, result.control) if side is not None]

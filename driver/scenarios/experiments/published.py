@@ -1,29 +1,23 @@
-"""The published experiments: which links are cut, what is measured, and how runs are repeated on several systems."""
+"""The published experiments: which links are cut, what is measured, and on which systems."""
 
 from __future__ import annotations
 
-import itertools
 import sqlite3
-import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, fields
-from pathlib import Path
 from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from raftmon.adapters.registry import system_kind, system_names, with_server
+from raftmon.adapters.registry import system_kind, system_names
 from raftmon.driver.analysis.results.statistics import newest_term
 from raftmon.driver.histories.history import NEVER, History
 from raftmon.driver.histories.outages import longest_silence_ms
-from raftmon.driver.trials.pools import side_by_side
-from raftmon.driver.trials.worker_process import kept
 from raftmon.monitor.raft.database.query import busiest_group
 from raftmon.setup.binaries.servers import resolve
-from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import unknown
-from raftmon.setup.process.limits import START_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +30,7 @@ class CutWindow:
 
 
 @dataclass(frozen=True, slots=True)
-class Measured:
+class Measurements:
     """The results of one run.
 
     - ``outage_ms``, ``outage_after_ms``: the longest time in which no client got an answer, while links were cut and
@@ -60,52 +54,59 @@ class Measured:
     leaders: int
 
     @classmethod
-    def from_json(cls, row: Mapping[str, Any]) -> Measured:
+    def from_json(cls, row: Mapping[str, Any]) -> Measurements:
         """Return the results in such a row, or in a row of a CSV file. Raises KeyError or ValueError for other rows."""
-        values: dict[str, Any] = {one.name: _NUMBERS[str(one.type)](row[one.name]) for one in fields(cls)}
+        values: dict[str, Any] = {field.name: _NUMBERS[str(field.type)](row[field.name]) for field in fields(cls)}
         return cls(**values)
 
 
 _NUMBERS: Mapping[str, Callable[[Any], float]] = {"float": float, "int": int}
-MEASURES = tuple(one.name for one in fields(Measured))
+MEASURES = tuple(field.name for field in fields(Measurements))
 
 
 def successes(history: History) -> dict[str, NDArray[np.int64]]:
     """Return the sorted times at which operations succeeded, by the node that served them."""
     columns = history.columns
     succeeded = (columns.outcome == 0) & (columns.return_ns != NEVER)
-    found: dict[str, NDArray[np.int64]] = {}
+
+    times_by_node: dict[str, NDArray[np.int64]] = {}
     for node in sorted({node for node, _host in columns.places if node}):
         places = [code for code, (name, _host) in enumerate(columns.places) if name == node]
-        found[node] = np.sort(columns.return_ns[succeeded & np.isin(columns.place, places)])
-    return found
+        times_by_node[node] = np.sort(columns.return_ns[succeeded & np.isin(columns.place, places)])
+    return times_by_node
 
 
-def measure(by_node: Mapping[str, NDArray[np.int64]], window: CutWindow, wire: sqlite3.Connection) -> Measured:
+def measure(by_node: Mapping[str, NDArray[np.int64]], window: CutWindow, wire: sqlite3.Connection) -> Measurements:
     """Return the results from the clients' observations (see ``successes``) and the message database."""
-    none = np.array([], dtype=np.int64)
-    times = np.sort(np.concatenate([none, *by_node.values()]))
-    after = times[times >= window.heal_ns]
-    first_ns = min(int(after[0]), window.end_ns) if len(after) else window.end_ns
+    no_times = np.array([], dtype=np.int64)
+    times = np.sort(np.concatenate([no_times, *by_node.values()]))
+    times_after_heal = times[times >= window.heal_ns]
+    first_ns = min(int(times_after_heal[0]), window.end_ns) if len(times_after_heal) else window.end_ns
+
     group = busiest_group(wire)
-    before, healed, ended = (newest_term(wire, group, at) for at in (window.cut_ns, window.heal_ns, window.end_ns))
+    term_at_cut = newest_term(wire, group, window.cut_ns)
+    term_at_heal = newest_term(wire, group, window.heal_ns)
+    term_at_end = newest_term(wire, group, window.end_ns)
+
     span = (group, window.cut_ns, window.end_ns)
-    elections = "SELECT count(*), count(winner) FROM elections WHERE grp = ? AND start_ns BETWEEN ? AND ?"
-    started, won = wire.execute(elections, span).fetchone()
-    leaders = "SELECT count(*) FROM changes WHERE grp = ? AND time_ns BETWEEN ? AND ? AND what = 'leader'"
-    return Measured(
+    count_elections = "SELECT count(*), count(winner) FROM elections WHERE grp = ? AND start_ns BETWEEN ? AND ?"
+    started, won = wire.execute(count_elections, span).fetchone()
+    count_leaders = "SELECT count(*) FROM changes WHERE grp = ? AND time_ns BETWEEN ? AND ? AND what = 'leader'"
+
+    return Measurements(
         outage_ms=longest_silence_ms(times, window.cut_ns, window.heal_ns),
         outage_after_ms=longest_silence_ms(times, window.heal_ns, window.end_ns),
         worst_node_ms=max(
-            (longest_silence_ms(one, window.cut_ns, window.heal_ns) for one in by_node.values()), default=0.0
+            (longest_silence_ms(node_times, window.cut_ns, window.heal_ns) for node_times in by_node.values()),
+            default=0.0,
         ),
         answered=int(((times >= window.cut_ns) & (times <= window.heal_ns)).sum()),
         first_answer_ms=(first_ns - window.heal_ns) / 1e6,
-        terms=healed - before,
-        terms_after=ended - healed,
+        terms=term_at_heal - term_at_cut,
+        terms_after=term_at_end - term_at_heal,
         elections=started,
         won=won,
-        leaders=wire.execute(leaders, span).fetchone()[0],
+        leaders=wire.execute(count_leaders, span).fetchone()[0],
     )
 
 
@@ -208,10 +209,10 @@ EXPERIMENTS: tuple[Experiment, ...] = (
 
 def experiment(name: str) -> Experiment:
     """Return the experiment with this name. Raises InputError with the available names."""
-    for one in EXPERIMENTS:
-        if one.name == name:
-            return one
-    raise InputError(f"unknown experiment {name!r} (available: {', '.join(one.name for one in EXPERIMENTS)}, all)")
+    for known in EXPERIMENTS:
+        if known.name == name:
+            return known
+    raise InputError(f"unknown experiment {name!r} (available: {', '.join(known.name for known in EXPERIMENTS)}, all)")
 
 
 def why_not(row: Experiment, system: str) -> str | None:
@@ -221,18 +222,23 @@ def why_not(row: Experiment, system: str) -> str | None:
 
 def fault_text(row: Experiment, leader: str, nodes: Sequence[str], start_s: float, stop_s: float) -> str:
     """Return the schedule in the syntax of ``--fault``, for a cluster whose leader is ``leader``."""
-    names = dict(zip("L1234", (leader, *(node for node in nodes if node != leader)), strict=False))
+    followers = [node for node in nodes if node != leader]
+    node_by_letter = dict(zip("L1234", (leader, *followers), strict=False))
+    length_s = stop_s - start_s
+
     faults = []
-    for fault, begin, end, late_s in row.steps:
-        if all(len(word) == 2 for word in fault.split()):
-            fault = f"cut(links={'+'.join(f'{names[word[0]]}<->{names[word[1]]}' for word in fault.split())})"
-        from_s, to_s = (start_s + share * (stop_s - start_s) for share in (begin, end))
-        faults.append(f"{fault.format(leader=leader)}@{from_s + late_s:g}s..{to_s:g}s")
+    for step in row.steps:
+        words = step.fault.split()
+        if all(len(word) == 2 for word in words):  # links, such as "L1 23"
+            links = "+".join(f"{node_by_letter[word[0]]}<->{node_by_letter[word[1]]}" for word in words)
+            fault = f"cut(links={links})"
+        else:
+            fault = step.fault.format(leader=leader)
+
+        from_s = start_s + step.begin * length_s + step.late_s
+        to_s = start_s + step.end * length_s
+        faults.append(f"{fault}@{from_s:g}s..{to_s:g}s")
     return ",".join(faults)
-
-
-RUN_S = 180.0
-"""The time limit for one run, in addition to the experiment itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,7 +262,7 @@ class ExperimentResult:
     system: str
     round: int
     verdict: str
-    measured: Measured | None
+    measured: Measurements | None
     why: str = ""
     run: str = ""
     busy_percent: float | None = None
@@ -264,69 +270,14 @@ class ExperimentResult:
 
 def contender(text: str) -> Contender:
     """Parse ``etcd-pre-vote@3.5.30``. Raises InputError if the system is unknown, or its Raft messages are not read."""
-    name, at, version = text.partition("@")
+    name, has_version, version = text.partition("@")
     if name not in system_names():
         raise unknown("system", name, system_names(), where="raftmon list systems")
     kind = system_kind(name)
     if kind.server is None or not kind.raft_is_read:
         raise InputError(f"--systems {name}: raftmon reads no Raft messages of it, so nothing can be compared")
-    if not at:
-        return Contender(f"{name}@{resolve(kind.server).spec.partition('@')[2]}", name, None)
+
+    if not has_version:
+        default_version = resolve(kind.server).spec.partition("@")[2]
+        return Contender(f"{name}@{default_version}", name, None)
     return Contender(text, name, f"{kind.server}@{version}")
-
-
-def play_all(
-    wanted: Iterable[tuple[Experiment, Contender, int]],
-    seed: int,
-    store: Path,
-    cut_s: float,
-    after_s: float,
-    jobs: int,
-    stop_after_s: float | None = None,
-    start_timeout_s: float = START_S,
-) -> Iterator[ExperimentResult]:
-    """Run each (experiment, system, round), ``jobs`` at a time, and yield the results as the runs end.
-
-    No run starts after ``stop_after_s`` seconds. A run that could not be set up next to others is repeated alone (see
-    ``side_by_side``).
-    """
-    began = time.monotonic()
-    in_time = itertools.takewhile(lambda _: stop_after_s is None or time.monotonic() - began <= stop_after_s, wanted)
-    played = side_by_side(
-        in_time,
-        lambda: jobs,
-        lambda job: _play(*job, seed, store, cut_s, after_s, start_timeout_s),
-        spoiled=lambda _, row: row.measured is None,
-    )
-    return (row for _, row in played)
-
-
-def _play(
-    row: Experiment, on: Contender, number: int, seed: int, store: Path, cut_s: float, after_s: float, start_s: float
-) -> ExperimentResult:
-    order = {
-        "experiment": row.name,
-        "system": on.system,
-        "server": on.server,
-        "seed": str(seed + number),
-        "store": str(store),
-        "cut_s": cut_s,
-        "after_s": after_s,
-        "start_s": start_s,
-    }
-    try:
-        with_server(on.system, on.server, {})  # found or fetched here, because the sandbox has no network
-        with kept("raftmon.driver.scenarios.experiments.worker") as process:
-            found = process.ask(order, RUN_S - START_S + start_s + cut_s + after_s)
-    except RaftmonError as error:
-        return ExperimentResult(row.name, on.label, number, "not set up", None, str(error)[:300])
-    return ExperimentResult(
-        row.name,
-        on.label,
-        number,
-        found["verdict"],
-        Measured.from_json(found),
-        found["broken"] or "",
-        found["run"],
-        found["busy_percent"],
-    )

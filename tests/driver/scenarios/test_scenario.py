@@ -20,11 +20,11 @@ from raftmon.driver.cli.scenario import KINDS, new_scenario
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.cluster.options import RULES, first_rules
+from raftmon.driver.scenarios.execution import call_play
 from raftmon.driver.scenarios.loader import AttemptOutcome, load_scenario, scenarios
 from raftmon.driver.scenarios.runner import Reproduced, Side, recorded, to_reproduce
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.scenarios.stage import Stage
-from raftmon.driver.scenarios.worker import played
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.cluster_fixture import RecordedClient
 from raftmon.monitor.rules.language import parse_rule
@@ -271,7 +271,7 @@ def test_a_mistake_in_a_scenario_is_told_with_its_line_and_fails_that_attempt_al
             "from raftmon.scenario import CouldNotSetUp, Scenario\nSCENARIO = Scenario('mine', 'etcd', 't', 's', 'n')\n"
             f"def play(stage):\n    {body}\n"
         )
-        found = played(load_scenario(str(path)).play, None)
+        found = call_play(load_scenario(str(path)).play, None)
         return found["outcome"], found["sentence"], found["mistake"]
 
     assert outcome("return None") == (NOT, None, False)

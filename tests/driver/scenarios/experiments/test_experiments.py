@@ -19,7 +19,7 @@ from raftmon.driver.scenarios.experiments.published import (
     EXPERIMENTS,
     CutWindow,
     ExperimentResult,
-    Measured,
+    Measurements,
     contender,
     experiment,
     fault_text,
@@ -47,7 +47,7 @@ NODES = ("n1", "n2", "n3", "n4", "n5")
 def measured(outage_ms=1500.0, **more):
     values = {"outage_after_ms": 200.0, "worst_node_ms": 9.0, "answered": 5, "first_answer_ms": 40.0, "terms": 3}
     values |= {"terms_after": 0, "elections": 2, "won": 1, "leaders": 1, **more}
-    return Measured(outage_ms=outage_ms, **values)
+    return Measurements(outage_ms=outage_ms, **values)
 
 
 @pytest.mark.parametrize("row", EXPERIMENTS, ids=lambda row: row.name)

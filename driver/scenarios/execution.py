@@ -1,0 +1,145 @@
+"""Executes one attempt of a scenario inside a sandbox: starts its cluster, calls ``play``, and saves the run."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from pathlib import Path
+from typing import Any
+
+from raftmon.adapters.registry import with_servers
+from raftmon.driver.analysis.results.verdict import explain_run
+from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
+from raftmon.driver.run.cluster.plan import ClusterPlan
+from raftmon.driver.run.finish import tidy
+from raftmon.driver.scenarios.loader import AttemptOutcome, Loaded, Play
+from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, PlayResult
+from raftmon.driver.scenarios.scenario import CouldNotSetUp
+from raftmon.driver.scenarios.stage import Stage
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.setup.binaries.servers import ServerMissing
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.plugins.user_code import place_in_user_code, with_place
+
+
+def call_play(play: Play, stage: Stage) -> PlayResult:
+    """Call a scenario's ``play``, and return how it ended. An exception fails only this attempt."""
+    try:
+        anomaly = play(stage)
+    except ServerMissing as error:
+        return PlayResult(outcome=AttemptOutcome.NOT_SET_UP, sentence=str(error), mistake=False, missing=error.spec)
+    except Exception as error:
+        # The fixtures raise AssertionError if they wait in vain.
+        if isinstance(error, CouldNotSetUp | AssertionError) and str(error):
+            return PlayResult(outcome=AttemptOutcome.NOT_SET_UP, sentence=str(error), mistake=False)
+        is_in_user_code = place_in_user_code(error) is not None
+        return PlayResult(outcome=AttemptOutcome.NOT_SET_UP, sentence=with_place(error), mistake=is_in_user_code)
+
+    if anomaly:
+        return PlayResult(outcome=AttemptOutcome.SHOWN, sentence=str(anomaly), mistake=False)
+    return PlayResult(outcome=AttemptOutcome.NOT_SHOWN, sentence=None, mistake=False)
+
+
+class ScenarioExecution:
+    """One attempt of a scenario. An experiment overrides what is saved: ``create_folder`` and ``conclude``."""
+
+    def __init__(self, loaded: Loaded, request: AttemptRequest) -> None:
+        self.scenario = loaded.scenario
+        self.request = request
+        self._loaded = loaded
+
+    def run(self) -> AttemptResult:
+        """Make the attempt. Raises InputError if the scenario asks for an impossible cluster; nothing is kept then."""
+        folder = self.create_folder()
+        began_s = time.monotonic()
+        try:
+            ending = self._play(folder)
+        except InputError:
+            folder.remove()
+            raise
+        except RaftmonError as error:
+            ending = PlayResult(outcome=AttemptOutcome.NOT_SET_UP, sentence=str(error), mistake=False)
+
+        result: AttemptResult = {
+            **ending,
+            "seconds": round(time.monotonic() - began_s, 2),
+            "run": str(folder.path),
+            "began_s": self.request.began_s,
+            "ended_s": time.time(),
+        }
+        self.conclude(folder, result)
+        folder.hand_over()
+        return result
+
+    def _play(self, folder: RunFolder) -> PlayResult:
+        request = self.request
+        with Cluster.create(self._plan_cluster(), folder) as cluster:
+            stage = Stage(self.scenario, cluster, request.seed, self._loaded.folder, on_control=request.is_control)
+            with contextlib.closing(stage):
+                return call_play(self._loaded.play, stage)
+
+    def _plan_cluster(self) -> ClusterPlan:
+        scenario = self.scenario
+        adapter_options = dict(scenario.options)
+        if self.request.is_control:
+            adapter_options.update(scenario.control_options)
+        adapter_options, node_servers = with_servers(scenario.system, self.request.server, adapter_options)
+
+        options = ClusterOptions(
+            seed=self.request.seed,
+            disks=scenario.disks,
+            client_traffic=scenario.client_traffic,
+            system=scenario.system,
+            system_options=adapter_options,
+            servers=node_servers,
+            scripts=scenario.rules,
+            rule_options=scenario.rule_options,
+            codecs=scenario.codecs,
+            start_timeout_s=self.request.start_timeout_s,
+            leader=scenario.leader,
+        )
+        return ClusterPlan.star(options, scenario.nodes, scenario.client_hosts, scenario.spares)
+
+    def run_config(self) -> dict[str, Any]:
+        """Return the fields of a run's configuration that the checkers read."""
+        return {
+            "workload": self.scenario.workload,
+            "system": self.scenario.system,
+            "nodes": self.scenario.nodes,
+            "seed": self.request.seed,
+        }
+
+    def create_folder(self) -> RunFolder:
+        """Create the run's folder, with its ``config.json``."""
+        request = self.request
+        config = {
+            "config": {**self.run_config(), "server": request.version},
+            "scenario": self.scenario.name,
+            "where": self._loaded.where,
+            "server": request.version,
+            "control": request.is_control,
+            "call": request.call,
+        }
+        folder = RunFolder.create(Path(request.store), f"reproduce-{self.scenario.name}")
+        folder.save(CONFIG, config)
+        return folder
+
+    def conclude(self, folder: RunFolder, result: AttemptResult) -> None:
+        """Complete ``result`` from the files of the stopped cluster, and save ``results.json``."""
+        explanations: list[dict[str, Any]] = []
+        if result["outcome"] == AttemptOutcome.SHOWN:
+            with contextlib.suppress(RaftmonError):  # its anomalies may be neither in the history nor on the wire
+                explanations = [explanation.to_json() for explanation in explain_run(folder)]
+        result["blame"] = [explanation["blame"] for explanation in explanations]
+        result["ended_s"] = time.time()
+
+        summary = {
+            "name": self.scenario.name,
+            "title": self.scenario.title,
+            "needs": self.scenario.needs,
+            "sources": list(self.scenario.sources),
+            **result,
+        }
+        folder.save(RESULTS, {"valid": "unknown", "scenario": summary, "explanations": explanations})
+        # Three nodes of etcd leave 370 MB, most of it zeros.
+        tidy(folder, valid=result["outcome"] == AttemptOutcome.NOT_SHOWN, keep=False)

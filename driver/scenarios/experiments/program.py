@@ -1,0 +1,141 @@
+"""A published experiment as a scenario: its program, and what is measured after an attempt."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from dataclasses import asdict
+from pathlib import Path
+
+from raftmon.driver.analysis.results.verdict import check_history
+from raftmon.driver.checkers.base import Valid, combine
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.run.faults.worker import FaultRecord, FaultWorkers
+from raftmon.driver.run.finish import tidy
+from raftmon.driver.scenarios.execution import ScenarioExecution
+from raftmon.driver.scenarios.experiments.published import (
+    CutWindow,
+    Experiment,
+    experiment,
+    fault_text,
+    measure,
+    successes,
+)
+from raftmon.driver.scenarios.loader import AttemptOutcome, Loaded
+from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentFindings, ExperimentSettings
+from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
+from raftmon.driver.scenarios.stage import Stage
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.monitor.raft.database.store import open_store
+
+LEAD_S = 2.0
+"""How long clients work before the cut."""
+CLIENTS_PER_NODE = 2
+RATE = 25.0
+"""Operations per second per node. They show outages of 100 ms, and are a light load for a machine with two CPUs."""
+OP_TIMEOUT_S = 1.0
+
+
+class ExperimentProgram:
+    """The ``play`` of an experiment. It notes when the links were cut, and how busy the machine was."""
+
+    def __init__(self, published: Experiment, settings: ExperimentSettings) -> None:
+        self.window: CutWindow | None = None
+        self.busy_percent: float | None = None
+        self._experiment = published
+        self._settings = settings
+
+    def to_scenario(self, start_timeout_s: float) -> Loaded:
+        """Return the scenario that plays this program."""
+        scenario = Scenario(
+            name=self._experiment.name,
+            system=self._settings.system,
+            title=self._experiment.title,
+            nodes=self._experiment.nodes,
+            start_timeout_s=start_timeout_s,
+        )
+        return Loaded(scenario, self.play, where=scenario.name)
+
+    def play(self, stage: Stage) -> None:
+        """Let clients work before, during and after the faults. Raises CouldNotSetUp if a fault was not done."""
+        began_s = time.monotonic()
+        waited_before_s = _read_cpu_wait_s()
+
+        nodes = self._experiment.nodes
+        heal_s = LEAD_S + self._settings.cut_s
+        duration_s = heal_s + self._settings.after_s
+        with stage.clients.working(
+            clients=CLIENTS_PER_NODE * nodes, rate=RATE * nodes, op_timeout_s=OP_TIMEOUT_S, at_least=20
+        ):
+            schedule = fault_text(self._experiment, stage.cluster.leader(), stage.nodes, LEAD_S, heal_s)
+            records = FaultWorkers.played(stage.inner, schedule, duration_s, stage.inner.options.seed, hurry=True)
+            end_ns = time.monotonic_ns()
+        self.window = _find_cut_window(records, end_ns)
+
+        waited_after_s = _read_cpu_wait_s()
+        if waited_before_s is not None and waited_after_s is not None:
+            self.busy_percent = 100 * (waited_after_s - waited_before_s) / (time.monotonic() - began_s)
+
+
+class ExperimentExecution(ScenarioExecution):
+    """One attempt of an experiment. Its run has measurements and a verdict instead of a bug."""
+
+    def __init__(self, settings: ExperimentSettings, request: AttemptRequest) -> None:
+        self._program = ExperimentProgram(experiment(request.where), settings)
+        super().__init__(self._program.to_scenario(request.start_timeout_s), request)
+
+    def create_folder(self) -> RunFolder:
+        name = self.scenario.name
+        folder = RunFolder.create(Path(self.request.store), f"compare-{name}-{self.scenario.system}")
+        folder.save(CONFIG, {"config": self.run_config(), "experiment": name, "server": self.request.server or ""})
+        return folder
+
+    def conclude(self, folder: RunFolder, result: AttemptResult) -> None:
+        window = self._program.window
+        if window is None or result["outcome"] == AttemptOutcome.NOT_SET_UP:
+            return
+
+        history = read_history(folder.path)
+        with contextlib.closing(open_store(folder.path / "messages.sqlite")) as messages:
+            measured = asdict(measure(successes(history), window, messages))
+
+        checks = check_history(folder, self.scenario.workload)
+        verdict = combine(checks)
+        anomaly = next((check.sentence for check in checks if check.valid is Valid.NO), None)
+        busy_percent = self._program.busy_percent
+        result["experiment"] = ExperimentFindings(
+            measured=measured, verdict=verdict.value, broken=anomaly, busy_percent=busy_percent
+        )
+
+        summary = {
+            **measured,
+            "verdict": verdict.value,
+            "broken": anomaly,
+            "run": result["run"],
+            "busy_percent": busy_percent,
+        }
+        folder.save(RESULTS, {"valid": verdict.value, "experiment": summary})
+        tidy(folder, valid=verdict is Valid.YES, keep=False)
+
+
+def _read_cpu_wait_s() -> float | None:
+    """Return how long processes on this machine have waited for a CPU since boot. None if that is unknown."""
+    try:
+        # The first line is "some avg10=0.00 avg60=0.00 avg300=0.00 total=12345", in microseconds.
+        pressure = Path("/proc/pressure/cpu").read_text()
+        return int(pressure.split("total=")[1].split()[0]) / 1e6
+    except (OSError, IndexError, ValueError):
+        return None
+
+
+def _find_cut_window(records: list[FaultRecord], end_ns: int) -> CutWindow:
+    """Return the window from the first fault's start to the last heal. Raises CouldNotSetUp if a fault was not done."""
+    starts_ns = []
+    heals_ns = []
+    for record in records:
+        if record.start_ns is None or record.stop_ns is None:
+            reason = record.unavailable or record.error or "it was not healed"
+            raise CouldNotSetUp(f"the fault {record.planned.name} was not done: {reason}")
+        starts_ns.append(record.start_ns)
+        heals_ns.append(record.stop_ns)
+    return CutWindow(min(starts_ns), max(heals_ns), end_ns)
