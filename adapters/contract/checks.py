@@ -30,14 +30,14 @@ from raftmon.setup.topology import Host, Topology
 Address = tuple[str, int] | str
 _CHUNK = 1 << 16
 _BACKLOG = 16
-_REMEMBERED = 1 << 20
+_RECORDED_BYTES = 1 << 20
 
 
-def _socket(address: Address) -> socket.socket:
-    made = socket.socket(socket.AF_UNIX if isinstance(address, str) else socket.AF_INET, socket.SOCK_STREAM)
+def _create_socket(address: Address) -> socket.socket:
+    stream = socket.socket(socket.AF_UNIX if isinstance(address, str) else socket.AF_INET, socket.SOCK_STREAM)
     if not isinstance(address, str):
-        made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    return made
+        stream.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    return stream
 
 
 class Relay:
@@ -52,7 +52,7 @@ class Relay:
         self.connections = 0
         self.asked = b""
         self._target = target
-        self._listener = _socket(address)
+        self._listener = _create_socket(address)
         self._listener.bind(address)
         self._listener.listen(_BACKLOG)
         self._lock = threading.Lock()
@@ -79,60 +79,70 @@ class Relay:
     def cut(self) -> None:
         """Close both ends of the current connections."""
         with self._lock:
-            doomed, self._open = self._open, {}  # a muted one stays muted: its pump may have an answer in hand
-        for near, far in doomed.items():
-            for end in (near, far):
+            # They stay muted, because a pump may have read a response that it has not forwarded yet.
+            connections = self._open
+            self._open = {}
+        for client_side, node_side in connections.items():
+            for end in (client_side, node_side):
                 with contextlib.suppress(OSError):
                     end.shutdown(socket.SHUT_RDWR)
 
-    def _comes_back(self, near: socket.socket) -> bool:
+    def _forwards_response(self, client_side: socket.socket) -> bool:
+        """Count one response on a connection, and return whether the client may get it."""
         with self._lock:
-            left = self._muted.get(near)
-            if left:
-                self._muted[near] = left - 1
-        return left is None or left > 0
+            responses_left = self._muted.get(client_side)
+            if responses_left:
+                self._muted[client_side] = responses_left - 1
+        return responses_left is None or responses_left > 0
 
     def _accept(self) -> None:
         while True:
             try:
-                near, _ = self._listener.accept()
+                client_side, _ = self._listener.accept()
             except OSError:
                 return
-            far = _socket(self._target)
+
+            node_side = _create_socket(self._target)
             try:
-                far.connect(self._target)
+                node_side.connect(self._target)
             except OSError:
-                near.close()
-                far.close()
+                client_side.close()
+                node_side.close()
                 continue
+
             with self._lock:
                 self.connections += 1
-                self._open[near] = far
-            for source, sink in ((near, far), (far, near)):
-                threading.Thread(target=self._pump, args=(source, sink, near), name="relay-pump", daemon=True).start()
+                self._open[client_side] = node_side
+            for source, sink in ((client_side, node_side), (node_side, client_side)):
+                threading.Thread(
+                    target=self._pump, args=(source, sink, client_side), name="relay-pump", daemon=True
+                ).start()
 
-    def _pump(self, source: socket.socket, sink: socket.socket, near: socket.socket) -> None:
+    def _pump(self, source: socket.socket, sink: socket.socket, client_side: socket.socket) -> None:
+        """Copy one direction of a connection until it ends."""
         with contextlib.suppress(OSError):
             while data := source.recv(_CHUNK):
-                if source is near and len(self.asked) < _REMEMBERED:
+                if source is client_side and len(self.asked) < _RECORDED_BYTES:
                     self.asked += data
-                if source is near or self._comes_back(near):
+                if source is client_side or self._forwards_response(client_side):
                     sink.sendall(data)
+
         with self._lock:
-            self._open.pop(near, None)
-            if source is not near:
-                self._muted.pop(near, None)
+            self._open.pop(client_side, None)
+            if source is not client_side:
+                self._muted.pop(client_side, None)
         for end in (source, sink):
             with contextlib.suppress(OSError):
                 end.shutdown(socket.SHUT_RDWR)
         source.close()  # the other pump may still write to its own end; it ends by the shutdown
 
 
-_THREADS, _INCREMENTS = 4, 15
+_THREADS = 4
+_INCREMENTS = 15
 _COUNTING_S = 10.0
 """Seconds without any successful cas after which the check fails."""
-_LOST = "contract-lost"
-_ANSWERS = (0, 0, 1, 2, 3, 4)
+_LOST_KEY = "contract-lost"
+_FORWARDED_RESPONSES = (0, 0, 1, 2, 3, 4)
 """How many answers a client is given before one is lost: a cas may begin by reading. The first is tried twice, as on a
 busy machine a client may give its connection up before it has sent anything."""
 
@@ -140,17 +150,17 @@ busy machine a client may give its connection up before it has sent anything."""
 Check = Callable[[Context], None]
 
 
-def _misses(client: Client, key: str, expected: Any, new: Any, holds: Any) -> None:
-    """A cas that must fail, say so definitely, tell no lie about what it saw, and leave the value alone."""
+def _expect_failed_cas(client: Client, key: str, expected: Any, new: Any, current: Any) -> None:
+    """Check that a cas fails definitely, reports the true value if it reports one, and leaves the value unchanged."""
     cas: Callable[..., object] = client.cas  # it should return nothing
     try:
         must_be_done("cas", cas(key, expected, new))
     except Definite as failure:
         if failure.has_seen:
-            expect(failure.seen, holds, f"what a cas({expected!r} -> {new!r}) that failed says it saw")
+            expect(failure.seen, current, f"what a cas({expected!r} -> {new!r}) that failed says it saw")
     else:
-        raise Broken(f"cas({expected!r} -> {new!r}) succeeded although the key held {holds!r}")
-    expect(client.read(key), holds, "a read after a cas that failed")
+        raise Broken(f"cas({expected!r} -> {new!r}) succeeded although the key held {current!r}")
+    expect(client.read(key), current, "a read after a cas that failed")
 
 
 def ready_node_says_so(context: Context) -> None:
@@ -174,12 +184,12 @@ def write_is_read_back_through_every_node(context: Context) -> None:
         for reader in context.nodes:
             with context.client(reader) as client:
                 try:
-                    found = client.read("contract-all")
+                    value = client.read("contract-all")
                 except Definite:
                     if reader == writer:
                         raise
                     continue  # a follower may refuse reads
-                expect(found, number, f"a read through {reader.name} of {writer.name}'s write")
+                expect(value, number, f"a read through {reader.name} of {writer.name}'s write")
 
 
 def values_keep_their_kind(context: Context) -> None:
@@ -205,8 +215,8 @@ def cas_sets_what_it_expects_and_nothing_else(context: Context) -> None:
         client.write("contract-cas", 1)
         client.cas("contract-cas", 1, 2)
         expect(client.read("contract-cas"), 2, "a read after cas(1 -> 2)")
-        _misses(client, "contract-cas", 1, 3, 2)
-        _misses(client, "contract-cas", "2", 3, 2)
+        _expect_failed_cas(client, "contract-cas", 1, 3, 2)
+        _expect_failed_cas(client, "contract-cas", "2", 3, 2)
         client.cas("contract-cas", 2, 2)
         expect(client.read("contract-cas"), 2, "a read after cas(2 -> 2)")
 
@@ -214,21 +224,24 @@ def cas_sets_what_it_expects_and_nothing_else(context: Context) -> None:
 def cas_from_none_creates(context: Context) -> None:
     """A cas that expects None sets a key that was never written, and no other."""
     with context.client() as client:
-        _misses(client, "contract-create", 1, 2, None)
+        _expect_failed_cas(client, "contract-create", 1, 2, None)
         client.cas("contract-create", None, 3)
         expect(client.read("contract-create"), 3, "a read after cas(None -> 3)")
-        _misses(client, "contract-create", None, 4, 3)
+        _expect_failed_cas(client, "contract-create", None, 4, 3)
 
 
 def cas_is_atomic(context: Context) -> None:
     """No increment is lost if several threads increment a number by cas, through all nodes."""
     with context.client() as client:
         client.write("contract-count", 0)
+
     errors: list[str] = []
     nodes = context.serving()
-    last_s = [time.monotonic()]  # when any thread succeeded: on a slow system one of them may lose every race
+    # Shared by the threads, because on a slow system one of them may lose every race.
+    last_success_s = time.monotonic()
 
     def count(node: Host) -> None:
+        nonlocal last_success_s
         try:
             with context.client(node) as client:
                 done = 0
@@ -237,9 +250,9 @@ def cas_is_atomic(context: Context) -> None:
                         value = client.read("contract-count")
                         client.cas("contract-count", value, value + 1)
                         done += 1
-                        last_s[0] = time.monotonic()
+                        last_success_s = time.monotonic()
                     except Definite as refusal:
-                        if time.monotonic() > last_s[0] + _COUNTING_S:
+                        if time.monotonic() > last_success_s + _COUNTING_S:
                             raise Broken(f"no cas succeeded for {_COUNTING_S:g} s, the last one: {refusal}") from None
         except Broken as broken:
             errors.append(str(broken))
@@ -251,6 +264,7 @@ def cas_is_atomic(context: Context) -> None:
         thread.start()
     for thread in threads:
         thread.join()
+
     if errors:
         raise Broken(errors[0])
     with context.client() as client:
@@ -262,13 +276,15 @@ def lost_answer_is_unknown(context: Context) -> None:
     port = hooks(context.adapter).client_port
     if port is None:
         raise Skipped("the adapter has no client_port, so nothing can be put between client and node")
-    for answers in _ANSWERS:
-        outcome, was_asked, holds = _lose_an_answer(context, port, answers)
-        if holds == 2:
+    for forwarded_responses in _FORWARDED_RESPONSES:
+        outcome, passed_relay, value = _lose_an_answer(context, port, forwarded_responses)
+        if value == 2:  # the cas took effect
             break
-    if not was_asked or holds != 2:
-        way = "found another way to the leader, past the relay" if holds == 2 else "never sent its cas"
-        raise Skipped(f"its client {way}")
+
+    if not passed_relay or value != 2:
+        reason = "found another way to the leader, past the relay" if value == 2 else "never sent its cas"
+        raise Skipped(f"its client {reason}")
+
     error = outcome.exception()
     if error is None:
         raise Broken("a cas whose answer was lost was reported as done: was it sent again, or never awaited?")
@@ -276,29 +292,36 @@ def lost_answer_is_unknown(context: Context) -> None:
         raise Broken(f"a cas whose answer was lost took effect, but was reported as certainly failed: {error}")
 
 
-def _lose_an_answer(context: Context, port: int, answers: int) -> tuple[Future[None], bool, Any]:
-    """A cas from 1 to 2 through a relay that loses the answer after so many; whether it passed, what the key holds."""
+def _lose_an_answer(context: Context, port: int, forwarded_responses: int) -> tuple[Future[None], bool, Any]:
+    """Send a cas from 1 to 2 through a relay that forwards only ``forwarded_responses`` responses.
+
+    Return the outcome of the cas, whether its request passed the relay, and the key's value afterwards.
+    """
     node = context.serving()[0]
     relayed = Host(node.name, RELAY.index, RELAY.net)
     patient = replace(context, timeout_s=_COUNTING_S)  # only the client behind the relay is tested
     with patient.client(node) as witness, Relay((RELAY.address, port), (node.address, port)) as relay:
-        witness.write(_LOST, 1)
+        witness.write(_LOST_KEY, 1)
         with contextlib.closing(context.connected(relayed, Topology((relayed,)))) as client:
             try:
-                expect(client.read(_LOST), 1, "a read through a relay")
+                expect(client.read(_LOST_KEY), 1, "a read through a relay")
             except Definite as refusal:
                 raise Skipped(
                     f"its client does not keep to one address, so nothing can be put between: {refusal}"
                 ) from None
-            legible, before = _LOST.encode() in relay.asked, len(relay.asked)
-            relay.mute(answers)
+
+            is_plaintext = _LOST_KEY.encode() in relay.asked
+            cas_offset = len(relay.asked)
+            relay.mute(forwarded_responses)
             with ThreadPoolExecutor(1) as pool:
-                outcome = pool.submit(client.cas, _LOST, 1, 2)
-                while not outcome.done() and witness.read(_LOST) != 2:
+                outcome = pool.submit(client.cas, _LOST_KEY, 1, 2)
+                while not outcome.done() and witness.read(_LOST_KEY) != 2:
                     continue
                 relay.cut()
-        asked = relay.asked[before:]
-        return outcome, _LOST.encode() in asked if legible else bool(asked), witness.read(_LOST)
+
+        cas_bytes = relay.asked[cas_offset:]
+        passed_relay = _LOST_KEY.encode() in cas_bytes if is_plaintext else bool(cas_bytes)
+        return outcome, passed_relay, witness.read(_LOST_KEY)
 
 
 def close_never_raises(context: Context) -> None:
@@ -345,7 +368,8 @@ class CheckResult:
 
 def _with_deaths(context: Context, sentence: str) -> str:
     """Name the nodes that ended by themselves, as the system and not the adapter is then the likely cause."""
-    return "; ".join((sentence, *(context.cluster.deaths() if isinstance(context.cluster, ContractCluster) else ())))
+    deaths = context.cluster.deaths() if isinstance(context.cluster, ContractCluster) else []
+    return "; ".join((sentence, *deaths))
 
 
 _NEED_CAS = (cas_sets_what_it_expects_and_nothing_else, cas_from_none_creates, cas_is_atomic, lost_answer_is_unknown)

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import functools
-import shutil
 import signal
 import time
 from collections.abc import Iterator, Sequence
@@ -17,12 +15,12 @@ from pyroute2 import IPRoute, NetlinkError
 
 from raftmon.adapters.base import Adapter, Client, Definite
 from raftmon.adapters.hooks import nodes_needed
-from raftmon.adapters.readiness import Readiness, start_in_turn
+from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
+from raftmon.driver.run.cluster.plan import ClusterPlan
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.network.namespaces import Network
 from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.process.limits import START_S
-from raftmon.setup.process.node import NodeProcess
 from raftmon.setup.process.sandbox import inside
 from raftmon.setup.topology import Host, Link, Topology
 
@@ -30,109 +28,86 @@ RELAY = Host("relay", 0, "10.80")  # where a relay may listen, for a client that
 
 
 class ContractCluster:
-    """Context manager that starts nodes with their real addresses. Raises RaftmonError outside of a sandbox."""
+    """Context manager for a ``Cluster`` without a monitor. Its methods take the ``Host`` objects that adapters get.
+
+    Raises RaftmonError outside of a sandbox.
+    """
 
     def __init__(self, adapter: Adapter, nodes: int, folder: Path, start_timeout_s: float = START_S) -> None:
         if not inside():
             raise RaftmonError(
                 "this cluster may be started inside the sandbox only (raftmon.setup.process.sandbox.enter)"
             )
+
+        options = ClusterOptions(monitored=False, start_timeout_s=start_timeout_s)
+        plan = ClusterPlan.star(options, nodes, adapter=adapter)
+        folder.mkdir(parents=True, exist_ok=True)
         self.adapter = adapter
-        self.topology = Topology.star(nodes, transparent=True)
-        self._folder = folder
-        self._start_timeout_s = start_timeout_s
-        self._network = Network(self.topology)
-        self._readiness = Readiness(adapter, self.topology)
-        self._processes: dict[str, NodeProcess] = {}
+        self.topology = plan.topology
+        self._cluster = Cluster.create(plan, RunFolder(folder))
+        self._cluster.meanwhile = _add_relay_address
         self._stack = contextlib.ExitStack()
 
     def __enter__(self) -> ContractCluster:
-        if not nodes_needed(self.adapter):
-            return self
-        with contextlib.ExitStack() as stack:
-            stack.enter_context(self._network)
-            _add_relay()
-            stack.callback(self._kill_all)
-            for node in self.topology.nodes:
-                self._make(node, self.topology)
-            start_in_turn(
-                self.adapter,
-                self.topology.nodes,
-                lambda node: self._processes[node.name].start(),
-                self._start_timeout_s,
-                lambda node: self._processes[node.name].wait_ready(lambda: True, 0.0),
-            )
-            for node in self.topology.nodes:
-                self.wait_ready(node)
-            self._stack = stack.pop_all()
+        if nodes_needed(self.adapter):
+            self._stack.enter_context(self._cluster)
         return self
-
-    def _make(self, node: Host, topology: Topology) -> None:
-        home = self._folder / node.name
-        home.mkdir(parents=True, exist_ok=True)
-        command = self.adapter.command(node, topology, home)
-        popen = functools.partial(self._network.popen, node.name)
-        self._processes[node.name] = NodeProcess(
-            node.name, command.argv, command.env, home, popen, beside=command.beside
-        )
 
     def __exit__(self, *_: object) -> None:
         self._stack.close()
 
-    def _kill_all(self) -> None:
-        for process in self._processes.values():
-            process.kill()
-
     def wait_ready(self, node: Host) -> None:
         """Wait until the node reports that it serves. Raises RaftmonError with the end of its log if it does not."""
-        self._processes[node.name].wait_ready(
-            lambda: self._readiness.ask(node, 1.0), self._start_timeout_s, advice=lambda: self._readiness.advice(node)
-        )
+        self._cluster.wait_ready(nodes=[node])
 
     def deaths(self) -> list[str]:
         """Return a sentence about each node that ended by itself and is down."""
-        return [
-            f"{name} ended by itself with exit code {process.exit_codes[-1]}: {process.last_word()}"
-            for name, process in self._processes.items()
-            if not process.alive and process.exit_codes[-1:] not in ([], [-signal.SIGKILL])
-        ]
+        deaths = []
+        for name, process in self._cluster.node_processes.items():
+            if process.alive or not process.exit_codes:
+                continue
+            exit_code = process.exit_codes[-1]
+            if exit_code != -signal.SIGKILL:  # which the checks send
+                deaths.append(f"{name} ended by itself with exit code {exit_code}: {process.last_word()}")
+        return deaths
 
     def kill(self, node: Host) -> None:
         """Send SIGKILL, and return when the node is dead."""
-        self._processes[node.name].kill()
+        self._cluster.kill(node.name)
 
     def start(self, node: Host) -> None:
         """Restart the node with its own data, and wait until it serves."""
-        self._processes[node.name].start()
+        self._cluster.start(node.name)
         self.wait_ready(node)
 
     def start_empty(self, node: Host) -> None:
         """Start a dead node with an empty disk, to join the others. Does not wait until it serves."""
-        shutil.rmtree(self._folder / node.name)
-        self._make(node, self.topology.with_members(self.topology.node_names()))
-        self._processes[node.name].start()
+        self._cluster.start_fresh(node.name, self.topology.node_names())
 
     @contextlib.contextmanager
     def cut_off(self, node: Host) -> Iterator[None]:
         """Isolate a node from all others during the block. Clients still reach it."""
         others = [other.name for other in self.topology.nodes if other != node]
-        links = [Link(*pair) for other in others for pair in ((node.name, other), (other, node.name))]
-        self._network.cut(links)
+        links = [Link(node.name, other) for other in others] + [Link(other, node.name) for other in others]
+        network = self._cluster.network
+        assert network is not None
+
+        network.cut(links)
         try:
             yield
         finally:
-            self._network.join(links)
+            network.join(links)
 
     def pause(self, node: Host) -> None:
         """Send SIGSTOP, and return when every thread has stopped."""
-        self._processes[node.name].pause()
+        self._cluster.pause(node.name)
 
     def resume(self, node: Host) -> None:
         """Send SIGCONT."""
-        self._processes[node.name].resume()
+        self._cluster.resume(node.name)
 
 
-def _add_relay() -> None:
+def _add_relay_address() -> None:
     """Let a relay listen here, where the nodes' gateways are."""
     with IPRoute() as route:
         loopback = route.link_lookup(ifname="lo")[0]
@@ -198,10 +173,11 @@ class Context:
         nodes = [node for node in self.nodes if node != but]
         deadline_s = time.monotonic() + self._patience_s
         while True:
-            found = [node for node in nodes if self._takes_a_write(node)]
-            if found or time.monotonic() > deadline_s:
-                self._patience_s = self._patience_s if found else 0.0  # after one timeout, later calls do not wait
-                return found or nodes
+            if writable := [node for node in nodes if self._takes_a_write(node)]:
+                return writable
+            if time.monotonic() > deadline_s:
+                self._patience_s = 0.0  # after one timeout, later calls do not wait
+                return nodes
             time.sleep(_PAUSE_S)
 
     def _takes_a_write(self, node: Host) -> bool:
@@ -211,7 +187,7 @@ class Context:
             return True
         except Definite:
             return False
-        except Exception:  # for the check to find
+        except Exception:  # the check that uses this node reports it
             return True
         finally:
             with contextlib.suppress(Exception):

@@ -12,7 +12,7 @@ import contextlib
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
@@ -58,6 +58,7 @@ def said_apart(cluster: StartedCluster) -> str:
     nodes = cluster.topology.node_names()
     if cluster.monitor is None or len(nodes) < 2 or not hooks(cluster.adapter).peers_talk:
         return ""
+
     groups = apart(nodes, cluster.monitor.stats()["links"], cluster.folder.path / "packets.pcapng")
     return apart_sentence(groups) if len(groups) > 1 else ""
 
@@ -65,8 +66,7 @@ def said_apart(cluster: StartedCluster) -> str:
 class StartedCluster(LeaderFinder):
     """Starts a cluster as a context manager. Inside it, all nodes are ready. Thread-safe once entered.
 
-    ``meanwhile`` is called after the start of the nodes' processes, before any of them is ready. ``network`` may be set
-    before the start to one that exists: it stays when the cluster ends.
+    ``meanwhile`` is called after the start of the nodes' processes, before any of them is ready.
     """
 
     topology: Topology
@@ -80,8 +80,9 @@ class StartedCluster(LeaderFinder):
         say: Callable[[str], None] = lambda _text: None,
     ) -> None:
         if options.leader is not None:
-            first = first_rules(options.leader, len(topology.nodes), adapter)
-            options = replace(options, rules=(*first, *options.rules))
+            leader_rules = first_rules(options.leader, len(topology.nodes), adapter)
+            options = replace(options, rules=(*leader_rules, *options.rules))
+
         super().__init__(topology, adapter, folder.path / "messages.sqlite", say)
         self.folder = folder
         self.options = options
@@ -90,6 +91,7 @@ class StartedCluster(LeaderFinder):
         self.network: Network | None = None
         self.meanwhile: Callable[[], None] = lambda: None
         self.applications = ApplicationGroup(folder.path)
+
         self._stack = ExitStack()
         self._nodes: dict[str, NodeProcess] = {}
         self._servers = dict(options.servers)
@@ -100,7 +102,7 @@ class StartedCluster(LeaderFinder):
         self._monitor_process = MonitorProcess(folder, options, self.log, self._kill_nodes)
         self._rules: dict[str, list[str]] = {}
         self._disks: dict[str, NodeDisk] = {}
-        self._mounted = ExitStack()
+        self._mounts = ExitStack()
         self._down: set[str] = set()
         self._ended: dict[str, dict[str, Any]] = {}  # programs that ended by themselves, until their node starts again
         self._killed_by_rules: set[str] = set()
@@ -119,10 +121,10 @@ class StartedCluster(LeaderFinder):
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        died = self._monitor_process.why_died(error)
+        monitor_failure = self._monitor_process.why_died(error)
         self._stack.close()
-        if died is not None:
-            raise RaftmonError(died) from error
+        if monitor_failure is not None:
+            raise RaftmonError(monitor_failure) from error
 
     def _up(self) -> None:
         if not self.topology.nodes:
@@ -131,12 +133,22 @@ class StartedCluster(LeaderFinder):
 
         self._share_certificates(self.adapter)
         self._report_environment()
+        self._start_network_and_monitor()
+        self._say(f"{len(self.topology.nodes)} namespaces, monitor up; starting {self.adapter.name}")
+        self._start_nodes()
+        self.meanwhile()
+        self.wait_ready()
+
+    def _start_network_and_monitor(self) -> None:
         if self.options.monitored:
             codec = spoken_codec(self.adapter, self.options.codecs)
-            read = self.adapter.name if codec is None else codec.name
+            codec_name = self.adapter.name if codec is None else codec.name
             settings = "" if codec is None else codec.settings
-            # The monitor's start takes as long as the network's.
-            self._monitor_process.launch(self.topology, read, tls=hooks(self.adapter).peers_use_tls, settings=settings)
+            # The monitor starts in parallel with the network, which takes as long.
+            self._monitor_process.launch(
+                self.topology, codec_name, tls=hooks(self.adapter).peers_use_tls, settings=settings
+            )
+
         try:
             # pyroute2 takes a tenth of a second to import, in which the monitor starts
             from raftmon.setup.network.namespaces import Network
@@ -144,20 +156,24 @@ class StartedCluster(LeaderFinder):
             if self.network is None:
                 self.network = self._stack.enter_context(Network(self.topology))
             if self.options.monitored:
-                traffic = self.options.client_traffic
-                self._stack.enter_context(
-                    Firewall(self.topology, QUEUE_NUM, client_traffic=traffic, wanted_clients=True)
+                firewall = Firewall(
+                    self.topology, QUEUE_NUM, client_traffic=self.options.client_traffic, wanted_clients=True
                 )
+                self._stack.enter_context(firewall)
         finally:
+            # Registered last, so that the monitor stops before its network is removed.
             self._stack.callback(self._monitor_process.stop)
+
         if self.options.monitored:
             self.monitor = self._monitor_process.wait_until_ready()
-        self._say(f"{len(self.topology.nodes)} namespaces, monitor up; starting {self.adapter.name}")
-        self._stack.push(self._mounted)  # unmounted once the nodes have ended; their files stay, at the same paths
+
+    def _start_nodes(self) -> None:
+        self._stack.push(self._mounts)  # unmounted once the nodes have ended; their files stay, at the same paths
         for node in self.topology.nodes:
             self._make_node(node)
         self._stack.callback(self._stop_nodes)
         self._stack.callback(self.applications.stop)
+
         start_in_turn(
             self.adapter,
             self.topology.nodes,
@@ -166,8 +182,6 @@ class StartedCluster(LeaderFinder):
             lambda _node: self._check_nodes(),
             self._say,
         )
-        self.meanwhile()
-        self.wait_ready()
 
     def _share_certificates(self, adapter: Adapter) -> None:
         """Give the adapter the run's folder, so that all nodes and clients trust the same authority."""
@@ -186,18 +200,20 @@ class StartedCluster(LeaderFinder):
 
     def _adapter_of(self, node: str) -> Adapter:
         """Return the adapter that starts a node: with its own server and flags if it has any."""
-        spec, flags = self._servers.get(node), self._flags.get(node, ())
-        if spec is None and not flags:
+        server = self._servers.get(node)
+        flags = self._flags.get(node, ())
+        if server is None and not flags:
             return self.adapter
-        if (spec, flags) not in self._adapters:  # one for all nodes with that server: an adapter may keep a thread
+
+        if (server, flags) not in self._adapters:  # one for all nodes with that server: an adapter may keep a thread
             options = dict(self.options.system_options)
-            if spec is not None:
-                options = with_server(self.system, spec, options)
+            if server is not None:
+                options = with_server(self.system, server, options)
             if flags:
                 options["server_flags"] = [*options.get("server_flags", ()), *flags]
-            self._adapters[spec, flags] = system(self.system, options)
-            self._share_certificates(self._adapters[spec, flags])
-        return self._adapters[spec, flags]
+            self._adapters[server, flags] = system(self.system, options)
+            self._share_certificates(self._adapters[server, flags])
+        return self._adapters[server, flags]
 
     def serves(self, node: str, timeout_s: float) -> bool:
         """Whether a node reports within ``timeout_s`` that it is ready."""
@@ -223,9 +239,11 @@ class StartedCluster(LeaderFinder):
         if self.options.disks and node.name not in self._disks:
             disk = NodeDisk(command.data, f"{self.options.seed} {node.name}")
             disk.open()
-            self._mounted.callback(disk.close)
+            self._mounts.callback(disk.close)
             self._disks[node.name] = disk
-        folder, popen = self.folder.node(node.name), partial(network.popen, node.name)
+
+        folder = self.folder.node(node.name)
+        popen = partial(network.popen, node.name)
         self._nodes[node.name] = NodeProcess(node.name, command.argv, command.env, folder, popen, beside=command.beside)
 
     def _launch(self, node: str) -> None:
@@ -249,41 +267,46 @@ class StartedCluster(LeaderFinder):
             # SIGKILL: a graceful end (etcd hands its leadership over, and waits) would delay the verdict by seconds.
             list(pool.map(lambda process: process.kill(), self._nodes.values()))
 
-    def wait_ready(self, timeout_s: float | None = None) -> None:
-        """Wait until every node is ready. Raises RaftmonError with the end of the node's log if one is not.
+    def wait_ready(self, timeout_s: float | None = None, *, nodes: Sequence[Host] | None = None) -> None:
+        """Wait until ``nodes`` are ready, by default all. The default of ``timeout_s`` is in the options.
 
-        The default of ``timeout_s`` is in the options.
+        Raises RaftmonError with the end of a node's log if it is not ready in time.
         """
-        deadline = time.monotonic() + (start_limit_s(self.options.start_timeout_s) if timeout_s is None else timeout_s)
+        if timeout_s is None:
+            timeout_s = start_limit_s(self.options.start_timeout_s)
+        deadline = time.monotonic() + timeout_s
         readiness = Readiness(self.adapter, self.topology)
 
         def serves(node: Host) -> bool:
-            self._check_nodes()
+            if nodes is None:  # otherwise the other nodes may be down on purpose
+                self._check_nodes()
             return readiness.ask(node, 1.0, max(1.0, deadline - time.monotonic()) + _LATE_S)
 
         def advice(node: Host) -> str:
-            return readiness.advice(node, self._between()) + self._ruled()
+            return readiness.advice(node, self._describe_disconnected_nodes()) + self._describe_active_rules()
 
-        for node in self.topology.nodes:
+        for node in self.topology.nodes if nodes is None else nodes:
             self._nodes[node.name].wait_ready(
                 partial(serves, node), max(1.0, deadline - time.monotonic()), advice=partial(advice, node)
             )
 
-    def _ruled(self) -> str:
+    def _describe_active_rules(self) -> str:
         """Return a clause about rules that may keep a node from being ready, or an empty text."""
         if self.monitor is None:
             return ""
         with contextlib.suppress(OSError, RaftmonError):
             rules = self.monitor.stats()["rules"]
-            acted = [f"{name} on {one['hits']:,} packets" for name, one in rules.items() if one["hits"]]
+            acted = [f"{name} on {counters['hits']:,} packets" for name, counters in rules.items() if counters["hits"]]
             if acted:
                 return f"; meanwhile rules acted ({', '.join(acted)}): with @0s.. a rule begins with the clients' work"
         return ""
 
-    def _between(self) -> str:
+    def _describe_disconnected_nodes(self) -> str:
         with contextlib.suppress(OSError, RaftmonError):
-            if found := said_apart(self):
-                return f"{found}; each must listen on its own address, and reach the others at their presented ones"
+            if description := said_apart(self):
+                return (
+                    f"{description}; each must listen on its own address, and reach the others at their presented ones"
+                )
         return ""
 
     def _check_nodes(self) -> None:
@@ -291,6 +314,7 @@ class StartedCluster(LeaderFinder):
         self.check_alive()
         for node in self._nodes.values():
             if not node.alive and node.exit_codes:
+                # For a process that has ended, this raises the error with the end of its log.
                 node.wait_ready(lambda: True, 0.0)
 
     @property
@@ -302,6 +326,11 @@ class StartedCluster(LeaderFinder):
     def monitor_pid(self) -> int | None:
         """Return the monitor's process id, or None if there is no monitor."""
         return self._monitor_process.pid
+
+    @property
+    def node_processes(self) -> Mapping[str, NodeProcess]:
+        """The process of each node, also of those that are down."""
+        return self._nodes
 
     def alive(self) -> Sequence[str]:
         """Return the nodes whose process runs."""
@@ -317,5 +346,5 @@ class StartedCluster(LeaderFinder):
 
     def check_alive(self) -> None:
         """Raise RaftmonError if the monitor died."""
-        if (died := self._monitor_process.why_died()) is not None:
-            raise RaftmonError(died)
+        if (monitor_failure := self._monitor_process.why_died()) is not None:
+            raise RaftmonError(monitor_failure)
