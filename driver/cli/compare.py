@@ -31,6 +31,7 @@ from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, machine, print_json, say, show
 from raftmon.driver.cli.run_options import check_matrix
 from raftmon.driver.quantities import read_typed_text
+from raftmon.driver.scenarios.experiments.comparison import run_experiments
 from raftmon.driver.scenarios.experiments.published import (
     EXPERIMENTS,
     Contender,
@@ -38,7 +39,6 @@ from raftmon.driver.scenarios.experiments.published import (
     ExperimentResult,
     contender,
     experiment,
-    play_all,
     why_not,
 )
 from raftmon.driver.scenarios.experiments.tables import by_cell, cell, in_page, markdown, picture, read_csv, write_csv
@@ -74,7 +74,7 @@ def compare_scenarios(arguments: argparse.Namespace) -> int:
         if reasons := {why for scenario in scenarios if (why := why_not(scenario, system.system)) is not None}:
             say(f"{system.label}: no scenario of five nodes: {', '.join(reasons)}")
     played = list(kept)
-    results = play_all(
+    results = run_experiments(
         missing,
         arguments.seed,
         arguments.store,

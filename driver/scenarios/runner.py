@@ -18,6 +18,7 @@ from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, Expe
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, list_runs
 from raftmon.driver.trials.pools import side_by_side
+from raftmon.driver.trials.repeats import Policy, Repeats
 from raftmon.driver.trials.worker_process import TookTooLong, kept
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID
@@ -54,6 +55,16 @@ class Side:
     def run(self) -> str | None:
         """Return the run to open, one that shows the bug if possible. None if there is none."""
         return next((self.folders[outcome] for outcome in AttemptOutcome if outcome in self.folders), None)
+
+    @property
+    def repeats(self) -> Repeats:
+        """Return how often the bug showed, and how often it did not."""
+        return Repeats(self.shown, self.of - self.shown)
+
+    @property
+    def has_bug(self) -> bool:
+        """Whether the attempts prove the bug. One is enough, because most bugs depend on a race."""
+        return Policy.AT_LEAST_ONCE.accepts(self.repeats)
 
     @property
     def broken_status(self) -> int:
@@ -102,11 +113,11 @@ class Reproduced:
         """Return 0 if only the affected version has the bug, 2 (or 64) if no attempt could be set up, else 1."""
         affected = self.affected
         control = self.control
-        if control is not None and control.shown:
+        if control is not None and control.has_bug:
             return EXIT_INVALID
 
         # The affected version has no attempts if only the control was requested.
-        if affected.of and not affected.shown:
+        if affected.of and not affected.has_bug:
             return affected.broken_status if affected.not_set_up == affected.of else EXIT_INVALID
         if control is not None and control.of and control.not_set_up == control.of:
             return control.broken_status

@@ -222,4 +222,4 @@ def _format_counts(side: Side) -> str:
 
 
 def _list_sides(reproductions: Reproductions) -> list[Side]:
-    return [side for _, result in found for side in (result.affected, result.control) if side is not None]
+    return [side for _, result in reproductions for side in (result.affected, result.control) if side is not None]

@@ -122,8 +122,8 @@ def _describe_load(rows: Sequence[ExperimentResult]) -> str:
     if not percentages:
         return ""
     return (
-        f" In {len(percentages)} of the {len(rows)} runs it was noted how busy the machine was: some process waited for a "
-        f"processor {spread([round(percent) for percent in percentages])} % of the time."
+        f" In {len(percentages)} of the {len(rows)} runs it was noted how busy the machine was: some process waited "
+        f"for a processor {spread([round(percent) for percent in percentages])} % of the time."
     )
 
 
@@ -141,7 +141,9 @@ ROW_HEIGHT = 30
 HEADER_HEIGHT = 78
 GAP = 14
 BAR_HEIGHT = 9
-DURING_COLOR, AFTER_COLOR, LINE_COLOR = "#b3402e", "#e0a030", "#555"
+DURING_COLOR = "#b3402e"
+AFTER_COLOR = "#e0a030"
+LINE_COLOR = "#555"
 
 
 def picture(rows: Sequence[ExperimentResult], cut_s: float) -> str:
@@ -155,6 +157,7 @@ def picture(rows: Sequence[ExperimentResult], cut_s: float) -> str:
     systems = list(dict.fromkeys(row.system for row in rows))
     column_width = max(110, 900 // max(len(systems), 1))
     most_ms = max([cut_s * 1000, *(run.outage_ms for runs in cells.values() for run in runs)])
+    bottom = HEADER_HEIGHT + ROW_HEIGHT * len(scenarios)
     scale = (column_width - GAP) / most_ms
 
     parts = [_svg_text(12, 18, "Longest time without an answer to any client (median; line: least to most)", "title")]
@@ -170,9 +173,7 @@ def picture(rows: Sequence[ExperimentResult], cut_s: float) -> str:
         x = LABEL_WIDTH + column * column_width
         name, _, version = system.partition("@")
         parts.append(_svg_text(x, HEADER_HEIGHT - 20, name, "system") + _svg_text(x, HEADER_HEIGHT - 7, version))
-        parts.append(
-            f'<line x1="{x}" x2="{x}" y1="{HEADER_HEIGHT}" y2="{HEADER_HEIGHT + ROW_HEIGHT * len(scenarios)}" stroke="#ccc"/>'
-        )
+        parts.append(f'<line x1="{x}" x2="{x}" y1="{HEADER_HEIGHT}" y2="{bottom}" stroke="#ccc"/>')
 
     for line, scenario in enumerate(scenarios):
         y = HEADER_HEIGHT + line * ROW_HEIGHT
@@ -189,7 +190,7 @@ def picture(rows: Sequence[ExperimentResult], cut_s: float) -> str:
             parts.append(_svg_bar(x, y + 4, during, scale, DURING_COLOR, f"{title}, while cut"))
             parts.append(_svg_bar(x, y + 15, after, scale, AFTER_COLOR, f"{title}, after the heal"))
 
-    size = LABEL_WIDTH + column_width * len(systems) + 12, HEADER_HEIGHT + ROW_HEIGHT * len(scenarios) + 12
+    size = LABEL_WIDTH + column_width * len(systems) + 12, bottom + 12
     style = (
         "text{font:11px system-ui,sans-serif;fill:#222}.title{font-size:13px;font-weight:600}.system{font-weight:600}"
     )
@@ -207,10 +208,11 @@ def _svg_text(x: float, y: float, text: str, kind: str = "") -> str:
 
 def _svg_bar(x: float, y: float, values_ms: Sequence[float], scale: float, color: str, title: str) -> str:
     median = statistics.median(values_ms)
+    line_y = y + BAR_HEIGHT / 2
     lowest_x = x + min(values_ms) * scale
     highest_x = x + max(values_ms) * scale
     return (
         f'<rect x="{x:g}" y="{y:g}" width="{max(median * scale, 1):.1f}" height="{BAR_HEIGHT}" fill="{color}">'
         f"<title>{html.escape(title)}: {median / 1000:.2f} s</title></rect>"
-        f'<line x1="{lowest_x:.1f}" x2="{highest_x:.1f}" y1="{y + BAR_HEIGHT / 2:g}" y2="{y + BAR_HEIGHT / 2:g}" stroke="{LINE_COLOR}"/>'
+        f'<line x1="{lowest_x:.1f}" x2="{highest_x:.1f}" y1="{line_y:g}" y2="{line_y:g}" stroke="{LINE_COLOR}"/>'
     )
