@@ -292,9 +292,8 @@ def play_all(
     def needs_retry_alone(attempt: Attempt, outcome: Outcome) -> bool:
         is_retried = outcome["outcome"] == AttemptOutcome.NOT_SET_UP and not outcome.get("mistake")
         if is_retried:
-            say(
-                f"{attempt.loaded.scenario.name} on {attempt.version} could not be set up beside others: to be made again alone"
-            )
+            name = attempt.loaded.scenario.name
+            say(f"{name} on {attempt.version} could not be set up beside others: to be made again alone")
         return is_retried
 
     results = side_by_side(
