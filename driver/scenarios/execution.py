@@ -61,12 +61,17 @@ class ScenarioExecution:
             ending = PlayResult(outcome=AttemptOutcome.NOT_SET_UP, sentence=str(error), mistake=False)
 
         result: AttemptResult = {
-            **ending,
+            "outcome": ending["outcome"],
+            "sentence": ending["sentence"],
+            "mistake": ending["mistake"],
             "seconds": round(time.monotonic() - began_s, 2),
             "run": str(folder.path),
             "began_s": self.request.began_s,
             "ended_s": time.time(),
         }
+        if "missing" in ending:
+            result["missing"] = ending["missing"]
+
         self.conclude(folder, result)
         folder.hand_over()
         return result
