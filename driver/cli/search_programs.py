@@ -34,7 +34,7 @@ from raftmon.driver.search.api.report import write_report, write_scenario
 from raftmon.driver.search.api.search import ProgramSearcher, SearchedPrograms
 from raftmon.driver.search.api.spec_loader import declared_api
 from raftmon.driver.search.api.triage import FoundProgram
-from raftmon.driver.search.messages.scenario_file import check_scenario_file
+from raftmon.driver.search.engine.report import check_scenario_file
 from raftmon.driver.search.messages.systems import Subject
 from raftmon.driver.storage.run_folder import RunFolder, check_store
 from raftmon.driver.trials.pools import DaskWorkers, dask_workers

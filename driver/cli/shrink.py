@@ -17,11 +17,10 @@ from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.search_programs import shrink_program
 from raftmon.driver.scenarios.loader import load_scenario
+from raftmon.driver.search.engine.report import check_scenario_file
 from raftmon.driver.search.faults.shrinker import ShrinkConfig, ShrinkResult, shrink_run
 from raftmon.driver.search.messages.replay import steps_again
-from raftmon.driver.search.messages.scenario_file import check_scenario_file, keep_schedule
 from raftmon.driver.storage.run_folder import check_store
-from raftmon.driver.trials.repeats import shows_again
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN
 
 _BAR_COLUMNS = 20
@@ -84,15 +83,18 @@ def _steps(arguments: argparse.Namespace) -> int:
     loaded = load_scenario(arguments.run)
     if "PROGRAM" in loaded.data:
         return shrink_program(arguments, loaded, target)
-    again = steps_again(arguments.run, arguments.store, say, times=arguments.trials, shrink_s=arguments.minutes * 60)
-    found = again.found
-    if found is None:
-        print(f"no scenario: the steps showed nothing wrong in {again.of} plays")
+
+    replay = steps_again(
+        arguments.run, arguments.store, say, times=arguments.trials, shrink_s=arguments.minutes * 60, output=target
+    )
+    finding = replay.found
+    if finding is None:
+        print(f"no scenario: the steps showed nothing wrong in {replay.of} plays")
         return EXIT_UNKNOWN
-    keep_schedule(found, again.subject, f"Shrunk from {arguments.run}.", target)
+
     if arguments.json:
-        print_json({"path": str(target), **found})
+        print_json({"path": str(target), **finding.to_json()})
     else:
-        left = f"{len(found['steps'])} of {found['length']} steps are left"
-        print(f"{left} and show it {found['again']} of {found['of']} times: raftmon reproduce {target}")
-    return 0 if shows_again(found["again"], found["of"]) else EXIT_INVALID
+        left = f"{len(finding.steps)} of {finding.length} steps are left"
+        print(f"{left} and show it {finding.again} of {finding.of} times: raftmon reproduce {target}")
+    return 0 if finding.repeatable else EXIT_INVALID

@@ -15,21 +15,16 @@ from typing import Any
 
 import psutil
 
-from raftmon.driver.search.messages.pool import search_beside
-from raftmon.driver.search.messages.search import shows_again
-from raftmon.driver.search.messages.systems import Subject
+from raftmon.driver.search.messages.runner import MessageSearchConfig, search_messages
 
 
-def ordered(server: str, seed: int, minutes: float, copies: float) -> dict[str, Any]:
-    """What a search is told."""
-    return {
-        **Subject("etcd", server).order(),
-        "seed": seed,
-        "seconds": minutes * 60,
-        "copies": copies,
-        "losses": 0.0,
-        "shrink_s": 60.0,
-    }
+def search(server: str, seed: int, minutes: float, copies: float, clusters: int, store: Path) -> dict[str, Any]:
+    """Return the JSON of a search on etcd."""
+    output = store / f"found-{seed}.py"
+    config = MessageSearchConfig(
+        server=server, seed=seed, minutes=minutes, copies=copies, jobs=clusters, store=store, output=output
+    )
+    return search_messages(config).to_json()
 
 
 def main() -> None:
@@ -43,8 +38,8 @@ def main() -> None:
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
         store = Path(folder)
-        order, clusters = ordered(arguments.plain, 0, arguments.minutes, 0.0), psutil.cpu_count() or 1
-        plain = search_beside(order, store, "search-bench", lambda _text: None, clusters)
+        clusters = psutil.cpu_count() or 1
+        plain = search(arguments.plain, 0, arguments.minutes, 0.0, clusters, store)
         schedules, seconds = plain["schedules"], plain["seconds"]
         rate, each = schedules / seconds * 60, plain["steps"] / schedules
         print(f"{arguments.plain}: {rate:.0f} schedules a minute, {each:.0f} steps each", flush=True)
@@ -53,9 +48,8 @@ def main() -> None:
         found = []
         for number in range(arguments.seeds):
             seed = 1 + number * arguments.clusters
-            order = ordered(arguments.server, seed, 5.0, 0.4)
-            result = search_beside(order, store, "search-bench", lambda _text: None, arguments.clusters)
-            shown = [one for one in result["found"] if shows_again(one["again"], one["of"])]
+            result = search(arguments.server, seed, 5.0, 0.4, arguments.clusters, store)
+            shown = [one for one in result["found"] if "file" in one]
             if shown:
                 one = min(shown, key=lambda one: one["seconds"])
                 found.append(one)

@@ -28,16 +28,19 @@ def check_look(command: str) -> None:
     """Raise InputError unless the gdb command only inspects the process."""
     if not command:
         raise InputError("on this page gdb needs a command: gdb n1 info threads")
-    of_one = command[match.end() :] if (match := _IN_ALL_THREADS.match(command)) else command
-    found = _COMMAND.fullmatch(of_one)
-    name = found["name"] if found is not None else of_one
-    if found is None or name not in LOOKS:
+
+    thread_prefix = _IN_ALL_THREADS.match(command)
+    inner_command = command[thread_prefix.end() :] if thread_prefix else command
+    parts = _COMMAND.fullmatch(inner_command)
+    name = parts["name"] if parts is not None else inner_command
+    if parts is None or name not in LOOKS:
         raise InputError(
             f"gdb's {name} is not allowed on this page, which offers {', '.join(LOOKS)}, each also after thread apply "
             "all; raftmon step in a terminal has all of gdb"
         )
-    of = found["of"] or ""
-    if not _EXPRESSION.fullmatch(of) or "++" in of or "--" in of:
+
+    expression = parts["of"] or ""
+    if not _EXPRESSION.fullmatch(expression) or "++" in expression or "--" in expression:
         raise InputError(
             f"gdb's {name} may not call or assign anything on this page: leave out parentheses, quotes and equals "
             "signs, or use raftmon step in a terminal"
@@ -62,13 +65,13 @@ def carry_out(session: StepSession, line: str) -> str | None:
     if not words:
         return None
     if words[0] in (DO, GIVE, AGAIN, LOSE, BEAT):  # a step as raftmon search writes it
-        return _possible(session, checked([line], session.network.nodes)[0])
+        return _require_possible(session, checked([line], session.network.nodes)[0])
     if words[0] not in COMMANDS:
         raise InputError(f"there is no command {words[0]!r}: help lists them")
     return COMMANDS[words[0]].carry_out(session, words[1:])
 
 
-def _possible(session: StepSession, step: str) -> str:
+def _require_possible(session: StepSession, step: str) -> str:
     """Return the step. Raises InputError if this system cannot execute it."""
     network = session.network
     if not network.stands and step.startswith((f"{DO} stand", BEAT)):
@@ -95,50 +98,61 @@ def _go(session: StepSession, words: list[str]) -> str | None:
     return None
 
 
-def _message(verb: str, word: str) -> Callable[[StepSession, list[str]], str]:
-    def chosen(session: StepSession, words: list[str]) -> str:
-        number = _number(words, word)
-        _possible(session, verb)
-        there = next((one for one in session.in_flight() if one.number == number), None)
-        name = there.name if there is not None else session.name_of(number)
+def _message_command(verb: str, word: str) -> Callable[[StepSession, list[str]], str]:
+    """Return the handler of a command such as ``drop 3``. ``word`` is the command, and ``verb`` that of its step."""
+
+    def handle(session: StepSession, words: list[str]) -> str:
+        number = _parse_number(words, word)
+        _require_possible(session, verb)
+        in_flight = next((pending for pending in session.in_flight() if pending.number == number), None)
+        name = in_flight.name if in_flight is not None else session.name_of(number)
         if name is None:
             raise InputError(f"there is no message {number}: look shows those in flight")
+
         target = name.split()[1]
         if verb != LOSE and target not in session.world.alive():
             raise InputError(f"{target} is down, and nothing reaches it")
-        if verb == AGAIN and there is not None:
+        if verb == AGAIN and in_flight is not None:
             raise InputError(f"message {number} has not come yet: deliver {number} first, then copy it")
-        if verb != AGAIN and there is None:
+        if verb != AGAIN and in_flight is None:
             raise InputError(f"message {number} is not in flight any more")
         return f"{verb} {name}"
 
-    return chosen
+    return handle
 
 
-def _operation(what: str) -> Callable[[StepSession, list[str]], str]:
-    form = f"{what} {REGISTER} 5 through n2" if what == "write" else f"{what} {REGISTER} through n2"
+def _operation_command(what: str) -> Callable[[StepSession, list[str]], str]:
+    """Return the handler of the command ``read`` or ``write``."""
+    usage = f"{what} {REGISTER} 5 through n2" if what == "write" else f"{what} {REGISTER} through n2"
+    most_values = 1 if what == "write" else 0
 
-    def asked(session: StepSession, words: list[str]) -> str:
-        given, through = words[:-2], words[-2:]
-        if given[:1] == [REGISTER]:
-            given = given[1:]
-        if len(through) != 2 or through[0] != "through" or len(given) > (what == "write"):
-            raise InputError(f"say {form}: a session has one register, {REGISTER}")
-        return checked([" ".join((DO, what, _node(session, through[1]), *given))], session.network.nodes)[0]
+    def handle(session: StepSession, words: list[str]) -> str:
+        values = words[:-2]
+        ending = words[-2:]
+        if values[:1] == [REGISTER]:  # the register's name is optional
+            values = values[1:]
+        if len(ending) != 2 or ending[0] != "through" or len(values) > most_values:
+            raise InputError(f"say {usage}: a session has one register, {REGISTER}")
 
-    return asked
+        node = _parse_node(session, ending[1])
+        (step,) = checked([" ".join((DO, what, node, *values))], session.network.nodes)
+        return step
+
+    return handle
 
 
-def _on_node(*step: str) -> Callable[[StepSession, list[str]], str]:
+def _node_command(*step: str) -> Callable[[StepSession, list[str]], str]:
+    """Return the handler of a command that takes one node. ``step`` are the step's words before the node."""
+
     def on_node(session: StepSession, words: list[str]) -> str:
         if len(words) != 1:
             raise InputError(f"{step[-1]} needs one node: {step[-1]} n1, or {step[-1]} leader")
-        return _possible(session, " ".join((*step, _node(session, words[0]))))
+        return _require_possible(session, " ".join((*step, _parse_node(session, words[0]))))
 
     return on_node
 
 
-def _node(session: StepSession, name: str) -> str:
+def _parse_node(session: StepSession, name: str) -> str:
     nodes = session.network.nodes
     if name == "leader":
         return session.leader()
@@ -147,7 +161,7 @@ def _node(session: StepSession, name: str) -> str:
     return name
 
 
-def _number(words: list[str], word: str) -> int:
+def _parse_number(words: list[str], word: str) -> int:
     if len(words) != 1 or not words[0].isdecimal() or not int(words[0]):
         raise InputError(f"{word} needs a number: {word} 3")
     return int(words[0])
@@ -174,6 +188,7 @@ def _break(session: StepSession, words: list[str]) -> None:
         trigger = " ".join(words)
         session.world.disarm(session.world.arm(trigger))  # raises InputError if the trigger is invalid
         session.breaks.append(trigger)
+
     for trigger in session.breaks:
         session.desk.say(f"go stops at {'the start of a fault' if trigger == FAULT else trigger}")
 
@@ -181,8 +196,8 @@ def _break(session: StepSession, words: list[str]) -> None:
 def _look(session: StepSession, _words: list[str]) -> None:
     for node in session.world.nodes():
         session.desk.say(str(node))
-    for one in session.in_flight():
-        session.desk.say(f"in flight {one.number:>3}  {words_of(one.message)}")
+    for pending in session.in_flight():
+        session.desk.say(f"in flight {pending.number:>3}  {words_of(pending.message)}")
     if session.plan:
         session.desk.say(f"next        {session.plan[0]}")
 
@@ -190,7 +205,8 @@ def _look(session: StepSession, _words: list[str]) -> None:
 def _gdb(session: StepSession, words: list[str]) -> None:
     if not words:
         raise InputError("gdb needs a node: gdb n1, or gdb n1 info threads")
-    node, command = _node(session, words[0]), " ".join(words[1:])
+    node = _parse_node(session, words[0])
+    command = " ".join(words[1:])
     if session.desk.is_page:
         check_look(command)
     output = session.world.debug(node, command)
@@ -211,16 +227,16 @@ COMMANDS: dict[str, Command] = {
     "step": Command(
         "step [N]",
         "delivers the next message, or the next N",
-        lambda session, words: session.steps(_number(words or ["1"], "step")),
+        lambda session, words: session.steps(_parse_number(words or ["1"], "step")),
     ),
-    "deliver": Command("deliver 3", "delivers message 3", _message(GIVE, "deliver")),
-    "drop": Command("drop 3", "loses message 3", _message(LOSE, "drop")),
-    "copy": Command("copy 3", "delivers message 3 once more", _message(AGAIN, "copy")),
-    "write": Command("write x 5 through n2", "a client begins to write", _operation("write")),
-    "read": Command("read x through n2", "a client begins to read", _operation("read")),
-    "stand": Command("stand n2", "the node's election timer runs out", _on_node(DO, "stand")),
-    "kill": Command("kill n1, kill leader", "the node crashes", _on_node(KILL)),
-    "start": Command("start n1", "a node that crashed starts again", _on_node(START)),
+    "deliver": Command("deliver 3", "delivers message 3", _message_command(GIVE, "deliver")),
+    "drop": Command("drop 3", "loses message 3", _message_command(LOSE, "drop")),
+    "copy": Command("copy 3", "delivers message 3 once more", _message_command(AGAIN, "copy")),
+    "write": Command("write x 5 through n2", "a client begins to write", _operation_command("write")),
+    "read": Command("read x through n2", "a client begins to read", _operation_command("read")),
+    "stand": Command("stand n2", "the node's election timer runs out", _node_command(DO, "stand")),
+    "kill": Command("kill n1, kill leader", "the node crashes", _node_command(KILL)),
+    "start": Command("start n1", "a node that crashed starts again", _node_command(START)),
     "wait": Command("wait", "half a second passes, in which no message arrives", lambda _session, _words: WAIT),
     "go": Command("go [2s]", "all goes on until a break, Ctrl-C or that time", _go),
     "break": Command("break MsgVote from n2", "has go stop at such a message, or a fault; off: at none", _break),

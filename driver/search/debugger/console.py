@@ -75,11 +75,12 @@ class Terminal(Desk):
         super().__init__()
         import readline  # noqa: F401 - gives ``input`` its arrow keys
 
-        self._reading = self._asked = False
+        self._reading = False
+        self._stop_requested = False
 
     def open(self) -> None:
         """Handle Ctrl-C from now on."""
-        signal.signal(signal.SIGINT, self._interrupted)
+        signal.signal(signal.SIGINT, self._on_interrupt)
 
     def ask(self) -> str | None:
         while True:
@@ -95,13 +96,14 @@ class Terminal(Desk):
                 self._reading = False
 
     def stop_asked(self) -> bool:
-        asked, self._asked = self._asked, False
+        asked = self._stop_requested
+        self._stop_requested = False
         return asked
 
-    def _interrupted(self, _number: int, _frame: FrameType | None) -> None:
+    def _on_interrupt(self, _number: int, _frame: FrameType | None) -> None:
         if self._reading:
             raise KeyboardInterrupt
-        self._asked = True
+        self._stop_requested = True
 
 
 STOP = "stop"
@@ -124,9 +126,9 @@ class PageDesk(Desk):
         self._patience_s = patience_s
         self._opened_ns = 0
         self._folder: Path
-        self._said: deque[str] = deque(maxlen=_MOST_LINES)
-        self._typed: deque[str] = deque()
-        self._read = 0  # bytes
+        self._output: deque[str] = deque(maxlen=_MOST_LINES)
+        self._commands: deque[str] = deque()
+        self._read_offset = 0  # bytes
         self._number = 0
         self._scene: dict[str, Any] = {}
         self._ended = False
@@ -148,46 +150,47 @@ class PageDesk(Desk):
         (self._folder / SCENE).unlink(missing_ok=True)
 
     def ask(self) -> str | None:
-        self._write(waits=True)
+        self._write_scene(waits=True)
         began_s = time.monotonic()
         while not self._ended:
-            self._look()
+            self._read_commands()
             if self._patience_s is not None and time.monotonic() - began_s > self._patience_s:
                 if (self._folder / TYPED).stat().st_mtime_ns == self._opened_ns:  # the server of the page touches it
                     self.say(f"the session ends: no page was opened within {self._patience_s:g} s")
                     return None
                 self._patience_s = None
-            while self._typed:
-                line = self._typed.popleft()
+
+            while self._commands:
+                line = self._commands.popleft()
                 if line != STOP:  # the cluster is stopped already
                     self.say(PROMPT + line)
-                    self._write(waits=False)
+                    self._write_scene(waits=False)
                     return line
             time.sleep(_LOOK_S)
         return None
 
     def say(self, text: str) -> None:
-        self._said += text.splitlines()
+        self._output += text.splitlines()
         self._say(text)
 
     def show(self, scene: Callable[[], dict[str, Any]]) -> None:
         self._scene = scene()
 
     def stop_asked(self) -> bool:
-        self._look()
-        asked = STOP in self._typed
-        self._typed = deque(line for line in self._typed if line != STOP)
+        self._read_commands()
+        asked = STOP in self._commands
+        self._commands = deque(line for line in self._commands if line != STOP)
         return asked or self._ended
 
-    def _look(self) -> None:
+    def _read_commands(self) -> None:
         with (self._folder / TYPED).open("rb") as typed:
-            typed.seek(self._read)
-            whole, newline, _ = typed.read().rpartition(b"\n")
-        self._read += len(whole) + len(newline)
-        self._typed += [line for line in whole.decode(errors="replace").splitlines() if line.strip()]
+            typed.seek(self._read_offset)
+            complete_lines, newline, _ = typed.read().rpartition(b"\n")
+        self._read_offset += len(complete_lines) + len(newline)
+        self._commands += [line for line in complete_lines.decode(errors="replace").splitlines() if line.strip()]
 
-    def _write(self, *, waits: bool) -> None:
+    def _write_scene(self, *, waits: bool) -> None:
         self._number += 1
-        scene = {**self._scene, "number": self._number, "waits": waits, "said": list(self._said)}
+        scene = {**self._scene, "number": self._number, "waits": waits, "said": list(self._output)}
         with written_whole(self._folder / SCENE) as partial:
             partial.write_bytes(orjson.dumps(scene))

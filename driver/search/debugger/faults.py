@@ -34,21 +34,21 @@ from raftmon.driver.storage.atomic_write import written_whole
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.setup.errors import InputError
 
-_HELD = (Cut, Partition, MessageFault, Kill, KillN, Restart, Pause)
+_FREEZABLE_FAULTS = (Cut, Partition, MessageFault, Kill, KillN, Restart, Pause)
 
 
 def check_faults(planned: Sequence[PlannedFault], nodes: tuple[str, ...]) -> None:
     """Raise InputError for the first fault that would continue while the cluster is stopped."""
-    for one in planned:
-        kind = fault_kind(one.name, nodes)
-        if type(make_fault(one.name, one.options, nodes)) not in _HELD or kind.client_traffic:
+    for fault in planned:
+        kind = fault_kind(fault.name, nodes)
+        if type(make_fault(fault.name, fault.options, nodes)) not in _FREEZABLE_FAULTS or kind.client_traffic:
             raise InputError(
-                f"--fault {one.name}: it would go on while the cluster stands still; raftmon step has partitions, cut, "
-                "hold-messages, lose-messages, and what kills, pauses or restarts nodes"
+                f"--fault {fault.name}: it would go on while the cluster stands still; raftmon step has partitions, "
+                "cut, hold-messages, lose-messages, and what kills, pauses or restarts nodes"
             )
 
 
-class _Going(NamedTuple):
+class _RunningFault(NamedTuple):
     """An active fault, and the cluster's time at which it ends."""
 
     fault: Fault
@@ -65,11 +65,11 @@ class OwnFaults(FaultWorkers):
     def __init__(
         self, target: Target, planned: Sequence[PlannedFault], seed: str, leader: Callable[[], str | None]
     ) -> None:
-        self._begun: list[str] = []
-        super().__init__(target, planned, seed, self._begun.append)
+        self._announcements: list[str] = []
+        super().__init__(target, planned, seed, self._announcements.append)
         self._leader = leader
         self._waiting: list[PlannedFault] = []
-        self._going: list[_Going] = []
+        self._running: list[_RunningFault] = []
         self._zero_ns = 0
         self._hurried.set()  # a cluster that is stopped does not recover
 
@@ -79,34 +79,49 @@ class OwnFaults(FaultWorkers):
 
     def begin(self, at_ns: int) -> None:
         """Schedule all faults again. Their start times count from ``at_ns``."""
-        self._waiting, self._zero_ns = list(self._planned), at_ns
+        self._waiting = list(self._planned)
+        self._zero_ns = at_ns
 
     @property
     def triggers(self) -> list[str]:
         """Return the triggers of the faults that have not begun."""
-        return [one.when for one in self._waiting if one.when is not None]
+        return [planned.when for planned in self._waiting if planned.when is not None]
 
     @property
     def paused(self) -> Collection[str]:
         """Return the nodes that a fault pauses. They stay stopped when the cluster continues."""
-        effects = (one.record.effect for one in self._going if isinstance(one.fault, Pause))
+        effects = (running.record.effect for running in self._running if isinstance(running.fault, Pause))
         return {node for effect in effects if effect is not None for node in effect.nodes}
 
     def act(self, now_ns: int, fired: str | None = None) -> list[str]:
         """End and begin the faults that are due, or that waited for trigger ``fired``. Describe each new one."""
         self._heal_all(now_ns)
-        self._begun.clear()
-        for one in list(self._waiting):
-            kind = fault_kind(one.name, self._names)
-            due = one.start_s * 1e9 <= now_ns - self._zero_ns if one.when is None else one.when == fired
-            if due and (self._leader() is not None or not kind.asks_for_leader(one.options)):
-                self._waiting.remove(one)
-                fault, record = self.make(one), FaultRecord(one, hard=kind.hard)
-                self.records.append(record)
-                self._going.append(_Going(fault, record, now_ns + round((one.stop_s - one.start_s) * 1e9)))
-                with self._recording_errors(record):
-                    self._start(fault, self._planned.index(one), record)
-        return list(self._begun)
+        self._announcements.clear()
+        for planned in list(self._waiting):
+            if self._is_due(planned, now_ns, fired):
+                self._waiting.remove(planned)
+                self._begin_fault(planned, now_ns)
+        return list(self._announcements)
+
+    def _is_due(self, planned: PlannedFault, now_ns: int, fired: str | None) -> bool:
+        """Whether a fault's time or trigger has come, and there is a leader if the fault needs one."""
+        if planned.when is None and now_ns - self._zero_ns < planned.start_s * 1e9:
+            return False
+        if planned.when is not None and planned.when != fired:
+            return False
+
+        needs_leader = fault_kind(planned.name, self._names).asks_for_leader(planned.options)
+        return not needs_leader or self._leader() is not None
+
+    def _begin_fault(self, planned: PlannedFault, now_ns: int) -> None:
+        fault = self.make(planned)
+        record = FaultRecord(planned, hard=fault_kind(planned.name, self._names).hard)
+        self.records.append(record)
+
+        duration_ns = round((planned.stop_s - planned.start_s) * 1e9)
+        self._running.append(_RunningFault(fault, record, until_ns=now_ns + duration_ns))
+        with self._recording_errors(record):
+            self._start(fault, self._planned.index(planned), record)
 
     def heal(self) -> None:
         """End all active faults, and cancel those that have not begun."""
@@ -114,13 +129,14 @@ class OwnFaults(FaultWorkers):
         self._heal_all()
 
     def _heal_all(self, until_ns: float = math.inf) -> None:
-        for one in [one for one in self._going if one.until_ns <= until_ns]:
-            self._going.remove(one)
-            self._heal(one.fault, one.record)
+        for running in [running for running in self._running if running.until_ns <= until_ns]:
+            self._running.remove(running)
+            self._heal(running.fault, running.record)
 
 
 _LINES = ("history.jsonl", "events.jsonl")
 _PACKET_BLOCK = 6  # an enhanced packet block of pcapng
+_BLOCK_HEADER = struct.Struct("<5I")
 _STAMP_AT = 12  # offset of the time in this block, in two halves
 _TIMES = "_ns"  # how the name of a time ends
 _WALL_NS = 1 << 60  # times since boot are less, those since 1970 more
@@ -129,53 +145,61 @@ _WALL_NS = 1 << 60  # times since boot are less, those since 1970 more
 def own_time(pauses: Sequence[tuple[int, int]]) -> Callable[[int], int]:
     """Return a function from CLOCK_MONOTONIC to the cluster's time, in ns. ``pauses`` are (begin, end), in order."""
     begins = [begin for begin, _ in pauses]
-    lengths = [0, *accumulate(until - begin for begin, until in pauses)]
+    paused_before = [0, *accumulate(end - begin for begin, end in pauses)]
 
-    def of(time_ns: int) -> int:
-        number = bisect_right(begins, time_ns)
-        if not number:
+    def to_own_time(time_ns: int) -> int:
+        pauses_begun = bisect_right(begins, time_ns)
+        if not pauses_begun:
             return time_ns
-        begin, until = pauses[number - 1]
-        return time_ns - lengths[number] if time_ns >= until else begin - lengths[number - 1]
 
-    return of
+        begin, end = pauses[pauses_begun - 1]
+        if time_ns < end:  # during a pause, the time stays at its beginning
+            return begin - paused_before[pauses_begun - 1]
+        return time_ns - paused_before[pauses_begun]
+
+    return to_own_time
 
 
 def leave_out(folder: Path, pauses: Sequence[tuple[int, int]]) -> None:
     """Remove the pauses from all times in a run's folder. Its monitor must have ended."""
     if not pauses:
         return
-    of = own_time(pauses)
+
+    convert = own_time(pauses)
     for name in _LINES:
         path = folder / name
         if path.exists():
             with written_whole(path) as partial, path.open("rb") as lines, partial.open("wb") as out:
-                out.writelines(orjson.dumps(moved(orjson.loads(line), of)) + b"\n" for line in lines)
-    counters = folder / "monitor.json"
-    if counters.exists():
-        counted = moved(orjson.loads(counters.read_bytes()), of)
-        counted["node_acts"] = [act for act in counted.get("node_acts", []) if act["what"] != "frozen"]
-        with written_whole(counters) as partial:
-            partial.write_bytes(orjson.dumps(counted, option=orjson.OPT_INDENT_2))
+                out.writelines(orjson.dumps(moved(orjson.loads(line), convert)) + b"\n" for line in lines)
+
+    counters_file = folder / "monitor.json"
+    if counters_file.exists():
+        counters = moved(orjson.loads(counters_file.read_bytes()), convert)
+        counters["node_acts"] = [act for act in counters.get("node_acts", []) if act["what"] != "frozen"]
+        with written_whole(counters_file) as partial:
+            partial.write_bytes(orjson.dumps(counters, option=orjson.OPT_INDENT_2))
+
     if (folder / "messages.sqlite").exists():
-        offset_ns = _move_messages(folder / "messages.sqlite", of)
-        _move_packets(folder / "packets.pcapng", of, offset_ns)
+        offset_ns = _move_messages(folder / "messages.sqlite", convert)
+        _move_packets(folder / "packets.pcapng", convert, offset_ns)
 
 
-def moved(value: Any, of: Callable[[int], int], name: str = "") -> Any:
-    """Return a JSON value with all times converted by ``of``. ``name`` is the key of ``value`` in its object."""
+def moved(value: Any, convert: Callable[[int], int], name: str = "") -> Any:
+    """Return a JSON value with all monotonic times converted. ``name`` is the key of ``value`` in its object."""
     if isinstance(value, dict):
-        return {key: moved(one, of, key) for key, one in value.items()}
+        return {key: moved(member, convert, key) for key, member in value.items()}
     if isinstance(value, list):
-        return [moved(one, of, name) for one in value]
-    return of(value) if name.endswith(_TIMES) and type(value) is int and value < _WALL_NS else value
+        return [moved(element, convert, name) for element in value]
+
+    is_monotonic_time = name.endswith(_TIMES) and type(value) is int and value < _WALL_NS
+    return convert(value) if is_monotonic_time else value
 
 
-def _move_messages(path: Path, of: Callable[[int], int]) -> int:
+def _move_messages(path: Path, convert: Callable[[int], int]) -> int:
     """Convert the times of the message database. Return the offset from its times to wall time, in ns."""
     with contextlib.closing(sqlite3.connect(path)) as record, record:
         record.row_factory = sqlite3.Row
-        record.create_function("own_time", 1, lambda time_ns: None if time_ns is None else of(time_ns))
+        record.create_function("own_time", 1, lambda time_ns: None if time_ns is None else convert(time_ns))
         for (table,) in record.execute("SELECT name FROM sqlite_master WHERE type = 'table'").fetchall():
             columns = [row["name"] for row in record.execute(f"PRAGMA table_info({table})")]
             times = [name for name in columns if name.endswith(_TIMES)]
@@ -184,15 +208,15 @@ def _move_messages(path: Path, of: Callable[[int], int]) -> int:
         return int(read_meta(record)["wall_offset_ns"])
 
 
-def _move_packets(path: Path, of: Callable[[int], int], offset_ns: int) -> None:
+def _move_packets(path: Path, convert: Callable[[int], int], offset_ns: int) -> None:
     """Convert the time of each packet in place. The rest of the file stays the same."""
-    at = 0
+    block_offset = 0
     with path.open("r+b") as packets:
-        while len(head := packets.read(20)) == 20:
-            kind, length, _interface, high, low = struct.unpack("<5I", head)
+        while len(header := packets.read(_BLOCK_HEADER.size)) == _BLOCK_HEADER.size:
+            kind, length, _interface, high, low = _BLOCK_HEADER.unpack(header)
             if kind == _PACKET_BLOCK:
-                stamp = of((high << 32 | low) - offset_ns) + offset_ns
-                packets.seek(at + _STAMP_AT)
+                stamp = convert((high << 32 | low) - offset_ns) + offset_ns
+                packets.seek(block_offset + _STAMP_AT)
                 packets.write(struct.pack("<II", stamp >> 32, stamp & 0xFFFFFFFF))
-            at += length
-            packets.seek(at)
+            block_offset += length
+            packets.seek(block_offset)

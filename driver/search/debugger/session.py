@@ -45,11 +45,11 @@ class InFlight(NamedTuple):
     message: TakenMessage
 
 
-class _Moment(NamedTuple):
-    """The messages and responses after a step, and the number of steps ``left`` in the file."""
+class _Checkpoint(NamedTuple):
+    """The messages and responses after a step, and the number of steps that were left in the file."""
 
-    there: tuple[str, ...]
-    left: int
+    state: tuple[str, ...]
+    steps_left: int
 
 
 class StepSession:
@@ -69,54 +69,135 @@ class StepSession:
         carry_out: Callable[[StepSession, str], str | None],
         plan: Iterable[str] = (),
     ) -> None:
-        self.network, self.time, self.world, self.desk = network, time, world, desk
-        self._file = tuple(plan)
+        self.network = network
+        self.time = time
+        self.world = world
+        self.desk = desk
+
+        self._file_steps = tuple(plan)
         if network.why_not is not None:
-            own = tuple(step for step in self._file if not step.startswith((GIVE, AGAIN, LOSE)))
-            if left := len(self._file) - len(own):
-                desk.say(f"{left} of the file's {len(self._file)} steps deliver messages, which pass by themselves")
-            self._file = own
-        self.plan = deque(self._file)
+            possible = tuple(step for step in self._file_steps if not step.startswith((GIVE, AGAIN, LOSE)))
+            if omitted := len(self._file_steps) - len(possible):
+                desk.say(
+                    f"{omitted} of the file's {len(self._file_steps)} steps deliver messages, which pass by themselves"
+                )
+            self._file_steps = possible
+        self.plan = deque(self._file_steps)
+
         self.breaks: list[str] = []
         self.faults: OwnFaults | None = None
-        self.over = self.leaving = False
+        self.over = False
+        self.leaving = False
         self.now: Situation
         self._carry_out = carry_out
         self.began_ns = time.now_ns()
-        self._led = _FIRST  # at the beginning of the schedule
-        self._ahead: deque[str] = deque()  # steps to be repeated without a prompt
-        self._then: tuple[str, ...] | None = None  # messages and responses after these steps
-        self._walking = False  # executing the file's steps without a prompt
-        self._begin()
+        self._first_leader = _FIRST  # at the beginning of the schedule
 
-    def _begin(self) -> None:
+        self._steps_to_repeat: deque[str] = deque()  # steps to be repeated without a prompt
+        self._expected_state: tuple[str, ...] | None = None  # messages and responses after these steps
+        self._walking = False  # executing the file's steps without a prompt
+        self._reset()
+
+    def _reset(self) -> None:
+        """Forget the last schedule."""
         self._played: ScheduleResult | None = None
         self._numbers: dict[int, int] = {}
         self._names: dict[int, str] = {}
-        self._told: set[int] = set()  # messages, by number
-        self._answered: set[int] = set()
-        self._last = ""
-        self._more = 0  # messages to be delivered without a prompt
-        self._steps_told = 0
-        self._passing = ""  # trigger for the next message, if single ones cannot be delivered
-        self._moments: dict[int, _Moment] = {}  # by the number of steps before it
+        self._shown_messages: set[int] = set()  # messages, by number
+        self._shown_responses: set[int] = set()
+        self._last_step = ""
+        self._deliveries_left = 0  # messages to be delivered without a prompt
+        self._shown_steps = 0
+        self._next_message_trigger = ""  # trigger for the next message, if single ones cannot be delivered
+        self._checkpoints: dict[int, _Checkpoint] = {}  # by the number of steps before it
         self._came_at: list[int] = []  # how many steps there were when each message came
 
     def next(self, now: Situation) -> str | None:
         begins = now.played is not self._played
-        if self._take_in(now, begins=begins):
-            return self._chosen((self._ahead or self.plan).popleft())
+        self.now = now
         if begins:
-            self.say(f"{self._led} leads, everybody's log is alike, and time stands still")
-        if self._passing and (where := self.world.disarm(self._passing)):
-            self.say(f"stopped at {where}")
-        self._passing = ""
+            self._begin_schedule()
+        self._record_last_step()
+        self._update_faults()
+
+        next_is_known = bool(self._steps_to_repeat or (self._walking and self.plan))
+        if not next_is_known:
+            self.time.freeze()  # commands take no time of the cluster
+        self._add_checkpoint()
+
+        if begins:
+            self._announce_schedule(is_frozen=not next_is_known)
+        if next_is_known:
+            return self._remember_step((self._steps_to_repeat or self.plan).popleft())
+
+        self._show_stop()
+        step = self._prompt_for_step()
+        if step is None:
+            self.time.thaw()
+            if self.faults is not None:
+                self.faults.heal()
+            return None
+
+        self._prepare_step(step)
+        self.time.thaw()
+        return self._remember_step(step)
+
+    def _begin_schedule(self) -> None:
+        """Start a new schedule. Known steps are rewritten for its leader, which may be another node each time."""
+        self._reset()
+        self._played = self.now.played
+
+        old_leader = self._first_leader
+        leader = self.leader()
+        self._first_leader = leader
+        self._steps_to_repeat = deque(with_leader(self._steps_to_repeat, old_leader, leader))
+        if self._expected_state is not None:
+            self._expected_state = tuple(with_leader(self._expected_state, old_leader, leader))
+        self.plan = deque(with_leader(self.plan, _FIRST, leader))
+
+        if self.faults is not None:
+            self.faults.begin(self.time.now_ns())
+
+    def _announce_schedule(self, *, is_frozen: bool) -> None:
+        start = f"{self._first_leader} leads, everybody's log is alike"
+        if count := len(self._steps_to_repeat):
+            steps = "1 step is" if count == 1 else f"{count} steps are"
+            self.say(f"{start}, and {steps} played again")
+        elif is_frozen:
+            self.say(f"{start}, and time stands still")
+
+    def _record_last_step(self) -> None:
+        """Display whether the last step was executed."""
+        self._note_arrivals()
+        executed = len(self.played.steps)
+        if self._last_step and executed == self._shown_steps:
+            self.say(f"left out, as its message never came: {self._last_step}")
+        elif self._last_step:
+            self.say(f"step {executed}  {self._last_step}")
+
+        self._last_step = ""
+        self._shown_steps = executed
+
+    def _add_checkpoint(self) -> None:
+        self._checkpoints[len(self.played.steps)] = _Checkpoint(self._visible_state(), len(self.plan))
+
+    def _show_stop(self) -> None:
+        """Display where the cluster has stopped, what is new, and whether ``back`` led to another state."""
+        if self._next_message_trigger and (message := self.world.disarm(self._next_message_trigger)):
+            self.say(f"stopped at {message}")
+        self._next_message_trigger = ""
         self.print_new()
-        if self._then is not None and (other := difference(self._then, self._there())) is not None:
-            self.more(f"not as it was: {other}")
-        self._then = None
-        self._walking = self.leaving = False
-        step = self._next_message() if self._more else None
+
+        if self._expected_state is not None and (change := difference(self._expected_state, self._visible_state())):
+            self.more(f"not as it was: {change}")
+        self._expected_state = None
+
+    def _prompt_for_step(self) -> str | None:
+        """Execute the user's commands until one gives a step. Return None if the schedule ends."""
+        self._walking = False
+        self.leaving = False
+
+        step = self._next_message() if self._deliveries_left else None
         while step is None and not self.leaving:
             self.desk.show(self.scene)
             line = self.desk.ask()
@@ -127,43 +208,14 @@ class StepSession:
                 step = self._carry_out(self, line)
             except InputError as error:
                 self.desk.say(str(error))
-        if step is not None and self.network.why_not is not None:
-            self._passing = self.world.arm(_ANYTHING)
-        elif step is not None and (one := self._named(step.removeprefix(f"{GIVE} "))) is not None:
-            self.network.give_early(one.message)
-        self.time.thaw()
-        if step is None and self.faults is not None:
-            self.faults.heal()
-        return None if step is None else self._chosen(step)
+        return step
 
-    def _take_in(self, now: Situation, *, begins: bool) -> bool:
-        """Record the effects of the last step. Return whether the next step is known. If not, stop the cluster."""
-        if begins:
-            self._begin()
-            self._played, self.now = now.played, now
-            before, self._led = self._led, self.leader()
-            if self._led != before:
-                self._ahead = deque(with_leader(self._ahead, before, self._led))
-                self._then = None if self._then is None else tuple(with_leader(self._then, before, self._led))
-            self.plan = deque(with_leader(self.plan, _FIRST, self._led))
-            if self.faults is not None:
-                self.faults.begin(self.time.now_ns())
-        self.now = now
-        self._note_arrivals()
-        if self._last and len(now.played.steps) == self._steps_told:
-            self.say(f"left out, as its message never came: {self._last}")
-        elif self._last:
-            self.say(f"step {len(now.played.steps)}  {self._last}")
-        self._last, self._steps_told = "", len(now.played.steps)
-        self._act()
-        known = bool(self._ahead or (self._walking and self.plan))
-        if not known:
-            self.time.freeze()  # commands take no time of the cluster
-        self._moments[len(now.played.steps)] = _Moment(self._there(), len(self.plan))
-        if begins and self._ahead:
-            steps = "1 step is" if len(self._ahead) == 1 else f"{len(self._ahead)} steps are"
-            self.say(f"{self._led} leads, everybody's log is alike, and {steps} played again")
-        return known
+    def _prepare_step(self, step: str) -> None:
+        """Before the nodes continue, deliver the step's message. If that is impossible, stop at the next message."""
+        if self.network.why_not is not None:
+            self._next_message_trigger = self.world.arm(_ANYTHING)
+        elif (pending := self._find_in_flight(step.removeprefix(f"{GIVE} "))) is not None:
+            self.network.give_early(pending.message)
 
     def steps(self, times: int) -> str | None:
         """Deliver ``times`` messages. Return the first step. None if there is none, or messages pass by themselves."""
@@ -173,32 +225,42 @@ class StepSession:
             while times and self.go(_PASSES_NS, at=(_ANYTHING,)):
                 times -= 1
             return None
-        self._more = times
+
+        self._deliveries_left = times
         step = self._next_message()
         if step is None:
             self.desk.say("nothing is in flight: write, read, stand or go")
         return step
 
     def _next_message(self) -> str | None:
+        """Return the file's next step, or the delivery of the oldest message. Heartbeats come last."""
         if self.plan:
-            self._more -= 1
+            self._deliveries_left -= 1
             return self.plan.popleft()
-        alive = self.world.alive()
-        there = [one for one in self.in_flight() if one.message.target in alive]
-        name = next((one.name for one in sorted(there, key=lambda one: is_beat(one.message))), None)
-        self._more = 0 if name is None else self._more - 1
-        return None if name is None else f"{GIVE} {name}"
 
-    def _chosen(self, step: str) -> str:
+        alive = self.world.alive()
+        deliverable = [pending for pending in self.in_flight() if pending.message.target in alive]
+        if not deliverable:
+            self._deliveries_left = 0
+            return None
+
+        self._deliveries_left -= 1
+        oldest = min(deliverable, key=lambda pending: is_beat(pending.message))
+        return f"{GIVE} {oldest.name}"
+
+    def _remember_step(self, step: str) -> str:
+        """Keep a description of a step, to be displayed after its execution. Return the step."""
         verb, _, name = step.partition(" ")
-        one = self._named(name)
-        message = None if one is None else one.message
-        if one is None and verb == AGAIN:
+        pending = self._find_in_flight(name)
+        message = None if pending is None else pending.message
+        if pending is None and verb == AGAIN:
             message = self.now.flight.delivered(name)
-        self._last = step
+
+        self._last_step = step
         if message is not None and verb in _HAPPENED:
+            # The copy of a lost message is its first delivery.
             happened = GIVE if verb == AGAIN and not self.played.has_delivered(name) else verb
-            self._last = f"{words_of(message)} {_HAPPENED[happened]}"
+            self._last_step = f"{words_of(message)} {_HAPPENED[happened]}"
         return step
 
     def leader(self) -> str:
@@ -218,7 +280,8 @@ class StepSession:
 
     def quit(self) -> None:
         """End the schedule and the session."""
-        self.over = self.leaving = True
+        self.over = True
+        self.leaving = True
 
     @property
     def played(self) -> ScheduleResult:
@@ -235,17 +298,17 @@ class StepSession:
 
     def in_flight(self) -> list[InFlight]:
         """Return the messages in flight, the oldest first."""
-        found = []
+        messages = []
         for name, message in self.now.flight.waiting():
             if not self.network.arrives(message):
                 continue
             number = self._numbers.setdefault(message.message, len(self._numbers) + 1)
             self._names[number] = name
-            found.append(InFlight(number, name, message))
-        return found
+            messages.append(InFlight(number, name, message))
+        return messages
 
-    def _named(self, name: str) -> InFlight | None:
-        return next((one for one in self.in_flight() if one.name == name), None)
+    def _find_in_flight(self, name: str) -> InFlight | None:
+        return next((pending for pending in self.in_flight() if pending.name == name), None)
 
     def name_of(self, number: int) -> str | None:
         """Return the name of the message with this number, even if it was delivered. None if there is none."""
@@ -253,14 +316,14 @@ class StepSession:
 
     def print_new(self) -> None:
         """Display the messages and responses that are new since the last call."""
-        for one in self.in_flight():
-            if one.number not in self._told and not is_beat(one.message):
-                self._told.add(one.number)
-                self.more(f"sent {one.number:>3}  {words_of(one.message)}")
-        for asked in self.played.asked:
-            if asked.poll() and id(asked) not in self._answered:
-                self._answered.add(id(asked))
-                self.more(f"answer    {asked}")
+        for pending in self.in_flight():
+            if pending.number not in self._shown_messages and not is_beat(pending.message):
+                self._shown_messages.add(pending.number)
+                self.more(f"sent {pending.number:>3}  {words_of(pending.message)}")
+        for operation in self.played.asked:
+            if operation.poll() and id(operation) not in self._shown_responses:
+                self._shown_responses.add(id(operation))
+                self.more(f"answer    {operation}")
 
     def scene(self) -> dict[str, Any]:
         """Return the state of the cluster for a web page, as JSON."""
@@ -268,7 +331,7 @@ class StepSession:
         return {
             "at_s": round(self._seconds(), 3),
             "nodes": [asdict(node) for node in self.world.nodes()],
-            "flight": [{"number": one.number, "text": words_of(one.message)} for one in self.in_flight()],
+            "flight": [{"number": pending.number, "text": words_of(pending.message)} for pending in self.in_flight()],
             "next": self.plan[0] if self.plan else None,
             **drawn(self.now.flight.came, self._came_at, self.played.steps),
         }
@@ -284,59 +347,72 @@ class StepSession:
 
     def save(self, file: str) -> None:
         """Write the steps so far as a scenario file. Raises InputError if that is impossible."""
-        found = self._repeatable(self.played.steps, self.played.trace, self._there()).steps
-        steps = with_leader((step for step, _ in found), self._led, _FIRST)
-        trace = with_leader((led for _, led in found), self._led, _FIRST)
+        steps_with_effects = self._make_repeatable(self.played.steps, self.played.trace, self._visible_state()).steps
+        steps = with_leader((step for step, _ in steps_with_effects), self._first_leader, _FIRST)
+        trace = with_leader((effect for _, effect in steps_with_effects), self._first_leader, _FIRST)
         self.world.keep(list(zip(steps, trace, strict=True)), file)
-        self.desk.say(f"{len(found)} steps are in {file}: raftmon step {file} walks them again")
+        self.desk.say(f"{len(steps_with_effects)} steps are in {file}: raftmon step {file} walks them again")
 
     def back(self, number: int) -> None:
         """Reset the cluster, and repeat the first ``number`` steps. Raises InputError if there were fewer."""
-        steps, trace = self.played.steps, self.played.trace
+        steps = self.played.steps
+        trace = self.played.trace
         if number > len(steps):
             raise InputError(f"there were {len(steps)} steps so far; back to 0 is the beginning")
-        moment = self._moments.get(number)  # there is none in the middle of what go delivered
-        again = self._repeatable(steps[:number], trace[:number], () if moment is None else moment.there)
-        self._ahead = deque(step for step, _ in again.steps)
-        self._then = None if moment is None else tuple(again.there)
-        left = min(one.left for at, one in self._moments.items() if at <= number)
-        self.plan = deque(self._file[len(self._file) - left :])
+
+        moment = self._checkpoints.get(number)  # there is none in the middle of what go delivered
+        state = () if moment is None else moment.state
+        repetition = self._make_repeatable(steps[:number], trace[:number], state)
+        self._steps_to_repeat = deque(step for step, _effect in repetition.steps)
+        self._expected_state = None if moment is None else tuple(repetition.there)
+
+        # The file continues from where it was after that step.
+        steps_left = min(checkpoint.steps_left for step, checkpoint in self._checkpoints.items() if step <= number)
+        self.plan = deque(self._file_steps[len(self._file_steps) - steps_left :])
+
         self.leaving = True
 
-    def _repeatable(self, steps: Sequence[str], trace: Sequence[str], there: Sequence[str]) -> Repeatable:
+    def _make_repeatable(self, steps: Sequence[str], trace: Sequence[str], there: Sequence[str]) -> Repeatable:
         """Return the steps that a player can repeat."""
         if self.network.stands:
             return repeatable(steps, trace, there)
         return Repeatable(list(zip(steps, trace, strict=True)), list(there))
 
-    def _there(self) -> tuple[str, ...]:
-        names = [one.name for one in self.in_flight() if not comes_anyway(one.name)]
-        return (*names, *(str(asked) for asked in self.played.asked if asked.poll()))
+    def _visible_state(self) -> tuple[str, ...]:
+        """Return the messages in flight and the responses, by which two executions of the same steps are compared."""
+        names = [pending.name for pending in self.in_flight() if not comes_anyway(pending.name)]
+        return (*names, *(str(operation) for operation in self.played.asked if operation.poll()))
 
     def go(self, lasting_ns: int | None = None, at: Sequence[str] = ()) -> bool:
         """Deliver all messages until a breakpoint, a trigger in ``at`` or a timeout. Return whether a trigger fired."""
-        armed = [self.world.arm(trigger) for trigger in (*self.breaks, *at) if trigger != FAULT]
-        waited = {self.world.arm(trigger): trigger for trigger in (self.faults.triggers if self.faults else ())}
+        breakpoints = [self.world.arm(trigger) for trigger in (*self.breaks, *at) if trigger != FAULT]
+        fault_triggers = {self.world.arm(trigger): trigger for trigger in (self.faults.triggers if self.faults else ())}
         until_ns = None if lasting_ns is None else self.time.now_ns() + lasting_ns
-        self.network.stops()  # of before
+
+        self.network.stops()  # discards earlier stops
         self.time.thaw()
         try:
-            stop = self._deliver(until_ns, waited)
+            stop = self._deliver(until_ns, fault_triggers)
         finally:
             self.time.freeze()
-            seen = {name: self.world.disarm(name) for name in (*armed, *waited)}
-        self._steps_told = len(self.played.steps)
+            fired_at = {name: self.world.disarm(name) for name in (*breakpoints, *fault_triggers)}
+
+        self._shown_steps = len(self.played.steps)
         self.now.flight.add(self.network.new())
-        there = next((one for one in self.in_flight() if stop is not None and one.message.message == stop.at), None)
-        where = seen.get(stop.stopped, "") if stop is not None else ""
-        if there is not None:
-            where = words_of(there.message)
-        self._moments[len(self.played.steps)] = _Moment(self._there(), len(self.plan))
+        where = "" if stop is None else self._describe_stop(stop, fired_at)
+        self._add_checkpoint()
         self.say(f"stopped at {where}" if where else "stopped")
         self.print_new()
         return stop is not None
 
-    def _act(self, fired: str | None = None) -> bool:
+    def _describe_stop(self, stop: Stop, fired_at: dict[str, str]) -> str:
+        """Describe the message that stopped the nodes. ``fired_at`` has the monitor's description, by trigger."""
+        for pending in self.in_flight():
+            if pending.message.message == stop.at:
+                return words_of(pending.message)
+        return fired_at.get(stop.stopped, "")
+
+    def _update_faults(self, fired: str | None = None) -> bool:
         """Begin and end the faults that are due. Return whether one began."""
         begun = [] if self.faults is None else self.faults.act(self.time.now_ns(), fired)
         for sentence in begun:
@@ -349,6 +425,7 @@ class StepSession:
         while True:
             flight.add(self.network.new())
             self._note_arrivals()
+
             fired = None
             for stop in self.network.stops():
                 if stop.stopped not in waited:
@@ -357,13 +434,15 @@ class StepSession:
                 self.world.disarm(stop.stopped)
                 self.time.freeze()  # the rule stopped them, and this lets them go on as if it had not
                 self.time.thaw()
-            if self._act(fired) and FAULT in self.breaks:
+
+            if self._update_faults(fired) and FAULT in self.breaks:
                 return None
             if self.desk.stop_asked() or (until_ns is not None and self.time.now_ns() >= until_ns):
                 return None
-            there = flight.waiting()
-            self.network.give_all([message for _, message in there])
-            for name, message in there:
+
+            waiting = flight.waiting()
+            self.network.give_all([message for _, message in waiting])
+            for name, message in waiting:
                 flight.take(name)
                 if not is_beat(message):
                     self.played.steps.append(f"{GIVE} {name}")

@@ -13,9 +13,11 @@ from pathlib import Path
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.search.debugger.view import NodeView, nodes_now
+from raftmon.driver.search.engine.report import check_scenario_file, write_scenario_file
 from raftmon.driver.search.messages.adapter_clients import OwnClients
 from raftmon.driver.search.messages.controlled_network import Asked, ControlledNetwork, Start
-from raftmon.driver.search.messages.scenario_file import check_scenario_file, keep_schedule
+from raftmon.driver.search.messages.executor import ScheduleResult
+from raftmon.driver.search.messages.scenario_file import format_scenario
 from raftmon.driver.search.messages.systems import Subject, searched_system
 from raftmon.monitor.control.client import TakenMessage, TakenMessages
 from raftmon.monitor.message_rules.triggers import of_groups
@@ -59,7 +61,8 @@ class SteppedNetwork(ControlledNetwork):
 class SteppedSystem(SteppedNetwork):
     """The network of any system. ``group`` is the prefix of the Raft groups whose messages are controlled."""
 
-    answer_s, ask_again_s = 60.0, 3.0
+    answer_s = 60.0
+    ask_again_s = 3.0
     needs_all = False
     _clients: OwnClients
 
@@ -78,13 +81,13 @@ class SteppedSystem(SteppedNetwork):
         self._wrote_s = 0.0  # when entries were last on their way
 
     def _new(self) -> list[TakenMessage]:
-        found = super()._new()
-        for one in found:
-            if one.entries:
+        messages = super()._new()
+        for message in messages:
+            if message.entries:
                 self._wrote_s = time.monotonic()
-            if one.kind in LEADER_KINDS and one.term > self.start.term:
-                self.start = Start(one.source, one.term, max(one.index + one.entries, self.start.index))
-        return found
+            if message.kind in LEADER_KINDS and message.term > self.start.term:
+                self.start = Start(message.source, message.term, max(message.index + message.entries, self.start.index))
+        return messages
 
     def give(self, message: TakenMessage) -> None:
         if message.message == self._early:
@@ -93,8 +96,10 @@ class SteppedSystem(SteppedNetwork):
             self.give_all([message])
 
     def give_all(self, messages: Iterable[TakenMessage]) -> None:
-        if numbers := [one.message for one in messages if self.arrives(one)]:
+        if numbers := [message.message for message in messages if self.arrives(message)]:
             self._monitor.give(*numbers, keep=True)
+
+        # The monitor keeps delivered messages so that they can be copied. Release the oldest ones.
         self._given += [number for number in numbers if self._waiting.pop(number, None) is not None]
         if len(self._given) > _COPIED:
             self._monitor.lose(*(self._given.popleft() for _ in range(len(self._given) - _COPIED)))
@@ -106,7 +111,7 @@ class SteppedSystem(SteppedNetwork):
         """See ``ControlledNetwork``. Messages in flight from and to the node are lost with its connections."""
         self._crash(node)
         self.new()
-        lost = [number for number, one in self._waiting.items() if node in (one.source, one.target)]
+        lost = [number for number, message in self._waiting.items() if node in (message.source, message.target)]
         for number in lost:
             del self._waiting[number]
         if lost:
@@ -125,14 +130,16 @@ class SteppedSystem(SteppedNetwork):
             mark = self.ask("write", self.nodes[self._marks % len(self.nodes)], _MARK, self._marks)
             self._pump(mark.poll, self.ask_again_s)
             self._wrote_s = max(self._wrote_s, time.monotonic())
-            if mark.outcome is Outcome.OK and self._pump(
-                lambda: time.monotonic() - self._wrote_s > _CALM_S, self.ask_again_s
-            ):
+
+            if mark.outcome is Outcome.OK and self._pump(self._is_calm, self.ask_again_s):
                 seen = self._cluster.find_leader()
                 if seen is not None and (self.why_not is not None or seen.node != self.start.leader):
                     self.start = Start(seen.node, seen.term, self.start.index)
                 return
         raise RaftmonError(f"no write was acknowledged within {_EVEN_S:g} s, or the nodes never had done with it")
+
+    def _is_calm(self) -> bool:
+        return time.monotonic() - self._wrote_s > _CALM_S
 
 
 _ANSWER_S = 60.0
@@ -146,7 +153,10 @@ class LiveWorld:
 
     def __init__(self, cluster: Cluster, freezer: Freezer, server: str, groups: str = "") -> None:
         assert cluster.monitor is not None
-        self._cluster, self._monitor, self._freezer, self._server = cluster, cluster.monitor, freezer, server
+        self._cluster = cluster
+        self._monitor = cluster.monitor
+        self._freezer = freezer
+        self._server = server
         self._groups = groups
 
     def alive(self) -> Collection[str]:
@@ -164,10 +174,10 @@ class LiveWorld:
 
     def disarm(self, name: str) -> str:
         """Remove a trigger by the name of its rule. Return the message at which it fired, or an empty string."""
-        seen = next((one["message"] for one in self._monitor.triggers() if one["name"] == name), "")
+        message = next((trigger["message"] for trigger in self._monitor.triggers() if trigger["name"] == name), "")
         with contextlib.suppress(InputError):  # it fired, and is gone
             self._monitor.remove(name)
-        kind, _, rest = str(seen).partition(" ")
+        kind, _, rest = str(message).partition(" ")
         link, _, numbers = rest.partition(" ")
         return f"{link} {kind} {numbers}".strip()
 
@@ -178,14 +188,15 @@ class LiveWorld:
             raise InputError(f"{node} is down")
         if shutil.which("gdb") is None:
             raise InputError("there is no gdb on this machine: apt install gdb")
+
         argv = ["gdb", "-q", "-p", str(pids[0])]
         try:
             if not command:
                 subprocess.run(argv, check=False)
                 return ""
             argv += ["-batch", "-ex", command]
-            done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_ANSWER_S)
-            return (done.stdout + done.stderr).strip()
+            gdb = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_ANSWER_S)
+            return (gdb.stdout + gdb.stderr).strip()
         except subprocess.TimeoutExpired as error:
             raise InputError(f"gdb did not end within {_ANSWER_S:g} s") from error
         finally:
@@ -193,17 +204,20 @@ class LiveWorld:
 
     def keep(self, steps: list[tuple[str, str]], file: str) -> None:
         """Write a scenario file of (step, effect) pairs. Raises InputError if that is impossible."""
-        target, ran = Path(file), self._cluster.options
-        searched_system(self._cluster.system, ran.codecs)  # raises InputError if the steps could not be replayed
+        target = Path(file)
+        cluster_options = self._cluster.options
+        searched_system(
+            self._cluster.system, cluster_options.codecs
+        )  # raises InputError if the steps could not be replayed
         check_scenario_file(target)
-        found = {
-            "sentence": "steps chosen by hand with raftmon step",
-            "steps": [step for step, _ in steps],
-            "trace": [led for _, led in steps],
-        }
-        options = {name: value for name, value in ran.system_options.items() if name != "server"}
-        subject = Subject(self._cluster.system, self._server or None, options, ran.codecs)
+
+        schedule = ScheduleResult(steps=[step for step, _ in steps], trace=[effect for _, effect in steps])
+        options = {name: value for name, value in cluster_options.system_options.items() if name != "server"}
+        subject = Subject(self._cluster.system, self._server or None, options, cluster_options.codecs)
+        sentence = "steps chosen by hand with raftmon step"
+        text = format_scenario(schedule, sentence, subject, "Written by raftmon step.", target.parent)
+
         try:
-            keep_schedule(found, subject, "Written by raftmon step.", target)
+            write_scenario_file(text, target)
         except OSError as error:
             raise InputError(f"{target} cannot be written: {error.strerror}") from error

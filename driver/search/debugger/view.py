@@ -35,36 +35,55 @@ class Repeatable(NamedTuple):
     there: list[str]
 
 
+class _ForcedElections:
+    """Translates the terms of a session into those that arise if each election is forced by a step ``do stand``."""
+
+    def __init__(self) -> None:
+        self._terms = {0: 0}
+        self._newest_term = 0
+        self._forced_candidate = ""  # until its first request for votes
+
+    def force(self, candidate: str) -> None:
+        """Note a step ``do stand``."""
+        self._newest_term += _FORGED
+        self._forced_candidate = candidate
+
+    def missing_steps(self, messages: str) -> list[tuple[str, str]]:
+        """Return a step, without an effect, for each election in these messages that a node began by itself."""
+        steps = []
+        for candidate, term in _ELECTION.findall(messages):
+            if int(term) in self._terms:
+                continue
+            if candidate != self._forced_candidate:
+                self.force(candidate)
+                steps.append((f"{_STAND}{candidate}", ""))
+            self._terms[int(term)] = self._newest_term
+            self._forced_candidate = ""
+        return steps
+
+    def translate(self, text: str) -> str:
+        """Return the text with translated terms."""
+        return _TERM.sub(lambda term: str(self._terms.get(int(term[0]), term[0])), text)
+
+
 def repeatable(steps: Sequence[str], trace: Sequence[str], there: Sequence[str] = ()) -> Repeatable:
     """Convert steps for a player that forces every election. ``there`` are the messages in flight at the end."""
-    terms, newest, stood, found = {0: 0}, 0, "", list[tuple[str, str]]()
+    elections = _ForcedElections()
+    converted: list[tuple[str, str]] = []
 
-    def renamed(text: str) -> str:
-        return _TERM.sub(lambda term: str(terms.get(int(term[0]), int(term[0]))), text)
-
-    def elected(text: str) -> list[str]:
-        """Return the node whose election timer expired, according to these messages."""
-        nonlocal newest, stood
-        by_itself = []
-        for candidate, term in _ELECTION.findall(text):
-            if int(term) not in terms:
-                if stood != candidate:
-                    newest += _FORGED
-                    by_itself.append(candidate)
-                terms[int(term)], stood = newest, ""
-        return by_itself
-
-    for step, led in zip(steps, trace, strict=True):
+    for step, effect in zip(steps, trace, strict=True):
         if step.startswith(_STAND):
-            newest, stood = newest + _FORGED, step.removeprefix(_STAND)
-        before = elected(step)
-        found += [(f"{_STAND}{node}", "") for node in before]
-        after = elected(led)
-        if not (step.startswith((GIVE, AGAIN, LOSE)) and comes_anyway(step)):
-            found.append((renamed(step), renamed(led)))
-        found += [(f"{_STAND}{node}", "") for node in after]
-    found += [(f"{_STAND}{node}", "") for node in elected("; ".join(there))]
-    return Repeatable(found, [renamed(one) for one in there])
+            elections.force(step.removeprefix(_STAND))
+        converted += elections.missing_steps(step)
+        elections_after = elections.missing_steps(effect)  # this learns the terms of the effect
+
+        happens_anyway = step.startswith((GIVE, AGAIN, LOSE)) and comes_anyway(step)
+        if not happens_anyway:
+            converted.append((elections.translate(step), elections.translate(effect)))
+        converted += elections_after
+
+    converted += elections.missing_steps("; ".join(there))
+    return Repeatable(converted, [elections.translate(name) for name in there])
 
 
 def comes_anyway(name: str) -> bool:
@@ -84,7 +103,7 @@ def difference(then: Sequence[str], now: Sequence[str]) -> str | None:
     return "; ".join(f"{what}: {', '.join(sorted(names.elements()))}" for what, names in sides.items() if names) or None
 
 
-_ENDS = {GIVE: "arrived", LOSE: "lost", AGAIN: "again"}
+_FATES = {GIVE: "arrived", LOSE: "lost", AGAIN: "again"}
 
 
 def drawn(came: Sequence[str], came_at: Sequence[int], steps: Sequence[str]) -> dict[str, list[dict[str, Any]]]:
@@ -94,34 +113,36 @@ def drawn(came: Sequence[str], came_at: Sequence[int], steps: Sequence[str]) -> 
     ``name``, ``kind``, ``source``, ``target``, ``sent``, ``ended`` (a step; None in flight) and ``fate``.
     """
     arrows: list[dict[str, Any]] = []
-    open_ones: defaultdict[str, deque[dict[str, Any]]] = defaultdict(deque)
-    first: dict[str, dict[str, Any]] = {}
-    for name, at in zip(came, came_at, strict=False):
+    in_flight: defaultdict[str, deque[dict[str, Any]]] = defaultdict(deque)
+    first_arrows: dict[str, dict[str, Any]] = {}
+    for name, sent_at in zip(came, came_at, strict=False):
         source, target, kind = name.split()[:3]
         arrow = {
             "name": name,
             "kind": kind,
             "source": source,
             "target": target,
-            "sent": at,
+            "sent": sent_at,
             "ended": None,
             "fate": "in flight",
         }
         arrows.append(arrow)
-        open_ones[name].append(arrow)
-        first.setdefault(name, arrow)
+        in_flight[name].append(arrow)
+        first_arrows.setdefault(name, arrow)
+
     marks = []
     for number, step in enumerate(steps, 1):
         verb, _, name = step.partition(" ")
-        if verb == AGAIN and name in first:
-            arrows.append({**first[name], "ended": number, "fate": _ENDS[verb]})
-        elif verb in _ENDS and open_ones[name]:
-            open_ones[name].popleft().update(ended=number, fate=_ENDS[verb])
-        elif verb not in _ENDS:
+        if verb == AGAIN and name in first_arrows:
+            arrows.append({**first_arrows[name], "ended": number, "fate": _FATES[verb]})
+        elif verb in _FATES and in_flight[name]:
+            in_flight[name].popleft().update(ended=number, fate=_FATES[verb])
+        elif verb not in _FATES:
             nodes = [word for word in step.split() if word[0] == "n" and word[1:].isdecimal()]
             marks.append({"at": number, "node": nodes[0] if nodes else "", "text": step.removeprefix("do ")})
-    chosen = [one for one in arrows if one["ended"] is not None or not comes_anyway(one["name"])]
-    return {"arrows": chosen, "marks": marks}
+
+    visible = [arrow for arrow in arrows if arrow["ended"] is not None or not comes_anyway(arrow["name"])]
+    return {"arrows": visible, "marks": marks}
 
 
 _VOTE = (
@@ -152,39 +173,42 @@ class NodeView:
         group = f"  in {self.group}" if self.group else ""
         vote = "" if self.vote is None else f"  voted for {self.vote}"
         state = f"{self.role:9}  term {self.term}  log to {self.log}, committed {self.commit}{vote}"
-        return f"{self.name}  {state if self.alive else f'down (was {state})'}{group}"
+        if not self.alive:
+            state = f"down (was {state})"
+        return f"{self.name}  {state}{group}"
 
 
 def nodes_now(folder: Path, alive: Collection[str], groups: str = "") -> list[NodeView]:
     """Return the nodes of Raft groups with the prefix ``groups``, once all messages sent by now are recorded."""
     caught_up(folder, _PATIENCE_S)
-    found = []
+    views = []
     with (
         contextlib.suppress(sqlite3.OperationalError),  # nothing was recorded yet
         contextlib.closing(open_store(folder / "messages.sqlite")) as record,
     ):
         states = cluster_now(record)
-        latest = dict(record.execute(_LATEST)) if states.keys() == _ONE_CLUSTER else {}
+        # If the groups are only two kinds of connections, show each node once, by its newest message.
+        is_one_cluster = states.keys() == _ONE_CLUSTER
+        newest_group = dict(record.execute(_LATEST)) if is_one_cluster else {}
+
         for group, state in states.items():
-            if not group.startswith(groups):
-                continue
             for name, node in sorted(state["nodes"].items()):
-                if latest.get(name, group) != group:
+                if not group.startswith(groups) or newest_group.get(name, group) != group:
                     continue
-                vote = record.execute(_VOTE, (name, node["term"], group, bool(latest))).fetchone()
-                found.append(
-                    NodeView(
-                        name,
-                        name in alive,
-                        node["role"],
-                        node["term"],
-                        vote[0] if vote else None,
-                        node["match"],
-                        node["commit"],
-                        "" if groups or latest else group,
-                    )
+
+                vote = record.execute(_VOTE, (name, node["term"], group, is_one_cluster)).fetchone()
+                view = NodeView(
+                    name,
+                    alive=name in alive,
+                    role=node["role"],
+                    term=node["term"],
+                    vote=vote[0] if vote else None,
+                    log=node["match"],
+                    commit=node["commit"],
+                    group="" if groups or is_one_cluster else group,
                 )
-    return sorted(found, key=lambda node: (node.group, node.name))
+                views.append(view)
+    return sorted(views, key=lambda view: (view.group, view.name))
 
 
 def is_beat(message: TakenMessage) -> bool:
@@ -201,6 +225,8 @@ def words_of(message: TakenMessage) -> str:
         words.append(f"index {message.index}")
     if message.entries:
         words.append("1 entry" if message.entries == 1 else f"{message.entries} entries")
-    if result := "refused" if message.reject else _ANSWERS.get(message.kind):
+
+    result = "refused" if message.reject else _ANSWERS.get(message.kind)
+    if result:
         words.append(f"({result})")
     return " ".join(words)

@@ -32,14 +32,16 @@ class OwnClients:
                 stdout=subprocess.PIPE,
                 stderr=log,
             )
+
         assert self._process.stdout is not None
         self._output = self._process.stdout.fileno()
         os.set_blocking(self._output, False)
-        self._rest = b""
+        self._unparsed = b""
         self._number = 0
-        self._answers: dict[int, dict[str, Any]] = {}
+        self._responses: dict[int, dict[str, Any]] = {}
+
         nodes = [dataclasses.asdict(node) for node in cluster.topology.nodes]
-        self._say({"system": cluster.system, "options": cluster.options.system_options, "nodes": nodes})
+        self._send({"system": cluster.system, "options": cluster.options.system_options, "nodes": nodes})
 
     @property
     def pid(self) -> int:
@@ -49,29 +51,30 @@ class OwnClients:
     def ask(self, f: str, node: str, key: str, value: Any, *, name: str = "") -> Asked:
         """Begin an operation through ``node``. ``name`` is the node's name in the result, if it differs."""
         self._number += 1
-        asked = _OwnAsked(self, self._number, f, name or node, key, value)
-        self._say({"id": self._number, "f": f, "node": node, "key": key, "value": value})
-        return asked
+        operation = _AdapterOperation(self, self._number, f, name or node, key, value)
+        self._send({"id": self._number, "f": f, "node": node, "key": key, "value": value})
+        return operation
 
     def answer(self, number: int) -> dict[str, Any] | None:
         """Return the result of an operation. None if there is none yet, or if it was returned before."""
         try:
             while data := os.read(self._output, 1 << 16):
-                self._rest += data
+                self._unparsed += data
         except BlockingIOError:
             pass
-        *lines, self._rest = self._rest.split(b"\n")
+
+        *lines, self._unparsed = self._unparsed.split(b"\n")
         for line in lines:
             answer = orjson.loads(line)
-            self._answers[answer["id"]] = answer
-        return self._answers.pop(number, None)
+            self._responses[answer["id"]] = answer
+        return self._responses.pop(number, None)
 
     def close(self) -> None:
         """Kill the process."""
         self._process.kill()
         self._process.communicate()
 
-    def _say(self, message: dict[str, Any]) -> None:
+    def _send(self, message: dict[str, Any]) -> None:
         assert self._process.stdin is not None
         try:
             self._process.stdin.write(orjson.dumps(message) + b"\n")
@@ -80,15 +83,17 @@ class OwnClients:
             raise RaftmonError("its clients have ended; clients/asked.log in its folder says why") from error
 
 
-class _OwnAsked(Asked):
+class _AdapterOperation(Asked):
     def __init__(self, clients: OwnClients, number: int, f: str, node: str, key: str, value: Any) -> None:
         super().__init__(f, node, key, value, time.monotonic_ns())
-        self._clients, self._number = clients, number
+        self._clients = clients
+        self._number = number
 
     def poll(self) -> bool:
         if not self.ended and (answer := self._clients.answer(self._number)) is not None:
             self.return_ns = time.monotonic_ns()
-            self.outcome, self.value = Outcome(answer["outcome"]), answer["value"]
+            self.outcome = Outcome(answer["outcome"])
+            self.value = answer["value"]
         return self.ended
 
     def close(self) -> None:

@@ -31,35 +31,39 @@ def main() -> int:
     """Execute operations until the end of input, each in its own thread and connection. Return 0."""
     output = os.dup(1)
     os.dup2(2, 1)  # what an adapter prints goes to the log and not between our lines
-    wanted = orjson.loads(sys.stdin.buffer.readline())
-    adapter = system(wanted["system"], wanted["options"])
+
+    setup = orjson.loads(sys.stdin.buffer.readline())
+    adapter = system(setup["system"], setup["options"])
     hooks(adapter).client_class()  # imports its library now
-    nodes = [Host(**node) for node in wanted["nodes"]]
+    nodes = [Host(**node) for node in setup["nodes"]]
     topology = Topology(tuple(nodes))
     connect = {
         node.name: partial(compatible_call, adapter.connect, node, _PATIENCE_S, topology=topology) for node in nodes
     }
+
     for line in sys.stdin.buffer:
-        order = orjson.loads(line)
-        threading.Thread(target=_answer, args=(output, connect[order["node"]], order), daemon=True).start()
+        request = orjson.loads(line)
+        threading.Thread(target=_execute, args=(output, connect[request["node"]], request), daemon=True).start()
     return 0
 
 
-def _answer(output: int, connect: Callable[[], Client], order: Mapping[str, Any]) -> None:
-    value = order["value"]
+def _execute(output: int, connect: Callable[[], Client], request: Mapping[str, Any]) -> None:
+    """Run one operation on a new connection, and write its outcome to the file descriptor ``output``."""
+    value = request["value"]
     outcome = Outcome.OK
     try:
         with contextlib.closing(connect()) as client:
-            if order["f"] == "write":
-                client.write(order["key"], value)
+            if request["f"] == "write":
+                client.write(request["key"], value)
             else:
-                value = client.read(order["key"])
+                value = client.read(request["key"])
     except Definite:
         outcome = Outcome.FAIL
     except Exception:  # as of all clients: whatever else it raises, the operation may have happened
-        outcome = Outcome.INFO if order["f"] == "write" else Outcome.FAIL
-    answer = {"id": order["id"], "outcome": outcome.value, "value": value}
-    os.write(output, orjson.dumps(answer, default=str) + b"\n")
+        outcome = Outcome.INFO if request["f"] == "write" else Outcome.FAIL
+
+    response = {"id": request["id"], "outcome": outcome.value, "value": value}
+    os.write(output, orjson.dumps(response, default=str) + b"\n")
 
 
 if __name__ == "__main__":

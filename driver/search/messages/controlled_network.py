@@ -32,7 +32,11 @@ class Asked:
     """An operation of a client, which may still be in progress. ``poll`` never blocks."""
 
     def __init__(self, f: str, node: str, key: str, value: Any, call_ns: int) -> None:
-        self.f, self.node, self.key, self.value, self.call_ns = f, node, key, value, call_ns
+        self.f = f
+        self.node = node
+        self.key = key
+        self.value = value
+        self.call_ns = call_ns
         self.return_ns: int | None = None
         self.outcome = Outcome.INFO
 
@@ -40,6 +44,10 @@ class Asked:
     def ended(self) -> bool:
         """Whether ``poll`` has seen a response."""
         return self.return_ns is not None
+
+    def precedes(self, other: Asked) -> bool:
+        """Whether this operation ended before the other one began."""
+        return self.return_ns is not None and self.return_ns < other.call_ns
 
     def poll(self) -> bool:
         """Check for a response without blocking. Return whether the operation has ended."""
@@ -64,11 +72,14 @@ class Asked:
         )
 
     def __str__(self) -> str:
+        succeeded = self.outcome is Outcome.OK
         if self.f in CHANGES:
-            return f"{self.node} {f'{self.f}s' if self.outcome is Outcome.OK else f'refuses to {self.f}'} a member"
-        if self.f == "write":
-            return f"{self.node} {'acknowledges' if self.outcome is Outcome.OK else 'refuses'} {self.value}"
-        return f"{self.node} {f'reads {self.value}' if self.outcome is Outcome.OK else 'refuses a read'}"
+            action = f"{self.f}s a member" if succeeded else f"refuses to {self.f} a member"
+        elif self.f == "write":
+            action = f"acknowledges {self.value}" if succeeded else f"refuses {self.value}"
+        else:
+            action = f"reads {self.value}" if succeeded else "refuses a read"
+        return f"{self.node} {action}"
 
 
 _CONNECT_S = 2.0
@@ -134,7 +145,8 @@ class ControlledNetwork:
     def __init__(self, cluster: Cluster) -> None:
         if cluster.monitor is None:
             raise RaftmonError("messages are taken by the monitor, and this cluster runs without it")
-        self._cluster, self._monitor = cluster, cluster.monitor
+        self._cluster = cluster
+        self._monitor = cluster.monitor
         self._injector = FaultInjector(cluster)
         self.nodes = cluster.topology.node_names()
         self.on_disk = not (cluster.folder.path / "nodes").is_symlink()  # see ``nodes_in_memory``
@@ -153,9 +165,9 @@ class ControlledNetwork:
 
     def stops(self) -> list[Stop]:
         """Return the rules that have stopped all nodes since the last call."""
-        found = list(self._taken.stops)
+        stops = list(self._taken.stops)
         self._taken.stops.clear()
-        return found
+        return stops
 
     def wait(self, timeout_s: float) -> None:
         """Wait until a message may have arrived, at most ``timeout_s``."""
@@ -193,10 +205,10 @@ class ControlledNetwork:
 
     def deaths(self) -> list[str]:
         """Return a message for each node that has crashed by itself since the last call. ``even`` restarts them."""
-        found = self._cluster.deaths()
-        if found:
+        deaths = self._cluster.deaths()
+        if deaths:
             self._down |= {node for node in self.nodes if not self._cluster.processes(node)}
-        return found
+        return deaths
 
     def ask(self, f: str, node: str, key: str, value: int | None) -> Asked:
         """Begin a write or a read through a node."""
@@ -214,14 +226,16 @@ class ControlledNetwork:
 
     def ends(self, key: str) -> list[Asked]:
         """Read a key through each node until all agree or time is up. Return the last reads. Raises RaftmonError."""
-        deadline, rounds = time.monotonic() + self.answer_s, 0
+        deadline = time.monotonic() + self.answer_s
+        rounds = 0
         while True:
             rounds += 1
             reads = self._answered([self.ask("read", node, key, None) for node in self.nodes])
-            answered = [one for one in reads if one.outcome is Outcome.OK]
-            silent = ", ".join(one.node for one in reads if one.outcome is not Outcome.OK)
-            if not silent and len({one.value for one in reads}) == 1:
+            answered = [read for read in reads if read.outcome is Outcome.OK]
+            silent = ", ".join(read.node for read in reads if read.outcome is not Outcome.OK)
+            if not silent and len({read.value for read in reads}) == 1:
                 return reads
+
             # A late write may have come between the reads of one round, so a single one proves nothing.
             if time.monotonic() > deadline and rounds >= _ROUNDS:
                 if answered and not (silent and self.needs_all):
@@ -231,24 +245,25 @@ class ControlledNetwork:
     def _answered(self, reads: list[Asked], within_s: float | None = None) -> list[Asked]:
         """Return the reads once all have a response, or after ``within_s`` (default: ``ask_again_s``)."""
         within_s = self.ask_again_s if within_s is None else within_s
-        self._pump(lambda: all([one.poll() for one in reads]), within_s)  # noqa: C419 - all are polled
-        for one in reads:
-            one.close()
+        self._pump(lambda: all([read.poll() for read in reads]), within_s)  # noqa: C419 - all are polled
+        for read in reads:
+            read.close()
         return reads
 
     def _new(self) -> list[TakenMessage]:
         """Return the messages held since the last call, with the nodes' real names."""
-        found = self._taken.new()
-        self._waiting.update((one.message, one) for one in found)
-        self._grown(found)
-        return found
+        messages = self._taken.new()
+        self._waiting.update((message.message, message) for message in messages)
+        self._grown(messages)
+        return messages
 
-    def _grown(self, found: list[TakenMessage]) -> None:
-        for one in found:
-            if one.kind in LEADER_KINDS and one.term == self.start.term:
-                self.start = replace(self.start, index=max(self.start.index, one.index + one.entries))
+    def _grown(self, messages: list[TakenMessage]) -> None:
+        """Advance the index at which the next schedule starts, if these messages show a longer log of the leader."""
+        for message in messages:
+            if message.kind in LEADER_KINDS and message.term == self.start.term:
+                self.start = replace(self.start, index=max(self.start.index, message.index + message.entries))
 
-    def _deliver(self, _found: list[TakenMessage]) -> None:
+    def _deliver(self, _messages: list[TakenMessage]) -> None:
         """Deliver all held messages."""
         if self._waiting:
             with contextlib.suppress(RaftmonError):
@@ -268,13 +283,14 @@ class ControlledNetwork:
         """Deliver all messages until ``done()``. Return False after ``within_s`` without it."""
         deadline = time.monotonic() + within_s
         while True:
-            found = self._new()
-            for one in found:
-                note(one)
-            self._deliver(found)
+            messages = self._new()
+            for message in messages:
+                note(message)
+            self._deliver(messages)
+
             if done():
                 return True
-            if not found:
+            if not messages:
                 if time.monotonic() > deadline:
                     return False
                 self.wait(_LOOK_S)

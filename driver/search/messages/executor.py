@@ -13,6 +13,7 @@ from raftmon.driver.checkers.linearizability.register_models import CasRegister
 from raftmon.driver.checkers.linearizability.search import search
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.search.messages.controlled_network import Asked, ControlledNetwork
 from raftmon.driver.search.messages.in_flight import Flight
 from raftmon.driver.search.messages.quiescence import Quiet
@@ -36,6 +37,7 @@ from raftmon.setup.util.waiting import until
 MOST_STEPS = 200
 WAIT_S = 0.55
 """Duration of a step ``wait``. etcd repeats its request for a read after 0.5 s."""
+STALE_READ = "stale read"
 
 _SETTLED_S = 0.25
 _LOOK_S = 0.001
@@ -63,6 +65,8 @@ class ScheduleResult:
     states: set[str] = field(default_factory=set)
     wrong: str | None = None
     on_wire: bool = False
+    anomaly: str = ""
+    """The name of the broken rule, or STALE_READ. Empty for other failures."""
     missed: int = 0
     overtaken: bool = False
     copied: bool = False
@@ -73,9 +77,18 @@ class ScheduleResult:
     @property
     def beyond_tcp(self) -> str:
         """Describe what happened to messages that TCP never does within a connection. Empty if nothing did."""
-        found = ("messages come twice",) * self.copied
-        found += ("messages overtake each other on one connection",) * self.overtaken
-        return " and ".join(found)
+        anomalies = []
+        if self.copied:
+            anomalies.append("messages come twice")
+        if self.overtaken:
+            anomalies.append("messages overtake each other on one connection")
+        return " and ".join(anomalies)
+
+    def record_violation(self, violation: RuleViolation) -> None:
+        """Make a broken rule of Raft the schedule's failure."""
+        self.wrong = str(violation)
+        self.on_wire = True
+        self.anomaly = violation.rule
 
     def has_delivered(self, name: str) -> bool:
         """Whether a step delivered the message ``name``. A lost message was not delivered."""
@@ -118,10 +131,11 @@ class Recorded:
         step = next(self._steps, None)
         if step is None or not self._alike:
             return step
-        verb, _, rest = step.partition(" ")
+
+        verb, _, message = step.partition(" ")
         if verb in (GIVE, LOSE):
-            return f"{verb} {now.flight.like(rest)}"
-        return f"{verb} {now.flight.delivered_like(rest)}" if verb == AGAIN else step
+            return f"{verb} {now.flight.like(message)}"
+        return f"{verb} {now.flight.delivered_like(message)}" if verb == AGAIN else step
 
 
 class Player:
@@ -131,103 +145,133 @@ class Player:
     """
 
     def __init__(self, network: ControlledNetwork, prefix: str = "s", *, local_reads: bool = False) -> None:
+        self.nodes = network.nodes
         self._network = network
         self._prefix = prefix
         self._local_reads = local_reads
         self._number = 0
         self.played = ScheduleResult()
-        self._quiet = Quiet(on_disk=network.on_disk)
-        self._quiet.watch(network.pids())
+        self._quiescence = Quiet(on_disk=network.on_disk)
+        self._quiescence.watch(network.pids())
         network.even()
 
     def close(self) -> None:
         """Stop watching the processes."""
-        self._quiet.close()
+        self._quiescence.close()
 
     def play(self, chooser: Chooser, most_steps: int = MOST_STEPS) -> ScheduleResult:
         """Run a schedule, make all logs equal again, and check the results. Raises RaftmonError if that fails."""
-        played = self.played = ScheduleResult(began_ns=time.monotonic_ns())
+        result = ScheduleResult(began_ns=time.monotonic_ns())
+        self.played = result
         self._number += 1
         key = f"{self._prefix}{self._number}"
-        self._quiet.watch()
-        self._end_of_last()
+        self._quiescence.watch()
+        self._clear_late_messages()
+
+        deaths = self._execute_steps(chooser, most_steps, result, key)
+        for request in result.requests:
+            request.poll()
+            request.close()
+        deaths += self._network.deaths()
+        steps_ended_ns = time.monotonic_ns()
+
+        deaths += self._converge()
+        if deaths or any(step.startswith(KILL) for step in result.steps):
+            self._quiescence.watch(self._network.pids())  # restarted nodes have new processes
+
+        result.ends = self._network.ends(key)
+        self._check(result, deaths)
+
+        now_ns = time.monotonic_ns()
+        result.seconds = (now_ns - result.began_ns) / 1e9
+        result.reset_s = (now_ns - steps_ended_ns) / 1e9
+        return result
+
+    def _execute_steps(self, chooser: Chooser, most_steps: int, result: ScheduleResult, key: str) -> list[str]:
+        """Execute steps until the chooser or the time ends. If a step crashes nodes, return a message for each."""
         start = self._network.start
         flight = Flight(RelativeNames(start.term, start.index), beats=self._network.beats)
         flight.leaders[start.leader] = start.term
-        ends_ns = played.began_ns + round(self._network.lasts_s * 1e9)
-        died: list[str] = []
+        deadline_ns = result.began_ns + round(self._network.lasts_s * 1e9)
+
         try:
-            while len(played.steps) < most_steps and time.monotonic_ns() < ends_ns:
-                waiting = any(not one.ended for one in played.requests)
-                step = chooser.next(Situation(flight, waiting, played))
+            while len(result.steps) < most_steps and time.monotonic_ns() < deadline_ns:
+                client_waits = any(not request.ended for request in result.requests)
+                step = chooser.next(Situation(flight, client_waits, result))
                 if step is None:
                     break
-                self._take(step, flight, played, key)
+                self._execute_step(step, flight, result, key)
         except RaftmonError:
-            if not (died := until(self._network.deaths, _DIES_S, _LOOK_S)):
+            deaths = until(self._network.deaths, _DIES_S, _LOOK_S)
+            if not deaths:
                 raise
-            played.trace.append(died[0])
-        for one in played.requests:
-            one.poll()
-            one.close()
-        died += self._network.deaths()
-        ended_ns = time.monotonic_ns()
-        died += self._even()
-        if died or any(step.startswith(KILL) for step in played.steps):
-            self._quiet.watch(self._network.pids())
-        played.ends = self._network.ends(key)
-        checked = [request for request in played.asked if not (self._local_reads and request.f == "read")]
-        broken = (*died, _wrong_history([*checked, *played.ends]), _wrong_ends(played.ends))
-        played.wrong = next(filter(None, broken), None)
-        now_ns = time.monotonic_ns()
-        played.seconds, played.reset_s = (now_ns - played.began_ns) / 1e9, (now_ns - ended_ns) / 1e9
-        return played
+            result.trace.append(deaths[0])
+            return deaths
+        return []
 
-    def _even(self) -> list[str]:
+    def _check(self, result: ScheduleResult, deaths: Sequence[str]) -> None:
+        """Record the schedule's first failure: a crashed node, an impossible history, or differing final reads."""
+        if deaths:
+            result.wrong = deaths[0]
+            return
+
+        requests = [request for request in result.asked if not (self._local_reads and request.f == "read")]
+        history = [*requests, *result.ends]
+        result.wrong = _check_history(history)
+        if result.wrong is None:
+            result.wrong = _check_final_reads(result.ends)
+        elif _has_stale_read(history):
+            result.anomaly = STALE_READ
+
+    def _converge(self) -> list[str]:
         """Make all logs equal again. Return a message for each node that a late message has crashed."""
         try:
             self._network.even()
         except RaftmonError:
-            if not (died := until(self._network.deaths, _DIES_S, _LOOK_S)):
+            if not (deaths := until(self._network.deaths, _DIES_S, _LOOK_S)):
                 raise
             self._network.even()
-            return died
+            return deaths
         return []
 
-    def _end_of_last(self) -> None:
+    def _clear_late_messages(self) -> None:
         """Drop late messages of the last schedule, or deliver them if the channel is a stream."""
         for _ in range(_LATE_ROUNDS):
             start = self._network.start
             late = Flight(RelativeNames(start.term, start.index), beats=self._network.beats)
             if not self._settle(late):
                 return
+
             if self._network.beats:
                 for _, message in late.waiting():
                     self._network.give(message)
-            elif self._network.start != start:
+            elif self._network.start != start:  # a late proposal has made the leader's log longer
                 self._network.even()
             else:
                 return
 
-    def _take(self, step: str, flight: Flight, played: ScheduleResult, key: str) -> None:
-        twice = step.startswith(f"{AGAIN} ") and played.has_delivered(step.partition(" ")[2])
-        played.steps.append(step)  # before its execution, because the step may crash a node
-        if _needs(step) & flight.down or not self._carried_out(step, flight, played, key):
-            played.steps.pop()
-            played.missed += 1
+    def _execute_step(self, step: str, flight: Flight, result: ScheduleResult, key: str) -> None:
+        """Perform a step, and add its consequences to the result. An impossible step is only counted."""
+        is_copy = step.startswith(f"{AGAIN} ") and result.has_delivered(step.partition(" ")[2])
+        result.steps.append(step)  # before its execution, because the step may crash a node
+        if _required_nodes(step) & flight.down or not self._perform(step, flight, result, key):
+            result.steps.pop()
+            result.missed += 1
             return
-        played.copied |= twice
-        new = self._settle(flight)
-        answers = [str(one) for one in played.requests if not one.ended and one.poll()]
-        played.states.add(flight.state())
-        played.trace.append("; ".join(sorted(new) + answers))
 
-    def _carried_out(self, step: str, flight: Flight, played: ScheduleResult, key: str) -> bool:
-        verb, _, rest = step.partition(" ")
+        result.copied |= is_copy
+        new_messages = self._settle(flight)
+        responses = [str(request) for request in result.requests if not request.ended and request.poll()]
+        result.states.add(flight.state())
+        result.trace.append("; ".join(sorted(new_messages) + responses))
+
+    def _perform(self, step: str, flight: Flight, result: ScheduleResult, key: str) -> bool:
+        """Act on the network as a step says. Return False if the step is impossible."""
+        verb, _, operand = step.partition(" ")
         if verb == DO:
-            return self._done(rest.split(), played, key)
+            return self._begin_operation(operand.split(), result, key)
         if verb == BEAT:
-            leader, target = rest.split()
+            leader, target = operand.split()
             term = flight.leaders.get(leader)
             if term is not None:
                 self._network.beat(leader, term, target)
@@ -236,92 +280,126 @@ class Player:
             time.sleep(WAIT_S)
             return True
         if verb == KILL:
-            self._network.kill(rest)
-            flight.crashed(rest)
+            self._network.kill(operand)
+            flight.crashed(operand)
             return True
         if verb == START:
-            if rest not in flight.down:
+            if operand not in flight.down:
                 return False
-            self._network.revive(rest)
-            flight.started(rest)
-            self._quiet.watch(self._network.pids())
+            self._network.revive(operand)
+            flight.started(operand)
+            self._quiescence.watch(self._network.pids())
             return True
-        message = flight.delivered(rest) if verb == AGAIN else flight.take(rest)
+        return self._move_message(verb, operand, flight, result)
+
+    def _move_message(self, verb: str, name: str, flight: Flight, result: ScheduleResult) -> bool:
+        """Deliver a message, deliver it again, or lose it. Return False if there is no message of this name."""
+        message = flight.delivered(name) if verb == AGAIN else flight.take(name)
         if message is None and verb != AGAIN and self._network.beats:
-            message = self._awaited(flight, rest, _BEAT_S if "MsgHeartbeat " in rest else _SETTLED_S)
+            timeout_s = _BEAT_S if "MsgHeartbeat " in name else _SETTLED_S
+            message = self._await_message(flight, name, timeout_s)
         if message is None:
             return False
-        if verb in (GIVE, AGAIN):
-            played.overtaken |= verb == GIVE and flight.is_late(message)
+
+        if verb == GIVE and flight.is_late(message):
+            result.overtaken = True
+        if verb != LOSE:
             self._network.give(message)
-        else:
-            assert verb == LOSE, step
         return True
 
-    def _done(self, words: Sequence[str], played: ScheduleResult, key: str) -> bool:
-        what, node, *given = words
-        if what == STAND:
+    def _begin_operation(self, words: Sequence[str], result: ScheduleResult, key: str) -> bool:
+        """Begin the operation of a step ``do``, such as ``write n1 5``. Return False if it is impossible."""
+        operation, node, *arguments = words
+        if operation == STAND:
             self._network.stand(node)
             return True
-        if what in CHANGES:
-            change = self._network.change(what, node)
+        if operation in CHANGES:
+            change = self._network.change(operation, node)
             if change is not None:
-                played.changes.append(change)
+                result.changes.append(change)
             return change is not None
-        value = 1 + sum(one.f == "write" for one in played.asked) if what == "write" else None
-        played.asked.append(self._network.ask(what, node, key, int(given[0]) if given else value))
+
+        value = None
+        if arguments:
+            value = int(arguments[0])
+        elif operation == "write":
+            value = 1 + sum(request.f == "write" for request in result.asked)  # each write has its own value
+        result.asked.append(self._network.ask(operation, node, key, value))
         return True
 
-    def _awaited(self, flight: Flight, name: str, within_s: float) -> TakenMessage | None:
+    def _await_message(self, flight: Flight, name: str, within_s: float) -> TakenMessage | None:
         """Return a message that a node's own timer or a busy machine has yet to bring, or None."""
         deadline = time.monotonic() + within_s
-        while (found := flight.take(name)) is None and (left_s := deadline - time.monotonic()) > 0:
+        while (message := flight.take(name)) is None and (left_s := deadline - time.monotonic()) > 0:
             self._network.wait(left_s)
             flight.add(self._network.new())
-        return found
+        return message
 
     def _settle(self, flight: Flight) -> list[str]:
         """Wait until all processes sleep and no new message comes. Return the names of the new messages."""
-        came: list[str] = []
+        names: list[str] = []
         now_s = time.monotonic()
-        deadline, awake_s = now_s + _SETTLED_S, now_s + self._network.naps_s
+
+        deadline = now_s + _SETTLED_S
+        naps_end_s = now_s + self._network.naps_s
         while True:
-            self._quiet.reached(deadline - now_s)
-            new = flight.add(self._network.new())
-            came += new
+            self._quiescence.reached(deadline - now_s)
+            new_names = flight.add(self._network.new())
+            names += new_names
             now_s = time.monotonic()
-            if new:
-                awake_s = now_s + self._network.naps_s
-            if now_s >= min(awake_s, deadline):
-                return came
-            self._network.wait(awake_s - now_s)
+            # A node that polls may sleep although it has work, so wait for one more nap after each message.
+            if new_names:
+                naps_end_s = now_s + self._network.naps_s
+            if now_s >= min(naps_end_s, deadline):
+                return names
+            self._network.wait(naps_end_s - now_s)
 
 
 def held_to_wire(played: ScheduleResult, broken: Callable[[], list[RuleViolation]]) -> ScheduleResult:
     """Return the schedule. If it has no violation yet, add the first rule of Raft that its messages broke."""
     if played.wrong is None:
-        played.wrong = next((str(one) for one in broken() if one.time_ns >= played.began_ns), None)
-        played.on_wire = played.wrong is not None
+        violations = [violation for violation in broken() if violation.time_ns >= played.began_ns]
+        if violations:
+            played.record_violation(violations[0])
     return played
 
 
-def _needs(step: str) -> set[str]:
+def _required_nodes(step: str) -> set[str]:
     """Return the nodes that must be alive for a step. A message from a node that crashed may still arrive."""
     verb, *words = step.split()
-    return set({KILL: words[:1], BEAT: words[:2], START: []}.get(verb, words[1:2]))
+    if verb == START:
+        return set()
+    if verb in (KILL, BEAT):
+        return set(words)
+    return set(words[1:2])  # the node of ``do write n1``, or the target of ``give n1 n2 MsgApp``
 
 
-def _wrong_history(asked: Sequence[Asked]) -> str | None:
+def _check_history(requests: Sequence[Asked]) -> str | None:
     """Return why these operations on one register, initially empty, are not linearizable. None if they are."""
-    operations = [one.operation(number) for number, one in enumerate(asked)]
+    operations = [request.operation(number) for number, request in enumerate(requests)]
     if search(operations, CasRegister()).valid is not Valid.NO:
         return None
     return RegisterChecker().check(History(operations)).sentence.removeprefix("invalid: ")
 
 
-def _wrong_ends(ends: Sequence[Asked]) -> str | None:
+def _has_stale_read(requests: Sequence[Asked]) -> bool:
+    """Whether a read returned a value that was certainly replaced before the read began. None is the initial value."""
+    successes = [request for request in requests if request.outcome is Outcome.OK]
+
+    def values_before(request: Asked) -> set[int | None]:
+        return {None, *(other.value for other in successes if other.precedes(request))}
+
+    for read in successes:
+        for newer in successes:
+            replaces_value = newer.value not in (None, read.value) and read.value in values_before(newer)
+            if read.f == "read" and replaces_value and newer.precedes(read):
+                return True
+    return False
+
+
+def _check_final_reads(reads: Sequence[Asked]) -> str | None:
     """Return why these last reads, one through each node, cannot all be right. None if they can."""
-    if len({one.value for one in ends}) <= 1:
+    if len({read.value for read in reads}) <= 1:
         return None
-    found = ", ".join(f"{one.node} {one.value}" for one in ends)
-    return f"the nodes hold different values, though everybody has the same log: {found}"
+    values = ", ".join(f"{read.node} {read.value}" for read in reads)
+    return f"the nodes hold different values, though everybody has the same log: {values}"

@@ -20,12 +20,26 @@ from raftmon.adapters.declarations import SearchedSystem
 from raftmon.driver.search.messages.executor import Situation
 from raftmon.driver.search.messages.steps import ADD, AGAIN, BEAT, DO, GIVE, KILL, LOSE, REMOVE, START, WAIT
 
-AWAIT, DEAF, HEAL, PAUSE = "await", "deaf", "heal", "pause"
+AWAIT = "await"
+DEAF = "deaf"
+HEAL = "heal"
+PAUSE = "pause"
 """Instructions besides the steps. ``AWAIT``: wait for responses while messages are in flight. ``DEAF``: deliver
 messages to this node last. ``HEAL``: end that. ``PAUSE``: let time pass, so that a node retries a read."""
 
-_PAUSES = 0.1  # a pause takes longer than a schedule
-_CRASHES, _MEMBERS = 0.1, 0.1  # shares of the schedules with either
+# The probabilities of the parts of a round.
+_WRITE_TO_LEADER = 0.7
+_AWAIT_WRITE = 0.8
+_READS_AFTER_WRITE = 0.6
+_READ_FROM_NODE = 0.6
+_PAUSE_AFTER_READS = 0.1  # a pause takes longer than a schedule
+_AWAIT_READS = 0.7
+_DEAF_LEADER = 0.6
+_HEAL_AFTER_ELECTION = 0.2
+
+# The shares of the schedules with a crash, and with a change of the members.
+_CRASHES = 0.1
+_MEMBERS = 0.1
 
 Program = list[tuple[str, str]]
 """(instruction, node), in order."""
@@ -40,29 +54,34 @@ def drawn_program(random: Random, nodes: Sequence[str], leader: str) -> Program:
     program: Program = []
     rounds = random.choice((1, 2, 2, 2, 3))
     for number in range(1, rounds + 1):
-        program.append(("write", leader if random.random() < 0.7 else random.choice(nodes)))
-        if random.random() < 0.8:
+        program.append(("write", leader if random.random() < _WRITE_TO_LEADER else random.choice(nodes)))
+        if random.random() < _AWAIT_WRITE:
             program.append((AWAIT, leader))
-        program += [("read", node) for node in random.sample(nodes, len(nodes)) if random.random() < 0.6]
+        program += _draw_reads(random, nodes)
         if number == rounds:
             break
-        if random.random() < _PAUSES:
-            program.append((PAUSE, leader))
-        if random.random() < 0.7:
-            program.append((AWAIT, leader))
-        if random.random() < 0.6:
-            program.append((DEAF, leader))
+
+        for probability, instruction in ((_PAUSE_AFTER_READS, PAUSE), (_AWAIT_READS, AWAIT), (_DEAF_LEADER, DEAF)):
+            if random.random() < probability:
+                program.append((instruction, leader))
+
         leader = random.choice([node for node in nodes if node != leader])
         program.append(("stand", leader))
-        if random.random() < 0.2:
+        if random.random() < _HEAL_AFTER_ELECTION:
             program.append((HEAL, leader))
+
     for share, begin, end in ((_CRASHES, KILL, START), (_MEMBERS, ADD, REMOVE)):
         if random.random() < share:
             node = random.choice(nodes)
-            at = random.randrange(len(program))
-            program.insert(at, (begin, node))
-            program.insert(random.randint(at + 1, len(program)), (end, node))
+            begin_index = random.randrange(len(program))
+            program.insert(begin_index, (begin, node))
+            program.insert(random.randint(begin_index + 1, len(program)), (end, node))
     return program
+
+
+def _draw_reads(random: Random, nodes: Sequence[str]) -> Program:
+    shuffled = random.sample(nodes, len(nodes))
+    return [("read", node) for node in shuffled if random.random() < _READ_FROM_NODE]
 
 
 def drawn_writes(random: Random, nodes: Sequence[str], _leader: str) -> Program:
@@ -77,10 +96,10 @@ def drawn_writes(random: Random, nodes: Sequence[str], _leader: str) -> Program:
 def drawn_operations(random: Random, nodes: Sequence[str], leader: str) -> Program:
     """Return writes, some followed by reads through several nodes, for systems whose elections cannot be forced."""
     program: Program = []
-    for step in drawn_writes(random, nodes, leader):
-        program.append(step)
-        if step[0] == AWAIT and random.random() < 0.6:
-            program += [("read", node) for node in random.sample(nodes, len(nodes)) if random.random() < 0.6]
+    for instruction, node in drawn_writes(random, nodes, leader):
+        program.append((instruction, node))
+        if instruction == AWAIT and random.random() < _READS_AFTER_WRITE:
+            program += _draw_reads(random, nodes)
     return program
 
 
@@ -90,7 +109,8 @@ _BEATS = 2
 """Rounds of heartbeats per schedule. They are sent if nothing else can cause a response."""
 _WAITS = 4  # where heartbeats come by themselves
 _LATE = 0.25
-_PROGRAM, _COPIES = "program", "copies"
+_PROGRAM = "program"
+_COPIES = "copies"
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,72 +135,101 @@ class Priorities:
     """Chooses steps by priority. Equal programs, draws and seeds lead to equal choices if the same messages arrive."""
 
     def __init__(self, program: Program, nodes: Sequence[str], draw: Draw, random: Random) -> None:
-        self._program, self._copies = deque(program), deque[str]()
-        self._nodes, self._draw, self._random = nodes, draw, random
+        self._program = deque(program)
+        self._copies = deque[str]()
+        self._nodes = nodes
+        self._draw = draw
+        self._random = random
+
+        # Each link has two channels. The one with a star carries etcd's appends.
         links = [f"{source}->{target}" for source in nodes for target in nodes if source != target]
         self._threads = [name for link in links for name in (link, f"{link}*")]
-        self._ranks = {name: random.random() for name in (*self._threads, _PROGRAM, _COPIES)}
-        self._ranks[_COPIES] -= random.choice((0, 1))
-        self._changes = {random.randrange(_STEPS) for _ in range(draw.changes)}
-        self._lowest, self._step, self._rounds = -1.0, 0, 0
+        self._priorities = {name: random.random() for name in (*self._threads, _PROGRAM, _COPIES)}
+        self._priorities[_COPIES] -= random.choice((0, 1))  # in half of the schedules, copies come last
+        self._change_points = {random.randrange(_STEPS) for _ in range(draw.changes)}
+
+        self._lowest_priority = -1.0
+        self._step = 0
+        self._idle_rounds = 0
         self._beats: deque[str] = deque()
-        self._aside: set[str] = set()
+        self._overtaken: set[str] = set()
         self._crashed = False
-        self._late = random.random() < _LATE  # copies come even when every client has its answer
+        self._copies_outlast_clients = random.random() < _LATE  # copies come even when every client has its answer
 
     def next(self, now: Situation) -> str | None:
         """Return the next step. None if the program is over and no client can get another response."""
-        while self._program and self._program[0][0] in (DEAF, HEAL):
-            self._turn(*self._program.popleft())
-        acknowledged = self._draw.crashes and not now.waiting
-        if acknowledged and not self._crashed and now.flight.taken_back(len(self._nodes)):
-            self._crashed = True
-            self._program.clear()
-            self._copies.clear()
-            return f"{KILL} {max(now.flight.leaders, key=now.flight.leaders.__getitem__)}"
+        while self._next_instruction() in (DEAF, HEAL):
+            self._change_priorities(*self._program.popleft())
+
         if self._crashed:
             return None
-        heads = now.flight.heads(self._aside)
-        ready = list(heads)
-        if self._program and not (self._program[0][0] == AWAIT and now.waiting and ready):
+        if self._draw.crashes and not now.waiting and now.flight.taken_back(len(self._nodes)):
+            return self._crash_leader(now)
+
+        has_late_copies = self._copies and self._copies_outlast_clients
+        if not (self._program or now.waiting or has_late_copies):
+            return None  # whatever else is on its way is late, and lost
+
+        next_messages = now.flight.heads(self._overtaken)
+        ready = list(next_messages)
+        awaits_response = self._next_instruction() == AWAIT and now.waiting and bool(next_messages)
+        if self._program and not awaits_response:
             ready.append(_PROGRAM)
         if self._copies:
             ready.append(_COPIES)
-        if not (self._program or now.waiting or (self._copies and self._late)):
-            return None  # whatever else is on its way is late, and lost
         if not ready:
-            return self._beat(now)
-        thread = self._chosen(ready)
+            return self._let_time_pass(now)
+
+        thread = self._choose_thread(ready)
         if thread == _PROGRAM:
-            what, node = self._program.popleft()
-            if what == PAUSE and self._asks_again(now):
-                return WAIT
-            if what in (KILL, START):
-                return f"{what} {node}"
-            return self.next(now) if what in (AWAIT, PAUSE) else f"{DO} {what} {node}"
+            return self._continue_program(now)
         if thread == _COPIES:
             step = self._copies.popleft()
-            self._aside.discard(step.partition(" ")[2])
+            _verb, _, message = step.partition(" ")
+            self._overtaken.discard(message)
             return step
-        return self._delivery(heads[thread], now)
+        return self._draw_delivery(next_messages[thread], now)
 
-    def _asks_again(self, now: Situation) -> bool:
+    def _next_instruction(self) -> str | None:
+        return self._program[0][0] if self._program else None
+
+    def _crash_leader(self, now: Situation) -> str:
+        """Return the schedule's last step, which kills the leader of the newest term."""
+        self._crashed = True
+        terms = now.flight.leaders
+        leader = max(terms, key=lambda node: terms[node])
+        return f"{KILL} {leader}"
+
+    def _continue_program(self, now: Situation) -> str | None:
+        """Return the step for the program's next instruction. If that needs no step, choose again."""
+        instruction, node = self._program.popleft()
+        if instruction == PAUSE and self._read_would_be_retried(now):
+            return WAIT
+        if instruction in (AWAIT, PAUSE):
+            return self.next(now)
+        if instruction in (KILL, START):
+            return f"{instruction} {node}"
+        return f"{DO} {instruction} {node}"
+
+    def _read_would_be_retried(self, now: Situation) -> bool:
         """Whether waiting has an effect that no copy has: a node repeats its request for a read."""
-        return not self._draw.copies and any(one.f == "read" and not one.ended for one in now.played.asked)
+        return not self._draw.copies and any(request.f == "read" and not request.ended for request in now.played.asked)
 
-    def _chosen(self, ready: list[str]) -> str:
-        thread = max(ready, key=self._ranks.__getitem__)
-        if self._step in self._changes:
-            self._lowest -= 1
-            self._ranks[thread] = self._lowest
-            thread = max(ready, key=self._ranks.__getitem__)
+    def _choose_thread(self, ready: list[str]) -> str:
+        """Return the ready thread with the highest priority. At a change point, that thread first gets the lowest."""
+        thread = max(ready, key=self._priorities.__getitem__)
+        if self._step in self._change_points:
+            self._lowest_priority -= 1
+            self._priorities[thread] = self._lowest_priority
+            thread = max(ready, key=self._priorities.__getitem__)
         self._step += 1
         return thread
 
-    def _delivery(self, name: str, now: Situation) -> str | None:
-        kind = name.split(" ", 3)[2]
+    def _draw_delivery(self, name: str, now: Situation) -> str | None:
+        """Return the step that delivers or loses a message. The message may also be put off, or come again later."""
+        _source, _target, kind, *_numbers = name.split(" ")
         if self._draw.late and self._random.random() < self._draw.late:
-            self._aside.add(name)
+            self._overtaken.add(name)
             self._copies.append(f"{GIVE} {name}")
             return self.next(now)
         if self._draw.losses and self._random.random() < self._draw.losses:
@@ -189,33 +238,36 @@ class Priorities:
             self._copies.append(f"{AGAIN} {name}")
         return f"{GIVE} {name}"
 
-    def _beat(self, now: Situation) -> str | None:
+    def _let_time_pass(self, now: Situation) -> str | None:
         """Return a step that lets time pass: a wait, or a leader's next heartbeat. None after a few rounds."""
         if self._draw.timers:
-            self._rounds += 1
-            return WAIT if self._rounds <= _WAITS else None
+            self._idle_rounds += 1
+            return WAIT if self._idle_rounds <= _WAITS else None
+
         if not self._beats:
-            if self._rounds >= _BEATS:
+            if self._idle_rounds >= _BEATS:
                 return None
-            self._rounds += 1
+            self._idle_rounds += 1
             pairs = [(leader, node) for leader in now.flight.leaders for node in self._nodes if node != leader]
-            pairs.sort(key=lambda pair: -self._ranks["->".join(pair)])
+            pairs.sort(key=lambda pair: -self._priorities["->".join(pair)])
             self._beats.extend(f"{BEAT} {leader} {node}" for leader, node in pairs)
         return self._beats.popleft()
 
-    def _turn(self, what: str, node: str) -> None:
-        if what == HEAL:
-            self._ranks.update({name: self._random.random() for name in (*self._threads, _PROGRAM)})
+    def _change_priorities(self, instruction: str, node: str) -> None:
+        """Draw new priorities for HEAL. For DEAF, give the channels to ``node`` the lowest ones."""
+        if instruction == HEAL:
+            self._priorities.update({name: self._random.random() for name in (*self._threads, _PROGRAM)})
             return
-        self._lowest -= 1
-        to_it = [name for name in self._threads if name.rstrip("*").endswith(f">{node}")]
-        self._ranks.update({name: self._lowest - self._random.random() / 2 for name in to_it})
+
+        self._lowest_priority -= 1
+        incoming = [name for name in self._threads if name.rstrip("*").endswith(f">{node}")]
+        self._priorities.update({name: self._lowest_priority - self._random.random() / 2 for name in incoming})
 
 
 _CHANGES = (1, 2, 3, 4)
 _SEEDS = 1 << 30
-_MOST = 24  # steps of a program
-_LENT = 3  # at once
+_MOST_INSTRUCTIONS = 24
+_LONGEST_PIECE = 3  # of a program that a mutation inserts or removes
 
 
 @dataclass(frozen=True, slots=True)
@@ -258,31 +310,35 @@ class OrderDrawer:
 
     def fresh(self) -> Drawn:
         """Return a new schedule."""
-        random, most = self.random, self.draw.copies
+        random = self.random
+        copies_share = self.draw.copies
         program = self._program()
-        copies = random.choice((0.0, most, 1.0)) if most else 0.0
+        copies = random.choice((0.0, copies_share, 1.0)) if copies_share else 0.0
         draw = replace(self.draw, changes=random.choice(_CHANGES), copies=copies)
         return Drawn(tuple(program), draw, random.randrange(_SEEDS))
 
     def changed(self, parent: Drawn, other: Drawn | None) -> Drawn:
         """Return ``parent`` in another order, or with steps removed or added. ``other`` may provide the new steps."""
-        random, program = self.random, list(parent.program)
-        what = random.choice(("order", "order", "order", "leave out", "leave out", "put in", "lend"))
-        if what == "order":
+        random = self.random
+        program = list(parent.program)
+        mutation = random.choice(("order", "order", "order", "leave out", "leave out", "put in", "lend"))
+        if mutation == "order":
             draw = replace(parent.draw, changes=random.choice(_CHANGES))
             return replace(parent, draw=draw, seed=random.randrange(_SEEDS), mutated=True)
-        at = random.randrange(len(program))
-        if what == "leave out" and len(program) > _LENT:
-            del program[at : at + random.randint(1, _LENT)]  # as much as others put in, or schedules would only grow
+
+        index = random.randrange(len(program))
+        if mutation == "leave out" and len(program) > _LONGEST_PIECE:
+            # Remove as much as other mutations insert, or schedules would only grow.
+            del program[index : index + random.randint(1, _LONGEST_PIECE)]
         else:
-            source = list(other.program) if what == "lend" and other is not None else self._program()
+            source = list(other.program) if mutation == "lend" and other is not None else self._program()
             first = random.randrange(len(source))
-            program[at:at] = source[first : first + random.randint(1, _LENT)]
-        return replace(parent, program=tuple(program[:_MOST]), mutated=True)
+            program[index:index] = source[first : first + random.randint(1, _LONGEST_PIECE)]
+        return replace(parent, program=tuple(program[:_MOST_INSTRUCTIONS]), mutated=True)
 
     def read(self, value: Mapping[str, Any]) -> Drawn:
         """Parse a schedule of a corpus. Raises KeyError if it is of another kind."""
-        program = tuple((str(what), str(node)) for what, node in value["program"])
+        program = tuple((str(instruction), str(node)) for instruction, node in value["program"])
         # An earlier search may have had copies, but the user may want none now.
         copies = float(value["copies"]) if self.draw.copies else 0.0
         return Drawn(program, replace(self.draw, changes=int(value["changes"]), copies=copies), int(value["seed"]))

@@ -20,7 +20,9 @@ from raftmon.monitor.raft.message import LEADER_KINDS, STEADY_KINDS
 
 LATELY_NS = 50_000_000
 """How long a message of a rare kind is part of the state."""
-_NEAR, _FAR = 2, 10
+_FEW_BEHIND = 2
+_MANY_BEHIND = 3
+_LARGE_LAG = 10  # entries
 
 
 class ObservedNode(NamedTuple):
@@ -47,10 +49,12 @@ class ActiveFault(NamedTuple):
     stop_ns: int
 
 
-def _behind(value: int, furthest: int) -> int:
+def _classify_lag(value: int, furthest: int) -> int:
     """Return 0, 1, 2 (a few) or 3 (many)."""
     lag = furthest - value
-    return lag if lag <= 1 else _NEAR if lag < _FAR else 3
+    if lag <= 1:
+        return lag
+    return _FEW_BEHIND if lag < _LARGE_LAG else _MANY_BEHIND
 
 
 def abstract(nodes: Iterable[ObservedNode], kinds: Iterable[str], faults: Iterable[str]) -> str:
@@ -59,8 +63,10 @@ def abstract(nodes: Iterable[ObservedNode], kinds: Iterable[str], faults: Iterab
     terms = sorted({node.term for node in nodes}, reverse=True)
     commit = max((node.commit for node in nodes), default=0)
     match = max((node.match for node in nodes), default=0)
+
     parts = sorted(
-        (node.role, terms.index(node.term), _behind(node.commit, commit), _behind(node.match, match)) for node in nodes
+        (node.role, terms.index(node.term), _classify_lag(node.commit, commit), _classify_lag(node.match, match))
+        for node in nodes
     )
     text = repr((parts, sorted(set(kinds)), sorted(set(faults))))
     return hashlib.blake2b(text.encode(), digest_size=4).hexdigest()
@@ -74,31 +80,43 @@ def mark(record: sqlite3.Connection) -> Mark:
 
 def states_since(record: sqlite3.Connection, since: Mark, faults: Sequence[ActiveFault] = ()) -> set[str]:
     """Return the hashes of all states of the cluster after ``since``. ``faults`` are those active at that time."""
-    marks = ", ".join("?" * len(STEADY_KINDS))
-    rare = record.execute(
-        f"SELECT time_ns, kind FROM messages WHERE rowid > ? AND kind NOT IN ({marks}) ORDER BY time_ns",
+    placeholders = ", ".join("?" * len(STEADY_KINDS))
+    rare_messages = record.execute(
+        f"SELECT time_ns, kind FROM messages WHERE rowid > ? AND kind NOT IN ({placeholders}) ORDER BY time_ns",
         (since.messages, *STEADY_KINDS),
     ).fetchall()
-    times = [time_ns for time_ns, _ in rare]
-    groups: dict[str, dict[str, ObservedNode]] = {}
-    found: set[str] = set()
-    # What each node last was before the mark is where its group begins.
-    before = "SELECT grp, node, role, term, commit_index, match_index FROM states WHERE rowid IN (SELECT max(rowid) "
-    for grp, node, *state in record.execute(
-        before + "FROM states WHERE rowid <= ? GROUP BY grp, node)", (since.states,)
-    ):
-        groups.setdefault(grp, {})[node] = ObservedNode(*state)
-    rows = record.execute(
+    rare_times = [time_ns for time_ns, _kind in rare_messages]
+
+    groups = _read_groups_at(record, since)
+    changes = record.execute(
         "SELECT time_ns, grp, node, role, term, commit_index, match_index FROM states WHERE rowid > ? ORDER BY rowid",
         (since.states,),
     )
-    for time_ns, grp, node, *state in rows:
-        group = groups.setdefault(grp, {})
-        group[node] = ObservedNode(*state)
-        first, last = bisect.bisect_left(times, time_ns - LATELY_NS), bisect.bisect_right(times, time_ns)
-        on = [window.name for window in faults if window.start_ns <= time_ns <= window.stop_ns]
-        found.add(abstract(group.values(), (kind for _, kind in rare[first:last]), on))
-    return found
+
+    hashes = set()
+    for time_ns, group, node, *state in changes:
+        nodes = groups.setdefault(group, {})
+        nodes[node] = ObservedNode(*state)
+
+        first = bisect.bisect_left(rare_times, time_ns - LATELY_NS)
+        last = bisect.bisect_right(rare_times, time_ns)
+        recent_kinds = [kind for _time_ns, kind in rare_messages[first:last]]
+        active_faults = [fault.name for fault in faults if fault.start_ns <= time_ns <= fault.stop_ns]
+        hashes.add(abstract(nodes.values(), recent_kinds, active_faults))
+    return hashes
+
+
+def _read_groups_at(record: sqlite3.Connection, position: Mark) -> dict[str, dict[str, ObservedNode]]:
+    """Return each node's last state up to a position of the database, by Raft group and node."""
+    rows = record.execute(
+        "SELECT grp, node, role, term, commit_index, match_index FROM states "
+        "WHERE rowid IN (SELECT max(rowid) FROM states WHERE rowid <= ? GROUP BY grp, node)",
+        (position.states,),
+    )
+    groups: dict[str, dict[str, ObservedNode]] = {}
+    for group, node, *state in rows:
+        groups.setdefault(group, {})[node] = ObservedNode(*state)
+    return groups
 
 
 _CANDIDATES = ("MsgVote", "MsgPreVote")
@@ -116,16 +134,23 @@ class WireStates:
         before = self._nodes.get(message.source, ObservedNode("follower", 0, 0, 0))
         if message.term < before.term or not message.term:
             return
-        kind = message.kind
-        role = "leader" if kind in LEADER_KINDS else "candidate" if kind in _CANDIDATES else "follower"
-        last = message.index + message.entries if kind in _LOGS else before.match
-        self._nodes[message.source] = ObservedNode(role, message.term, max(before.commit, message.commit), last)
+
+        if message.kind in LEADER_KINDS:
+            role = "leader"
+        elif message.kind in _CANDIDATES:
+            role = "candidate"
+        else:
+            role = "follower"
+
+        match = message.index + message.entries if message.kind in _LOGS else before.match
+        self._nodes[message.source] = ObservedNode(role, message.term, max(before.commit, message.commit), match)
 
     def now(self, waiting: Collection[TakenMessage]) -> str:
         """Return the hash of the state. It includes the kinds of waiting messages that are rare or of an older term."""
-        newest = max((node.term for node in self._nodes.values()), default=0)
-        old = {f"old {one.kind}" for one in waiting if 0 < one.term < newest}
-        return abstract(self._nodes.values(), old | {one.kind for one in waiting if one.kind not in STEADY_KINDS}, ())
+        newest_term = max((node.term for node in self._nodes.values()), default=0)
+        old_kinds = {f"old {message.kind}" for message in waiting if 0 < message.term < newest_term}
+        rare_kinds = {message.kind for message in waiting if message.kind not in STEADY_KINDS}
+        return abstract(self._nodes.values(), old_kinds | rare_kinds, faults=())
 
 
 _TIMERS = ("MsgHeartbeat",)
@@ -145,74 +170,81 @@ class Flight:
     """
 
     def __init__(self, names: RelativeNames, *, beats: bool = False) -> None:
-        self._names, self._beats = names, beats
+        self._names = names
+        self._beats = beats
         self.came: list[str] = []
         self.channels: dict[str, deque[str]] = {}
-        self._there: dict[str, deque[TakenMessage]] = {}
+        self._waiting: dict[str, deque[TakenMessage]] = {}
         self._delivered: dict[str, TakenMessage] = {}
         self._newest: dict[str, int] = {}  # number of the newest delivered message of each channel
-        self._asked: set[tuple[str, str, int]] = set()
+        self._seen_reads: set[tuple[str, str, int]] = set()
         self.leaders: dict[str, int] = {}  # the newest term in which each node was the leader
         self._acknowledged: dict[str, int] = {}  # the newest answer of each follower to an append
-        self._most: dict[str, int] = {}  # the highest index that each follower acknowledged
+        self._highest_acknowledged: dict[str, int] = {}  # the highest index that each follower acknowledged
         self._states = WireStates()
         self.down: set[str] = set()
 
     def add(self, messages: Iterable[TakenMessage]) -> list[str]:
         """Add new messages. Return the names of those that a schedule can deliver."""
-        new = []
-        for one in messages:
-            self._states.see(one)
-            if one.target in self.down:
+        names = []
+        for message in messages:
+            self._states.see(message)
+            if message.target in self.down:
                 continue
-            if one.kind in ("MsgApp", "MsgHeartbeat") and one.term:
-                self.leaders[one.source] = one.term
-            if one.kind == "MsgAppResp" and one.index:
-                self._acknowledged[one.source] = one.index
-                self._most[one.source] = max(self._most.get(one.source, 0), one.index)
-            channel = channel_of(one)
-            if one.kind in _TIMERS and not self._beats:
+
+            if message.kind in ("MsgApp", "MsgHeartbeat") and message.term:
+                self.leaders[message.source] = message.term
+            if message.kind == "MsgAppResp" and message.index:
+                self._acknowledged[message.source] = message.index
+                self._highest_acknowledged[message.source] = max(
+                    self._highest_acknowledged.get(message.source, 0), message.index
+                )
+
+            channel = channel_of(message)
+            if message.kind in _TIMERS and not self._beats:
                 # A leader repeats the context of a waiting read with every tick.
-                if not one.context or (channel, one.context, one.term) in self._asked:
+                if not message.context or (channel, message.context, message.term) in self._seen_reads:
                     continue
-                self._asked.add((channel, one.context, one.term))
-            name = self._names.of(one)
+                self._seen_reads.add((channel, message.context, message.term))
+
+            name = self._names.of(message)
             self.channels.setdefault(channel, deque()).append(name)
-            self._there.setdefault(name, deque()).append(one)
-            new.append(name)
-        self.came += new
-        return new
+            self._waiting.setdefault(name, deque()).append(message)
+            names.append(name)
+        self.came += names
+        return names
 
     def state(self) -> str:
         """Return the hash of the current state (``WireStates.now``)."""
-        return self._states.now([one for messages in self._there.values() for one in messages])
+        return self._states.now([message for messages in self._waiting.values() for message in messages])
 
     def waiting(self) -> list[tuple[str, TakenMessage]]:
         """Return the name and the content of every waiting message, in the order in which they were sent."""
-        there = [(name, one) for name, messages in self._there.items() for one in messages]
-        return sorted(there, key=lambda pair: pair[1].message)
+        pairs = [(name, message) for name, messages in self._waiting.items() for message in messages]
+        return sorted(pairs, key=lambda pair: pair[1].message)
 
     def take(self, name: str) -> TakenMessage | None:
         """Remove and return the oldest waiting message of this name. None if there is none."""
-        there = self._there.get(name)
-        if not there:
+        queue = self._waiting.get(name)
+        if not queue:
             return None
-        found = there.popleft()
-        self.channels[channel_of(found)].remove(name)
-        self._delivered.setdefault(name, found)
-        return found
+        message = queue.popleft()
+        self.channels[channel_of(message)].remove(name)
+        self._delivered.setdefault(name, message)
+        return message
 
     def is_late(self, message: TakenMessage) -> bool:
         """Whether a newer message of the channel was delivered before. Must be called once for each delivery."""
         channel = channel_of(message)
-        newest = self._newest[channel] = max(self._newest.get(channel, message.message), message.message)
+        newest = max(self._newest.get(channel, message.message), message.message)
+        self._newest[channel] = newest
         return message.message < newest
 
     def crashed(self, node: str) -> None:
         """Drop all waiting and new messages to a node, until ``started`` is called."""
         self.down.add(node)
-        for name, one in self.waiting():
-            if one.target == node:
+        for name, message in self.waiting():
+            if message.target == node:
                 self.take(name)
 
     def started(self, node: str) -> None:
@@ -221,11 +253,11 @@ class Flight:
 
     def like(self, name: str) -> str:
         """Return ``name`` if that message waits, else the name of the oldest waiting one of its kind and link."""
-        return _like(name, [there for there, messages in self._there.items() if messages])
+        return _find_similar(name, [other for other, messages in self._waiting.items() if messages])
 
     def delivered_like(self, name: str) -> str:
         """Return ``name`` if ``delivered`` knows it, else the name of such a message of its kind and link."""
-        return _like(name, list(self._delivered))
+        return _find_similar(name, list(self._delivered))
 
     def delivered(self, name: str) -> TakenMessage | None:
         """Return the first message of this name that ``take`` removed, or None."""
@@ -233,21 +265,28 @@ class Flight:
 
     def heads(self, aside: Collection[str] = ()) -> dict[str, str]:
         """Return the name of the next message of each channel, without those in ``aside``."""
-        next_ones = {
-            channel: next((one for one in names if one not in aside), None) for channel, names in self.channels.items()
-        }
-        return {channel: name for channel, name in next_ones.items() if name is not None}
+        next_messages = {}
+        for channel, names in self.channels.items():
+            for name in names:
+                if name not in aside:
+                    next_messages[channel] = name
+                    break
+        return next_messages
 
     def taken_back(self, nodes: int) -> bool:
         """Whether a majority had an entry that, by the followers' last responses, a majority no longer has."""
         followers = nodes // 2  # that make a majority with the leader
-        most = sorted(self._most.values(), reverse=True)
-        if len(most) < followers:
+        highest_indexes = sorted(self._highest_acknowledged.values(), reverse=True)
+        if len(highest_indexes) < followers:
             return False
-        committed = most[followers - 1]
+
+        committed = highest_indexes[followers - 1]
         return sum(index >= committed for index in self._acknowledged.values()) < followers
 
 
-def _like(name: str, names: Sequence[str]) -> str:
-    kind = name.split(" ")[:3]
-    return name if name in names else next((one for one in names if one.split(" ")[:3] == kind), name)
+def _find_similar(name: str, names: Sequence[str]) -> str:
+    """Return ``name`` if it is among ``names``, else the first with its source, target and kind, else ``name``."""
+    if name in names:
+        return name
+    link_and_kind = name.split(" ")[:3]
+    return next((other for other in names if other.split(" ")[:3] == link_and_kind), name)

@@ -1,214 +1,195 @@
-"""Runs searches in separate processes and sandboxes, also in parallel or on Dask's workers."""
+"""Divides a search over messages into requests for the workers of a pool, and adds up their results.
+
+A *lane* uses one cluster after another, each with its own seed. All lanes end once one has a repeatable finding.
+"""
 
 from __future__ import annotations
 
+import abc
+import contextlib
 import itertools
-import threading
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
-from dataclasses import asdict
-from pathlib import Path
-from typing import Any
+from collections.abc import Callable
+from concurrent.futures import FIRST_EXCEPTION, CancelledError, Future, ThreadPoolExecutor, wait
+from dataclasses import replace
 
-from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
-from raftmon.driver.search.incidents import NOT_RECOVERED, Incident, drop_repeats, read_broken_rules
-from raftmon.driver.search.messages.search import Enough, Searched
-from raftmon.driver.search.messages.systems import Subject
-from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.trials.pools import DaskWorkers, worker_folder
-from raftmon.driver.trials.repeats import shows_again
-from raftmon.driver.trials.worker_process import Apart
+from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult
+from raftmon.driver.trials.pool import WorkerPool
+from raftmon.driver.trials.worker import Say
 from raftmon.setup.errors import RaftmonError, is_full
-from raftmon.setup.util.temporary_folder import temporary_folder
 
-_SUMS = ("schedules", "steps", "reset_s", "orders", "new")
-_TURN_S = 60.0
+_POLL_S = 1.0
+_MOST_LANES = 4096
+_DASK_TURN_S = 60.0
 """How long a Dask worker searches before it returns its findings."""
-INTERRUPTED = "it was interrupted"
-_LOOK_S = 0.1
-_FAILURES = 3  # failed tasks that are tolerated
+_TOLERATED_DASK_ERRORS = 3
+
+MessagePool = WorkerPool[ClusterRequest, ClusterResult]
 
 
-def search_beside(
-    order: Mapping[str, Any], store: Path, name: str, say: Callable[[str], None], clusters: int
-) -> dict[str, Any]:
-    """Run ``search_on`` on ``clusters`` clusters in parallel, each with its own seed, and combine the results.
+class Lanes(abc.ABC):
+    """Runs a lane for each worker of ``pool``. ``request`` has the first seed, and the time of the whole search."""
 
-    All end as soon as one has a repeatable finding. Ctrl-C also ends them, and the results so far are returned. A
-    cluster that fails is reported, and the others continue. If all fail, the first error is raised.
-    """
-    failures: list[Exception] = []
+    def __init__(self, pool: MessagePool, request: ClusterRequest, say: Say) -> None:
+        self.interrupted = False
+        self._pool = pool
+        self._request = request
+        self._say = say
+        self._errors: list[Exception] = []
 
-    def search(number: int) -> dict[str, Any] | None:
-        seed = order["seed"] + number
-        mine = {**order, "seed": seed, "enough": str(enough.file)}
-        whose = f"seed {seed}: " if clusters > 1 else ""
+    def run(self) -> ClusterResult:
+        """Return the sum of all lanes, also after Ctrl-C. If no cluster gave a result, raise the first error."""
+        lanes: list[Future[ClusterResult | None]] = []
+        with ThreadPoolExecutor(_MOST_LANES) as threads:
+            try:
+                self._start_and_await(lanes, threads)
+            except KeyboardInterrupt:
+                self.interrupted = True
+                self._say("ending with what there is")
+            finally:
+                self._end_lanes()
+
+        results = [result for lane in lanes if (result := lane.result()) is not None]
+        if results:
+            return self._add_up(results)
+        if self._errors:
+            raise self._errors[0]
+        if self.interrupted:
+            raise KeyboardInterrupt
+        raise RaftmonError("the time was over before a worker began to search")
+
+    def _start_and_await(self, lanes: list[Future[ClusterResult | None]], threads: ThreadPoolExecutor) -> None:
+        """Add a lane for each worker, also for one that joins later. Return when all have ended, or one has raised."""
+        while True:
+            for number in range(len(lanes), self._count_workers()):
+                lanes.append(threads.submit(self._run_lane, number))
+
+            ended, running = wait(lanes, _POLL_S, FIRST_EXCEPTION)
+            if not running or any(lane.exception() for lane in ended):
+                return
+
+    def _add_up(self, results: list[ClusterResult]) -> ClusterResult:
+        """Return the sum of parallel lanes, with the first reason for an early end."""
+        total = ClusterResult(seconds=max(result.seconds for result in results))
+        for result in results:
+            total.add(result)
+            total.stopped = total.stopped or result.stopped
+
+        if self.interrupted:
+            total.stopped = "it was interrupted"
+        elif total.stopped is None and self._errors:
+            total.stopped = str(self._errors[0])
+        return total
+
+    def _count_workers(self) -> int:
+        return self._pool.size
+
+    @abc.abstractmethod
+    def _run_lane(self, number: int) -> ClusterResult | None:
+        """Return the sum of a lane's clusters, or None if none of them gave a result."""
+
+    @abc.abstractmethod
+    def _end_lanes(self) -> None:
+        """Make all lanes end soon."""
+
+
+class LocalLanes(Lanes):
+    """Lanes on this machine. A cluster searches for the whole time, and is replaced only if it breaks."""
+
+    def _end_lanes(self) -> None:
+        self._request.stop.abort()
+
+    def _run_lane(self, number: int) -> ClusterResult | None:
+        request = replace(self._request, seed=self._request.seed + number)
+        has_other_lanes = self._pool.size > 1
+        prefix = f"seed {request.seed}: " if has_other_lanes else ""
+
+        def say(text: str) -> None:
+            self._say(prefix + text)
+
+        total = None
         try:
-            return search_on(mine, store, name, lambda text: say(f"{whose}{text}"), clusters)
+            total = self._pool.execute(request, say)
+            self._replace_broken_clusters(request, total, say)
         except (RaftmonError, OSError) as error:
             if not isinstance(error, RaftmonError) and not is_full(error):
                 raise
-            if clusters > 1:
-                say(f"{whose}{error}")
-            failures.append(error)
+            if total is not None:  # what the earlier clusters showed must not be lost
+                total.stopped = str(error)
+            else:
+                self._errors.append(error)
+                if has_other_lanes:
+                    say(str(error))
+        return total
+
+    def _replace_broken_clusters(self, first: ClusterRequest, total: ClusterResult, say: Say) -> None:
+        """While the lane's last cluster has ended early, search on a new one, and add its result to ``total``."""
+        seed = first.seed
+        while total.stopped is not None:
+            left_s = first.seconds - total.seconds
+            if left_s <= 0 or total.repeatable or first.stop.is_set():
+                return
+
+            seed += self._pool.size  # the seeds in between belong to the other lanes
+            say(f"{total.stopped}: going on with another cluster, seed {seed}")
+            request = replace(first, seed=seed, seconds=left_s, earlier_schedules=total.schedules)
+            result = self._pool.execute(request, say)
+
+            total.add(result)
+            total.seconds += result.seconds
+            total.stopped = result.stopped
+            if not result.schedules:  # a further cluster would fail in the same way
+                return
+
+
+class DaskLanes(Lanes):
+    """Lanes on Dask's workers, which share neither a corpus nor a stop signal. They therefore search in short turns."""
+
+    def __init__(self, pool: MessagePool, request: ClusterRequest, say: Say, count_hosts: Callable[[], int]) -> None:
+        super().__init__(pool, replace(request, corpus=None), say)
+        self._count_hosts = count_hosts
+        self._seeds = itertools.count(request.seed)
+        self._began_s = time.monotonic()
+
+    def _count_workers(self) -> int:
+        self._pool.size = max(self._pool.size, self._count_hosts())
+        return self._pool.size
+
+    def _end_lanes(self) -> None:
+        self._pool.cancel()
+
+    def _elapsed_s(self) -> float:
+        return time.monotonic() - self._began_s
+
+    def _run_lane(self, number: int) -> ClusterResult | None:
+        turns: list[ClusterResult] = []
+        with contextlib.suppress(CancelledError):
+            while self._elapsed_s() < self._request.seconds and len(self._errors) <= _TOLERATED_DASK_ERRORS:
+                if (result := self._run_turn()) is not None:
+                    turns.append(result)
+        if not turns:
             return None
 
-    with temporary_folder("raftmon-search-") as folder, ThreadPoolExecutor(clusters) as threads:
-        enough = Enough(Path(folder) / "enough")
-        searches: list[Future[dict[str, Any] | None]] = []
-        interrupted = None
+        total = ClusterResult(seconds=round(self._elapsed_s(), 1), stopped=turns[-1].stopped)
+        for result in turns:
+            total.add(result)
+        return total
+
+    def _run_turn(self) -> ClusterResult | None:
+        """Search on a new cluster. Return None if it fails. Raises CancelledError once the search has ended."""
+        seed = next(self._seeds)
+        seconds = min(_DASK_TURN_S, self._request.seconds - self._elapsed_s())
         try:
-            for number in range(clusters):
-                searches.append(threads.submit(search, number))
-            wait(searches, return_when=FIRST_EXCEPTION)
-        except KeyboardInterrupt:
-            interrupted = INTERRUPTED
-            say("ending with what there is")
-        enough.say(at_once=interrupted is not None)
-        results = [result for one in searches if (result := one.result()) is not None]
-    if not results:
-        raise failures[0] if failures else KeyboardInterrupt
-    joined = _joined(results)
-    return {
-        **joined,
-        "seconds": max(one["seconds"] for one in results),
-        "stopped": interrupted or joined["stopped"] or _first(failures),
-    }
+            result = self._pool.execute(replace(self._request, seed=seed, seconds=seconds))
+        except CancelledError:
+            raise
+        except Exception as error:  # another machine may fail in any way
+            message = f"seed {seed}: {type(error).__name__}: {error}"
+            self._errors.append(RaftmonError(message))
+            self._say(message)
+            return None
 
-
-def _joined(results: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-    """Return the sums and findings of several searches, without ``seconds``."""
-    sums = {what: sum(one[what] for one in results) for what in _SUMS}
-    stopped = [one["stopped"] for one in results if one["stopped"] is not None]
-    return {
-        **sums,
-        "found": [finding for one in results for finding in one["found"]],
-        "incidents": drop_repeats(incident for result in results for incident in result.get("incidents", ())),
-        "stopped": _first(stopped),
-    }
-
-
-def _repeatable(result: Mapping[str, Any]) -> bool:
-    return any(shows_again(one["again"], one["of"]) for one in result["found"])
-
-
-def _first(reasons: Sequence[object]) -> str | None:
-    return str(reasons[0]) if reasons else None
-
-
-def searched_far_away(subject: Subject, order: Mapping[str, Any], name: str) -> dict[str, Any]:
-    """Run ``search_on`` on this Dask worker, in a folder that is removed with the worker."""
-    with worker_folder("search") as folder:
-        result = search_on({**order, **subject.order()}, folder, name, lambda _text: None)
-    return {**result, "incidents": [{**incident, "run": None} for incident in result["incidents"]]}
-
-
-def search_far(
-    subject: Subject, order: Mapping[str, Any], name: str, say: Callable[[str], None], pool: DaskWorkers
-) -> dict[str, Any]:
-    """Run ``search_on`` on every worker of ``pool``, a minute at a time. Workers do not share a corpus."""
-    began = time.monotonic()
-    results: list[dict[str, Any]] = []
-    failures: list[str] = []
-
-    def turns() -> Iterator[tuple[int, tuple[Any, ...]]]:
-        for seed in itertools.count(order["seed"]):
-            left_s = order["seconds"] - (time.monotonic() - began)
-            if left_s <= 0 or len(failures) > _FAILURES:
-                return
-            mine = {**order, "corpus": None, "seed": seed, "seconds": min(_TURN_S, left_s)}
-            yield seed, (subject, mine, name)
-
-    for seed, future in pool.stream(searched_far_away, turns()):
-        if (error := future.exception()) is not None:
-            failures.append(f"seed {seed}: {type(error).__name__}: {error}")
-            say(failures[-1])
-            continue
-        results.append(future.result())
-        say(f"seed {seed}: {results[-1]['schedules']} schedules")
-        if _repeatable(results[-1]):
-            break
-    if not results:
-        raise RaftmonError(failures[0] if failures else "the time was over before a worker began to search")
-    joined = _joined(results)
-    return {**joined, "seconds": round(time.monotonic() - began, 1), "stopped": joined["stopped"] or _first(failures)}
-
-
-def search_on(
-    order: Mapping[str, Any], store: Path, name: str, say: Callable[[str], None], stride: int = 1
-) -> dict[str, Any]:
-    """Call ``search_apart`` until the time is over or there is a repeatable finding, and combine the results.
-
-    If a cluster ends early, a new one continues with a seed that is higher by ``stride``. The search stops if a new
-    cluster runs no schedule at all.
-    """
-    enough, seed, left_s = Enough.of(order), order["seed"], order["seconds"]
-    results: list[dict[str, Any]] = []
-    while True:
-        try:
-            result = search_apart({**order, "seed": seed, "seconds": left_s}, store, name, say)
-        except (RaftmonError, OSError) as error:  # what the earlier clusters showed must not be lost
-            if not results or not (isinstance(error, RaftmonError) or is_full(error)):
-                raise
-            results[-1]["stopped"] = str(error)
-            break
-        before = sum(one["schedules"] for one in results)
-        result["found"] = [{**one, "seed": seed, "schedules": one["schedules"] + before} for one in result["found"]]
-        results.append(result)
-        left_s -= result["seconds"]
-        hopeless = len(results) > 1 and not result["schedules"]
-        if result["stopped"] is None or left_s <= 0 or hopeless or enough.found or _repeatable(result):
-            break
-        seed += stride
-        say(f"{result['stopped']}: going on with another cluster, seed {seed}")
-    seconds = sum(one["seconds"] for one in results)
-    return {**_joined(results), "seconds": seconds, "stopped": results[-1]["stopped"]}
-
-
-def _end_if_enough(process: Apart, enough: Enough, started: threading.Event) -> None:
-    """Kill the process if another search has a finding before this cluster has started, which takes seconds."""
-    while not started.wait(_LOOK_S):
-        if enough.found:
-            process.kill()
-            return
-
-
-def search_apart(order: Mapping[str, Any], store: Path, name: str, say: Callable[[str], None]) -> dict[str, Any]:
-    """Run an order in the process ``arena``, and return its result.
-
-    The run's folder is removed if all went well. It is kept if a rule of Raft was broken or the cluster could not be
-    used any more. It then has the messages, the nodes' logs and the last schedule (``steps.json``), and the
-    result's ``incidents`` describe what happened.
-    """
-    enough, started = Enough.of(order), threading.Event()
-
-    def heard(text: str) -> None:
-        started.set()
-        say(text)
-
-    folder = RunFolder.create(store, name)
-    folder.save("order.json", dict(order))
-    with nodes_in_memory(folder, keep=True):
-        with Apart("raftmon.driver.search.messages.worker", folder.path / "search.log", hears_ctrl_c=False) as process:
-            threading.Thread(target=_end_if_enough, args=(process, enough, started), daemon=True).start()
-            try:
-                result = process.ask({**order, "folder": str(folder.path)}, say=heard)
-            except RaftmonError as error:
-                if enough.found and not started.is_set():
-                    result = asdict(Searched())
-                elif "steps" not in order and read_broken_rules(folder.path):
-                    result = asdict(Searched(stopped=str(error)))
-                else:
-                    raise
-            finally:
-                started.set()
-
-        incidents = read_broken_rules(folder.path)
-        if result.get("stopped") is not None:
-            incidents.append(Incident(kind=NOT_RECOVERED, rule="", sentence=result["stopped"], run=str(folder.path)))
-        if not incidents and not result.get("broke"):
-            folder.remove()
-        else:
-            say(f"what its nodes did is kept in {folder.path}")
-    return {**result, "incidents": incidents}
+        self._say(f"seed {seed}: {result.schedules} schedules")
+        if result.repeatable:
+            self._end_lanes()
+        return result

@@ -34,7 +34,7 @@ def give_way() -> None:
 _WORKING = b"RD"  # runs or wants to, or waits for a disk
 _LOOK_S = 0.0002
 _NAP_S = 0.00002
-_WARY = 5  # calls after another process has used the CPU, in which each thread is checked
+_CAREFUL_CHECKS = 5  # calls after another process has used the CPU, in which each thread is checked
 _CPU_CLOCK = 2  # clock_getcpuclockid(3): the CPU time of all threads of a process
 
 
@@ -47,57 +47,63 @@ class Quiet:
 
     def __init__(self, *, on_disk: bool = True) -> None:
         self._pids: Collection[int] = ()
-        self._files: dict[tuple[int, str], int] = {}
-        self._own = -1
-        self._wary = 0
+        self._stat_files: dict[tuple[int, str], int] = {}
+        self._own_schedstat = -1
+        self._careful_checks_left = 0
         if not on_disk and len(os.sched_getaffinity(0)) == 1:  # as for all processes that it started
             with contextlib.suppress(OSError):  # a kernel that does not count
-                self._own = os.open("/proc/thread-self/schedstat", os.O_RDONLY | os.O_CLOEXEC)
+                self._own_schedstat = os.open("/proc/thread-self/schedstat", os.O_RDONLY | os.O_CLOEXEC)
                 give_way()
 
     def watch(self, pids: Collection[int] | None = None) -> None:
         """Watch these processes and no others. Without ``pids``, update the threads of the same processes."""
-        there = set()
+        threads = set()
         self._pids = self._pids if pids is None else pids
         for pid in self._pids:
             with contextlib.suppress(OSError):  # it has ended
-                there |= {(pid, thread) for thread in os.listdir(f"/proc/{pid}/task")}
-        for gone in set(self._files) - there:
-            os.close(self._files.pop(gone))
-        for pid, thread in there - set(self._files):
+                threads |= {(pid, thread) for thread in os.listdir(f"/proc/{pid}/task")}
+
+        for gone in set(self._stat_files) - threads:
+            os.close(self._stat_files.pop(gone))
+        for pid, thread in threads - set(self._stat_files):
             with contextlib.suppress(OSError):
-                self._files[pid, thread] = os.open(f"/proc/{pid}/task/{thread}/stat", os.O_RDONLY | os.O_CLOEXEC)
+                self._stat_files[pid, thread] = os.open(f"/proc/{pid}/task/{thread}/stat", os.O_RDONLY | os.O_CLOEXEC)
 
     def reached(self, within_s: float) -> bool:
         """Wait until all threads sleep. Return False if they do not within ``within_s``."""
         deadline = time.monotonic() + within_s
-        while not (self._asleep() if self._own < 0 else self._nobody_ran()):
+        is_idle = self._all_threads_sleep if self._own_schedstat < 0 else self._no_thread_ran
+        while not is_idle():
             if time.monotonic() > deadline:
                 return False
         return True
 
-    def _nobody_ran(self) -> bool:
+    def _no_thread_ran(self) -> bool:
         """Whether no thread used the CPU while this one slept. If other processes did, each thread is checked.
 
         It sleeps twice. Interrupts may fill one sleep, and leave no time for a thread that is ready.
         """
-        used_ns, (waited_ns, turns) = self._used_ns(), self._scheduled()
+        used_ns = self._used_ns()
+        waited_ns, turns = self._read_schedstat()
         for _ in range(2):
             time.sleep(_NAP_S)
-            before_ns, before = waited_ns, turns
-            waited_ns, turns = self._scheduled()
-            if turns == before or self._used_ns() != used_ns:  # after a sleep of 0 s, no other thread had a chance
+            waited_before_ns = waited_ns
+            turns_before = turns
+            waited_ns, turns = self._read_schedstat()
+            # Without a new turn, this thread never left the CPU, so no other thread had a chance.
+            if turns == turns_before or self._used_ns() != used_ns:
                 return False
-            if waited_ns > before_ns:  # on an idle CPU the wait would be exactly 0
-                self._wary = _WARY
-        if self._wary:
-            self._wary -= 1
-            return self._asleep()
+            if waited_ns > waited_before_ns:  # on an idle CPU the wait would be exactly 0
+                self._careful_checks_left = _CAREFUL_CHECKS
+
+        if self._careful_checks_left:
+            self._careful_checks_left -= 1
+            return self._all_threads_sleep()
         return True
 
-    def _scheduled(self) -> tuple[int, int]:
+    def _read_schedstat(self) -> tuple[int, int]:
         """Return how long this thread has waited for a CPU (ns), and how often it got one (schedstat)."""
-        _, waited_ns, turns = os.pread(self._own, 64, 0).split()
+        _, waited_ns, turns = os.pread(self._own_schedstat, 64, 0).split()
         return int(waited_ns), int(turns)
 
     def _used_ns(self) -> int:
@@ -105,27 +111,30 @@ class Quiet:
         used_ns = 0
         for pid in self._pids:
             with contextlib.suppress(OSError):
-                used_ns += time.clock_gettime_ns(~pid << 3 | _CPU_CLOCK)
+                clock_id = ~pid << 3 | _CPU_CLOCK  # the kernel's encoding, as in clock_getcpuclockid
+                used_ns += time.clock_gettime_ns(clock_id)
         return used_ns
 
-    def _asleep(self) -> bool:
+    def _all_threads_sleep(self) -> bool:
         """Whether every thread sleeps now and a little later, because one may have been about to wake another."""
         for _ in range(2):
             time.sleep(_LOOK_S)
-            for thread, file in self._files.items():
+            for thread, file in self._stat_files.items():
                 try:
                     text = os.pread(file, 48, 0)
                 except OSError:  # it has ended
-                    os.close(self._files.pop(thread))
+                    os.close(self._stat_files.pop(thread))
                     return False
-                if text[text.rindex(b")") + 2] in _WORKING:
-                    self._files = {thread: file, **self._files}  # check the thread that is working first next time
+
+                state = text[text.rindex(b")") + 2]  # the file begins with "PID (NAME) STATE"
+                if state in _WORKING:
+                    self._stat_files = {thread: file, **self._stat_files}  # check this thread first next time
                     return False
         return True
 
     def close(self) -> None:
         """Stop watching, and close all files."""
         self.watch(())
-        if self._own >= 0:
-            os.close(self._own)
-            self._own = -1
+        if self._own_schedstat >= 0:
+            os.close(self._own_schedstat)
+            self._own_schedstat = -1

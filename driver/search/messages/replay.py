@@ -8,13 +8,16 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from raftmon.driver.scenarios.loader import load_scenario
-from raftmon.driver.search.messages.pool import search_apart
+from raftmon.driver.search.engine.report import write_scenario_file
+from raftmon.driver.search.messages.records import ClusterRequest, FoundSchedule, Replay
 from raftmon.driver.search.messages.systems import Subject
+from raftmon.driver.search.messages.worker import MessageWorker
+from raftmon.driver.trials.worker import WorkerSite
 from raftmon.setup.errors import InputError
 
 
 @dataclass(frozen=True, slots=True)
-class Again:
+class ReplayResult:
     """The result of running steps ``of`` times on ``subject``.
 
     ``shown`` runs had a violation, first ``sentence``. ``same`` counts the runs in which every step had the usual
@@ -27,12 +30,20 @@ class Again:
     same: int
     sentence: str | None
     differs: str | None
-    found: dict[str, Any] | None
+    found: FoundSchedule | None
 
     def to_json(self) -> dict[str, Any]:
         """Return the fields for ``--json``."""
-        counted = {name: getattr(self, name) for name in self.__slots__ if name != "subject"}
-        return {"system": self.subject.system, "server": self.subject.server, **counted}
+        return {
+            "system": self.subject.system,
+            "server": self.subject.server,
+            "shown": self.shown,
+            "of": self.of,
+            "same": self.same,
+            "sentence": self.sentence,
+            "differs": self.differs,
+            "found": self.found and self.found.to_json(),
+        }
 
 
 class ScenarioSteps(NamedTuple):
@@ -53,29 +64,51 @@ def steps_of(file: str) -> ScenarioSteps:
     return ScenarioSteps(subject, steps.splitlines())
 
 
-def steps_again(file: str, store: Path, say: Callable[[str], None], *, times: int = 10, shrink_s: float = 0.0) -> Again:
-    """Run a file's steps ``times`` times on the first version that it names. Raises InputError if it has no steps."""
+def steps_again(
+    file: str,
+    store: Path,
+    say: Callable[[str], None],
+    *,
+    times: int = 10,
+    shrink_s: float = 0.0,
+    output: Path | None = None,
+) -> ReplayResult:
+    """Run a file's steps ``times`` times on the first version that it names. Raises InputError if it has no steps.
+
+    With ``shrink_s``, a failure is shrunk for that long, and written to the scenario file ``output``.
+    """
     subject, steps = steps_of(file)
-    order = {**subject.order(), "seed": 1, "steps": steps, "times": times, "shrink_s": shrink_s}
-    result = search_apart(order, store, f"search-{subject.name}", say)
-    played = result["played"]
-    traces = [list(zip(one["steps"], one["trace"], strict=True)) for one in played]
-    usual = max(traces, key=traces.count)
-    other = next((trace for trace in traces if trace != usual), None)
-    wrong = [one["wrong"] for one in played if one["wrong"] is not None]
-    return Again(
+    request = ClusterRequest(
         subject,
-        len(wrong),
-        len(played),
-        traces.count(usual),
-        wrong[0] if wrong else None,
-        None if other is None else _difference(usual, other),
-        result["found"][0] if result["found"] else None,
+        seed=1,
+        shrink_s=shrink_s,
+        replay=Replay(file, tuple(steps), times),
+        scenario_folder=Path(output or file).parent,
+    )
+    result = MessageWorker(f"search-{subject.name}", WorkerSite(store)).execute(request, say)
+
+    finding = next(iter(result.found), None)
+    if finding is not None and output is not None:
+        write_scenario_file(finding.scenario, output)
+
+    traces = [run.trace for run in result.replays]
+    usual = max(traces, key=traces.count)
+    unusual = [trace for trace in traces if trace != usual]
+    failures = [run.failure for run in result.replays if run.failure is not None]
+    return ReplayResult(
+        subject,
+        shown=len(failures),
+        of=len(traces),
+        same=traces.count(usual),
+        sentence=failures[0] if failures else None,
+        differs=_describe_difference(usual, unusual[0]) if unusual else None,
+        found=finding,
     )
 
 
-def _difference(usual: list[tuple[str, str]], other: list[tuple[str, str]]) -> str:
-    for number, (one, two) in enumerate(zip(usual, other, strict=False), 1):
-        if one != two:
-            return f"step {number}, {one[0]}: {one[1] or 'nothing'}; else, {two[0]}: {two[1] or 'nothing'}"
+def _describe_difference(usual: list[tuple[str, str]], other: list[tuple[str, str]]) -> str:
+    """Describe where two lists of (step, effect) first differ."""
+    for number, ((step, effect), (other_step, other_effect)) in enumerate(zip(usual, other, strict=False), 1):
+        if step != other_step or effect != other_effect:
+            return f"step {number}, {step}: {effect or 'nothing'}; else, {other_step}: {other_effect or 'nothing'}"
     return f"{len(usual)} steps, else {len(other)}"

@@ -9,35 +9,38 @@ from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.scenarios.stage import Stage
+from raftmon.driver.search.messages.controlled_network import Asked
 from raftmon.driver.search.messages.executor import Player, Recorded, ScheduleResult, held_to_wire
 from raftmon.driver.search.messages.steps import checked
 from raftmon.driver.search.messages.systems import searched_system
 
 _TRIES = 3
 """Maximum number of attempts. A node's own timer may disturb an attempt."""
+_PROCESSES_PER_RUN = 1000
 
 
 def play_steps(stage: Stage, steps: str | Iterable[str]) -> str | None:
     """Run the steps of a schedule, up to three times. Return the first violation, or None."""
-    for played in played_steps(stage, steps, _TRIES):
-        if played.wrong is not None:
-            return played.wrong
+    for result in played_steps(stage, steps, _TRIES):
+        if result.wrong is not None:
+            return result.wrong
     return None
 
 
 def played_steps(stage: Stage, steps: str | Iterable[str], times: int) -> Iterable[ScheduleResult]:
     """Run the steps ``times`` times, each on its own key, and yield the results. Operations enter the history."""
-    row = searched_system(stage.inner.system, stage.inner.options.codecs)
-    listed = checked(steps, stage.nodes)
-    network = row.take(stage.inner)
+    system = searched_system(stage.inner.system, stage.inner.options.codecs)
+    parsed_steps = checked(steps, stage.nodes)
+    network = system.take(stage.inner)
     player = Player(network, local_reads=has_local_reads(stage.inner.adapter))
     broken = new_violations(stage.inner.folder.path)
     history = EventWriter(stage.inner.folder.history)
+
     try:
         for number in range(times):
-            played = held_to_wire(player.play(Recorded(listed)), broken)
-            write_played(history, played, number * 1000)
-            yield played
+            result = held_to_wire(player.play(Recorded(parsed_steps)), broken)
+            write_played(history, result, number * _PROCESSES_PER_RUN)
+            yield result
     finally:
         history.close()
         player.close()
@@ -46,12 +49,20 @@ def played_steps(stage: Stage, steps: str | Iterable[str], times: int) -> Iterab
 
 def write_played(history: EventWriter, played: ScheduleResult, first: int) -> None:
     """Write each operation as a separate process, numbered from ``first``. Last reads have their own numbers."""
-    for last, operations in ((False, played.asked), (True, played.ends)):
-        begin = LAST_READS.start + first if last else first
-        for process, one in enumerate(operations, begin):
-            asked = one.value if one.f == "write" else None
-            history.put(one.call_ns, process, "invoke", one.f, one.key, asked, {"node": one.node, "host": "search"})
-            if one.return_ns is not None:
-                more = {} if one.outcome is Outcome.OK else {"error": "refused"}
-                history.put(one.return_ns, process, one.outcome.value, one.f, one.key, one.value, more)
+    for process, operation in enumerate(played.asked, first):
+        _write_operation(history, operation, process)
+    for process, read in enumerate(played.ends, LAST_READS.start + first):
+        _write_operation(history, read, process)
     history.flush()
+
+
+def _write_operation(history: EventWriter, operation: Asked, process: int) -> None:
+    """Write an operation's invocation, and its completion if it has one."""
+    argument = operation.value if operation.f == "write" else None
+    origin = {"node": operation.node, "host": "search"}
+    history.put(operation.call_ns, process, "invoke", operation.f, operation.key, argument, origin)
+
+    if operation.return_ns is not None:
+        outcome = operation.outcome
+        error = {} if outcome is Outcome.OK else {"error": "refused"}
+        history.put(operation.return_ns, process, outcome.value, operation.f, operation.key, operation.value, error)

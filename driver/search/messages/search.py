@@ -1,249 +1,308 @@
-"""Searches for a schedule that breaks a system, then repeats and shortens it."""
+"""The search over orders of messages on one cluster, as the engine runs it.
+
+The engine runs in the cluster's own process, because a schedule takes only milliseconds.
+"""
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
-from pathlib import Path
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
 from random import Random
-from typing import Any
 
-from raftmon.adapters.declarations import SearchedSystem
+from raftmon.driver.analysis.diagnosis.known_bugs import Signature, Symptoms
 from raftmon.driver.analysis.results.wire import RuleViolation
 from raftmon.driver.search.corpus import Corpus, Guide
+from raftmon.driver.search.engine.budget import Budget, Turn
+from raftmon.driver.search.engine.loop import Engine
+from raftmon.driver.search.engine.records import Candidate, Finding, SearchResult, Slot, Trial
+from raftmon.driver.search.engine.search import Search
+from raftmon.driver.search.engine.triage import Triage
 from raftmon.driver.search.messages.executor import Player, Recorded, ScheduleResult, held_to_wire
 from raftmon.driver.search.messages.generator import Draw, Drawn, OrderDrawer
+from raftmon.driver.search.messages.known_bugs import KNOWN, symptoms_of_schedule
+from raftmon.driver.search.messages.records import POLICY, ClusterRequest, ClusterResult, FoundSchedule
+from raftmon.driver.search.messages.scenario_file import format_scenario
 from raftmon.driver.search.messages.steps import DO
-from raftmon.driver.trials.ddmin import minimise
-from raftmon.driver.trials.repeats import shows_again
+from raftmon.driver.search.messages.systems import searched_system
+from raftmon.driver.trials.removal import ListRemoval
+from raftmon.driver.trials.repeats import Repeats
+from raftmon.driver.trials.shrinker import Shrinker
 from raftmon.setup.errors import RaftmonError
 
-_TELL_S = 10.0
-_LATELY = 5000  # schedules of which one may have broken a rule
+_RECENT_SCHEDULES = 5000  # among which the one that broke a rule of Raft is looked for
 
 
-@dataclass(slots=True)
-class FoundSchedule:
-    """A schedule that showed the violation ``sentence``, and showed it again in ``again`` of ``of`` repeats.
+@dataclass(frozen=True, slots=True)
+class FixedSchedule:
+    """The steps that a schedule took, to be run again. ``alike`` is as in ``Recorded``.
 
-    It was found after ``schedules`` schedules. Of its ``length`` steps, ``steps`` are left after shortening, and
-    ``trace`` has their effects. ``beyond_tcp`` describes what they do to messages that TCP never does, or is empty.
+    If ``checks_wire``, a run also fails by a broken rule of Raft. That is slower, because it waits for the recorder.
     """
 
-    sentence: str
-    steps: list[str]
-    trace: list[str]
-    length: int
-    schedules: int
-    seconds: float
-    again: int = 0
-    of: int = 0
-    shrunk_s: float = 0.0
-    beyond_tcp: str = ""
+    steps: Sequence[str]
+    checks_wire: bool = False
+    alike: bool = False
 
 
-@dataclass(slots=True)
-class Searched:
-    """The result of a search. ``seconds`` counts the time for new schedules, ``new`` the new states.
+Schedule = Drawn | FixedSchedule
+ScheduleCandidate = Candidate[Schedule, ScheduleResult]
+ScheduleFinding = Finding[Schedule, ScheduleResult]
 
-    ``stopped`` is the reason if it ended early, or None. ``broke`` is whether a rule of Raft was broken on the wire.
+
+class MessageSearch(Search[Schedule, ScheduleResult]):
+    """Searches on the cluster of ``executor``.
+
+    ``new_violations`` returns the rules of Raft that were broken since its last call. ``server`` is the server's path,
+    which has its version.
     """
 
-    schedules: int = 0
-    steps: int = 0
-    seconds: float = 0.0
-    reset_s: float = 0.0
-    orders: int = 0
-    new: int = 0
-    found: list[FoundSchedule] = field(default_factory=list)
-    stopped: str | None = None
-    broke: bool = False
+    policy = POLICY
 
-    @property
-    def repeatable(self) -> bool:
-        """Whether most repeats of a finding showed it again. The search ends then."""
-        return any(shows_again(one.again, one.of) for one in self.found)
+    def __init__(
+        self,
+        executor: Player,
+        request: ClusterRequest,
+        say: Callable[[str], None],
+        new_violations: Callable[[], list[RuleViolation]] = list,
+        server: str = "",
+    ) -> None:
+        self.request = request
+        self.say = say
+        self.server = server
+        self.has_confirmed_finding = False
+        self._executor = executor
+        self._new_violations = new_violations
 
-
-@dataclass(slots=True)
-class Enough:
-    """Tells parallel searches that one of them has a finding. ``file`` exists then."""
-
-    file: Path | None = None
-
-    @classmethod
-    def of(cls, order: Mapping[str, Any]) -> Enough:
-        """Return the ``Enough`` of an order. If the order has none, other searches cannot end this one."""
-        return cls(Path(order["enough"]) if "enough" in order else None)
-
-    @property
-    def found(self) -> bool:
-        """Whether a search has a finding, so that all may end."""
-        return self.file is not None and self.file.exists()
-
-    @property
-    def at_once(self) -> bool:
-        """Whether the search must end immediately, without shortening its finding. ``file`` is not empty then."""
-        return self.found and self.file is not None and self.file.stat().st_size > 0
-
-    def say(self, *, at_once: bool = False) -> None:
-        """Report a finding to the other searches. With ``at_once``, make them return their results immediately."""
-        if self.file is not None:
-            self.file.touch()
-            if at_once:
-                self.file.write_text("at once")
-
-
-@dataclass(slots=True)
-class Searcher:
-    """Searches until the time is over or a violation was found. ``shrink_s`` limits the time for shortening it.
-
-    If ``learns``, it changes schedules that reached new states, including those in the folder ``corpus``. Otherwise
-    every schedule is new.
-    """
-
-    player: Player
-    nodes: Sequence[str]
-    system: SearchedSystem
-    random: Random
-    say: Callable[[str], None]
-    copies: float = 0.0
-    losses: float = 0.0
-    late: float = 0.0
-    never: Sequence[str] = ()
-    shrink_s: float = 60.0
-    clock: Callable[[], float] = time.monotonic
-    broken: Callable[[], list[RuleViolation]] = list
-    enough: Enough = field(default_factory=Enough)
-    corpus: Path | None = None
-    learns: bool = False
-    _asks: bool = False  # about the wire after each schedule
-    _drawer: OrderDrawer = field(init=False)
-    _guide: Guide[Drawn] = field(init=False)
-
-    def __post_init__(self) -> None:
-        row = self.system
-        never = (*row.never, *self.never)
-        draw = Draw(0, self.copies, self.losses, never, self.late, row.timers, row.crashes)
-        self._drawer = OrderDrawer(row, self.nodes, self.random, draw)
-        corpus = (
-            Corpus[Drawn]()
-            if self.corpus is None
-            else Corpus.open(self.corpus, self._drawer.read if self.learns else None)
+        system = searched_system(request.subject.system, request.subject.codecs)
+        self.repeats = system.again
+        random = Random(request.seed)
+        parameters = Draw(
+            copies=request.copies,
+            losses=request.losses,
+            late=request.late,
+            never=(*system.never, *request.never),
+            timers=system.timers,
+            crashes=system.crashes,
         )
-        self._guide = Guide(corpus, self.random)
+        self._generator = OrderDrawer(system, executor.nodes, random, parameters)
+        self._guide = Guide(self._open_corpus(), random)
 
-    def search(self, seconds: float) -> Searched:
-        """Run schedules for ``seconds``, or until a finding is repeatable or the cluster cannot be used any more."""
-        result = Searched()
-        began = self.clock()
+        self._totals = ClusterResult()
+        self._order_hashes: set[int] = set()
+        self._recent: deque[ScheduleResult] = deque(maxlen=_RECENT_SCHEDULES)
+
+    def _open_corpus(self) -> Corpus[Drawn]:
+        if self.request.corpus is None:
+            return Corpus()
+        return Corpus.open(self.request.corpus, self._generator.read if self.request.learns else None)
+
+    def run(
+        self, failures: Iterable[ScheduleResult] = (), clock: Callable[[], float] = time.monotonic
+    ) -> ClusterResult:
+        """Triage known ``failures``. Then search until time is up, a finding is repeatable, or the cluster breaks."""
+        budget = Budget(self.request.seconds, self.request.shrink_s, clock, stop=self.request.stop.is_aborted)
+        engine = Engine(self, budget, triage=partial(ScheduleTriage, self), say=self.say)
+
         try:
-            self._search(seconds, result)
+            engine.run(map(self._make_candidate, failures))
         except RaftmonError as error:
-            result.stopped = str(error)
-            result.seconds = self.clock() - began
-            for violation in self.broken()[:1]:  # it may be the cause
-                self.say(str(violation))
-                result.broke = True
-        return result
+            self._totals.stopped = str(error)
+            self._totals.seconds = clock() - engine.began_at
+            self._report_broken_rule()  # it may be the cause
 
-    def _search(self, seconds: float, result: Searched) -> None:
-        began = reported = self.clock()
-        orders = set()
-        lately: deque[ScheduleResult] = deque(maxlen=_LATELY)
-        while not (result.repeatable or self.enough.found) and self.clock() - began < seconds:
-            drawer = self._drawer
-            drawn = self._guide.next(drawer.fresh, drawer.changed) if self.learns else drawer.fresh()
-            played = self.player.play(drawn.priorities(self.nodes))
-            lately.append(played)
-            result.schedules += 1
-            result.steps += len(played.steps)
-            result.reset_s += played.reset_s
-            orders.add(hash(tuple(played.steps)))
-            result.seconds, result.orders = self.clock() - began, len(orders)
-            failing = "register" if played.wrong else ""
-            result.new += self._guide.learn(drawn, played.states, result.seconds, failing, cost_s=played.seconds)
-            if played.wrong is not None:
-                where = f"schedule {result.schedules}, after {result.seconds:.1f} s, {len(played.steps)} steps"
-                self.say(f"{where}: {played.wrong}")
-                self.confirm_schedule(played, result)
-            elif self.clock() - reported > _TELL_S:
-                reported = self.clock()
-                self.say(f"{result.schedules} schedules, {result.schedules / result.seconds * 60:.0f} a minute")
-                self._ask_wire(lately, result)
-        if not result.repeatable:
-            self._ask_wire(lately, result)
+        self._totals.found = [self._describe_finding(finding) for finding in engine.result.findings]
+        return self._totals
 
-    def _ask_wire(self, lately: Sequence[ScheduleResult], result: Searched) -> None:
-        """Find the schedule that broke a rule of Raft on the wire since the last call, and confirm it."""
-        for violation in self.broken()[:1]:
-            played = next((one for one in reversed(lately) if one.began_ns <= violation.time_ns), None)
-            self.say(str(violation))
-            result.broke = True
-            if played is not None:
-                played.wrong, played.on_wire = str(violation), True
-                self.confirm_schedule(played, result)
+    def generate(self, slot: Slot) -> Schedule:
+        """Return a new schedule, or a mutation of one that reached new states."""
+        if self.request.learns:
+            return self._guide.next(self._generator.fresh, self._generator.changed)
+        return self._generator.fresh()
 
-    def _again(self, steps: Sequence[str], *, alike: bool = False) -> ScheduleResult:
-        played = self.player.play(Recorded(steps, alike=alike))
-        return held_to_wire(played, self.broken) if self._asks else played
+    def execute(self, case: Schedule) -> ScheduleResult:
+        """Run a schedule. Raises RaftmonError if the cluster does not recover from it."""
+        if isinstance(case, Drawn):
+            return self._executor.play(case.priorities(self._executor.nodes))
 
-    def confirm_schedule(self, played: ScheduleResult, result: Searched) -> None:
-        """Repeat a schedule that showed a violation. Shorten it if most repeats show the violation again."""
-        assert played.wrong is not None
-        self._asks = played.on_wire
-        found = FoundSchedule(
-            played.wrong,
-            played.steps,
-            played.trace,
-            len(played.steps),
-            result.schedules,
-            round(result.seconds, 1),
-            beyond_tcp=played.beyond_tcp,
+        result = self._executor.play(Recorded(case.steps, alike=case.alike))
+        return held_to_wire(result, self._new_violations) if case.checks_wire else result
+
+    def simplify(self, case: Schedule) -> Iterator[Schedule]:
+        """Yield the schedule without each step. The last one goes first, because a step may prepare a later one."""
+        assert isinstance(case, FixedSchedule)
+        for index in reversed(range(len(case.steps))):
+            yield replace(case, steps=[*case.steps[:index], *case.steps[index + 1 :]])
+
+    def to_scenario(self, finding: ScheduleFinding) -> str:
+        """Return a scenario file with the finding's steps and their effects."""
+        request = self.request
+        if request.replay is None:
+            position = f"with seed {request.seed}, in schedule {finding.candidate.number}"
+            origin = f"Found by raftmon search on {request.subject.name} {position}."
+        else:
+            origin = f"Shrunk from {request.replay.file}."
+        return format_scenario(finding.result, finding.sentence, request.subject, origin, request.scenario_folder)
+
+    def failure(self, result: ScheduleResult) -> str | None:
+        """Describe the schedule's violation, or return None."""
+        return result.wrong
+
+    def observe(self, trial: Trial[Schedule, ScheduleResult]) -> ScheduleCandidate | None:
+        """Count a new schedule, and add its states to the corpus. Return a candidate if it failed."""
+        assert isinstance(trial.case, Drawn)
+        result = trial.result
+        self._recent.append(result)
+        self._order_hashes.add(hash(tuple(result.steps)))
+
+        totals = self._totals
+        totals.schedules += 1
+        totals.steps += len(result.steps)
+        totals.reset_s += result.reset_s
+        totals.seconds = trial.after_s
+        totals.orders = len(self._order_hashes)
+        failed_checker = "register" if result.wrong else ""
+        totals.new += self._guide.learn(trial.case, result.states, trial.after_s, failed_checker, cost_s=result.seconds)
+
+        if result.wrong is None:
+            return None
+        self.say(f"schedule {trial.number}, after {trial.after_s:.1f} s, {len(result.steps)} steps: {result.wrong}")
+        return self._make_candidate(result)
+
+    def late_candidates(self) -> list[ScheduleCandidate]:
+        """Return the schedule that broke a rule of Raft since the last call. The recorder finds that only later."""
+        if self.has_confirmed_finding:
+            return []  # its repeats have broken rules, too
+
+        violation = self._report_broken_rule()
+        if violation is None:
+            return []
+
+        for result in reversed(self._recent):
+            if result.began_ns <= violation.time_ns:
+                result.record_violation(violation)
+                return [self._make_candidate(result)]
+        return []
+
+    def is_finished(self, result: SearchResult[Schedule, ScheduleResult]) -> bool:
+        """Whether this cluster or another one has a repeatable finding."""
+        return super().is_finished(result) or self.request.stop.is_set()
+
+    def describe_progress(self, result: SearchResult[Schedule, ScheduleResult]) -> str | None:
+        """Return the number and the rate of schedules, unless the search is over."""
+        if self.has_confirmed_finding:
+            return None
+        return f"{result.trials} schedules, {result.trials / result.seconds * 60:.0f} a minute"
+
+    def _report_broken_rule(self) -> RuleViolation | None:
+        """Report and return the first new violation of a rule of Raft, if there is one."""
+        violations = self._new_violations()
+        if not violations:
+            return None
+
+        self.say(str(violations[0]))
+        self._totals.broke_rule = True
+        return violations[0]
+
+    def _make_candidate(self, result: ScheduleResult) -> ScheduleCandidate:
+        assert result.wrong is not None
+        return Candidate(
+            number=self.request.earlier_schedules + self._totals.schedules,
+            case=FixedSchedule(result.steps, checks_wire=result.on_wire),
+            result=result,
+            after_s=self._totals.seconds,
+            sentence=result.wrong,
         )
-        result.found.append(found)
-        self._count(found)
-        self.say(f"the same steps again: {found.again} of {found.of}")
-        if shows_again(found.again, found.of):
-            self.enough.say()
-            self._shrink(found)
 
-    def _count(self, found: FoundSchedule) -> None:
-        shown = 0
-        for of in range(1, self.system.again + 1):
-            shown += self._again(found.steps).wrong is not None
-            found.again, found.of = shown, of
-
-    def _shrink(self, found: FoundSchedule) -> None:
-        """Remove steps that the finding does not need, until the time is over."""
-        began = self.clock()
-
-        def played(steps: list[str]) -> list[str] | None:
-            if self.clock() - began > self.shrink_s or self.enough.at_once:
-                raise _Over
-            once = self._again(steps)
-            if once.wrong is None and _requests(steps) < _requests(found.steps):
-                once = self._again(steps, alike=True)
-            if once.wrong is None:
-                return None
-            if len(once.steps) < len(found.steps):
-                found.steps, found.trace, found.sentence = once.steps, once.trace, once.wrong
-                found.beyond_tcp = once.beyond_tcp
-            return once.steps
-
-        with contextlib.suppress(_Over):
-            minimise(found.steps, played)
-        self._count(found)
-        found.shrunk_s = round(self.clock() - began, 1)
-        self.say(f"{found.length} steps, of which {len(found.steps)} are enough: {found.again} of {found.of}")
+    def _describe_finding(self, finding: ScheduleFinding) -> FoundSchedule:
+        """Return a finding without its clients' sockets, so that it can be sent to another process."""
+        return FoundSchedule(
+            sentence=finding.sentence,
+            steps=finding.result.steps,
+            trace=finding.result.trace,
+            length=len(finding.candidate.result.steps),
+            schedules=finding.candidate.number,
+            seconds=round(finding.candidate.after_s, 1),
+            again=finding.repeats.shown,
+            of=finding.repeats.of,
+            shrunk_s=finding.shrunk_s,
+            beyond_tcp=finding.result.beyond_tcp,
+            seed=self.request.seed,
+            known_as=finding.known_as,
+            scenario=self.to_scenario(finding),
+        )
 
 
-def _requests(steps: Sequence[str]) -> int:
+class ScheduleTriage(Triage[Schedule, ScheduleResult]):
+    """The triage of a schedule. The finding is updated after each run, because any run may break the only cluster."""
+
+    search: MessageSearch
+
+    def __init__(self, search: MessageSearch, candidate: ScheduleCandidate, turn: Turn) -> None:
+        super().__init__(search, candidate, turn)
+        self._checks_wire = candidate.result.on_wire
+        self._repeats_so_far = Repeats()
+        self.finding.known_as = self.recognize()
+
+    def attempt(self, case: Schedule) -> Repeats:
+        """Run one repeat, and count it in the finding at once."""
+        outcome = Repeats(shown=1) if super().attempt(case) else Repeats(quiet=1)
+        self._repeats_so_far += outcome
+        self.finding.repeats = self._repeats_so_far
+        return outcome
+
+    def confirm(self) -> None:
+        """Repeat the steps. If their failure is repeatable, let the other clusters end."""
+        super().confirm()
+        self.search.say(f"the same steps again: {self.finding.repeats}")
+        if self.finding.repeatable:
+            self.search.has_confirmed_finding = True
+            self.search.request.stop.set()
+
+    def shrink(self) -> None:
+        """Remove groups of steps, and then single ones, while the failure shows."""
+        shrinker = Shrinker(stop=self.must_stop_shrinking)
+        shrinker.run_removal(ListRemoval(self.finding.result.steps, self._try_steps, random=None, is_race=False))
+        shrinker.simplify(self.finding.case, self.search.simplify, self._try_variant)
+
+    def verify(self) -> None:
+        """Repeat the remaining steps."""
+        self._repeats_so_far = Repeats()
+        super().verify()
+
+        before = len(self.candidate.result.steps)
+        after = len(self.finding.result.steps)
+        self.search.say(f"{before} steps, of which {after} are enough: {self.finding.repeats}")
+
+    def symptoms(self) -> list[Symptoms]:
+        """Return the finding's anomaly and steps."""
+        return [symptoms_of_schedule(self.search.request.subject.system, self.search.server, self.finding.result)]
+
+    def signatures(self) -> Iterable[Signature]:
+        """Return the bugs that an order of messages is known to show."""
+        return KNOWN
+
+    def _try_variant(self, variant: Schedule) -> Schedule | None:
+        assert isinstance(variant, FixedSchedule)
+        return None if self._try_steps(variant.steps) is None else self.finding.case
+
+    def _try_steps(self, steps: Sequence[str]) -> list[str] | None:
+        """Run a part of the steps. If it fails, it becomes the finding. Return the steps that took place, or None."""
+        schedule = FixedSchedule(steps, self._checks_wire)
+        result = self.search.execute(schedule)
+        if result.wrong is None and _count_requests(steps) < _count_requests(self.finding.result.steps):
+            # Without a request, the later messages have other numbers.
+            result = self.search.execute(replace(schedule, alike=True))
+        if result.wrong is None:
+            return None
+
+        self.finding.case = replace(schedule, steps=result.steps)
+        self.finding.result = result
+        self.finding.sentence = result.wrong
+        return result.steps
+
+
+def _count_requests(steps: Sequence[str]) -> int:
     return sum(step.startswith(DO) for step in steps)
-
-
-class _Over(Exception):
-    """The time for shortening is over. The shortest schedule so far is the result."""

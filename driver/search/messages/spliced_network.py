@@ -49,7 +49,7 @@ class SplicedNetwork(ControlledNetwork):
 
     def new(self) -> list[TakenMessage]:
         names = {node: name for name, node in self._roles.items()}
-        return [replace(one, source=names[one.source], target=names[one.target]) for one in self._new()]
+        return [replace(message, source=names[message.source], target=names[message.target]) for message in self._new()]
 
     def give(self, message: TakenMessage) -> None:
         self._monitor.give(message.message, keep=True)
@@ -60,7 +60,7 @@ class SplicedNetwork(ControlledNetwork):
         dead = self._roles[node]
         self._crash(dead)
         self._new()
-        for number in [number for number, one in self._waiting.items() if one.source == dead]:
+        for number in [number for number, message in self._waiting.items() if message.source == dead]:
             del self._waiting[number]
 
     def revive(self, node: str) -> None:
@@ -83,6 +83,7 @@ class SplicedNetwork(ControlledNetwork):
             self._marked([node for node in self.nodes if node not in self._down])
             self._start_again()
         start = self._marked(list(self.nodes))
+        # The leader becomes n1 of the next schedule.
         self._roles = dict(zip(self.nodes, sorted(self.nodes, key=lambda node: node != start.leader), strict=True))
         self.start = replace(start, leader=self.nodes[0])
 
@@ -98,10 +99,11 @@ class SplicedNetwork(ControlledNetwork):
 
     def _mark(self, nodes: list[str]) -> Start | None:
         """Make one attempt of ``_marked``, through the next node. Return None if it fails."""
-        logs = _Logs()
+        logs = _LogLengths()
         self._marks += 1
         node = nodes[self._marks % len(nodes)]
         mark = self._asked(node, node, "write", MARK, self._marks)
+
         try:
             answered = self._pump(mark.poll, self.ask_again_s, logs.note) and mark.outcome is Outcome.OK
         finally:
@@ -122,25 +124,31 @@ class InOrderNetwork(SplicedNetwork):
         self._start_again()
 
 
-class _Logs:
+class _LogLengths:
     """The length of each node's log, according to the newest leader's appends and their responses."""
 
     def __init__(self) -> None:
-        self.leader, self.term, self.last = "", 0, 0
-        self._known: dict[str, int] = {}
+        self.leader = ""
+        self.term = 0
+        self.last = 0
+        self._follower_indexes: dict[str, int] = {}
 
-    def note(self, one: TakenMessage) -> None:
-        if one.kind in ("MsgApp", "MsgHeartbeat") and one.term >= self.term:
-            if one.term > self.term or one.source != self.leader:
-                self.leader, self.term, self._known = one.source, one.term, {}
-            self.last = max(self.last, one.index + one.entries)
-        elif one.kind == "MsgAppResp" and one.target == self.leader:
-            self._known[one.source] = one.index
+    def note(self, message: TakenMessage) -> None:
+        if message.kind in ("MsgApp", "MsgHeartbeat") and message.term >= self.term:
+            if message.term > self.term or message.source != self.leader:
+                self.leader = message.source
+                self.term = message.term
+                self._follower_indexes = {}
+            self.last = max(self.last, message.index + message.entries)
+        elif message.kind == "MsgAppResp" and message.target == self.leader:
+            self._follower_indexes[message.source] = message.index
 
     def __str__(self) -> str:
-        followers = ", ".join(f"{node} has {index}" for node, index in sorted(self._known.items()))
+        followers = ", ".join(f"{node} has {index}" for node, index in sorted(self._follower_indexes.items()))
         return f"{self.leader or 'nobody'} led with {self.last} entries, {followers or 'and nobody answered'}"
 
     def same(self, nodes: list[str]) -> bool:
         """Whether all of these nodes have the leader's last entry."""
-        return self.last > 0 and all(self._known.get(node, 0) >= self.last for node in nodes if node != self.leader)
+        return self.last > 0 and all(
+            self._follower_indexes.get(node, 0) >= self.last for node in nodes if node != self.leader
+        )

@@ -15,11 +15,20 @@ from dataclasses import dataclass, field
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.setup.errors import InputError
 
-DO, GIVE, AGAIN, LOSE, BEAT, WAIT, KILL, START = "do", "give", "again", "lose", "beat", "wait", "kill", "start"
-ADD, REMOVE, STAND = "add", "remove", "stand"
+DO = "do"
+GIVE = "give"
+AGAIN = "again"
+LOSE = "lose"
+BEAT = "beat"
+WAIT = "wait"
+KILL = "kill"
+START = "start"
+ADD = "add"
+REMOVE = "remove"
+STAND = "stand"
 CHANGES = (ADD, REMOVE)
 WHAT = ("write", "read", STAND, *CHANGES)
-_WORDS = {
+_WORD_COUNTS = {
     DO: (3, 4),
     **dict.fromkeys((GIVE, AGAIN, LOSE), (4, 9)),
     BEAT: (3, 3),
@@ -45,31 +54,45 @@ class RelativeNames:
             words.append(f"i{message.index - self.index}")
         if message.entries:
             words.append(f"e{message.entries}")
-        if message.context and "Vote" not in message.kind:
-            words.append(f"r{self._reads.setdefault(message.context, len(self._reads) + 1)}")
+        if message.context and "Vote" not in message.kind:  # the context of other messages identifies a read
+            read_number = self._reads.setdefault(message.context, len(self._reads) + 1)
+            words.append(f"r{read_number}")
         return " ".join(words)
 
 
 def checked(steps: str | Iterable[str], nodes: Iterable[str]) -> list[str]:
     """Parse steps, one per line. Blank lines and comments (#) are skipped. Raises InputError for an invalid step."""
     names = set(nodes)
-    found = []
-    for number, line in enumerate(steps.splitlines() if isinstance(steps, str) else steps, 1):
+    lines = steps.splitlines() if isinstance(steps, str) else steps
+
+    parsed = []
+    for number, line in enumerate(lines, 1):
         words = line.partition("#")[0].split()
-        if not words:
-            continue
-        least, most = _WORDS.get(words[0], (0, 0))
-        if not least <= len(words) <= most:
-            raise InputError(
-                f"step {number}, {line.strip()!r}, is none: write {DO} write n1, {GIVE} n1 n2 MsgApp t1 i2, "
-                f"{AGAIN}, {LOSE}, {BEAT} n1 n2, {KILL} n1, {START} n1 or {WAIT}"
-            )
-        if words[0] == DO and words[1] not in WHAT:
-            raise InputError(f"step {number}, {line.strip()!r}: {DO} takes {', '.join(WHAT)}")
-        if words[0] == DO and words[3:] and not (words[1] == "write" and words[3].isdecimal()):
-            raise InputError(f"step {number}, {line.strip()!r}: only a write takes a value, a whole number")
-        hosts = {DO: words[2:3], WAIT: []}.get(words[0], words[1:3])
-        if strange := set(hosts) - names:
-            raise InputError(f"step {number}, {line.strip()!r}: there is no node {strange.pop()}")
-        found.append(" ".join(words))
-    return found
+        if words:
+            _check_step(words, names, location=f"step {number}, {line.strip()!r}")
+            parsed.append(" ".join(words))
+    return parsed
+
+
+def _check_step(words: list[str], nodes: set[str], location: str) -> None:
+    """Raise InputError unless the words are a step on these nodes."""
+    verb, *operands = words
+    least, most = _WORD_COUNTS.get(verb, (0, 0))
+    if not least <= len(words) <= most:
+        raise InputError(
+            f"{location}, is none: write {DO} write n1, {GIVE} n1 n2 MsgApp t1 i2, "
+            f"{AGAIN}, {LOSE}, {BEAT} n1 n2, {KILL} n1, {START} n1 or {WAIT}"
+        )
+
+    if verb == DO:
+        operation, node, *values = operands
+        if operation not in WHAT:
+            raise InputError(f"{location}: {DO} takes {', '.join(WHAT)}")
+        if values and not (operation == "write" and values[0].isdecimal()):
+            raise InputError(f"{location}: only a write takes a value, a whole number")
+        named_nodes = {node}
+    else:
+        named_nodes = set(operands[:2])
+
+    if unknown_nodes := named_nodes - nodes:
+        raise InputError(f"{location}: there is no node {unknown_nodes.pop()}")

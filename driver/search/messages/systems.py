@@ -10,7 +10,7 @@ from typing import Any
 from raftmon.adapters.declarations import SearchedSystem
 from raftmon.adapters.hooks import CRASH, hooks
 from raftmon.adapters.registry import SYSTEMS, system_kind, with_server
-from raftmon.driver.run.cluster.options import spoken_codec
+from raftmon.driver.run.cluster.options import ClusterOptions, spoken_codec
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file, whole_path
 
@@ -25,24 +25,34 @@ SEARCHED: Mapping[str, SearchedSystem] = {name: kind.searched for name, kind in 
 def searched_system(name: str, codecs: Iterable[str] = ()) -> SearchedSystem:
     """Return the row of a system or adapter file. Raises InputError if single messages cannot be delivered."""
     if is_file(name):
-        adapter = system_kind(name).load()
-        called = getattr(adapter, "name", None)  # an adapter may choose its name when it is made
-        spoken = spoken_codec(adapter, codecs)
-        if called is not None and (spoken is None or not spoken.takes_rules):
-            why = "has no unit" if spoken else f"reads what {called} says: give one with --codec (a name or FILE.py)"
-            raise InputError(
-                f"the messages of {name} cannot be delivered one by one: {'its' if spoken else 'no'} codec {why} "
-                "(docs/raft.md)"
-            )
-        row = _OWN if spoken is None or not spoken.in_order else _OWN_IN_ORDER
-        survives = hooks(adapter).survives
-        return replace(row, crashes=False) if isinstance(survives, tuple | list) and CRASH not in survives else row
+        return _describe_adapter_file(name, codecs)
     if name not in SEARCHED:
         raise InputError(
             f"the messages of {name} cannot be delivered one by one: {', '.join(SEARCHED)} can be searched, and an "
             "adapter of your own (FILE.py)"
         )
     return SEARCHED[name]
+
+
+def _describe_adapter_file(file: str, codecs: Iterable[str]) -> SearchedSystem:
+    """Return the row of the user's own adapter. Raises InputError unless a codec can separate its messages."""
+    adapter = system_kind(file).load()
+    codec = spoken_codec(adapter, codecs)
+
+    # Without a name, the codec is not known yet: an adapter may choose its name when it is created.
+    name = getattr(adapter, "name", None)
+    if name is not None and (codec is None or not codec.takes_rules):
+        if codec is None:
+            reason = f"no codec reads what {name} says: give one with --codec (a name or FILE.py)"
+        else:
+            reason = "its codec has no unit"
+        raise InputError(f"the messages of {file} cannot be delivered one by one: {reason} (docs/raft.md)")
+
+    row = _OWN_IN_ORDER if codec is not None and codec.in_order else _OWN
+    survives = hooks(adapter).survives
+    if isinstance(survives, tuple | list) and CRASH not in survives:
+        return replace(row, crashes=False)
+    return row
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,8 +74,13 @@ class Subject:
         """Return the version for a scenario file. Empty for an adapter file without a server."""
         return self.server or ("" if is_file(self.system) else self.system)
 
-    def order(self) -> dict[str, Any]:
-        """Return the system's part of an order for ``arena``. Raises InputError if the server is not available."""
-        row = searched_system(self.system, self.codecs)
-        options = with_server(self.system, self.server, {**row.options, **self.options})
-        return {"system": whole_path(self.system), "options": options, "codecs": [*map(whole_path, self.codecs)]}
+
+def cluster_options(subject: Subject, seed: int) -> ClusterOptions:
+    """Return the options of a searched cluster. Installs the server, or raises InputError if it is not available."""
+    defaults = searched_system(subject.system, subject.codecs).options
+    return ClusterOptions(
+        seed=str(seed),
+        system=whole_path(subject.system),
+        system_options=with_server(subject.system, subject.server, {**defaults, **subject.options}),
+        codecs=tuple(map(whole_path, subject.codecs)),
+    )

@@ -1,93 +1,187 @@
-"""Runs one search, in the process that ``apart.search_apart`` starts.
-
-The order has ``folder``, ``seed`` and the result of ``Subject.order``. A search also has ``seconds`` and its settings.
-To repeat ``steps``, the order has the number of ``times`` instead, and ``shrink_s`` if they are to be shortened.
-Parallel searches share the file ``enough``. The first one with a finding creates it, and the others then end.
-"""
+"""The worker of the search over messages. For each request it starts a cluster in a new sandbox."""
 
 from __future__ import annotations
 
 import contextlib
 import os
-import signal
+import threading
 import time
-from collections.abc import Iterator, Mapping
-from dataclasses import asdict
+from collections.abc import Iterator
+from concurrent.futures import CancelledError
+from functools import partial
 from pathlib import Path
-from random import Random
 from typing import Any
 
-from raftmon.adapters.declarations import SearchedSystem
 from raftmon.adapters.hooks import has_local_reads
 from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
-from raftmon.driver.search.messages.controlled_network import ControlledNetwork
-from raftmon.driver.search.messages.executor import Player, Recorded, held_to_wire
+from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
+from raftmon.driver.search.incidents import NOT_RECOVERED, Incident, read_broken_rules
+from raftmon.driver.search.messages.executor import Player
 from raftmon.driver.search.messages.quiescence import keep_to_one
-from raftmon.driver.search.messages.search import Enough, Searched, Searcher
+from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult, Replay, ReplayRun, StopSignal
+from raftmon.driver.search.messages.search import FixedSchedule, MessageSearch
 from raftmon.driver.search.messages.steps import checked
-from raftmon.driver.search.messages.systems import searched_system
+from raftmon.driver.search.messages.systems import cluster_options, searched_system
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.trials.worker_process import tell, worker
+from raftmon.driver.trials.sandbox_worker import SandboxWorker
+from raftmon.driver.trials.worker import Say, Worker, WorkerSite
+from raftmon.driver.trials.worker_process import tell
+from raftmon.setup.errors import RaftmonError
+
+_NODES = 3
+_POLL_S = 0.1
+
+
+class MessageWorker(Worker[ClusterRequest, ClusterResult]):
+    """Runs each request as a run with the name ``run_name``.
+
+    The run's folder is removed if all went well. It is kept if a rule of Raft was broken or the cluster did not
+    recover. It then has the messages, the nodes' logs and the last schedule (``steps.json``).
+    """
+
+    def __init__(self, run_name: str, site: WorkerSite) -> None:
+        self._run_name = run_name
+        self._site = site
+        self._sandbox: SandboxWorker[ClusterRequest, ClusterResult] | None = None
+        self._killed = False
+
+    def execute(self, request: ClusterRequest, say: Say) -> ClusterResult:
+        """Return the cluster's result, with its incidents. Raises RaftmonError if the cluster does not start."""
+        options = cluster_options(request.subject, request.seed)  # installs the server on this machine
+        folder = RunFolder.create(self._site.folder, self._run_name)
+        folder.save("order.json", _describe_request(request, options))
+
+        with nodes_in_memory(folder, keep=True):
+            result = self._execute_in_sandbox(request, options, folder, say)
+            result.incidents = self._list_incidents(result, folder)
+            if result.incidents or result.broke_rule:
+                say(f"what its nodes did is kept in {folder.path}")
+            else:
+                folder.remove()
+        return result
+
+    def kill(self) -> None:
+        """Kill the sandbox with its cluster."""
+        self._killed = True
+        if self._sandbox is not None:
+            self._sandbox.kill()
+
+    def _execute_in_sandbox(
+        self, request: ClusterRequest, options: ClusterOptions, folder: RunFolder, say: Say
+    ) -> ClusterResult:
+        started = threading.Event()
+
+        def on_message(text: str) -> None:
+            started.set()  # the first message reports that the nodes are ready
+            say(text)
+
+        sandbox = SandboxWorker(partial(_serve, options, folder.path), log=folder.path / "search.log")
+        self._sandbox = sandbox
+        threading.Thread(target=_kill_if_not_needed, args=(sandbox, request.stop, started), daemon=True).start()
+
+        try:
+            if self._killed:  # before the sandbox existed
+                raise CancelledError
+            return sandbox.execute(request, on_message)
+        except RaftmonError as error:
+            if request.stop.is_set() and not started.is_set():
+                return ClusterResult()
+            if request.replay is None and read_broken_rules(folder.path):
+                return ClusterResult(stopped=str(error))  # the broken rule is a finding, and may be the cause
+            raise
+        finally:
+            started.set()
+            sandbox.close()
+
+    def _list_incidents(self, result: ClusterResult, folder: RunFolder) -> list[Incident]:
+        incidents = read_broken_rules(folder.path)
+        if result.stopped is not None:
+            incidents.append(Incident(kind=NOT_RECOVERED, rule="", sentence=result.stopped, run=str(folder.path)))
+
+        if self._site.remote:
+            for incident in incidents:
+                incident["run"] = None  # the folder is removed with the worker
+        return incidents
+
+
+def _kill_if_not_needed(sandbox: Worker[Any, Any], stop: StopSignal, started: threading.Event) -> None:
+    """Kill a sandbox if the search ends before its cluster has started, which takes seconds."""
+    while not started.wait(_POLL_S):
+        if stop.is_set():
+            sandbox.kill()
+            return
+
+
+def _describe_request(request: ClusterRequest, options: ClusterOptions) -> dict[str, Any]:
+    """Return the content of a run's ``order.json``."""
+    common = {
+        "system": options.system,
+        "options": options.system_options,
+        "codecs": options.codecs,
+        "seed": request.seed,
+        "shrink_s": request.shrink_s,
+    }
+    if request.replay is not None:
+        return {**common, "steps": request.replay.steps, "times": request.replay.times}
+    return {
+        **common,
+        "seconds": request.seconds,
+        "copies": request.copies,
+        "losses": request.losses,
+        "late": request.late,
+        "never": request.never,
+        "learns": request.learns,
+        "corpus": request.corpus and str(request.corpus),
+        "enough": request.stop.file and str(request.stop.file),
+    }
+
+
+def _serve(options: ClusterOptions, path: Path, requests: Iterator[ClusterRequest]) -> Iterator[ClusterResult]:
+    """In the sandbox, execute the only request. Yield its result after the cluster and its recorder have ended."""
+    request = next(requests)
+    folder = RunFolder(path)
+    server = str(options.system_options.get("server", ""))
+
+    with _start_cluster(options, folder, request.seed) as executor:
+        search = MessageSearch(executor, request, tell, new_violations(path), server)
+        result = search.run() if request.replay is None else _replay(search, request.replay, executor.nodes)
+        if result.stopped is not None:
+            folder.save("steps.json", executor.played.steps)
+    yield result
 
 
 @contextlib.contextmanager
-def _playing(
-    row: SearchedSystem, order: Mapping[str, Any], folder: RunFolder
-) -> Iterator[tuple[ControlledNetwork, Player]]:
-    settings = ClusterOptions(
-        seed=str(order["seed"]), system=order["system"], system_options=order["options"], codecs=tuple(order["codecs"])
-    )
-    began = time.monotonic()
-    if not row.timers:
-        keep_to_one(order["seed"])
-    with Cluster.star(folder, settings, 3) as cluster:
-        tell(f"three nodes of {Path(order['system']).stem} after {time.monotonic() - began:.0f} s")
-        with (
-            contextlib.closing(row.take(cluster)) as network,
-            contextlib.closing(Player(network, local_reads=has_local_reads(cluster.adapter))) as player,
-        ):
-            yield network, player
+def _start_cluster(options: ClusterOptions, folder: RunFolder, seed: int) -> Iterator[Player]:
+    """Start a cluster, take control of its messages, and yield the executor of its schedules."""
+    system = searched_system(options.system, options.codecs)
+    began_s = time.monotonic()
 
-
-def _done(order: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the result of an order: of a search, or of steps that are repeated, and shortened if requested."""
-    row, folder = searched_system(order["system"], order["codecs"]), RunFolder(Path(order["folder"]))
-    broken = new_violations(folder.path)
-    with _playing(row, order, folder) as (network, player):
-        searcher = Searcher(
-            player,
-            network.nodes,
-            row,
-            Random(order["seed"]),
-            tell,
-            copies=order.get("copies", 0.0),
-            losses=order.get("losses", 0.0),
-            late=order.get("late", 0.0),
-            never=order.get("never", ()),
-            shrink_s=order.get("shrink_s", 0.0),
-            broken=broken,
-            learns=order.get("learns", False),
-            corpus=Path(order["corpus"]) if order.get("corpus") else None,
-            enough=Enough.of(order),
-        )
-        if "steps" not in order:
-            result = searcher.search(order["seconds"])
-            if result.stopped is not None:
-                folder.save("steps.json", player.played.steps)
-            return asdict(result)
-        steps = checked(order["steps"], network.nodes)
-        played = [held_to_wire(player.play(Recorded(steps)), broken) for _ in range(order["times"])]
-        wrong = next((one for one in played if one.wrong is not None), None)
-        short = Searched()
-        if wrong is not None and order.get("shrink_s"):
-            searcher.confirm_schedule(wrong, short)
-        rows = [{"steps": one.steps, "trace": one.trace, "wrong": one.wrong} for one in played]
-        return {"played": rows, "found": [asdict(one) for one in short.found]}
-
-
-if __name__ == "__main__":
     # A step wakes few threads, and the nodes share the CPUs. More threads of Go would only search for work.
     os.environ.setdefault("GOMAXPROCS", "1")
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent process handles Ctrl-C and decides when to end
-    raise SystemExit(worker(lambda orders: map(_done, orders)))
+    if not system.timers:
+        keep_to_one(seed)
+
+    with Cluster.star(folder, options, _NODES) as cluster:
+        tell(f"three nodes of {Path(options.system).stem} after {time.monotonic() - began_s:.0f} s")
+        with (
+            contextlib.closing(system.take(cluster)) as network,
+            contextlib.closing(Player(network, local_reads=has_local_reads(cluster.adapter))) as executor,
+        ):
+            yield executor
+
+
+def _replay(search: MessageSearch, replay: Replay, nodes: tuple[str, ...]) -> ClusterResult:
+    """Run known steps several times. Shrink the first failure if the request has time for it. Raises RaftmonError."""
+    schedule = FixedSchedule(checked(replay.steps, nodes), checks_wire=True)
+    runs = [search.execute(schedule) for _ in range(replay.times)]
+    failures = [run for run in runs if run.wrong is not None]
+
+    result = ClusterResult()
+    if failures and search.request.shrink_s:
+        result = search.run(failures[:1])
+    if result.stopped is not None:
+        raise RaftmonError(result.stopped)
+
+    result.replays = [ReplayRun(list(zip(run.steps, run.trace, strict=True)), run.wrong) for run in runs]
+    return result

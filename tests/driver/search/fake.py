@@ -10,6 +10,10 @@ from typing import Any
 
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.search.messages.controlled_network import Asked, Start
+from raftmon.driver.search.messages.executor import Player
+from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult
+from raftmon.driver.search.messages.search import MessageSearch
+from raftmon.driver.search.messages.systems import Subject
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.setup.errors import RaftmonError
 
@@ -145,3 +149,9 @@ class FakeNetwork:
 
     def close(self) -> None:
         pass
+
+
+def search_fake(executor: Player, seed: int, seconds: float, *, say=print, broken=list, **settings) -> ClusterResult:
+    """Search a fake etcd. The clock advances by 4 s for each executed schedule, however busy the machine is."""
+    request = ClusterRequest(Subject("etcd"), seed, seconds, shrink_s=50_000, **settings)
+    return MessageSearch(executor, request, say, broken).run(clock=lambda: 4.0 * executor._number)

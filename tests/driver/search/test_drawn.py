@@ -11,10 +11,9 @@ from raftmon.driver.search.corpus import Corpus
 from raftmon.driver.search.messages.executor import Player
 from raftmon.driver.search.messages.generator import Draw, Drawn, OrderDrawer
 from raftmon.driver.search.messages.in_flight import WireStates
-from raftmon.driver.search.messages.search import Searcher
 from raftmon.driver.search.messages.systems import SEARCHED
 from raftmon.monitor.control.client import TakenMessage
-from tests.driver.search.fake import FakeNetwork
+from tests.driver.search.fake import FakeNetwork, search_fake
 
 NODES = ("n1", "n2", "n3")
 
@@ -77,18 +76,7 @@ def test_searches_side_by_side_learn_from_each_other(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_a_later_search_goes_on_with_what_an_earlier_one_has_learnt(tmp_path: Path) -> None:
     def searched(learns: bool) -> int:
-        network, clock = FakeNetwork(), iter(range(1000))
-        searcher = Searcher(
-            Player(network),
-            network.nodes,
-            SEARCHED["etcd"],
-            Random(3),
-            print,
-            clock=lambda: next(clock),
-            corpus=tmp_path / "c",
-            learns=learns,
-        )
-        return searcher.search(200.0).new
+        return search_fake(Player(FakeNetwork()), 3, 260.0, corpus=tmp_path / "c", learns=learns).new
 
     first = searched(learns=False)
     assert first > 3

@@ -7,47 +7,44 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable
-from dataclasses import asdict
+from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from raftmon.driver.cli import search
-from raftmon.driver.search.messages import pool
-from raftmon.driver.search.messages.search import Searched
+from raftmon.driver.cli import search, search_messages
+from raftmon.driver.search.messages import worker
+from raftmon.driver.search.messages.records import ClusterResult
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.violations import Violation, Witness
 from raftmon.setup.errors import RaftmonError
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 CODEC = str(EXAMPLES / "codecs" / "my_codec.py")
-HEALTHY = Searched(schedules=9, seconds=60.0)
-LOST = Searched(schedules=1, seconds=1.0, stopped="n2 answered no read within 10 s")
+HEALTHY = ClusterResult(schedules=9, seconds=60.0)
+LOST = ClusterResult(schedules=1, seconds=1.0, stopped="n2 answered no read within 10 s")
 
 
-def fake_workers(clusters: list[tuple[list[str], Searched | None]]) -> type:
-    """Return a class like ``Apart``. Each cluster records violations of rules, and fails if it has no result."""
+def fake_workers(clusters: list[tuple[list[str], ClusterResult | None]]) -> type:
+    """Return a fake ``SandboxWorker``. Each cluster records violations of rules, and fails if it has no result."""
 
     class Worker:
-        def __init__(self, *_arguments: object, **_options: object) -> None:
+        def __init__(self, _serve: object, log: Path) -> None:
+            self.folder = log.parent
             self.rules, self.result = clusters.pop(0)
 
-        def __enter__(self) -> Worker:
-            return self
+        def close(self) -> None: ...
 
-        def __exit__(self, *_error: object) -> None:
-            return None
-
-        def ask(self, order: dict[str, Any], say: Callable[[str], None]) -> dict[str, Any]:
+        def execute(self, _request: object, say: Callable[[str], None]) -> ClusterResult:
             say("three nodes")
-            store = MessageStore(Path(order["folder"]) / "messages.sqlite")
+            store = MessageStore(self.folder / "messages.sqlite")
             for rule in self.rules:
                 store.add_violation(Violation(rule, "by n1", (Witness(1, 1, 1, "a message"),)))
             store.finish([], {}, [])
             if self.result is None:
                 raise RaftmonError("no node leads")
-            return asdict(self.result)
+            return deepcopy(self.result)
 
     return Worker
 
@@ -70,11 +67,11 @@ def test_a_search_of_orders_reports_what_each_cluster_showed(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    monkeypatch.setattr(pool, "Apart", fake_workers(list(clusters)))
-    monkeypatch.setattr(search, "end_as_by_ctrl_c", lambda: None)
+    monkeypatch.setattr(worker, "SandboxWorker", fake_workers(list(clusters)))
+    monkeypatch.setattr(search_messages, "end_as_by_ctrl_c", lambda: None)
     monkeypatch.chdir(tmp_path)
     options = ["--system", str(EXAMPLES / "systems" / "toy_system.py"), "--codec", CODEC, "--store", str(tmp_path)]
-    report = search.search_orders(search.parser().parse_args([*options, "--seed", "1", "--minutes", "1"]))
+    report = search_messages.search_orders(search.parser().parse_args([*options, "--seed", "1", "--minutes", "1"]))
     report.show()
 
     output = capsys.readouterr().out

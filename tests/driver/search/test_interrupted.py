@@ -10,15 +10,15 @@ import threading
 import traceback
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from raftmon.driver.search.messages import pool
-from raftmon.driver.search.messages.search import Enough
+from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult, StopSignal
+from raftmon.driver.search.messages.worker import MessageWorker
+from raftmon.driver.trials.worker import WorkerSite
 from raftmon.setup.util.waiting import eventually
 from tests.command_line import command_line
-from tests.driver.search.messages.test_pool import result
+from tests.driver.search.messages.test_lanes import ETCD, finding, result, search_locally
 
 
 @pytest.fixture(autouse=True)
@@ -29,32 +29,30 @@ def heard() -> Iterator[None]:
     signal.signal(signal.SIGINT, before)
 
 
-def test_each_cluster_ends_and_its_findings_are_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    found = {"schedules": 7, "again": 9, "of": 10}
-
+def test_each_cluster_ends_and_its_findings_are_told(tmp_path: Path) -> None:
     def waits() -> bool:
         stack = traceback.extract_stack(sys._current_frames()[threading.main_thread().ident or 0])
         return any(frame.filename.endswith("futures/_base.py") for frame in stack)
 
-    def search(order: dict[str, Any], *_rest: object) -> dict[str, Any]:
-        if order["seed"] == 3:
+    def search(request: ClusterRequest) -> ClusterResult:
+        if request.seed == 3:
             eventually(waits, "the main thread to wait for both")
             os.kill(os.getpid(), signal.SIGINT)
-        eventually(lambda: Enough(Path(order["enough"])).at_once, "the order to end")
-        return result(5, 1.0, None, *[found][: order["seed"] == 4])
+        eventually(request.stop.is_aborted, "the order to end")
+        return result(5, 1.0, None, *[finding(7)][: request.seed == 4])
 
-    monkeypatch.setattr(pool, "search_apart", search)
-    searched = pool.search_beside({"seed": 3, "seconds": 60.0}, tmp_path, "search", lambda _text: None, 2)
-    assert (searched["schedules"], searched["stopped"]) == (10, "it was interrupted")
-    assert searched["found"] == [{**found, "seed": 4}]
+    searched = search_locally(search, tmp_path, lanes=2)
+    assert (searched.schedules, searched.stopped) == (10, "it was interrupted")
+    assert searched.found == [finding(7)]
 
 
+@pytest.mark.servers
 def test_a_cluster_that_has_not_started_is_not_waited_for(tmp_path: Path) -> None:
-    enough = Enough(tmp_path / "enough")
-    enough.say(at_once=True)
-    order = {"seed": 3, "enough": str(enough.file)}
-    searched = pool.search_apart(order, tmp_path / "store", "search", lambda _text: None)
-    assert (searched["schedules"], searched["stopped"]) == (0, None)
+    stop = StopSignal(tmp_path / "stop")
+    stop.abort()
+    worker = MessageWorker("search", WorkerSite(tmp_path / "store"))
+    searched = worker.execute(ClusterRequest(ETCD, 3, stop=stop), lambda _text: None)
+    assert (searched.schedules, searched.stopped) == (0, None)
     assert not list((tmp_path / "store").glob("search/2*"))
 
 

@@ -14,7 +14,7 @@ from raftmon.driver.trials.worker_process import WorkerProcess
 def test_a_process_ignores_ctrl_c_from_its_start(hears: bool) -> None:
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
-        with WorkerProcess("raftmon.driver.search.messages.worker", hears_ctrl_c=hears) as process:
+        with WorkerProcess("raftmon.driver.trials.sandbox_worker", hears_ctrl_c=hears) as process:
             status = Path(f"/proc/{process._process.pid}/status").read_text()
     finally:
         signal.signal(signal.SIGINT, before)

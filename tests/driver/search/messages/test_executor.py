@@ -8,15 +8,23 @@ from random import Random
 import pytest
 
 from raftmon.driver.analysis.results.wire import RuleViolation
-from raftmon.driver.search.messages.executor import Player, Recorded, ScheduleResult, Situation, held_to_wire
+from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.search.messages.controlled_network import Asked
+from raftmon.driver.search.messages.executor import (
+    Player,
+    Recorded,
+    ScheduleResult,
+    Situation,
+    _has_stale_read,
+    held_to_wire,
+)
 from raftmon.driver.search.messages.generator import PAUSE, Draw, Priorities, drawn_program
 from raftmon.driver.search.messages.in_flight import Flight
-from raftmon.driver.search.messages.search import Searcher
 from raftmon.driver.search.messages.steps import RelativeNames, checked
 from raftmon.driver.search.messages.systems import SEARCHED
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.setup.errors import InputError, RaftmonError
-from tests.driver.search.fake import FakeAsked, FakeNetwork
+from tests.driver.search.fake import FakeAsked, FakeNetwork, search_fake
 
 WRITE = ["do write n1", "give n1 n2 MsgApp t0 i0 e1", "give n2 n1 MsgAppResp t0 i1"]
 
@@ -138,7 +146,7 @@ def test_a_seed_draws_the_same_schedule_and_its_steps_play_it_again() -> None:
 def test_a_search_finds_it_and_leaves_what_is_needed() -> None:
     said: list[str] = []
     network = FakeNetwork(forgets=True)
-    result = Searcher(Player(network), network.nodes, ETCD, Random(3), said.append, copies=0.5).search(60.0)
+    result = search_fake(Player(network), 3, 20_000.0, say=said.append, copies=0.5)
     (found,) = result.found
     assert (found.again, found.of) == (10, 10)
     assert [step for step in found.steps if step.startswith("again ")] != []
@@ -159,9 +167,7 @@ def test_time_passes_only_where_a_node_asks_again_for_a_read(f: str, copies: flo
 
 def test_a_system_that_is_right_is_found_right() -> None:
     network = FakeNetwork()
-    clock = iter(range(1000))
-    searcher = Searcher(Player(network), network.nodes, ETCD, Random(3), print, copies=0.5, clock=lambda: next(clock))
-    result = searcher.search(100.0)
+    result = search_fake(Player(network), 3, 130.0, copies=0.5)
     assert result.found == []
     assert result.schedules > 10
 
@@ -187,16 +193,14 @@ def test_comments_and_blank_lines_are_no_steps() -> None:
 def test_a_rule_that_the_wire_shows_broken_is_held_against_its_schedule() -> None:
     """Here: an answer of n3 to n1's first append."""
     network = FakeNetwork()
-    player, clock, told = Player(network), iter(range(0, 100_000, 4)), 0
+    player, told = Player(network), 0
 
     def broken() -> list[RuleViolation]:
         nonlocal told
         new, told = network.answers[told:], len(network.answers)
         return [RuleViolation(time_ns, "one_vote", "n1") for time_ns in new]
 
-    searcher = Searcher(player, network.nodes, ETCD, Random(4), print, shrink_s=50_000, clock=lambda: next(clock))
-    searcher.broken = broken
-    (found,) = searcher.search(1000.0).found
+    (found,) = search_fake(player, 4, 1000.0, broken=broken).found
     assert found.sentence == "Raft invariant one_vote violated: n1"
     write, append = found.steps
     assert write.startswith("do write ")
@@ -219,7 +223,7 @@ def test_a_cluster_that_is_of_no_use_any_more_ends_the_search() -> None:
     network = FakeNetwork()
     player = Player(network)
     network.left = 3
-    result = Searcher(player, network.nodes, ETCD, Random(3), print).search(60.0)
+    result = search_fake(player, 3, 60.0)
     assert (result.schedules, result.stopped) == (3, "nobody leads")
     assert player.played.steps  # of the fourth
 
@@ -249,11 +253,7 @@ def test_what_was_broken_earlier_is_not_held_against_the_same_steps_again() -> N
         once[:] = once or [RuleViolation(time.monotonic_ns(), "one_vote", "n1")]
         return once
 
-    clock = iter(range(0, 100_000, 4))
-    searcher = Searcher(
-        Player(network), network.nodes, ETCD, Random(3), print, clock=lambda: next(clock), broken=broken
-    )
-    assert {one.again for one in searcher.search(100.0).found} == {0}
+    assert {one.again for one in search_fake(Player(network), 3, 100.0, broken=broken).found} == {0}
 
 
 @pytest.mark.slow
@@ -266,11 +266,40 @@ def test_what_does_not_show_again_does_not_end_the_search() -> None:
         once.clear()
         return found
 
-    clock = iter(range(0, 100_000, 4))
-    searcher = Searcher(
-        Player(network), network.nodes, ETCD, Random(3), print, clock=lambda: next(clock), broken=broken
-    )
-    result = searcher.search(1000.0)
+    result = search_fake(Player(network), 3, 300.0, broken=broken)
     (found,) = result.found
     assert (found.again, result.repeatable) == (0, False)
     assert result.schedules > found.schedules
+
+
+@pytest.mark.parametrize(
+    ("operations", "stale"),
+    [
+        ([("write", 1, 0, 1), ("read", None, 2, 3)], True),
+        ([("write", 1, 0, 1), ("write", 2, 2, 3), ("read", 1, 4, 5)], True),
+        ([("write", 1, 0, 1), ("write", 2, 2, 9), ("read", 2, 3, 4), ("read", 1, 5, 6)], True),
+        ([("write", 1, 0, 1), ("write", 2, 2, 5), ("read", 1, 4, 6)], False),
+        ([("write", 1, 0, 3), ("write", 2, 2, 4), ("read", 1, 5, 6)], False),
+        ([("write", 1, 0, 1), ("read", 7, 2, 3)], False),  # wrong in another way
+    ],
+)
+def test_a_read_is_stale_only_if_its_value_was_certainly_replaced(operations, stale):
+    history = []
+    for f, value, call_ns, return_ns in operations:
+        history.append(Asked(f, "n1", "x", value, call_ns))
+        history[-1].return_ns = return_ns
+        history[-1].outcome = Outcome.OK
+    assert _has_stale_read(history) is stale
+
+
+@pytest.mark.slow
+def test_a_finding_is_kept_if_the_cluster_breaks_during_its_repeats() -> None:
+    network = FakeNetwork(forgets=True)
+
+    def break_soon(text: str) -> None:
+        if text.startswith("schedule "):
+            network.left = 3
+
+    result = search_fake(Player(network), 3, 20_000.0, say=break_soon, copies=0.5)
+    (found,) = result.found
+    assert (result.stopped, found.again, found.of, found.repeatable) == ("nobody leads", 3, 3, True)

@@ -1,0 +1,208 @@
+"""Plans a session of the debugger, and runs it on a started cluster."""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+import signal
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from raftmon.adapters.registry import with_server
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.histories.event_writer import EventWriter
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.config import RunConfig
+from raftmon.driver.run.faults.registry import fault_kind, random_faults
+from raftmon.driver.run.faults.schedule import PlannedFault, check_triggers, plan_faults
+from raftmon.driver.search.debugger.commands import REGISTER, carry_out
+from raftmon.driver.search.debugger.console import Desk, PageDesk, Terminal
+from raftmon.driver.search.debugger.faults import OwnFaults, check_faults, leave_out, moved, own_time
+from raftmon.driver.search.debugger.session import FAULT, StepSession
+from raftmon.driver.search.debugger.target import LiveWorld, SteppedNetwork, SteppedSystem
+from raftmon.driver.search.messages.executor import Player
+from raftmon.driver.search.messages.replay import steps_of
+from raftmon.driver.search.messages.scenario_entry import write_played
+from raftmon.driver.search.messages.steps import checked
+from raftmon.driver.search.messages.systems import Subject
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.message_rules.triggers import parse_trigger
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.plugins.names import by_name
+from raftmon.setup.plugins.registry import is_file
+from raftmon.setup.process.clocks import why_not_clocks
+from raftmon.setup.process.freezer.freezer import Freezer
+from raftmon.setup.topology import Topology
+
+SYSTEMS = ("etcd", "nats", "pysyncobj", "zookeeper", "ovsdb", "dqlite", "hashicorp-raft", "maelstrom")
+_DURATION_S = 60.0
+"""The length of the run that is assumed for faults without a time, or with a percentage."""
+_DATA_GROUPS = {"nats": "S-"}
+"""The prefix of the Raft groups that hold data, if a system has others too."""
+_SPECIAL_NETWORKS = {"etcd": "raftmon.adapters.etcd.stepped:SteppedEtcd"}
+_MOST_STEPS = 100_000
+_PROCESSES_PER_SCHEDULE = 1000  # in the history
+
+
+@dataclass(frozen=True, slots=True)
+class DebugConfig:
+    """The options of a session. A scenario ``file`` gives steps, the system, and defaults for the rest of ``subject``.
+
+    ``breaks`` are the triggers at which the cluster stops. ``faults`` is a text as for ``--fault``.
+    """
+
+    subject: Subject
+    file: str | None = None
+    nodes: int = 3
+    breaks: tuple[str, ...] = ()
+    faults: str = "none"
+
+
+@dataclass(frozen=True, slots=True)
+class DebugPlan:
+    """A checked configuration. ``server`` is the server's name for saved scenarios."""
+
+    run: RunConfig
+    server: str
+    breaks: tuple[str, ...]
+    steps: list[str]
+    faults: list[PlannedFault]
+
+
+def plan_session(config: DebugConfig) -> DebugPlan:
+    """Check the options before anything starts. Raises InputError, or RaftmonError if clocks cannot be stopped."""
+    if (reason := why_not_clocks()) is not None:
+        raise RaftmonError(f"time cannot stand still here: {reason}")
+
+    RunConfig(nodes=config.nodes)  # raises InputError for a wrong number
+    nodes = Topology.star(config.nodes).node_names()
+    for trigger in config.breaks:
+        if trigger != FAULT:
+            parse_trigger(trigger, nodes)
+
+    seed = secrets.token_hex(4)
+    faults = _plan_faults(config, nodes, seed)
+    subject, steps = _read_subject_and_steps(config)
+    if subject.system not in SYSTEMS and not is_file(subject.system):
+        origin = f"{config.file} is for {subject.system}" if config.file else f"--system {subject.system}"
+        raise InputError(f"{origin}: raftmon step debugs {', '.join(SYSTEMS)}, and adapters of your own (FILE.py)")
+
+    server_path = with_server(subject.system, subject.server, {}).get("server")
+    run = RunConfig(
+        system=subject.system,
+        server=server_path,
+        clients=1,
+        faults=config.faults,
+        duration_s=_DURATION_S,
+        seed=seed,
+        name=f"step-{Path(subject.system).stem}",
+        options=dict(subject.options),
+        nodes=config.nodes,
+        codecs=subject.codecs,
+    )
+    default_server = "" if is_file(subject.system) else Path(server_path or subject.system).name
+    return DebugPlan(run, subject.server or default_server, config.breaks, steps, faults)
+
+
+def _plan_faults(config: DebugConfig, nodes: tuple[str, ...], seed: str) -> list[PlannedFault]:
+    kind_of = partial(fault_kind, nodes=nodes)
+    faults = plan_faults(config.faults, kind_of, _DURATION_S, seed=seed, random_from=random_faults())
+    check_triggers(faults, nodes)
+    check_faults(faults, nodes)
+
+    if FAULT in config.breaks and not faults:
+        raise InputError("--break fault: there is none to stop at; say which with --fault")
+    return faults
+
+
+def _read_subject_and_steps(config: DebugConfig) -> tuple[Subject, list[str]]:
+    """Return the system and the steps of the scenario file, if there is one. The user's options override the file's."""
+    if config.file is None:
+        return config.subject, []
+
+    from_file, steps = steps_of(config.file)
+    subject = Subject(
+        system=from_file.system,
+        server=config.subject.server or from_file.server,
+        options={**from_file.options, **config.subject.options},
+        codecs=config.subject.codecs or from_file.codecs,
+    )
+    return subject, steps
+
+
+def run_session(plan: DebugPlan, desk: Desk, cluster: Cluster) -> Callable[[RunFolder, RunFacts], None]:
+    """Let the user step through a cluster. Return the function that removes the pauses from the run's records."""
+    nodes = cluster.topology.node_names()
+    groups = _DATA_GROUPS.get(cluster.adapter.name, "")
+
+    def pids_of(names: Iterable[str]) -> list[int]:
+        return [pid for name in names for pid in cluster.processes(name)]
+
+    client_pids: list[int] = []
+    freezer = Freezer(lambda: [*pids_of(nodes), *client_pids], lambda: pids_of(faults.paused))
+    freezer.prepare()
+
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(_open_console(desk, cluster.folder))
+        network = stack.enter_context(contextlib.closing(_take_network(cluster, groups)))
+        if network.clients is not None:
+            client_pids.append(network.clients)
+        executor = stack.enter_context(contextlib.closing(Player(network, REGISTER)))
+        history = stack.enter_context(contextlib.closing(EventWriter(cluster.folder.history)))
+        stack.callback(freezer.thaw)
+
+        world = LiveWorld(cluster, freezer, plan.server, groups)
+        session = StepSession(network, freezer, world, desk, carry_out, checked(plan.steps, nodes))
+        session.breaks += plan.breaks
+        faults = OwnFaults(cluster, plan.faults, cluster.options.seed, session.living_leader)
+        session.faults = faults if plan.faults else None
+        _run_schedules(session, executor, history)
+
+    def finish(folder: RunFolder, facts: RunFacts) -> None:
+        leave_out(folder.path, freezer.pauses)
+        # The facts get no end, so that a time without operations does not count as an outage.
+        facts.began_ns = session.began_ns
+        to_own_time = own_time(freezer.pauses)
+        facts.faults = [moved(record.to_json(), to_own_time) for record in faults.records]
+
+    return finish
+
+
+@contextlib.contextmanager
+def _open_console(desk: Desk, folder: RunFolder) -> Iterator[None]:
+    with contextlib.ExitStack() as stack:
+        if isinstance(desk, PageDesk):
+            desk.open(folder.path)
+            stack.callback(desk.close)
+        elif isinstance(desk, Terminal):
+            desk.open()
+        else:  # without a terminal, Ctrl-C ends the session
+            signal.signal(signal.SIGINT, signal.getsignal(signal.SIGTERM))
+        yield
+
+
+def _take_network(cluster: Cluster, groups: str) -> SteppedNetwork:
+    """Take control of the messages of the Raft groups with the prefix ``groups``."""
+    class_name = _SPECIAL_NETWORKS.get(cluster.adapter.name)
+    if class_name is None:
+        return SteppedSystem(cluster, groups)
+    network: SteppedNetwork = by_name(class_name)(cluster)
+    return network
+
+
+def _run_schedules(session: StepSession, executor: Player, history: EventWriter) -> None:
+    """Run schedules until the user leaves. Each command ``back`` begins a new one."""
+    first_process = 0
+    while not session.over:
+        try:
+            result = executor.play(session, _MOST_STEPS)
+        except SystemExit:  # after SIGTERM or a closed terminal, the operations so far are still checked
+            session.over = True
+            result = executor.played
+
+        write_played(history, result, first_process)
+        first_process += _PROCESSES_PER_SCHEDULE
+        if result.wrong is not None:
+            session.desk.say(f"what clients saw cannot be: {result.wrong}")
