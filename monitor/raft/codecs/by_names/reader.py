@@ -17,6 +17,7 @@ from raftmon.monitor.raft.message import Entry
 from raftmon.setup.plugins.raft_wire import IGNORE, WireSettings
 
 _MAX_CALLS = 20_000
+_MAX_KNOWN_ENTRIES = 10_000
 _MAX_UNANSWERED = 32  # of one link, if nothing identifies the request of a response
 _MAY_BE_GROUP = re.compile(r"group|shard|partition|region|tablet|^ring|^range")
 _TRUTHS: dict[object, bool] = {
@@ -76,6 +77,7 @@ class NamedReader:
         self._inferences = inferences
         self._requests: OrderedDict[Hashable, deque[_Request]] = OrderedDict()
         self._roles_seen: set[tuple[str, str]] = set()
+        self._known_entries: dict[int, tuple[object, Entry]] = {}  # by index, with the content as it was sent
         self._entry_offset: int | None = None
         self._rpcs_seen: set[str] = set()
         self._responds_separately = False
@@ -215,6 +217,16 @@ class NamedReader:
 
     def _read_entry(self, content: object, index: int) -> Entry:
         """Return an entry with the server's own index."""
+        # Simple servers repeat all unacknowledged entries in each append.
+        known_content, entry = self._known_entries.get(index, (None, None))
+        if entry is None or known_content != content:
+            if len(self._known_entries) >= _MAX_KNOWN_ENTRIES:
+                self._known_entries.clear()
+            entry = self._parse_entry(content, index)
+            self._known_entries[index] = (content, entry)
+        return Entry(entry.term, index, entry.data, 0, self._entries.read)
+
+    def _parse_entry(self, content: object, index: int) -> Entry:
         if isinstance(content, list):  # such as Python's tuple (term, command)
             numbers = [part for part in content if type(part) is int]
             if len(numbers) == 1:
