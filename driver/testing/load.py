@@ -76,20 +76,20 @@ def under_load(cluster: TestCluster, clients: TestClients) -> Iterator[Load]:
     """
     inner = cluster.inner
     client_count = _CLIENTS_PER_NODE * len(cluster.nodes)
-    with (
-        clients.working(clients=client_count, rate=_RATE, op_timeout_s=_OPERATION_S, **register_options(cluster)),
-        log_statuses(inner.statuses, inner.log),
-        contextlib.closing(Writers(inner, _OPERATION_S)) as writers,
-    ):
-        load = Load(cluster, writers)
-        for node in cluster.nodes:
-            writers.add(node)
-        load.await_writes()
+    options = register_options(cluster)
+    with log_statuses(inner.statuses, inner.log), contextlib.closing(Writers(inner, _OPERATION_S)) as writers:
+        with clients.working(clients=client_count, rate=_RATE, op_timeout_s=_OPERATION_S, **options):
+            load = Load(cluster, writers)
+            for node in cluster.nodes:
+                writers.add(node)
+            load.await_writes()
 
-        yield load
+            yield load
 
-        load.await_recovery()
-        writers.stop()
+            load.await_recovery()
+            writers.stop()
+
+        # The clients have stopped, so that a slow follower can catch up.
         require_settled(cluster)
         if lost := writers.find_lost(load.patience_s):
             total = len(writers.acknowledged_since(0))
