@@ -27,24 +27,24 @@ from raftmon.setup.util.waiting import NotInTime, eventually, until
 _CALL_S = 10.0
 _ELECTION_S = 15.0
 _MEMBERS_S = 90.0  # nats-server elects its own group's leader anew when a member goes, and refuses everything meanwhile
-_CLOSE_S = 1.6  # an HTTP date has whole seconds
+_CLOCK_TOLERANCE_S = 1.6  # an HTTP date has whole seconds
 _KEYS = 20
 
 
-def _needs(context: Context, kind: type) -> Any:
-    found = capability(context.adapter, kind)
-    if found is None:
+def _require_capability(context: Context, kind: type) -> Any:
+    implementation = capability(context.adapter, kind)
+    if implementation is None:
         raise Skipped(f"the adapter has no capability {kind.__name__}")
     context.needs_nodes()
-    return found
+    return implementation
 
 
-def _leader(context: Context, system: Any) -> Host:
+def _await_single_leader(context: Context, system: Any) -> Host:
     leaders: list[Host] = []
 
     def one_leads() -> bool:
         statuses = {node: system.leadership(node, 1.0) for node in context.nodes}
-        leaders[:] = [node for node, word in statuses.items() if word is not None and word.leads]
+        leaders[:] = [node for node, status in statuses.items() if status is not None and status.leads]
         return len(leaders) == 1
 
     if not until(one_leads, _ELECTION_S):
@@ -54,37 +54,39 @@ def _leader(context: Context, system: Any) -> Host:
 
 def one_node_leads(context: Context) -> None:
     """In a healthy cluster, exactly one node reports that it is the leader."""
-    _leader(context, _needs(context, Leader))
+    _await_single_leader(context, _require_capability(context, Leader))
 
 
 def nodes_tell_the_time(context: Context) -> None:
     """Every node reports the time of its own clock."""
-    system = _needs(context, NodeClock)
+    system = _require_capability(context, NodeClock)
     for node in context.nodes:
         before_s = time.time()
-        said_s = system.node_time(node, _CALL_S)
-        if said_s is None:
+        node_time_s = system.node_time(node, _CALL_S)
+        if node_time_s is None:
             raise Broken(f"{node.name} serves and did not tell the time")
-        if not before_s - _CLOSE_S <= said_s <= time.time() + _CLOSE_S:
-            raise Broken(f"{node.name} told a time that is {said_s - before_s:+.1f} s off")
+        if not before_s - _CLOCK_TOLERANCE_S <= node_time_s <= time.time() + _CLOCK_TOLERANCE_S:
+            raise Broken(f"{node.name} told a time that is {node_time_s - before_s:+.1f} s off")
 
 
-def _keeps_every_key(context: Context, kind: type, ask: Callable[[Any, Host], str]) -> None:
+def _keeps_every_key(context: Context, kind: type, operate: Callable[[Any, Host], str]) -> None:
     """Write, have each node do the operation, and read: nothing is lost by it."""
-    system = _needs(context, kind)
+    system = _require_capability(context, kind)
     name = kind.__name__.lower()
     with context.client() as client:
         for number in range(_KEYS):
             client.write(f"contract-{name}-{number}", number)
+
         for node in context.nodes:
             client.write(f"contract-{name}", node.name)  # something new, or there may be nothing to do
-            contents = ask(system, node)
-            if not isinstance(contents, str) or not contents:
-                raise Broken(f"{name} of {node.name} did not say what it did, but {contents!r}")
+            description = operate(system, node)
+            if not isinstance(description, str) or not description:
+                raise Broken(f"{name} of {node.name} did not say what it did, but {description!r}")
+
         for number in range(_KEYS):
-            found = client.read(f"contract-{name}-{number}")
-            if found != number:
-                raise Broken(f"after {name} a key that held {number} reads {found!r}")
+            value = client.read(f"contract-{name}-{number}")
+            if value != number:
+                raise Broken(f"after {name} a key that held {number} reads {value!r}")
 
 
 def compact_keeps_every_key(context: Context) -> None:
@@ -104,20 +106,22 @@ def snapshot_keeps_every_key(context: Context) -> None:
 
 def leader_hands_over(context: Context) -> None:
     """The leader hands over its leadership on request. Another node becomes the leader, and writes succeed."""
-    system = _needs(context, MoveLeader)
+    system = _require_capability(context, MoveLeader)
     if len(context.nodes) < 2:
         raise Skipped("a cluster of one node has nobody to hand its leadership to")
-    leader = _leader(context, system)
+
+    leader = _await_single_leader(context, system)
     other = next(node for node in context.nodes if node != leader)
     for _ in range(2):  # a busy node may give a transfer up
         system.move_leader(leader, other, _CALL_S)
-        if until(lambda: _leader(context, system) != leader, _ELECTION_S):
+        if until(lambda: _await_single_leader(context, system) != leader, _ELECTION_S):
             break
     else:
         raise Broken(f"{leader.name} was asked twice to hand over and leads still after {_ELECTION_S:g} s")
+
     with context.client(other) as client:
         try:
-            _repeated(lambda: client.write("contract-moved", leader.name), _ELECTION_S)
+            _retry(lambda: client.write("contract-moved", leader.name), _ELECTION_S)
         except Exception as error:
             raise Broken(f"no write was served after the leader had handed over: {error}") from error
 
@@ -132,12 +136,13 @@ def _until(done: Callable[[], bool], what: str) -> None:
 
 def member_leaves_and_joins(context: Context) -> None:
     """Every node lists all members. A removed member joins again with an empty disk, and then serves all data."""
-    system = _needs(context, Members)
+    system = _require_capability(context, Members)
     if len(context.nodes) < 3:
         raise Skipped("a cluster of fewer than three nodes has no majority while one of them is away")
-    leader = None if capability(context.adapter, Leader) is None else _leader(context, system)
-    leaves = next(node for node in reversed(context.nodes) if node != leader)  # some leaders do not remove themselves
-    stays = next(node for node in context.nodes if node != leaves)
+
+    leader = None if capability(context.adapter, Leader) is None else _await_single_leader(context, system)
+    leaving = next(node for node in reversed(context.nodes) if node != leader)  # some leaders do not remove themselves
+    staying = next(node for node in context.nodes if node != leaving)
     names = {node.name for node in context.nodes}
 
     def members(through: Host) -> set[str]:
@@ -146,36 +151,37 @@ def member_leaves_and_joins(context: Context) -> None:
     for node in context.nodes:
         _until(lambda node=node: members(node) == names, f"{node.name} names {', '.join(sorted(names))} as members")  # type: ignore[misc]
 
-    def removed() -> bool:
-        if leaves.name in members(stays):
-            system.remove_member(stays, leaves, _CALL_S)
-        return leaves.name not in members(stays)
+    def try_remove() -> bool:
+        if leaving.name in members(staying):
+            system.remove_member(staying, leaving, _CALL_S)
+        return leaving.name not in members(staying)
 
-    def added() -> bool:
-        if leaves.name not in members(stays):
-            system.add_member(stays, leaves, _CALL_S)
-        if len(there := members(stays)) == len(names):
+    def try_add() -> bool:
+        if leaving.name not in members(staying):
+            system.add_member(staying, leaving, _CALL_S)
+        if len(current := members(staying)) == len(names):
             return True
-        raise Broken(f"the members are {', '.join(sorted(there))}")
+        raise Broken(f"the members are {', '.join(sorted(current))}")
 
-    _until(removed, f"{stays.name} removes {leaves.name}")
-    context.cluster.kill(leaves)
-    with context.client(stays) as client:
+    _until(try_remove, f"{staying.name} removes {leaving.name}")
+    context.cluster.kill(leaving)
+    with context.client(staying) as client:
 
-        def written() -> bool:
-            client.write("contract-member", leaves.name)
+        def try_write() -> bool:
+            client.write("contract-member", leaving.name)
             return True
 
-        _until(written, "the others serve a write")
+        _until(try_write, "the others serve a write")
+
     if hooks(system).joins_running:
-        context.cluster.start_empty(leaves)
-        _until(added, f"{stays.name} adds {leaves.name}, which runs already")
+        context.cluster.start_empty(leaving)
+        _until(try_add, f"{staying.name} adds {leaving.name}, which runs already")
     else:
-        _until(added, f"{stays.name} adds {leaves.name}")
-        context.cluster.start_empty(leaves)
-    context.cluster.wait_ready(leaves)
-    with context.client(leaves) as client:
-        _until(lambda: client.read("contract-member") == leaves.name, f"{leaves.name} serves what it never saw")
+        _until(try_add, f"{staying.name} adds {leaving.name}")
+        context.cluster.start_empty(leaving)
+    context.cluster.wait_ready(leaving)
+    with context.client(leaving) as client:
+        _until(lambda: client.read("contract-member") == leaving.name, f"{leaving.name} serves what it never saw")
 
 
 def cut_off_node_acknowledges_nothing(context: Context) -> None:
@@ -186,7 +192,10 @@ def cut_off_node_acknowledges_nothing(context: Context) -> None:
     promised = hooks(context.adapter).needs_majority
     if promised is False:
         raise Skipped("the adapter says that a node acknowledges writes which no majority has (needs_majority = False)")
-    node = _leader(context, context.adapter) if isinstance(context.adapter, Leader) else context.serving()[0]
+
+    node = (
+        _await_single_leader(context, context.adapter) if isinstance(context.adapter, Leader) else context.serving()[0]
+    )
     with context.cluster.cut_off(node), context.client(node) as client:
         try:
             client.write("contract-cut-off", node.name)
@@ -198,7 +207,8 @@ def cut_off_node_acknowledges_nothing(context: Context) -> None:
             try:
                 expect_elsewhere(context, node, "contract-cut-off", node.name, f"a write on {node.name}, cut off,")
             except Definite:
-                raise (Broken if promised else Skipped)(
+                failure = Broken if promised else Skipped
+                raise failure(
                     f"{node.name} was cut off from all others and acknowledged a write, which no other node can read; "
                     "if the system promises a majority, that is a fault: give needs_majority = True, or else False"
                 ) from None
@@ -209,7 +219,7 @@ SLACK_S = 1.0  # beyond a time-out, for a machine that is busy
 RECOVERY_S = 5.0
 
 
-def _repeated(call: Callable[[], Any], within_s: float, waits_for: type[Exception] = Exception) -> Any:
+def _retry(call: Callable[[], Any], within_s: float, waits_for: type[Exception] = Exception) -> Any:
     """Repeat a call until it succeeds, and return its result. After ``within_s``, its exception is raised."""
     deadline = time.monotonic() + within_s
     while True:
@@ -221,10 +231,10 @@ def _repeated(call: Callable[[], Any], within_s: float, waits_for: type[Exceptio
             time.sleep(0.02)
 
 
-def _acknowledged_write(client: Client, key: str, value: Any, timeout_s: float) -> None:
+def _write_until_acknowledged(client: Client, key: str, value: Any, timeout_s: float) -> None:
     """Write until it is acknowledged. After a fault, the outcome may be unknown before the cluster serves again."""
     try:
-        _repeated(lambda: client.write(key, value), SERVES_S + timeout_s)
+        _retry(lambda: client.write(key, value), SERVES_S + timeout_s)
     except Exception as error:
         raise Broken(f"a healed cluster acknowledged no write: {type(error).__name__}: {error}") from error
 
@@ -233,28 +243,31 @@ def dead_or_stopped_node_fails_in_time(context: Context) -> None:
     """An operation on a dead or stopped node ends within its timeout. It is ok only if another node executed it."""
     context.needs_nodes()
     node = context.nodes[-1]
-    kill, pause = (context.cluster.kill, context.cluster.start), (context.cluster.pause, context.cluster.resume)
-    for what, (harm, heal) in {"dead": kill, "stopped": pause}.items():
+    kill = (context.cluster.kill, context.cluster.start)
+    pause = (context.cluster.pause, context.cluster.resume)
+    for state, (inject, heal) in {"dead": kill, "stopped": pause}.items():
         with context.client(node) as client, context.client() as server:
-            _acknowledged_write(server, "contract-dead", what, context.timeout_s)
+            _write_until_acknowledged(server, "contract-dead", state, context.timeout_s)
             with contextlib.suppress(Definite):  # it is connected now, as far as the node serves
                 client.read("contract-dead")
-            harm(node)
+
+            inject(node)
             try:
                 if Readiness(context.adapter, context.cluster.topology).ask(node, min(context.timeout_s, 1.0)):
-                    raise Broken(f"ready said that a {what} node serves")
+                    raise Broken(f"ready said that a {state} node serves")
                 for f, call, value in (
-                    ("read", lambda client=client: client.read("contract-dead"), what),
+                    ("read", lambda client=client: client.read("contract-dead"), state),
                     ("write", lambda client=client: client.write("contract-dead", "x"), "x"),
                     ("cas", lambda client=client: client.cas("contract-dead", "x", "y"), "y"),
                 ):
-                    if _done_in_time(f"{f} on a {what} node", call, context.timeout_s):
-                        expect_elsewhere(context, node, "contract-dead", value, f"a {f} on a {what} node")
+                    if _done_in_time(f"{f} on a {state} node", call, context.timeout_s):
+                        expect_elsewhere(context, node, "contract-dead", value, f"a {f} on a {state} node")
             finally:
                 heal(node)
 
 
 def _done_in_time(what: str, call: Callable[[], Any], timeout_s: float) -> bool:
+    """Return whether a call succeeds. Raises Broken if it fails later than its timeout allows."""
     began = time.monotonic()
     try:
         call()
@@ -272,9 +285,9 @@ def expect_elsewhere(context: Context, node: Host, key: str, value: Any, what: s
         raise Broken(f"{what} came back as done")
     with context.client(context.serving(but=node)[0]) as witness:
         # A read may fail while the cluster finds out which node is out of reach.
-        found = _repeated(lambda: witness.read(key), RECOVERY_S + context.timeout_s, Definite)
-    if found != value:
-        raise Broken(f"{what} came back as done, and another node reads {found!r}")
+        actual = _retry(lambda: witness.read(key), RECOVERY_S + context.timeout_s, Definite)
+    if actual != value:
+        raise Broken(f"{what} came back as done, and another node reads {actual!r}")
 
 
 def acknowledged_writes_survive_a_restart(context: Context) -> None:
@@ -282,21 +295,22 @@ def acknowledged_writes_survive_a_restart(context: Context) -> None:
     context.needs_nodes()
     node = context.serving()[0]
     with context.client(node) as client:
-        _acknowledged_write(client, "contract-kept", "kept", context.timeout_s)
+        _write_until_acknowledged(client, "contract-kept", "kept", context.timeout_s)
         context.cluster.kill(node)
         context.cluster.start(node)
+
         try:
-            found = _repeated(lambda: client.read("contract-kept"), RECOVERY_S + context.timeout_s)
+            value = _retry(lambda: client.read("contract-kept"), RECOVERY_S + context.timeout_s)
         except Exception as error:
             if isinstance(error, Definite) and node not in context.serving():
                 with context.client() as witness:  # the node is no longer the leader, and refuses reads
-                    found = _repeated(lambda: witness.read("contract-kept"), SERVES_S)
+                    value = _retry(lambda: witness.read("contract-kept"), SERVES_S)
             else:
                 try:  # the restart may have begun a long election
-                    found = _repeated(lambda: client.read("contract-kept"), SERVES_S)
+                    value = _retry(lambda: client.read("contract-kept"), SERVES_S)
                 except Exception as last:
                     raise Broken(f"a client did not find its restarted node again: {last}") from last
-        expect(found, "kept", "a read after the node was killed and restarted")
+        expect(value, "kept", "a read after the node was killed and restarted")
 
 
 OPERATION_CHECKS: tuple[Callable[[Context], None], ...] = (

@@ -74,6 +74,7 @@ class RunConfig:
         ):
             if not 1 <= count <= most:
                 raise InputError(f"{option} is {count}: a run needs at least 1 and takes at most {most:,}")
+
         for option, value_s, valid, advice in (
             ("--duration", self.duration_s, 1 <= self.duration_s <= 86_400, "1 s to 24 h"),
             ("--mtbf", self.mtbf_s, 0 < self.mtbf_s <= 86_400, "more than 0 s and at most 24 h"),
@@ -81,12 +82,14 @@ class RunConfig:
         ):
             if not valid:
                 raise InputError(f"{option} is {value_s:g} s: give {advice}")
+
         self._check_programs()
         if self.client_hosts > self.clients and not self.programs:
             raise InputError(
                 f"--client-hosts is {self.client_hosts} but --clients only {self.clients}: "
                 "every client host needs at least one client"
             )
+
         parse_rule_options(self.rule_options, self.scripts)
         check_start_timeout(self.start_timeout_s)
         if self.rate is not None and not 0 < self.rate <= MOST_RATE:
@@ -158,6 +161,8 @@ class RunConfig:
     @classmethod
     def from_json(cls, value: dict[str, Any]) -> RunConfig:
         """Return the configuration in a run's ``config.json``. Unknown names (of a later version) are left out."""
-        names = {f.name for f in dataclasses.fields(cls)}
-        known: dict[str, Any] = {k: tuple(v) if isinstance(v, list) else v for k, v in value.items() if k in names}
-        return cls(**known)
+        names = {declared.name for declared in dataclasses.fields(cls)}
+        arguments: dict[str, Any] = {
+            name: tuple(item) if isinstance(item, list) else item for name, item in value.items() if name in names
+        }
+        return cls(**arguments)

@@ -40,13 +40,14 @@ from raftmon.setup.util.waiting import attempt, until
 MOST_S = 15.0
 """How long the last reads take at most; past that the keys not yet read stay unread, and the results say so."""
 
-_KEY, _VALUE = b'"key":', b',"value":'  # as EventWriter writes them
-_MOST_ERROR = 200
+_KEY = b'"key":'  # as EventWriter writes them
+_VALUE = b',"value":'
+_LONGEST_ERROR = 200
 """So much of a server's own words, which may fill a page, fits a sentence; the history has them whole."""
-_SAY_S = 4.0
-_AGAIN_S = 0.5
+_PROGRESS_S = 4.0
+_RETRY_S = 0.5
 """How long after a round that left something unread the next one begins."""
-_ALWAYS = 1000  # so few are read in their order
+_MOST_CALLS_IN_ORDER = 1000  # so few are read in their order
 FIRST_PROCESS = LAST_READS.start
 """Process ids of these reads, and indexes of their events, begin here, out of the way of every client's."""
 
@@ -67,15 +68,19 @@ def read_back(
     begins at another place of one ``random`` order, so that as many as possible are answered by some node. ``say`` is
     called with the progress.
     """
-    topology, history, adapter = cluster.topology, (folder or cluster.folder).history, cluster.adapter
+    topology = cluster.topology
+    history = (folder or cluster.folder).history
+    adapter = cluster.adapter
     nodes = topology.nodes
-    if not nodes or not (last := hooks(workload).last_calls()):
+    if not nodes or not (last_calls := hooks(workload).last_calls()):
         return FinalReads()
-    calls = list(enumerate(_of_used_keys(last, history)))
-    many = len(calls) > _ALWAYS
-    if many:
+
+    calls = list(enumerate(_skip_unused_keys(last_calls, history)))
+    is_shuffled = len(calls) > _MOST_CALLS_IN_ORDER
+    if is_shuffled:
         (random or Random(0)).shuffle(calls)
         say(f"last reads: up to {len(calls):,} through each node, for at most {most_s:g} s")
+
     lagging = await_settled(cluster, most_s)
     deadline = time.monotonic() + most_s
     events = EventWriter(history, FIRST_PROCESS)
@@ -90,33 +95,37 @@ def read_back(
 
     def ask_all(orders: Sequence[Sequence[tuple[int, Call]]], *, patient: bool) -> None:
         """Ask every node its calls. A node that does not answer is asked the next one only if ``patient``."""
-        asked = [
+        futures = [
             pool.submit(reader.ask, order, deadline, cluster.check_alive, patient=patient)
             for reader, order in zip(readers, orders, strict=True)
         ]
         began_s = time.monotonic()
-        while wait(asked, _SAY_S).not_done:
+        while wait(futures, _PROGRESS_S).not_done:
             elapsed_s = time.monotonic() - began_s
-            share = max(sum(reader.made for reader in readers) / sum(map(len, orders)), elapsed_s / most_s)
+            calls_share = sum(reader.calls_made for reader in readers) / sum(map(len, orders))
+            share = max(calls_share, elapsed_s / most_s)
             say(progress_line("last reads", elapsed_s, min(share, 1.0), most_s))
-        for each in asked:
-            each.result()
+        for future in futures:
+            future.result()
 
     try:
         with ThreadPoolExecutor(max_workers=len(nodes)) as pool:
-            apart = many or all(call.f == "read" for _, call in calls)  # a log's calls build on each other
-            starts = [len(calls) * number // len(nodes) if apart else 0 for number in range(len(nodes))]
+            are_independent = is_shuffled or all(
+                call.f == "read" for _, call in calls
+            )  # a log's calls build on each other
+            starts = [len(calls) * number // len(nodes) if are_independent else 0 for number in range(len(nodes))]
             ask_all([calls[start:] + calls[:start] for start in starts], patient=True)
-            while (left := _unanswered(calls, readers)) and time.monotonic() + _AGAIN_S <= deadline:
-                time.sleep(_AGAIN_S)
-                ask_all([left] * len(nodes), patient=False)
+            while (unanswered := _list_unanswered(calls, readers)) and time.monotonic() + _RETRY_S <= deadline:
+                time.sleep(_RETRY_S)
+                ask_all([unanswered] * len(nodes), patient=False)
     finally:
         for reader in readers:
             reader.session.close()
         events.close()
+
     by_node = {reader.node: len(reader.answered) for reader in readers}
-    error = next((reader.error for reader in readers if reader.error), "")[:_MOST_ERROR]
-    return FinalReads(len(calls), min(by_node.values()), len(_unanswered(calls, readers)), by_node, error)
+    error = next((reader.error for reader in readers if reader.error), "")[:_LONGEST_ERROR]
+    return FinalReads(len(calls), min(by_node.values()), len(_list_unanswered(calls, readers)), by_node, error)
 
 
 def _refuse_stale_node(node: str) -> Client:
@@ -124,7 +133,7 @@ def _refuse_stale_node(node: str) -> Client:
     raise Definite(f"{node} has not applied the last write")
 
 
-def _of_used_keys(calls: Sequence[Call], history: Path) -> Sequence[Call]:
+def _skip_unused_keys(calls: Sequence[Call], history: Path) -> Sequence[Call]:
     """Return the calls without reads of keys that no client used, because a slow system needs the time for the others.
 
     All are returned if some events have no key, as those of transactions.
@@ -136,7 +145,7 @@ def _of_used_keys(calls: Sequence[Call], history: Path) -> Sequence[Call]:
     return [call for call in calls if call.f != "read" or orjson.dumps(call.key) in keys] or calls
 
 
-def _unanswered(calls: Sequence[tuple[int, Call]], readers: Sequence[_NodeReader]) -> list[tuple[int, Call]]:
+def _list_unanswered(calls: Sequence[tuple[int, Call]], readers: Sequence[_NodeReader]) -> list[tuple[int, Call]]:
     answered = set().union(*(reader.answered for reader in readers))
     return [(number, call) for number, call in calls if number not in answered]
 
@@ -145,13 +154,13 @@ def _unanswered(calls: Sequence[tuple[int, Call]], readers: Sequence[_NodeReader
 class _NodeReader:
     """Reads from one node, on one thread at a time.
 
-    ``answered`` has the numbers of the successful calls, ``made`` counts all, and ``error`` is the first failure.
+    ``answered`` has the numbers of the successful calls, ``calls_made`` counts all, and ``error`` is the first failure.
     """
 
     node: str
     session: Session
     answered: set[int] = field(default_factory=set)
-    made: int = 0
+    calls_made: int = 0
     error: str = ""
 
     def ask(
@@ -162,12 +171,12 @@ class _NodeReader:
             if time.monotonic() > deadline:
                 return
             check()
-            self.made += 1
-            ended = self.session.perform(call, time.monotonic_ns())
-            if ended.outcome is Outcome.OK:
+            self.calls_made += 1
+            result = self.session.perform(call, time.monotonic_ns())
+            if result.outcome is Outcome.OK:
                 self.answered.add(number)
                 continue
-            self.error = self.error or ended.error
+            self.error = self.error or result.error
             if not patient:
                 return
 
@@ -184,49 +193,74 @@ def ask_stores(cluster: Cluster, timeout_s: float, folder: RunFolder | None = No
     revisions differ, the first differing keys are recorded, too. Nothing happens if the system has neither the
     capability Hash nor Inspect. ``folder`` is the cluster's by default.
     """
-    adapter, nodes = cluster.adapter, cluster.topology.nodes
-    hashes, inspect = capability(adapter, Hash), capability(adapter, Inspect)
+    adapter = cluster.adapter
+    nodes = cluster.topology.nodes
+    hashes = capability(adapter, Hash)
+    inspect = capability(adapter, Inspect)
     if hashes is None and inspect is not None:
         hashes = Digest(inspect)
     if hashes is None or not nodes:
         return
 
-    def newest_of(node: Host) -> int:
-        found, _ = attempt(lambda: hashes.hash_at(node, 0, timeout_s), ())
-        return found[1] if found else 0  # a node that does not respond is asked again at the common revision
-
-    applied = {} if inspect is None else _applied(inspect, nodes, timeout_s)
-    newest = {node.name: newest_of(node) for node in nodes}
-    revision = max(newest.values(), default=0)
-    if not revision:
+    applied = {} if inspect is None else _await_equal_indices(inspect, nodes, timeout_s)
+    newest = {node.name: _query_revision(hashes, node, timeout_s) for node in nodes}
+    common_revision = max(newest.values(), default=0)
+    if not common_revision:
         return
-    alike = len(applied) == len(nodes) and len(set(applied.values())) == 1
-    found: dict[str, dict[str, Any] | None] = {}
-    calls: dict[str, int] = {}
+
+    in_step = len(applied) == len(nodes) and len(set(applied.values())) == 1
+    states: dict[str, dict[str, Any]] = {}
+    call_ns: dict[str, int] = {}
     for node in nodes:
-        calls[node.name] = time.monotonic_ns()
-        wanted = (newest[node.name] or revision) if alike else revision
-        digest = _at(hashes, node, wanted, timeout_s)
-        if digest is None and newest[node.name]:  # it has not caught up: what it has, with how far it got
-            wanted = newest_of(node)
-            digest = _at(hashes, node, wanted, timeout_s) if wanted and node.name in applied else None
-        found[node.name] = None if digest is None else {"revision": wanted, "hash": digest}
-        if digest is not None and inspect is not None:
-            index = applied[node.name] if alike else inspect.applied_index(node, timeout_s)
-            found[node.name] |= {} if index is None else {"applied": index}  # type: ignore[operator]
-    answers = {name: value for name, value in found.items() if value is not None}
-    if inspect is not None and len({(value["revision"], value["hash"]) for value in answers.values()}) > 1:
-        with contextlib.suppress(Exception):  # a node that does not tell its keys has told its hash
-            stores = {node.name: stored(inspect, node, timeout_s) for node in nodes if node.name in answers}
-            for name, keys in differing_keys(stores).items():
-                answers[name]["keys"] = keys
-    with contextlib.closing(EventWriter((folder or cluster.folder).path / STORES)) as events:
-        for process, (name, value) in enumerate(found.items()):
-            events.put(calls[name], process, "invoke", "store", None, None, {"node": name, "host": "driver"})
-            events.put(time.monotonic_ns(), process, "fail" if value is None else "ok", "store", None, value, {})
+        call_ns[node.name] = time.monotonic_ns()
+        revision = (newest[node.name] or common_revision) if in_step else common_revision
+        digest = _await_hash(hashes, node, revision, timeout_s)
+        if digest is None and newest[node.name]:  # the node has not caught up, so record how far it got
+            revision = _query_revision(hashes, node, timeout_s)
+            if revision and node.name in applied:
+                digest = _await_hash(hashes, node, revision, timeout_s)
+        if digest is None:
+            continue
+
+        states[node.name] = {"revision": revision, "hash": digest}
+        if inspect is not None:
+            index = applied[node.name] if in_step else inspect.applied_index(node, timeout_s)
+            if index is not None:
+                states[node.name]["applied"] = index
+
+    if inspect is not None:
+        _add_differing_keys(states, inspect, nodes, timeout_s)
+    _write_states((folder or cluster.folder).path / STORES, states, call_ns)
 
 
-def _applied(inspect: Inspect, nodes: Sequence[Host], timeout_s: float) -> dict[str, int]:
+def _query_revision(hashes: Hash, node: Host, timeout_s: float) -> int:
+    """Return a node's newest revision, or 0 if it does not respond."""
+    hash_and_revision, _ = attempt(lambda: hashes.hash_at(node, 0, timeout_s), ())
+    return hash_and_revision[1] if hash_and_revision else 0
+
+
+def _add_differing_keys(
+    states: dict[str, dict[str, Any]], inspect: Inspect, nodes: Sequence[Host], timeout_s: float
+) -> None:
+    """Add the first keys in which the nodes differ to their ``states``, unless all hashes and revisions are equal."""
+    if len({(state["revision"], state["hash"]) for state in states.values()}) <= 1:
+        return
+    with contextlib.suppress(Exception):  # the hashes suffice if a node does not return its keys
+        stores = {node.name: stored(inspect, node, timeout_s) for node in nodes if node.name in states}
+        for name, keys in differing_keys(stores).items():
+            states[name]["keys"] = keys
+
+
+def _write_states(path: Path, states: dict[str, dict[str, Any]], call_ns: dict[str, int]) -> None:
+    """Write a history with one operation per queried node. It failed if the node has no state."""
+    with contextlib.closing(EventWriter(path)) as events:
+        for process, node in enumerate(call_ns):
+            outcome = "ok" if node in states else "fail"
+            events.put(call_ns[node], process, "invoke", "store", None, None, {"node": node, "host": "driver"})
+            events.put(time.monotonic_ns(), process, outcome, "store", None, states.get(node), {})
+
+
+def _await_equal_indices(inspect: Inspect, nodes: Sequence[Host], timeout_s: float) -> dict[str, int]:
     """Return each responding node's applied log index, if possible when all are equal."""
     deadline = time.monotonic() + _CATCH_UP_S
     while True:
@@ -239,15 +273,16 @@ def _applied(inspect: Inspect, nodes: Sequence[Host], timeout_s: float) -> dict[
 
 def stored(inspect: Inspect, node: Host, timeout_s: float) -> Iterator[tuple[str, Any]]:
     """Yield a node's data in the order of its keys. Raises what the adapter raises."""
-    after, contents = "", 0
-    while contents < _MOST_KEYS:
-        page = inspect.contents(node, _PAGE_KEYS, timeout_s, after)
+    after_key = ""
+    key_count = 0
+    while key_count < _MOST_KEYS:
+        page = inspect.contents(node, _PAGE_KEYS, timeout_s, after_key)
         yield from page.items()
-        contents += len(page)
-        last = max(page, default="")
-        if len(page) < _PAGE_KEYS or last <= after:
+        key_count += len(page)
+        last_key = max(page, default="")
+        if len(page) < _PAGE_KEYS or last_key <= after_key:
             return
-        after = last
+        after_key = last_key
 
 
 class Digest:
@@ -258,17 +293,19 @@ class Digest:
 
     def hash_at(self, node: Host, revision: int, timeout_s: float) -> tuple[int, int]:
         """Return (digest, applied index). Raises RaftmonError if the node is not at that index all the time."""
-        before = self._inspect.applied_index(node, timeout_s)
+        index = self._inspect.applied_index(node, timeout_s)
         digest = hashlib.blake2b(digest_size=8)
         for entry in stored(self._inspect, node, timeout_s):
             digest.update(orjson.dumps(entry, option=orjson.OPT_APPEND_NEWLINE))
-        if before is None or self._inspect.applied_index(node, timeout_s) != before or revision not in (0, before):
+        if index is None or self._inspect.applied_index(node, timeout_s) != index or revision not in (0, index):
             raise RaftmonError(f"{node.name} is not at index {revision}, or did not stay there")
-        return int.from_bytes(digest.digest()), before
+        return int.from_bytes(digest.digest()), index
 
 
-def _at(hashes: Hash, node: Host, revision: int, timeout_s: float) -> int | None:
+def _await_hash(hashes: Hash, node: Host, revision: int, timeout_s: float) -> int | None:
     """Return the hash at a revision, as soon as the node has reached it. None if it does not."""
     # It raises while the node is behind ("required revision is a future revision"), or does not respond.
-    found = until(lambda: attempt(lambda: hashes.hash_at(node, revision, timeout_s), ())[0], _CATCH_UP_S, 0.1)
-    return found[0] if found else None
+    hash_and_revision = until(
+        lambda: attempt(lambda: hashes.hash_at(node, revision, timeout_s), ())[0], _CATCH_UP_S, 0.1
+    )
+    return hash_and_revision[0] if hash_and_revision else None

@@ -3,7 +3,7 @@
 The nodes leave hundreds of megabytes of preallocated files. After a valid verdict, all but their output (``*.log``) is
 removed, unless the user wants to keep it. After another verdict, zeros become holes, and all files read as before.
 
-Checkers, numpy and the report take a quarter of a second to import. ``phases`` imports this module while clients work.
+Checkers, numpy and the report take a quarter of a second to import. ``runner`` imports this module while clients work.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ def conclude(folder: RunFolder, facts: RunFacts, log: EventLog, *, keep_data: bo
     return results
 
 
-_BEGINS = {"node killed": "kill", "node paused": "pause"}
-_ENDS = {"node started": "kill", "node resumed": "pause"}
-_DID = {"kill": "killed", "pause": "paused"}
+_ACTION_BEGUN_BY = {"node killed": "kill", "node paused": "pause"}
+_ACTION_ENDED_BY = {"node started": "kill", "node resumed": "pause"}
+_PAST_TENSE = {"kill": "killed", "pause": "paused"}
 
 
 def note_session(folder: RunFolder, facts: RunFacts) -> None:
@@ -50,35 +50,40 @@ def note_session(folder: RunFolder, facts: RunFacts) -> None:
     If no clients were started, it begins with the first recorded operation, or the first of these actions.
     """
     folder.history.touch()  # there may have been no operation
-    records = _records(folder, [(one["start_ns"], one["in_force_ns"]) for one in facts.faults if one["in_force_ns"]])
+    starts = [(fault["start_ns"], fault["in_force_ns"]) for fault in facts.faults if fault["in_force_ns"]]
+    records = _read_manual_faults(folder, starts)
     if facts.began_ns is None:
         moments = [record.start_ns for record in records if record.start_ns is not None]
         facts.began_ns = min([*moments, *read_history(folder.path).columns.call_ns.tolist()], default=None)
     facts.faults = [*facts.faults, *(record.to_json() for record in records)]
 
 
-def _records(folder: RunFolder, starts: Sequence[tuple[int, int]]) -> list[FaultRecord]:
+def _read_manual_faults(folder: RunFolder, starts: Sequence[tuple[int, int]]) -> list[FaultRecord]:
     """Return what the user did. ``starts`` are the times (from, until) in which faults, not users, affected nodes."""
-    found: list[FaultRecord] = []
-    open_: dict[tuple[str, str], FaultRecord] = {}
+    records: list[FaultRecord] = []
+    unhealed: dict[tuple[str, str], FaultRecord] = {}
     with folder.events.open("rb") as lines:
         for event in json_objects(lines):
-            name, node, time_ns = str(event.get("event")), str(event.get("node")), int(event.get("time_ns", 0))
-            if (what := _BEGINS.get(name)) is not None and (what, node) not in open_:
+            name = str(event.get("event"))
+            node = str(event.get("node"))
+            time_ns = int(event.get("time_ns", 0))
+
+            if (action := _ACTION_BEGUN_BY.get(name)) is not None and (action, node) not in unhealed:
                 if any(begin <= time_ns <= end for begin, end in starts):
                     continue
-                record = FaultRecord(PlannedFault(f"{what}-{node}", 0.0, 0.0), time_ns, time_ns)
-                record.effect = Effect(f"{_DID[what]} {node}", (node,))
-                found.append(record)
-                open_[what, node] = record
-            elif (what := _ENDS.get(name)) is not None and (what, node) in open_:
-                open_.pop((what, node)).stop_ns = time_ns
-    return found
+                record = FaultRecord(PlannedFault(f"{action}-{node}", 0.0, 0.0), time_ns, time_ns)
+                record.effect = Effect(f"{_PAST_TENSE[action]} {node}", (node,))
+                records.append(record)
+                unhealed[action, node] = record
+            elif (action := _ACTION_ENDED_BY.get(name)) is not None and (action, node) in unhealed:
+                unhealed.pop((action, node)).stop_ns = time_ns
+    return records
 
 
 _CHUNK = 1 << 16
-_LEAST = 1 << 20
-_KEEP_SIZE, _PUNCH_HOLE = 1, 2
+_SMALLEST_SPARSE_BYTES = 1 << 20
+_KEEP_SIZE = 1
+_PUNCH_HOLE = 2
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -98,8 +103,12 @@ def tidy(folder: RunFolder, *, valid: bool, keep: bool, hurry: bool = False) -> 
 
 def remove_node_data(nodes: Path) -> None:
     """Remove everything in the nodes' folders except their logs (``*.log``)."""
-    for node in nodes.iterdir() if nodes.is_dir() else ():
-        for path in node.iterdir() if node.is_dir() and not node.is_symlink() else ():
+    if not nodes.is_dir():
+        return
+    for node in nodes.iterdir():
+        if not node.is_dir() or node.is_symlink():
+            continue
+        for path in node.iterdir():
             if path.is_dir() and not path.is_symlink():
                 shutil.rmtree(path, ignore_errors=True)
             elif path.suffix != ".log":
@@ -111,29 +120,30 @@ def _make_sparse(path: Path) -> None:
 
     ``fallocate --dig-holes`` leaves blocks that were allocated and never written, and some systems have many of them.
     """
-    if path.stat().st_size < _LEAST:
+    if path.stat().st_size < _SMALLEST_SPARSE_BYTES:
         return
     with path.open("r+b") as file:
-        for start, stop in _regions(file.fileno(), path.stat().st_size):
-            where = ctypes.c_int64(start), ctypes.c_int64(stop - start)
-            if _libc.fallocate(file.fileno(), _KEEP_SIZE | _PUNCH_HOLE, *where) != 0:
+        for start, stop in _find_zero_regions(file.fileno(), path.stat().st_size):
+            offset_and_length = ctypes.c_int64(start), ctypes.c_int64(stop - start)
+            if _libc.fallocate(file.fileno(), _KEEP_SIZE | _PUNCH_HOLE, *offset_and_length) != 0:
                 return
 
 
-def _regions(descriptor: int, size: int) -> Iterator[tuple[int, int]]:
+def _find_zero_regions(descriptor: int, size: int) -> Iterator[tuple[int, int]]:
     """Yield (start, stop) of regions that read as zeros: holes of lseek(2), or written zeros."""
     offset = 0
     while offset < size:
         try:
-            data = os.lseek(descriptor, offset, os.SEEK_DATA)
+            data_start = os.lseek(descriptor, offset, os.SEEK_DATA)
         except OSError:  # nothing but holes from here on
-            data = size
-        if data > offset:
-            yield offset, data
-        offset = data
-        end = os.lseek(descriptor, offset, os.SEEK_HOLE) if offset < size else size
-        while offset < end:
-            chunk = os.pread(descriptor, min(_CHUNK, end - offset), offset)
+            data_start = size
+        if data_start > offset:
+            yield offset, data_start
+
+        offset = data_start
+        data_end = os.lseek(descriptor, offset, os.SEEK_HOLE) if offset < size else size
+        while offset < data_end:
+            chunk = os.pread(descriptor, min(_CHUNK, data_end - offset), offset)
             if not chunk:
                 return
             if not chunk.strip(b"\0"):

@@ -55,7 +55,7 @@ class Interruption:
         self._give_up = give_up
         self._end_s = end_s
         self._leave = leave
-        self._before: dict[signal.Signals, Any] = {}
+        self._previous_handlers: dict[signal.Signals, Any] = {}
         self._timer: threading.Timer | None = None
 
     @property
@@ -67,34 +67,35 @@ class Interruption:
         if threading.current_thread() is threading.main_thread():
             for number in SIGNALS:
                 handler: Any = signal.getsignal(number)
-                ours = getattr(handler, "__func__", None) is Interruption._on_signal
-                if ours or handler is signal.default_int_handler:
-                    self._before[number] = signal.signal(number, self._on_signal)
+                is_outer_interruption = getattr(handler, "__func__", None) is Interruption._on_signal
+                if is_outer_interruption or handler is signal.default_int_handler:
+                    self._previous_handlers[number] = signal.signal(number, self._on_signal)
         return self
 
     def __exit__(self, *_: object) -> None:
-        for number, handler in self._before.items():
+        for number, handler in self._previous_handlers.items():
             signal.signal(number, handler)
-        self._before.clear()
+        self._previous_handlers.clear()
         if self._timer is not None:
             self._timer.cancel()
 
     @contextlib.contextmanager
     def at_prompt(self) -> Iterator[None]:
         """Let Ctrl-C interrupt only the line at a prompt, and other signals raise SystemExit."""
-        for number in self._before:
+        for number in self._previous_handlers:
             signal.signal(number, signal.default_int_handler if number == signal.SIGINT else self._leave_prompt)
         try:
             yield
         finally:
-            for number in self._before:
+            for number in self._previous_handlers:
                 signal.signal(number, self._on_signal)
 
     def _on_signal(self, number: int, _frame: FrameType | None) -> None:
+        # An exception would be lost during a fork, so the signal is sent again later.
         if getattr(_fork, "running", False):
-            again = threading.Timer(_AGAIN_S, os.kill, (os.getpid(), number))
-            again.daemon = True
-            again.start()
+            resend = threading.Timer(_AGAIN_S, os.kill, (os.getpid(), number))
+            resend.daemon = True
+            resend.start()
         elif self._is_first(number):
             raise KeyboardInterrupt
 
@@ -123,10 +124,12 @@ class Interruption:
 
 def _leave_closed_terminal() -> None:
     """Redirect output to a closed terminal to /dev/null, because each write would fail."""
-    for number in range(3):
+    for descriptor in range(3):
         with contextlib.suppress(OSError):
-            found = os.fstat(number)
-            if stat.S_ISCHR(found.st_mode) and os.major(found.st_rdev) != _MEMORY_DEVICES and not os.isatty(number):
+            status = os.fstat(descriptor)
+            # A terminal that was closed is still a character device, but no longer a tty.
+            was_terminal = stat.S_ISCHR(status.st_mode) and os.major(status.st_rdev) != _MEMORY_DEVICES
+            if was_terminal and not os.isatty(descriptor):
                 nowhere = os.open(os.devnull, os.O_RDWR)
-                os.dup2(nowhere, number)
+                os.dup2(nowhere, descriptor)
                 os.close(nowhere)

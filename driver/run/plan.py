@@ -81,11 +81,11 @@ class RunPlan:
     def cluster_options(self) -> ClusterOptions:
         """The options of the cluster."""
         config = self.config
-        same = {one.name for one in fields(ClusterOptions)} & {one.name for one in fields(RunConfig)}
-        given: dict[str, Any] = {name: getattr(config, name) for name in same}
-        given["rules"] = (*self.placement.rules, *config.rules)
+        shared_fields = {field.name for field in fields(ClusterOptions)} & {field.name for field in fields(RunConfig)}
+        values: dict[str, Any] = {name: getattr(config, name) for name in shared_fields}
+        values["rules"] = (*self.placement.rules, *config.rules)
         return ClusterOptions(
-            **given, client_traffic=self.client_traffic, disks=self.disks, system_options=config.adapter_options()
+            **values, client_traffic=self.client_traffic, disks=self.disks, system_options=config.adapter_options()
         )
 
     def cluster_plan(self, adapter: Adapter | None = None) -> ClusterPlan:
@@ -108,37 +108,51 @@ def make_plan(config: RunConfig, adapter: Adapter | None = None) -> RunPlan:
     """
     adapter = adapter or system(config.system, config.adapter_options())
     has_nodes = hooks(adapter).nodes_needed
-    if hooks(adapter).transparent:  # its nodes can only listen on the address their peers know them by
-        config = replace(config, transparent=True)
-    variables = environment.choose_variables(hooks(adapter).environment_prefix, config.options)
-    if variables and config.system in SYSTEMS:  # recorded as an option, so that a replay has them too
-        config = replace(config, options={**config.options, environment.OPTION: variables})
-    config = _omit_missing_cas(config, adapter)
+    config = _fit_to_system(config, adapter)
     check_needs(workload(config.workload, config.workload_parameters()), adapter)
+
     placement = _place(config)
     if not has_nodes:
         placement = replace(placement, topology=replace(placement.topology, nodes=()))
         config = replace(config, monitored=False)  # there are no wires to stand on
+
     codec = spoken_codec(adapter, config.codecs)  # in any case: a codec that cannot be loaded is reported here
     application_hosts = tuple(host.name for host in placement.topology.clients[: len(config.instance_commands)])
     cluster = PlannedCluster(placement.topology, adapter, codec if config.record else None, application_hosts)
-    faults, kinds = _faults(config, cluster)
+    faults, kinds = _choose_faults(config, cluster)
     if has_nodes and (spares := sum(kinds[fault.name].spares for fault in faults)):
         placement = _place(config, spares)
         cluster = replace(cluster, topology=placement.topology)
-    faults = _possible(faults, kinds, config, cluster)
-    names = [host.name for host in placement.topology.hosts()]
-    check_triggers(faults, names)
-    known = placement.topology.node_names()
-    for option, asked in (("--pin", config.pin.split(",") if config.pin else ()), ("--server", config.servers)):
-        if strange := [name.strip() for name in asked if name.strip() not in known]:
-            raise InputError(f"{option}: unknown node {strange[0]!r} (available: {', '.join(known)})")
+    faults = _keep_possible(faults, kinds, config, cluster)
+
+    check_triggers(faults, [host.name for host in placement.topology.hosts()])
+    _check_node_names(config, placement.topology.node_names())
     if placement.rules and not config.monitored:
         raise InputError("the links of a topology are the monitor's work: leave --no-monitor out, or the link options")
     _check_rules(config, cluster)
+
     client_traffic = placement.client_traffic or any(kinds[fault.name].client_traffic for fault in faults)
     disks = any(kinds[fault.name].disks for fault in faults)
     return RunPlan(config, placement.topology, tuple(faults), client_traffic, placement, disks)
+
+
+def _fit_to_system(config: RunConfig, adapter: Adapter) -> RunConfig:
+    """Return the configuration with the settings that the system requires."""
+    if hooks(adapter).transparent:  # its nodes can only listen on the address their peers know them by
+        config = replace(config, transparent=True)
+
+    variables = environment.choose_variables(hooks(adapter).environment_prefix, config.options)
+    if variables and config.system in SYSTEMS:  # recorded as an option, so that a replay has them too
+        config = replace(config, options={**config.options, environment.OPTION: variables})
+    return _omit_missing_cas(config, adapter)
+
+
+def _check_node_names(config: RunConfig, nodes: Sequence[str]) -> None:
+    """Raise InputError if ``--pin`` or ``--server`` names a node that does not exist."""
+    pinned = config.pin.split(",") if config.pin else ()
+    for option, names in (("--pin", pinned), ("--server", config.servers)):
+        if unknown := [name.strip() for name in names if name.strip() not in nodes]:
+            raise InputError(f"{option}: unknown node {unknown[0]!r} (available: {', '.join(nodes)})")
 
 
 def _omit_missing_cas(config: RunConfig, adapter: Adapter) -> RunConfig:
@@ -160,17 +174,18 @@ def provide(plan: RunPlan) -> None:
         from raftmon.driver.checkers.registry import installed_checkers
 
         installed_checkers()
+
     for fault in plan.faults:
-        for option, known in fault_kind(fault.name, plan.topology.node_names()).options.items():
-            if known.selects == "server":
-                with_server(plan.config.system, fault.options.get(option, known.default) or None, {})
+        for option, declaration in fault_kind(fault.name, plan.topology.node_names()).options.items():
+            if declaration.selects == "server":
+                with_server(plan.config.system, fault.options.get(option, declaration.default) or None, {})
 
 
 _ON_ANY_NODE = {"partial-partition": "full-partition-one", "kill-leader": "kill-one"}
 """The default faults of systems whose leader cannot be determined."""
 
 
-def _faults(config: RunConfig, cluster: PlannedCluster) -> tuple[list[PlannedFault], dict[str, FaultKind]]:
+def _choose_faults(config: RunConfig, cluster: PlannedCluster) -> tuple[list[PlannedFault], dict[str, FaultKind]]:
     """Return the faults that ``--fault`` requests, and the row of each by name.
 
     If the leader cannot be determined, default and random faults affect any node. They include no crash unless the
@@ -178,31 +193,35 @@ def _faults(config: RunConfig, cluster: PlannedCluster) -> tuple[list[PlannedFau
     """
     nodes = cluster.topology.node_names()
     kind_of = functools.partial(fault_kind, nodes=nodes)
-    drawn = [name for name in random_faults() if not (cluster.leaderless and fault_kind(name).asks_for_leader({}))]
+    random_candidates = [
+        name for name in random_faults() if not (cluster.leaderless and fault_kind(name).asks_for_leader({}))
+    ]
     survives_crash = CRASH in hooks(cluster.adapter).survives
-    drawn = [name for name in drawn if survives_crash or fault_kind(name).hard != CRASH]
+    random_candidates = [name for name in random_candidates if survives_crash or fault_kind(name).hard != CRASH]
     planned = plan_faults(
-        config.faults, kind_of, config.duration_s, seed=config.seed, mtbf_s=config.mtbf_s, random_from=drawn
+        config.faults, kind_of, config.duration_s, seed=config.seed, mtbf_s=config.mtbf_s, random_from=random_candidates
     )
+
     if config.faults == DEFAULT_FAULTS and not survives_crash:
         planned = [fault for fault in planned if kind_of(fault.name).hard != CRASH]
     if config.faults == DEFAULT_FAULTS and not nodes:
         planned = []
     elif config.faults == DEFAULT_FAULTS and cluster.leaderless:
         planned = [replace(fault, name=_ON_ANY_NODE.get(fault.name, fault.name)) for fault in planned]
+
     if planned and not nodes:
         raise InputError(f"--fault: {config.system} has no nodes of its own to do anything to; use --fault none")
     if planned and not config.monitored:
         raise InputError("--fault needs the monitor: leave --no-monitor out, or use --fault none")
+
     kinds = {fault.name: kind_of(fault.name) for fault in planned}
-    mtbf = {"mtbf": f"{config.mtbf_s:g}s"}  # also of faults that come and go, unless they have their own
-    return [
-        replace(fault, options={**mtbf, **fault.options}) if "mtbf" in kinds[fault.name].options else fault
-        for fault in planned
-    ], kinds
+    for index, fault in enumerate(planned):
+        if "mtbf" in kinds[fault.name].options:  # --mtbf is also the default of faults that come and go
+            planned[index] = replace(fault, options={"mtbf": f"{config.mtbf_s:g}s", **fault.options})
+    return planned, kinds
 
 
-def _possible(
+def _keep_possible(
     faults: Sequence[PlannedFault], kinds: Mapping[str, FaultKind], config: RunConfig, cluster: PlannedCluster
 ) -> list[PlannedFault]:
     """Return the faults that are possible on this cluster. Raises InputError if a requested one is not.
@@ -229,13 +248,16 @@ def _check_rules(config: RunConfig, cluster: PlannedCluster) -> None:
             "arrive: this needs the monitor, and a system whose messages raftmon edits (docs/raft.md), without "
             "--no-record"
         )
+
     if (config.rules or config.scripts) and not config.monitored:
         why = "leave --no-monitor out" if cluster.topology.nodes else f"{config.system} has no nodes that send packets"
         raise InputError(f"--rule and --rules are the monitor's work: {why}")
+
     if config.rules:
         from raftmon.monitor.control.possible_rules import check_rules  # a run without rules is spared its import
 
         check_rules(config.rules, cluster.topology, cluster.codec, tls=hooks(cluster.adapter).peers_use_tls)
+
     for script in config.scripts:
         if not Path(script).is_file():
             raise InputError(f"--rules: there is no file {script}")
@@ -251,6 +273,7 @@ def _place(config: RunConfig, spares: int = 0) -> Placement:
         quality=Quality(config.link_latency_ms, config.link_jitter_ms, config.link_loss_percent),
         spares=spares,
     )
+
     hosts = len(placement.topology.clients)
     if hosts < len(config.instance_commands):
         raise InputError(f"the topology {config.topology} has {hosts} client hosts: run at most that many instances")

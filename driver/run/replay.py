@@ -30,13 +30,13 @@ from raftmon.setup.plugins.registry import is_file
 
 _FAULT_FILE = re.compile(r"[^()@,]+\.py(?=[(@,:]|$)")
 
-_STARTS = re.compile(
+_MAY_RUN_CODE = re.compile(
     r"/|cmd|command|exec|eval|agent|module|plugin|preload|init|OnError|OnOutOfMemory|class-?path|-cp\b|-jar\b", re.I
 )
 """Flags of servers that can start a program, load code or name a file (Redis, MariaDB, Java)."""
 
 PLAN = "plan.json"
-_BEFORE_THERE_WAS: Mapping[str, Mapping[str, Any]] = {
+_IMPLIED_IN_OLD_RUNS: Mapping[str, Mapping[str, Any]] = {
     "lease": {"leases": 1},
     "lock": {"long": 0.0},
     "set": {"at_once": 1},
@@ -50,26 +50,28 @@ def replayed(folder: RunFolder, *, trusted: bool) -> RunConfig:
 
     Raises InputError if it is unreadable or invalid, or if it would execute code without ``trusted``.
     """
-    found = folder.load(CONFIG)
-    value = found.get("config") if isinstance(found, dict) else None
-    if not isinstance(value, dict):
+    saved = folder.load(CONFIG)
+    values = saved.get("config") if isinstance(saved, dict) else None
+    if not isinstance(values, dict):
         raise InputError(f"--replay: {folder.path} has no {CONFIG} that can be read: name the folder of a whole run")
-    if isinstance(scenario := found.get("scenario"), str):
-        command = f"raftmon reproduce {found.get('where', scenario)}"
+    if isinstance(scenario := saved.get("scenario"), str):
+        command = f"raftmon reproduce {saved.get('where', scenario)}"
         raise InputError(f"--replay: {folder.path} played a scenario: {command} plays it")
-    if value.get("attached"):
+    if values.get("attached"):
         raise InputError(f"--replay: raftmon did not start the cluster of {folder.path}: use raftmon monitor again")
+
     where = f"--replay: {folder.path / CONFIG}"
     hints = get_type_hints(RunConfig)
     for field in fields(RunConfig):
-        if field.name in value and not _is(value[field.name], hints[field.name]):
-            given = str(value[field.name])[:60]
+        if field.name in values and not _has_type(values[field.name], hints[field.name]):
+            given = str(values[field.name])[:60]
             raise InputError(f"{where}: {field.name} is {given!r}, which no run of raftmon writes")
-    config = RunConfig.from_json(value)
+
+    config = RunConfig.from_json(values)
     check_code(code_of(config), where, trusted=trusted)
     config = _without_callers_environment(config)
     plan = folder.load(PLAN)
-    parameters = plan.get("workload") if isinstance(plan, dict) else found.get("workload")
+    parameters = plan.get("workload") if isinstance(plan, dict) else saved.get("workload")
     return _with_parameters(config, parameters) if isinstance(parameters, Mapping) else config
 
 
@@ -86,39 +88,46 @@ def _without_callers_environment(config: RunConfig) -> RunConfig:
 
 def _with_parameters(config: RunConfig, recorded: Mapping[str, Any]) -> RunConfig:
     """Return the configuration with the recorded parameters of the workload, if their defaults have changed."""
-    known = workload_kind(config.workload).parameters()
-    today = {name: one.default for name, one in known.items()} | config.workload_parameters()
-    then = {**_BEFORE_THERE_WAS.get(config.workload, {}), **recorded}
+    parameters = workload_kind(config.workload).parameters()
+    current = {name: parameter.default for name, parameter in parameters.items()} | config.workload_parameters()
+    original = {**_IMPLIED_IN_OLD_RUNS.get(config.workload, {}), **recorded}
     changed = {
         name: value
-        for name, value in then.items()
-        if name in today and today[name] != value and isinstance(value, str | int | float)
+        for name, value in original.items()
+        if name in current and current[name] != value and isinstance(value, str | int | float)
     }
-    given = [option for option in config.workload_options if option.partition("=")[0].strip() not in changed]
-    options = (*given, *(f"{name}={value}" for name, value in changed.items()))
+
+    unchanged_options = [
+        option for option in config.workload_options if option.partition("=")[0].strip() not in changed
+    ]
+    options = (*unchanged_options, *(f"{name}={value}" for name, value in changed.items()))
     return replace(config, workload_options=options) if changed else config
 
 
 def code_of(config: RunConfig) -> list[str]:
     """Return the files that a run executes and raftmon did not download itself, and flags that refer to files."""
-    kinds = (*config.codecs, config.system, config.workload, config.topology)
-    found = [*config.programs, *config.scripts, *(name for name in kinds if is_file(name))]
-    found += [name.strip() for name in _FAULT_FILE.findall(config.faults)]
+    plugins = (*config.codecs, config.system, config.workload, config.topology)
+    code = [*config.programs, *config.scripts, *(name for name in plugins if is_file(name))]
+    code += [name.strip() for name in _FAULT_FILE.findall(config.faults)]
+
     is_command = config.system in SYSTEMS and SYSTEMS[config.system].server_is_command
     for server in (config.adapter_options().get("server"), *config.servers.values()):
         if server is not None and (is_command or not Path(server).resolve().is_relative_to(cache_folder().resolve())):
-            found.append(str(server))
+            code.append(str(server))
+
     options = [value for name, value in config.options.items() if name != "server"]
-    given = [word for value in options for word in (value if isinstance(value, list) else [value])]
-    return found + [word for word in (*config.server_flags, *given) if isinstance(word, str) and _STARTS.search(word)]
+    option_words = [word for value in options for word in (value if isinstance(value, list) else [value])]
+    return code + [
+        word for word in (*config.server_flags, *option_words) if isinstance(word, str) and _MAY_RUN_CODE.search(word)
+    ]
 
 
-def _is(value: Any, hint: Any) -> bool:
+def _has_type(value: Any, hint: Any) -> bool:
     """Whether a JSON value has the type of a RunConfig's field."""
     if get_origin(hint) in (Union, types.UnionType):
-        return any(_is(value, one) for one in get_args(hint))
+        return any(_has_type(value, item) for item in get_args(hint))
     if get_origin(hint) is tuple:
-        return isinstance(value, list) and all(isinstance(one, str) for one in value)
+        return isinstance(value, list) and all(isinstance(item, str) for item in value)
     if get_origin(hint) is dict:
         return isinstance(value, Mapping)
     if hint is float:
@@ -147,25 +156,30 @@ _UNITS = {"_s": "s", "_ms": "ms", "_percent": "%"}
 
 def options_of(config: RunConfig) -> list[str]:
     """Return the options of ``raftmon run`` that create this configuration, including the seed, without defaults."""
-    plain = RunConfig()
+    defaults = RunConfig()
     servers = [f"{node}={spec}" for node, spec in config.servers.items()]
     servers += [config.server] if config.server is not None else []
-    found = ["--server", ",".join(servers)] if servers else []
+    words = ["--server", ",".join(servers)] if servers else []
+
     for field in fields(RunConfig):
-        name, value = field.name, getattr(config, field.name)
-        if name in ("server", "servers", "options", "seed") or value == getattr(plain, name):
+        name = field.name
+        value = getattr(config, field.name)
+        if name in ("server", "servers", "options", "seed") or value == getattr(defaults, name):
             continue
-        ending = next((ending for ending in _UNITS if name.endswith(ending)), "")
-        option = f"--{_OPTIONS.get(name, name.removesuffix(ending).replace('_', '-'))}"
+
+        unit_suffix = next((unit_suffix for unit_suffix in _UNITS if name.endswith(unit_suffix)), "")
+        option = f"--{_OPTIONS.get(name, name.removesuffix(unit_suffix).replace('_', '-'))}"
         if isinstance(value, bool):
-            found.append(option)
+            words.append(option)
         elif isinstance(value, tuple):
-            found += [f"{option}={one}" for one in value]  # it may begin with a dash
+            words += [f"{option}={item}" for item in value]  # it may begin with a dash
         else:
-            found += [option, f"{plain_number(value)}{_UNITS[ending]}" if ending else f"{value}"]
+            words += [option, f"{plain_number(value)}{_UNITS[unit_suffix]}" if unit_suffix else f"{value}"]
+
     for name, value in config.options.items():
         if name == "lie" and isinstance(value, list):
-            found.append(f"--lie={','.join(value)}")
+            words.append(f"--lie={','.join(value)}")
         elif name != "lie_seed":  # it is the seed
-            found.append(f"--system-option={name}={value if isinstance(value, str) else orjson.dumps(value).decode()}")
-    return [*found, "--seed", config.seed]
+            text = value if isinstance(value, str) else orjson.dumps(value).decode()
+            words.append(f"--system-option={name}={text}")
+    return [*words, "--seed", config.seed]

@@ -39,20 +39,23 @@ from raftmon.setup.plugins.user_code import UserCodeFailed, place_in_user_code, 
 from raftmon.setup.util.eventlog import open_event_log
 from raftmon.setup.util.waiting import until
 
-_LITTLE_MB = 256.0
+_LOW_DISK_MB = 256.0
 """With less than this free, the disk may be why a server or the recorder failed: etcd takes 64 MB a node."""
 
 
-def said_of(error: BaseException, folder: RunFolder) -> str:
+def describe_error(error: BaseException, folder: RunFolder) -> str:
     """Return the message for an error, with the free disk space if that may be the reason."""
     free_mb = folder.free_bytes / 1e6
     text = str(error) or type(error).__name__
-    if is_full(error) and free_mb > _LITTLE_MB:  # another disk: standard output's, say; or a limit of this user
+    has_room = free_mb > _LOW_DISK_MB
+    if is_full(error) and has_room:  # another disk, such as that of standard output, or a limit of this user
         left = f"{free_mb:,.0f} MB are free in {folder.path}"
         return f"what the run writes finds no room ({error}), and it ended there; {left}"
+
+    is_own_failure = isinstance(error, RaftmonError) and not isinstance(error, InputError)
     if is_full(error):
         text = f"the disk is full ({error}), and the run ended there"
-    elif not isinstance(error, RaftmonError) or isinstance(error, InputError) or free_mb > _LITTLE_MB:
+    elif has_room or not is_own_failure:
         return text
     return (
         f"{text}\nonly {free_mb:.1f} MB are free on the disk that holds {folder.path} (etcd takes 64 MB a node for its "
@@ -72,6 +75,8 @@ LEAD_S = 0.1
 """From the order to begin until second 0: long enough for every client host to hear of it."""
 LEADER_S = 20.0
 """How long a cluster may take to have a leader, before the work and after the heal."""
+HEAL_S = 60.0
+"""How long the faults may take to heal after the work."""
 HURRY_S = 2.0
 """How long each step after the work may take in a run that was interrupted; together they stay below END_S."""
 
@@ -107,7 +112,8 @@ class Run:
         self._plan = make_plan(config, self._adapter)
         self._config = self._plan.config
         self._progress = progress
-        self._interact, self._in_memory = interact, in_memory
+        self._interact = interact
+        self._in_memory = in_memory
         self._facts = RunFacts()
         self._fleet: ClientFleet  # made with the cluster
         self._workers: FaultWorkers | None = None
@@ -136,6 +142,7 @@ class Run:
                             self._work_and_heal(cluster, fleet)
                         self._final_reads(cluster)
                 self._log.info("cluster down")
+
                 if finish is not None:
                     finish(self._folder, self._facts)
                 if self._interact is not None:
@@ -150,18 +157,20 @@ class Run:
     def _prepare(self) -> None:
         """Save the plan before anything happens."""
         self._folder.reserve()
-        started: dict[str, object] = {"monotonic_ns": time.monotonic_ns(), "wall_ns": time.time_ns(), "format": 1}
+        metadata: dict[str, object] = {"monotonic_ns": time.monotonic_ns(), "wall_ns": time.time_ns(), "format": 1}
         if not hooks(self._adapter).peers_talk:
-            started["peers_talk"] = False
+            metadata["peers_talk"] = False
         if promises := hooks(self._adapter).promises:
-            started["promises"] = dict(promises)
+            metadata["promises"] = dict(promises)
         if tuple(survives := hooks(self._adapter).survives) != SURVIVES:
-            started["survives"] = list(survives)
-        if (needed := hooks(self._adapter).needs_majority) is not None:
-            started["needs_majority"] = needed
-        self._folder.save(CONFIG, {**self._plan.to_json(), **started})
+            metadata["survives"] = list(survives)
+        if (needs_majority := hooks(self._adapter).needs_majority) is not None:
+            metadata["needs_majority"] = needs_majority
+
+        self._folder.save(CONFIG, {**self._plan.to_json(), **metadata})
         (self._folder.path / "plan.json").write_bytes(self._plan.to_bytes())
         self._folder.announce()
+
         self._log.info("run started", config=self._config.to_json())
         for fault in self._plan.faults:
             if fault.cut_short:
@@ -170,7 +179,8 @@ class Run:
     @contextlib.contextmanager
     def _cluster_up(self) -> Iterator[Cluster]:
         self._progress.phase("starting the cluster")
-        plan, config = self._plan, self._config
+        plan = self._plan
+        config = self._config
         cluster = Cluster.create(plan.cluster_plan(self._adapter), self._folder, say=self._progress.event)
         with contextlib.ExitStack() as stack:
             if self._in_memory:
@@ -188,6 +198,7 @@ class Run:
         """Yield the client hosts. Each client has had a response from its node."""
         self._facts.leader_before = await_leader(cluster, LEADER_S)
         self._facts.health_before = quorum_answers(cluster, self._config.op_timeout_s)
+
         self._progress.phase("connecting clients")
         self._fleet.wait_connected(check=cluster.check_alive)
         for node, reason in self._fleet.refusals().items():
@@ -196,12 +207,14 @@ class Run:
         for sentence in self._fleet.left_out():
             self._log.warning("workload leaves out", sentence=sentence)
             self._progress.event(sentence)
+
         with log_statuses(cluster.statuses, self._log):
             yield self._fleet
 
     def _work_and_heal(self, cluster: Cluster, fleet: ClientFleet) -> None:
         """Run clients and faults until the clients have ended and the faults are healed."""
-        config, facts = self._config, self._facts
+        config = self._config
+        facts = self._facts
         workers = self._workers = FaultWorkers(cluster, self._plan.faults, config.seed, self._progress.event)
         facts.began_ns = begin_ns = time.monotonic_ns() + round(LEAD_S * 1e9)
         self._progress.began(begin_ns)
@@ -209,7 +222,8 @@ class Run:
         fleet.begin(begin_ns, config.duration_s)
         self._log.info("workload began", begin_ns=begin_ns)
         workers.begin(begin_ns)
-        # There is time for it now. On a thread, as Ctrl-C must not meet the main one in the middle of an import.
+
+        # The checkers are imported while the clients work. A thread does it, so that Ctrl-C cannot break an import.
         Thread(target=import_module, args=("raftmon.driver.run.finish",), daemon=True).start()
         try:
             self._watch(cluster, fleet, begin_ns)
@@ -223,7 +237,7 @@ class Run:
             fleet.stop()
         finally:
             self._progress.phase("healing" if self._plan.faults else "stopping clients")
-            workers.end(HURRY_S if facts.interrupted else 60.0, hurry=facts.interrupted)
+            workers.end(HURRY_S if facts.interrupted else HEAL_S, hurry=facts.interrupted)
             stats = fleet.end_within(HURRY_S) if facts.interrupted else fleet.join()
             facts.clients = dataclasses.asdict(stats)
             facts.ended_ns = time.monotonic_ns()
@@ -240,11 +254,13 @@ class Run:
             for act in cluster.acts():
                 self._progress.event(act)
             self._note_deaths(cluster)
+
             self._facts.clients = dataclasses.asdict(fleet.stats())
             if (raised := self._facts.clients["raised"]) and raised not in reported:
                 reported.add(raised)
                 self._log.warning("client raised", said=raised)
                 self._progress.event(f"a client raised what is neither Definite nor Indefinite, in {raised}")
+
             self._progress.work((time.monotonic_ns() - begin_ns) / 1e9, duration_s, self._facts.clients)
             time.sleep(min(0.5, max(0.0, (end_ns - time.monotonic_ns()) / 1e9)))
 
@@ -255,17 +271,21 @@ class Run:
 
     def _final_reads(self, cluster: Cluster) -> None:
         """Determine the leader and the data of every node after the last heal, briefly for an interrupted run."""
-        plan, config, hurry = self._plan, self._config, self._facts.interrupted
+        plan = self._plan
+        config = self._config
+        hurry = self._facts.interrupted
         op_timeout_s = min(config.op_timeout_s, HURRY_S / 2) if hurry else config.op_timeout_s
         if plan.topology.nodes:
             self._progress.phase("last reads")
-            after = self._facts.leader_after = await_leader(cluster, HURRY_S / 2 if hurry else LEADER_S)
-            if after is not None and after != self._facts.leader_before:  # nobody asks them any more, as in the work
-                self._log.info("status", node=after.leader, term=after.term, role="leader")
+            leader = self._facts.leader_after = await_leader(cluster, HURRY_S / 2 if hurry else LEADER_S)
+            if leader is not None and leader != self._facts.leader_before:  # log_statuses has ended
+                self._log.info("status", node=leader.leader, term=leader.term, role="leader")
+
             patience_s = 0.0 if hurry else config.start_timeout_s
             self._facts.health_after = await_quorum(cluster, patience_s, op_timeout_s, self._progress.event)
             if self._facts.health_after and not hurry:
                 await_restarted(cluster, patience_s, op_timeout_s, self._progress.event)
+
         self._facts.final_reads = read_back(
             cluster,
             workload(config.workload, config.workload_parameters()),
@@ -274,8 +294,10 @@ class Run:
             say=self._progress.event,
             most_s=HURRY_S if hurry else MOST_S,
         )
+
         self._note_deaths(cluster)
-        self._facts.stayed_down, self._facts.running = cluster.stayed_down(), list(cluster.alive())
+        self._facts.stayed_down = cluster.stayed_down()
+        self._facts.running = list(cluster.alive())
         if not hurry:
             ask_stores(cluster, op_timeout_s)
 
@@ -285,7 +307,7 @@ class Run:
         from raftmon.driver.run.finish import conclude
 
         try:
-            results = conclude(self._folder, self._known(), self._log, keep_data=self._config.keep_data)
+            results = conclude(self._folder, self._collect_facts(), self._log, keep_data=self._config.keep_data)
         except KeyboardInterrupt as error:
             self._give_up(error)
             raise
@@ -304,17 +326,23 @@ class Run:
             self._folder.remove()
             self._folder.hand_over()  # the store: latest may be new
             return
+
         self._log.error("run failed", error=f"{type(error).__name__}: {error}", trace=traceback.format_exc())
-        ours = isinstance(error, RaftmonError) or not isinstance(error, Exception) or is_full(error)
-        users = not ours and place_in_user_code(error) is not None
-        reason = with_place(error) if users else said_of(error, self._folder)
-        results = Results(Valid.UNKNOWN, self._known(), error=reason)
+        is_own_failure = isinstance(error, RaftmonError) or not isinstance(error, Exception) or is_full(error)
+        is_in_user_code = not is_own_failure and place_in_user_code(error) is not None
+        reason = with_place(error) if is_in_user_code else describe_error(error, self._folder)
+        results = Results(Valid.UNKNOWN, self._collect_facts(), error=reason)
         with contextlib.suppress(OSError):  # a disk that was full before the run began
             self._folder.save(RESULTS, results.to_json())
         self._folder.hand_over()
-        if isinstance(error, RaftmonError) or users or is_full(error):
-            kind = UserCodeFailed if users else type(error) if isinstance(error, RaftmonError) else RaftmonError
-            raise kind(f"{reason}\nwhat was recorded is in {self._folder.path}") from error
+
+        message = f"{reason}\nwhat was recorded is in {self._folder.path}"
+        if is_in_user_code:
+            raise UserCodeFailed(message) from error
+        if isinstance(error, RaftmonError):
+            raise type(error)(message) from error
+        if is_full(error):
+            raise RaftmonError(message) from error
 
     def _leave_at_once(self, why: str) -> None:
         """Save what is known just before the process ends. This runs in a signal handler, so it must take no lock."""
@@ -322,11 +350,11 @@ class Run:
         os.write(2, f"\nraftmon: {reason}\n".encode())
         self._facts.interrupted = True
         if not (self._folder.path / RESULTS).exists():
-            self._folder.save(RESULTS, Results(Valid.UNKNOWN, self._known(), error=reason).to_json())
+            self._folder.save(RESULTS, Results(Valid.UNKNOWN, self._collect_facts(), error=reason).to_json())
         self._folder.withdraw()
         self._folder.hand_over()
 
-    def _known(self) -> RunFacts:
+    def _collect_facts(self) -> RunFacts:
         if self._workers is not None:
             self._facts.faults = [record.to_json() for record in self._workers.records]
         return self._facts

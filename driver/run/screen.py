@@ -12,7 +12,8 @@ from rich.text import Text
 
 from raftmon.driver.run.progress import PHASES, progress_line
 
-FIRST_S, EVERY_S = 5.0, 10.0
+FIRST_S = 5.0
+EVERY_S = 10.0
 """When a phase that lasts is spoken of first, and then again and again."""
 
 
@@ -27,7 +28,7 @@ class RunScreen:
         self._next_line_s = 0.0
         self._phase_over = threading.Event()
 
-    def _line(self, text: str, style: str = "") -> None:
+    def _print_line(self, text: str, style: str = "") -> None:
         # Before the clients' first operation is planned nobody knows how long it is until then.
         seconds = None if self._began_ns is None else (time.monotonic_ns() - self._began_ns) / 1e9
         stamp = " " * 10 if seconds is None else f"{seconds:7.1f}s  "
@@ -36,21 +37,21 @@ class RunScreen:
     def phase(self, text: str) -> None:
         """Close the bar, and print the phase. If it takes long, print its time limit repeatedly."""
         self.close()
-        self._line(text)
+        self._print_line(text)
         if text in PHASES:
             self._phase_over = threading.Event()
             arguments = (text, time.monotonic(), self._phase_over)
-            threading.Thread(target=self._lasts, args=arguments, name="phase", daemon=True).start()
+            threading.Thread(target=self._report_long_phase, args=arguments, name="phase", daemon=True).start()
 
-    def _lasts(self, text: str, began_s: float, over: threading.Event) -> None:
+    def _report_long_phase(self, text: str, began_s: float, over: threading.Event) -> None:
         wait_s = FIRST_S
         while not over.wait(wait_s):
             wait_s = EVERY_S
-            self._line(f"{progress_line(text, time.monotonic() - began_s, None, None)} ({PHASES[text]})", "dim")
+            self._print_line(f"{progress_line(text, time.monotonic() - began_s, None, None)} ({PHASES[text]})", "dim")
 
     def event(self, text: str) -> None:
         """Print a line above the bar."""
-        self._line(text, "cyan")
+        self._print_line(text, "cyan")
 
     def began(self, begin_ns: int) -> None:
         """Let later lines count seconds from this CLOCK_MONOTONIC time, the clients' first operation."""
@@ -61,9 +62,10 @@ class RunScreen:
         counts = f"{stats.get('ok', 0):,} ok, {stats.get('fail', 0):,} fail, {stats.get('info', 0):,} unknown"
         if not self._console.is_terminal:
             if done_s >= self._next_line_s:
-                self._line(f"{done_s:5.1f} of {whole_s:g} s  {counts}")
+                self._print_line(f"{done_s:5.1f} of {whole_s:g} s  {counts}")
                 self._next_line_s += whole_s / 10
             return
+
         if self._bar is None:
             self._bar = Progress(
                 TextColumn("         working"),

@@ -21,6 +21,7 @@ from raftmon.driver.workloads.registry import workload
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.waiting import eventually
 
+_UNTIL_STOPPED_S = 24 * 3600.0
 _FLUSH_S = 10.0
 """How long the clients of a failed test may take to complete the history, after their last operation."""
 
@@ -68,6 +69,7 @@ class TestClients:
         self._cluster.worked = True
         activity = self._cluster.activity
         activity.workload = name
+
         inner = self._cluster.inner
         plan = ClientPlan(
             system=inner.system,
@@ -81,12 +83,13 @@ class TestClients:
             connect_timeout_s=connect_timeout_s(inner.options.start_timeout_s),
             pin=pin,
         )
+
         fleet = ClientFleet(inner.topology, inner.folder.path, plan, inner.launch)
         try:
             fleet.start()
             fleet.wait_connected()
             work = Work(so_far=fleet.stats, refusals=fleet.refusals())
-            fleet.begin(time.monotonic_ns(), 24 * 3600.0)
+            fleet.begin(time.monotonic_ns(), _UNTIL_STOPPED_S)
             eventually(lambda: fleet.stats().ok >= at_least, f"{at_least} operations that were ok")
             yield work
             fleet.stop()
@@ -99,8 +102,8 @@ class TestClients:
             raise
         finally:
             fleet.close()
-        made = workload(name, parameters)
-        self._cluster.final_reads = read_back(inner, made, op_timeout_s)
+
+        self._cluster.final_reads = read_back(inner, workload(name, parameters), op_timeout_s)
         activity.ran_workload = True
         activity.client_counts = asdict(work.stats)
 
@@ -122,8 +125,8 @@ class TestHistory:
     def check(self, workload_name: str = "register") -> list[Result]:
         """Return every checker's result for the history so far. It is *unknown* if the final data were not read."""
         folder = self._cluster.inner.folder
-        looked = RunFacts(final_reads=self._cluster.final_reads)
-        results = check_history(folder, workload_name) + last_reads_result(read_history(folder.path), looked, ())
+        facts = RunFacts(final_reads=self._cluster.final_reads)
+        results = check_history(folder, workload_name) + last_reads_result(read_history(folder.path), facts, ())
 
         activity = self._cluster.activity
         activity.workload = activity.workload or workload_name
@@ -134,8 +137,8 @@ class TestHistory:
         """Raise AssertionError with the checkers' messages unless the verdict is *valid*."""
         results = self.check(workload_name)
         verdict = combine(results)
-        words = "\n".join(result.sentence for result in results)
-        assert verdict is Valid.YES, f"the history is {verdict.value}:\n{words}"
+        sentences = "\n".join(result.sentence for result in results)
+        assert verdict is Valid.YES, f"the history is {verdict.value}:\n{sentences}"
 
     def assert_stores_equal(self, timeout_s: float = 5.0) -> None:
         """Wait until all nodes are at the newest revision. Raise AssertionError unless their hashes are equal.

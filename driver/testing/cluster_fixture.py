@@ -355,25 +355,25 @@ class RecordedClient:
         self._process = next(processes)
 
     def read(self, key: str) -> Any:
-        return self._do("read", key, None, lambda: self._inner.read(key))
+        return self._record("read", key, None, lambda: self._inner.read(key))
 
     def write(self, key: str, value: Any) -> None:
-        self._do("write", key, value, lambda: self._inner.write(key, value))
+        self._record("write", key, value, lambda: self._inner.write(key, value))
 
     def cas(self, key: str, expected: Any, new: Any) -> None:
-        self._do("cas", key, [expected, new], lambda: self._inner.cas(key, expected, new))
+        self._record("cas", key, [expected, new], lambda: self._inner.cas(key, expected, new))
 
     def acquire(self, name: str, ttl_s: float) -> Any:
         """Acquire a lock (capability Lock), and return its fencing token. Its lease of ``ttl_s`` is not renewed."""
-        return self._do("acquire", name, None, lambda: self._lock().acquire(name, ttl_s))
+        return self._record("acquire", name, None, lambda: self._lock().acquire(name, ttl_s))
 
     def release(self, name: str, token: Any) -> None:
         """Release a lock. Raises Definite if it was lost before."""
-        self._do("release", name, token, lambda: self._lock().release(name, token))
+        self._record("release", name, token, lambda: self._lock().release(name, token))
 
     def add(self, key: str, element: Any, to: list[Any]) -> None:
         """Add an element to a set that was read as ``to``. This overwrites the set at ``key``."""
-        self._do("add", key, element, lambda: self._inner.write(key, [*to, element]))
+        self._record("add", key, element, lambda: self._inner.write(key, [*to, element]))
 
     def close(self) -> None:
         self._inner.close()
@@ -383,30 +383,32 @@ class RecordedClient:
             raise RaftmonError("this system's client has no locks (capability Lock)")
         return self._inner
 
-    def _do(self, f: str, key: str, value: Any, work: Any) -> Any:
+    def _record(self, f: str, key: str, value: Any, operation: Any) -> Any:
+        """Call ``operation``, and record its beginning and its outcome as the function ``f``."""
         process = self._process
 
-        def put(kind: str, value: Any, more: dict[str, Any]) -> None:
-            self._events.put(time.monotonic_ns(), process, kind, f, key, value, more)
+        def put(kind: str, value: Any, extra: dict[str, Any]) -> None:
+            self._events.put(time.monotonic_ns(), process, kind, f, key, value, extra)
             self._events.flush()
 
         put("invoke", value, {"node": self._node, "host": "scenario"})
         try:
-            answer = work()
+            answer = operation()
         except Definite as error:
-            more: dict[str, Any] = {"seen": error.seen} if error.has_seen else {"error": str(error)}
-            put("fail", value, more)
+            extra: dict[str, Any] = {"seen": error.seen} if error.has_seen else {"error": str(error)}
+            put("fail", value, extra)
             raise
         except BaseException as error:
             self._process = next(self._processes)
             text = str(error) if isinstance(error, Indefinite) else f"{type(error).__name__}: {error}"
             put("info", value, {"error": text})
             raise
+
         result = answer if f in ("read", "acquire") else value
-        wrong = why_not_recordable(result)
-        if wrong is None:
+        defect = why_not_recordable(result)
+        if defect is None:
             put("ok", result, {})
         else:
             self._process = next(self._processes)
-            put("info", value, {"error": f"the adapter returned what no history can hold: {wrong}"})
+            put("info", value, {"error": f"the adapter returned what no history can hold: {defect}"})
         return answer

@@ -31,25 +31,30 @@ def main() -> int:
     parser.add_argument("--start-timeout", default="60")
     parser.add_argument("--options", type=orjson.loads, default={})
     arguments = parser.parse_args()
+
     try:
-        known = hooks(system(arguments.system, arguments.options))
-        if not known.nodes_needed or known.transparent:
-            why = "is transparent" if known.nodes_needed else "has no nodes"
+        declared = hooks(system(arguments.system, arguments.options))
+        if not declared.nodes_needed or declared.transparent:
+            why = "is transparent" if declared.nodes_needed else "has no nodes"
             print(f"skipped  {_PROMISE}\n         the system {why}", flush=True)
             return EXIT_VALID
+
         enter()
         with tempfile.TemporaryDirectory(prefix="raftmon-presented-") as store:
-            broken = _broken(arguments, store)
+            failure = _find_failure(arguments, store)
     except InputError as error:
         print(error, file=sys.stderr)
         return error.exit_status
-    print(f"{'BROKEN ' if broken else 'kept   '}  {_PROMISE}" + (f"\n         {broken}" if broken else ""), flush=True)
-    return EXIT_INVALID if broken else EXIT_VALID
+
+    print(
+        f"{'BROKEN ' if failure else 'kept   '}  {_PROMISE}" + (f"\n         {failure}" if failure else ""), flush=True
+    )
+    return EXIT_INVALID if failure else EXIT_VALID
 
 
-def _broken(arguments: argparse.Namespace, store: str) -> str:
+def _find_failure(arguments: argparse.Namespace, store: str) -> str:
     """Return what is wrong with a cluster behind the monitor, an empty text if nothing is."""
-    own = {name: value for name, value in arguments.options.items() if name != "server"}
+    adapter_options = {name: value for name, value in arguments.options.items() if name != "server"}
     options: dict[str, Any] = {
         "system": arguments.system,
         "server": arguments.options.get("server"),
@@ -59,22 +64,23 @@ def _broken(arguments: argparse.Namespace, store: str) -> str:
         "seed": "0",
         "store": store,
         "start_timeout": arguments.start_timeout,
-        **own,
+        **adapter_options,
     }
+
     try:
         with start_cluster(options, "presented") as cluster:
-            bench = TestCluster(cluster)
+            test_cluster = TestCluster(cluster)
             try:
-                bench.client(bench.nodes[0]).write("contract-presented", 1)
+                test_cluster.client(test_cluster.nodes[0]).write("contract-presented", 1)
                 return await_together(cluster) or ""
             finally:
-                bench.close()
+                test_cluster.close()
     except InputError:
         raise
     except RaftmonError as error:
         return str(error)
     except Exception as error:
-        return f"a write through {bench.nodes[0]} failed: {type(error).__name__}: {error}"
+        return f"a write through {test_cluster.nodes[0]} failed: {type(error).__name__}: {error}"
 
 
 if __name__ == "__main__":

@@ -30,7 +30,7 @@ class Faults:
 
     def __init__(self, cluster: TestCluster) -> None:
         self._cluster = cluster
-        self._going_on = contextlib.ExitStack()
+        self._active_faults = contextlib.ExitStack()
 
     def names(self) -> list[str]:
         """Return the names of the available faults."""
@@ -38,23 +38,23 @@ class Faults:
 
     def start(self, name: str, **options: str) -> Effect:
         """Start a fault, which lasts until ``heal``. Raises RaftmonError if it is impossible here."""
-        return self._going_on.enter_context(self._cluster.fault(name, randrange(1 << 32), **options))
+        return self._active_faults.enter_context(self._cluster.fault(name, randrange(1 << 32), **options))
 
     def heal(self) -> None:
         """Heal all faults that were started, the newest first."""
-        self._going_on.close()
+        self._active_faults.close()
 
 
 def open_shell(cluster: Cluster, seed: str) -> None:
     """Run a prompt until the user leaves it. It uses IPython if installed, otherwise code.interact."""
-    bench = TestCluster(cluster)
-    faults = Faults(bench)
+    test_cluster = TestCluster(cluster)
+    faults = Faults(test_cluster)
     scope: dict[str, Any] = {
-        "cluster": bench,
-        "monitor": TestMonitor(bench) if cluster.monitor is not None else None,
-        "clients": TestClients(bench, seed),
+        "cluster": test_cluster,
+        "monitor": TestMonitor(test_cluster) if cluster.monitor is not None else None,
+        "clients": TestClients(test_cluster, seed),
         "faults": faults,
-        "history": TestHistory(bench),
+        "history": TestHistory(test_cluster),
     }
     try:
         with contextlib.suppress(SystemExit):  # exit() ends the prompt, but the run must still be checked
@@ -66,4 +66,4 @@ def open_shell(cluster: Cluster, seed: str) -> None:
                 terminal.InteractiveShellEmbed(banner1=BANNER)(local_ns=scope, module=None)
     finally:
         faults.heal()
-        bench.close()
+        test_cluster.close()

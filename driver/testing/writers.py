@@ -10,7 +10,7 @@ from functools import partial
 
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.run.clients.worker import Ended, Session
+from raftmon.driver.run.clients.worker import CallResult, Session
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.faults.base import Background
 from raftmon.driver.workloads.base import Call
@@ -103,7 +103,7 @@ class Writers:
         nodes = sorted(self._cluster.topology.node_names(), key=lambda node: node != leader)
         readers = [self._connect(node, self._timeout_s) for node in nodes]
 
-        def try_read(key: str) -> Ended | None:
+        def try_read(key: str) -> CallResult | None:
             read = readers[0].perform(Call("read", key, None), time.monotonic_ns())
             if read.outcome is Outcome.OK:
                 return read

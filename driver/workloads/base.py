@@ -35,14 +35,16 @@ def key_chooser(names: Sequence[str], choice: str = "uniform", skew: float = 0.9
         raise InputError(f"the hot key's share is {skew:g}: give skew more than 0 and less than 1")
     if choice == "zipf" and not 0 < skew <= 10:
         raise InputError(f"Zipf's exponent is {skew:g}: give skew more than 0 and at most 10")
+
     if choice == "uniform" or count == 1:
         return lambda draw: names[int(draw * count)]
+
     if choice == "zipf":
         weights = [1 / rank**skew for rank in range(1, count + 1)]
     else:
         weights = [skew] + [(1 - skew) / (count - 1)] * (count - 1)
-    whole = sum(weights)
-    bounds = [part / whole for part in accumulate(weights)]  # the end of each key's part of [0, 1)
+    total = sum(weights)
+    bounds = [running_total / total for running_total in accumulate(weights)]  # the end of each key's part of [0, 1)
     return lambda draw: names[min(bisect_right(bounds, draw), count - 1)]
 
 
@@ -79,7 +81,8 @@ class Plan:
     def __init__(
         self, call: Callable[[], Call], learn: Callable[[Call, Outcome, Any], None] = lambda *_ended: None
     ) -> None:
-        self._call, self._learn = call, learn
+        self._call = call
+        self._learn = learn
 
     def next(self) -> Call:
         """Return the next call."""
@@ -131,6 +134,7 @@ class WithParameters:
             if not least <= given[name] <= most:
                 advice = f"{least:g} or more" if most == math.inf else f"{least:g} to {most:g}"
                 raise InputError(f"{name} of the workload {self.name} is {given[name]:g}: give {advice}")
+
         self._parameters = {
             name: value
             for name, value in given.items()

@@ -41,8 +41,11 @@ class LeaseWorkload(WithParameters):
         super().__init__(
             locals(), leases=(1, 1000), ttl_s=(1, 3600), renewals=(0, 1000), pause_ms=(0, 60_000), revoked=(0, 1)
         )
-        self.leases, self.renewals, self.revoked = leases, renewals, revoked
-        self._ttl_s, self._pause_ms = ttl_s, pause_ms
+        self.leases = leases
+        self.renewals = renewals
+        self.revoked = revoked
+        self._ttl_s = ttl_s
+        self._pause_ms = pause_ms
         self.asks_times = True
 
     def leave_out(self, _capability: type) -> None:
@@ -59,11 +62,13 @@ class LeaseWorkload(WithParameters):
 
     def perform(self, client: Any, call: Call) -> Any:
         """Execute one call. ``extra`` in its result has the response's Raft term if the system reports it."""
-        value, extra, key = self._do(client, call)
-        term = getattr(client, "term", 0)
-        return OperationResult(value, {**extra, **({"term": term} if term else {})}, key)
+        value, extra, key = self._execute(client, call)
+        if term := getattr(client, "term", 0):
+            extra["term"] = term
+        return OperationResult(value, extra, key)
 
-    def _do(self, client: Any, call: Call) -> tuple[Any, dict[str, Any], Any]:
+    def _execute(self, client: Any, call: Call) -> tuple[Any, dict[str, Any], Any]:
+        """Execute a call. Return its value, further fields of its event, and the lease's ID if one was granted."""
         if call.f == "grant":
             granted = client.grant(self._ttl_s)
             return granted.ttl_s, {}, granted.lease
@@ -91,89 +96,98 @@ class LeaseWorkload(WithParameters):
 class LeasePlan:
     """The calls of one slot, which renews its even leases. Others renew its odd ones, if there are other slots."""
 
-    def __init__(self, of: LeaseWorkload, slot: int, slots: int, random: Random) -> None:
-        self._of, self._slot, self._slots, self._random = of, slot, slots, random
-        self._life = 0
+    def __init__(self, workload: LeaseWorkload, slot: int, slots: int, random: Random) -> None:
+        self._workload = workload
+        self._slot = slot
+        self._slots = slots
+        self._random = random
+        self._round = 0
         self._held: dict[int, Any] = {}
         """The leases of this round by number."""
-        self._others: list[Any] = []
+        self._foreign_leases: list[Any] = []
         """The leases that another slot published, as [lease, key]."""
-        self._left: list[tuple[str, int]] = []
+        self._pending: list[tuple[str, int]] = []
+        """The remaining steps of this round, each with the number of its lease."""
 
     def next(self) -> Call:
         """Return the next step of this round."""
         draw = self._random.random()
-        if not self._left:
-            self._begin()
         while True:
-            step, number = self._left[0]
-            call = self._call(step, number, draw)
+            if not self._pending:
+                self._plan_round()
+            step, number = self._pending[0]
+            call = self._make_call(step, number, draw)
             if call is not None:
                 return call
-            self._left.pop(0)
-            if not self._left:
-                self._begin()
+            self._pending.pop(0)
 
-    def _call(self, step: str, number: int, draw: float) -> Call | None:
+    def _make_call(self, step: str, number: int, draw: float) -> Call | None:
         """Return the call for a step, or None if there is nothing that it can apply to."""
         if step == "grant":
             return Call("grant", None, None)
-        if step == "tell":
+        if step == "publish":
             pairs = [[lease, self._key(held)] for held, lease in self._held.items()]
             return Call("write", f"leases-{self._slot}", pairs)
-        if step == "look":
+        if step == "fetch-foreign":
             other = (self._slot + 1 + int(draw * (self._slots - 1))) % self._slots
             return Call("read", f"leases-{other}", None) if self._slots > 1 else None
-        if step in ("help", "peer"):
-            if not self._others:
+        if step in ("renew-foreign", "read-foreign"):
+            if not self._foreign_leases:
                 return None
-            lease, key = self._others[int(draw * len(self._others))]
-            return Call("keepalive", lease, None) if step == "help" else Call("read", key, None)
-        if number not in self._held or (step == "left" and not self._of.asks_times):
+            lease, key = self._foreign_leases[int(draw * len(self._foreign_leases))]
+            return Call("keepalive", lease, None) if step == "renew-foreign" else Call("read", key, None)
+
+        if number not in self._held or (step == "left" and not self._workload.asks_times):
             return None
         if step == "attach":
             lease = self._held[number]
-            return Call("attach", self._key(number), {"value": self._life, "lease": lease})
+            return Call("attach", self._key(number), {"value": self._round, "lease": lease})
         if step in ("keepalive", "left", "revoke"):
             return Call(step, self._held[number], None)
         return Call("read", self._key(number), None)
 
     def _key(self, number: int) -> str:
-        return f"lease-{self._slot}-{self._life}-{number}"
+        return f"lease-{self._slot}-{self._round}-{number}"
 
     def observe(self, call: Call, outcome: Outcome, result: Any) -> None:
         """Go to the next step. A lease is dropped if its grant or its attachment may have failed."""
-        step, number = self._left.pop(0)
+        step, number = self._pending.pop(0)
         if step == "grant" and outcome is Outcome.OK:
             self._held[number] = call.key
         elif step == "attach" and outcome is not Outcome.OK:
             self._held.pop(number, None)
-        elif step == "look" and outcome is Outcome.OK:
-            self._others = result or []
-        elif step == "last" and outcome is Outcome.OK and result is None:
+        elif step == "fetch-foreign" and outcome is Outcome.OK:
+            self._foreign_leases = result or []
+        elif step == "await-expiry" and outcome is Outcome.OK and result is None:
             self._held.pop(number, None)  # its key is gone: no more reads
 
-    def _begin(self) -> None:
-        self._life += 1
+    def _plan_round(self) -> None:
+        """Plan the next round: grant leases, renew them, revoke some, and read the others' keys until they expire."""
+        self._round += 1
         self._held = {}
-        numbers = range(self._of.leases)
-        self._left = [(step, number) for number in numbers for step in ("grant", "attach")]
-        self._left.append(("tell", 0))
-        for _ in range(self._of.renewals):
-            helped = [("help", 0) if number % 2 and self._slots > 1 else ("keepalive", number) for number in numbers]
-            read = [("own", self._random.randrange(len(numbers))), ("peer", 0)]
-            read.append(("left", self._random.randrange(len(numbers))))
-            steps = [*helped, *read]
+        numbers = range(self._workload.leases)
+        self._pending = [(step, number) for number in numbers for step in ("grant", "attach")]
+        self._pending.append(("publish", 0))
+
+        for _ in range(self._workload.renewals):
+            renewals = [
+                ("renew-foreign", 0) if number % 2 and self._slots > 1 else ("keepalive", number) for number in numbers
+            ]
+            reads = [("read-own", self._random.randrange(len(numbers))), ("read-foreign", 0)]
+            reads.append(("left", self._random.randrange(len(numbers))))
+            steps = [*renewals, *reads]
             self._random.shuffle(steps)
-            self._left += [("look", 0), *steps]
+            self._pending += [("fetch-foreign", 0), *steps]
+
         for number in numbers:
-            if self._random.random() < self._of.revoked:
-                self._left += [("revoke", number), ("own", number)]
+            if self._random.random() < self._workload.revoked:
+                self._pending += [("revoke", number), ("read-own", number)]
         for _ in range(_LAST_READS):
-            self._left += [step for number in numbers for step in (("last", number), ("help", 0))]
+            self._pending += [step for number in numbers for step in (("await-expiry", number), ("renew-foreign", 0))]
 
 
 GUARDS = ("fenced", "stored", "memory")
+_UNLOCKED_READ_SHARE = 0.2
 
 
 _NO_FENCE = "the lock alone guards the sets (guard=stored), and no hold is longer than the lock's lease"
@@ -215,32 +229,45 @@ class LockWorkload(WithParameters):
         if guard not in GUARDS:
             raise InputError(f"guard of the workload lock is {guard!r}: use {', '.join(GUARDS[:-1])} or {GUARDS[-1]}")
         self.optional: Mapping[type, str] = {Fence: _NO_FENCE} if guard == "fenced" else {}
-        self._locks, self._guard, self._ttl_s, self._hold_ms, self._long = locks, guard, ttl_s, hold_ms, long
+        self._locks = locks
+        self._guard = guard
+        self._ttl_s = ttl_s
+        self._hold_ms = hold_ms
+        self._long_share = long
         self._memory: defaultdict[str, list[int]] = defaultdict(list)
 
     def leave_out(self, _capability: type) -> None:
         """Write sets without checking that the lock is still held."""
-        self._guard, self._long = "stored", 0.0
+        self._guard = "stored"
+        self._long_share = 0.0
 
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return the calls of one slot: acquire, read, add to the set, release. Sometimes it reads without the lock."""
-        values, share_long, stored = count(slot, slots), self._long, self._guard != "memory"
-        step, lock, hold = "acquire", 0, _Hold("")
+        values = count(slot, slots)
+        long_share = self._long_share
+        is_stored = self._guard != "memory"
+        step = "acquire"
+        lock_number = 0
+        hold = _Hold("")
 
         def call() -> Call:
-            nonlocal lock, hold
+            nonlocal lock_number, hold
             if step == "release":
                 return Call("release", hold.lock, hold.token)
-            reads = step == "read"
+            is_read = step == "read"
+
             if step == "acquire":
-                reads, which = random.random() < 0.2, random.random()
-                long = random.random() < share_long
-                lock = int(which * self._locks)
-                hold = _Hold(f"lock{lock}", long=long)
-                if not reads:
+                is_read = random.random() < _UNLOCKED_READ_SHARE
+                lock_draw = random.random()
+                long = random.random() < long_share
+                lock_number = int(lock_draw * self._locks)
+                hold = _Hold(f"lock{lock_number}", long=long)
+                if not is_read:
                     return Call("acquire", hold.lock, None)
-            guarded = f"set{lock}" if stored else None  # a set in memory is named by the client host
-            return Call("read", guarded, None, _Hold(hold.lock)) if reads else Call("add", guarded, next(values), hold)
+            set_key = f"set{lock_number}" if is_stored else None  # a set in memory is named by the client host
+            if is_read:
+                return Call("read", set_key, None, _Hold(hold.lock))
+            return Call("add", set_key, next(values), hold)
 
         def learn(call: Call, outcome: Outcome, result: Any) -> None:
             """Choose the next step. After an unknown outcome, the slot starts again, and the lease ends its lock."""
@@ -248,9 +275,13 @@ class LockWorkload(WithParameters):
             if outcome is Outcome.INFO or call.f == "release":
                 step = "acquire"
             elif call.f == "acquire" and outcome is Outcome.OK:
-                step, hold = "read", hold._replace(token=result)
-            elif step == "read":  # with the lock; a set that could not be read is not written
-                step, hold = ("add", hold._replace(before=result)) if outcome is Outcome.OK else ("release", hold)
+                step = "read"
+                hold = hold._replace(token=result)
+            elif step == "read" and outcome is Outcome.OK:
+                step = "add"
+                hold = hold._replace(before=result)
+            elif step == "read":  # a set that could not be read is not written
+                step = "release"
             elif call.f == "add":
                 step = "release"
 
@@ -264,7 +295,9 @@ class LockWorkload(WithParameters):
         """Return how long the lock is held before the set is changed."""
         if call.f != "add":
             return 0.0
-        return 2000 * self._ttl_s if call.given.long and self._long else self._hold_ms
+        if call.given.long and self._long_share:
+            return 2 * self._ttl_s * 1000  # outlasts the lock's lease
+        return self._hold_ms
 
     def perform(self, client: Any, call: Call) -> Any:
         """Execute one call, and return its result."""
@@ -277,6 +310,7 @@ class LockWorkload(WithParameters):
             return self._in_memory(call)
         if call.f == "read":
             return client.read(call.key) or []
+
         elements = [*call.given.before, call.value]
         if self._guard == "fenced":
             client.write_held(call.key, elements, call.given.lock, call.given.token)
@@ -295,6 +329,8 @@ class LockWorkload(WithParameters):
 
 
 _TARGETS = ("value", "version", "create", "mod")
+_STEP_BOUNDS = {"get": 0.3, "get-at": 0.4, "range": 0.5, "put": 0.8, "delete": 0.87, "delete-range": 0.95, "txn": 1.0}
+"""Cumulative probabilities: a step has the first kind whose bound exceeds a random number."""
 
 
 class TxnWorkload(WithParameters):
@@ -312,23 +348,24 @@ class TxnWorkload(WithParameters):
 
     def __init__(self, *, keys: int = 5, most: int = 3, prefix: str = "") -> None:
         super().__init__(locals(), keys=SOME, most=SOME)
-        self._names, self._most = [f"{prefix}t{number}" for number in range(keys)], most
+        self._keys = [f"{prefix}t{number}" for number in range(keys)]
+        self._most = most
 
     def slot(self, slot: int, slots: int, random: Random) -> TxnPlan:
         """Return the generator of one slot."""
-        return TxnPlan(slot, slots, random, self._names, self._most)
+        return TxnPlan(slot, slots, random, self._keys, self._most)
 
     def last_calls(self) -> list[Call]:
         """Return one transaction that gets every key."""
-        gets = [["get", name] for name in self._names]
+        gets = [["get", name] for name in self._keys]
         return [Call("transact", None, {"if": [], "then": gets, "else": []})]
 
     def perform(self, client: Any, call: Call) -> Any:
         """Execute one transaction, and return its result."""
-        asked = call.value
-        done = client.branch(asked["if"], asked["then"], asked["else"])
-        answer = {**asked, "succeeded": done["succeeded"], "results": done["results"]}
-        return OperationResult(answer, {"revision": done["revision"]})
+        request = call.value
+        response = client.branch(request["if"], request["then"], request["else"])
+        completed = {**request, "succeeded": response["succeeded"], "results": response["results"]}
+        return OperationResult(completed, {"revision": response["revision"]})
 
 
 class TxnPlan:
@@ -336,62 +373,81 @@ class TxnPlan:
 
     def __init__(self, slot: int, slots: int, random: Random, names: Sequence[str], most: int) -> None:
         self._random = random
-        self._names, self._most = list(names), most
+        self._keys = list(names)
+        self._most = most
         self._values = count(slot + 1, slots)
         self._seen: dict[str, dict[str, Any] | None] = {}
 
     def next(self) -> Call:
         """Return the next transaction."""
-        names = self._names
+        names = self._keys
         compared = self._random.sample(names, min(len(names), self._random.randint(0, self._most)))
         return Call(
             "transact",
             None,
-            {"if": [self._comparison(key) for key in compared], "then": self._steps(names), "else": self._steps(names)},
+            {
+                "if": [self._draw_comparison(key) for key in compared],
+                "then": self._draw_steps(names),
+                "else": self._draw_steps(names),
+            },
         )
 
-    def _comparison(self, key: str) -> list[Any]:
+    def _draw_comparison(self, key: str) -> list[Any]:
+        """Return a random comparison ``[target, key, sign, operand]``, mostly with what was last seen at the key."""
         target = self._random.choice(_TARGETS)
-        sign = self._random.choice("=!") if target == "value" else self._random.choice("=!<>")
-        item = self._seen.get(key)
+        sign = self._random.choice("=!" if target == "value" else "=!<>")
+        last_seen = self._seen.get(key)
         guess = self._random.randint(0, 3)
-        if target == "value":
-            return [target, key, sign, item["value"] if item else guess]
-        return [target, key, sign, item[target] if item and guess else guess % 2]
 
-    def _steps(self, names: list[str], depth: int = 0) -> list[list[Any]]:
+        if target == "value":
+            operand = last_seen["value"] if last_seen else guess
+        elif last_seen and guess != 0:
+            operand = last_seen[target]
+        else:
+            operand = guess % 2  # 0 is the version and revision of a missing key
+        return [target, key, sign, operand]
+
+    def _draw_steps(self, names: list[str], depth: int = 0) -> list[list[Any]]:
         """Return steps that change different keys, as etcd requires within a transaction. Ranges may read any key."""
-        free = self._random.sample(names, len(names))
+        unused = self._random.sample(names, len(names))
         steps: list[list[Any]] = []
         for _ in range(self._random.randint(1, self._most)):
-            if not free:
+            if not unused:
                 break
-            kind, key = self._random.random(), free.pop()
-            if kind < 0.3:
+
+            draw = self._random.random()
+            kind = next(kind for kind, bound in _STEP_BOUNDS.items() if draw < bound)
+            key = unused.pop()
+            if kind == "txn" and (depth or not unused):  # transactions are nested only once
+                kind = "put"
+
+            if kind == "get":
                 steps.append(["get", key])
-            elif kind < 0.4:
-                seen = [item["mod"] for item in self._seen.values() if item]  # revisions
-                steps.append(["get-at", key, self._random.choice(seen)] if seen else ["get", key])
-            elif kind < 0.5:
+            elif kind == "get-at":
+                revisions = [item["mod"] for item in self._seen.values() if item]
+                steps.append(["get-at", key, self._random.choice(revisions)] if revisions else ["get", key])
+            elif kind == "range":
                 steps.append(["range", min(names), max(names) + "~"])
-            elif kind < 0.8 or (kind >= 0.95 and (depth or not free)):
+            elif kind == "put":
                 steps.append(["put", key, next(self._values)])
-            elif kind < 0.87:
+            elif kind == "delete":
                 steps.append(["delete", key])
-            elif kind < 0.95:
-                after = min((name for name in free if name > key), default=key)
-                free = [name for name in free if not key <= name <= after]
-                steps.append(["delete-range", key, after + "~"])
+            elif kind == "delete-range":
+                last_key = min((name for name in unused if name > key), default=key)
+                unused = [name for name in unused if not key <= name <= last_key]
+                steps.append(["delete-range", key, last_key + "~"])
             else:
-                inner, free = [key, *free[::2]], free[1::2]
-                compared = [self._comparison(inner[0])]
-                steps.append(["txn", compared, self._steps(inner, depth + 1), self._steps(inner, depth + 1)])
+                inner = [key, *unused[::2]]
+                unused = unused[1::2]
+                compared = [self._draw_comparison(inner[0])]
+                steps.append(["txn", compared, self._draw_steps(inner, depth + 1), self._draw_steps(inner, depth + 1)])
         return steps
 
     def observe(self, call: Call, outcome: Outcome, result: Any) -> None:
         """Remember the results of gets and ranges."""
         if outcome is Outcome.OK and isinstance(result, dict):
-            for step, read in zip(result["then" if result["succeeded"] else "else"], result["results"], strict=False):
+            branch = result["then" if result["succeeded"] else "else"]
+            for step, read in zip(branch, result["results"], strict=False):
                 if step[0] == "get":
                     self._seen[step[1]] = read
                 elif step[0] == "range":

@@ -50,13 +50,16 @@ class QueueWorkload(WithParameters):
             raise InputError("the workload queue needs at least 1 queue, and a share of enqueues above 0 and below 1")
         if ack not in ("manual", "auto"):
             raise InputError(f"the workload queue has no ack={ack} (available: manual, auto)")
-        self._queues, self._enqueues, self._ack = queues, enqueues, ack
+        self._queues = queues
+        self._enqueue_share = enqueues
+        self._ack = ack
 
     def _calls(self, slot: int, slots: int, random: Random) -> Iterator[Call]:
         values = count(slot, slots)
         while True:
-            takes, queue = random.random() >= self._enqueues, f"q{random.randrange(self._queues)}"
-            yield Call("dequeue", queue, None) if takes else Call("enqueue", queue, next(values))
+            is_dequeue = random.random() >= self._enqueue_share
+            queue = f"q{random.randrange(self._queues)}"
+            yield Call("dequeue", queue, None) if is_dequeue else Call("enqueue", queue, next(values))
 
     def last_calls(self) -> list[Call]:
         """Return drains of every queue."""
@@ -67,26 +70,28 @@ class QueueWorkload(WithParameters):
         if call.f == "enqueue":
             client.enqueue(call.key, call.value)
             return call.value
-        once = self._ack == "auto"
+
+        at_most_once = self._ack == "auto"
         if call.f == "dequeue":
-            taken: Taken | None = client.dequeue(call.key, once)
+            taken: Taken | None = client.dequeue(call.key, at_most_once)
             if taken is None:
                 return None
             return OperationResult(
-                taken.value, {"redelivered": taken.redelivered, "at_most_once": once, **_marks(client)}
+                taken.value,
+                {"redelivered": taken.redelivered, "at_most_once": at_most_once, **_redelivery_fields(client)},
             )
-        return self._drain(client, call.key, once)
+        return self._drain(client, call.key, at_most_once)
 
-    def _drain(self, client: Any, queue: str, once: bool) -> OperationResult:
+    def _drain(self, client: Any, queue: str, at_most_once: bool) -> OperationResult:
         """Take values until the queue is empty. After a failure, return those taken, as a part (``whole``)."""
         values: list[Any] = []
         redelivered: list[Any] = []
-        whole = False
+        is_empty = False
         try:
-            while not whole and len(values) < _DRAIN_MOST:
-                taken = client.dequeue(queue, once)
+            while not is_empty and len(values) < _DRAIN_MOST:
+                taken = client.dequeue(queue, at_most_once)
                 if taken is None:
-                    whole = True
+                    is_empty = True
                     continue
                 values.append(taken.value)
                 if taken.redelivered:
@@ -94,16 +99,22 @@ class QueueWorkload(WithParameters):
         except (Definite, Indefinite):
             if not values:
                 raise
-        extra = {"redelivered": redelivered, "at_most_once": once, "whole": whole, **_marks(client)}
+
+        extra = {
+            "redelivered": redelivered,
+            "at_most_once": at_most_once,
+            "whole": is_empty,
+            **_redelivery_fields(client),
+        }
         return OperationResult(values, extra)
 
 
-def _marks(client: Any) -> dict[str, bool]:
+def _redelivery_fields(client: Any) -> dict[str, bool]:
     """Return ``{"unmarked": True}`` if the broker does not promise to mark redelivered values."""
     return {} if getattr(client, "marks_redelivery", True) else {"unmarked": True}
 
 
-_LAST = "the last of {}"
+_LAST_RECORD = "the last of {}"
 _MOST_AT_ONCE = 100_000
 _WHOLE = "whole"
 
@@ -125,29 +136,38 @@ class LogWorkload(WithParameters):
             raise InputError("the workload log needs at least 1 log, and a share of sends above 0 and below 1")
         if transactions < 0 or not 0 <= aborts < 1:
             raise InputError("the workload log needs transactions of 0 records or more, and aborts from 0 to below 1")
-        self._logs, self._sends, self._transactions, self._aborts = logs, sends, transactions, aborts
+
+        self._logs = logs
+        self._send_share = sends
+        self._transactions = transactions
+        self._abort_share = aborts
         self.needs: tuple[type, ...] = (Logs, LogTransactions) if transactions else (Logs,)
 
     def _calls(self, slot: int, slots: int, random: Random) -> Iterator[Call]:
         """Yield sends to any log, and polls of this slot's log."""
         values = count(slot + slots, slots)
         while True:
-            if random.random() >= self._sends:
+            if random.random() >= self._send_share:
                 yield Call("poll", None, [["poll"]], f"k{slot % self._logs}")
                 continue
-            first = random.randrange(self._logs)
+
+            first_log = random.randrange(self._logs)
             if not self._transactions:
-                yield Call("send", None, [["send", f"k{first}", next(values)]], f"k{first}")
+                yield Call("send", None, [["send", f"k{first_log}", next(values)]], f"k{first_log}")
                 continue
-            parts = [["send", f"k{(first + n) % self._logs}", next(values)] for n in range(self._transactions)]
-            yield Call("txn", None, parts, (f"slot-{slot}", random.random() >= self._aborts))
+
+            sends = [
+                ["send", f"k{(first_log + index) % self._logs}", next(values)] for index in range(self._transactions)
+            ]
+            should_commit = random.random() >= self._abort_share
+            yield Call("txn", None, sends, (f"slot-{slot}", should_commit))
 
     def last_calls(self) -> list[Call]:
         """Return calls for each log: one more record, the log from its start, and a poll that must return nothing."""
         calls = []
         for log in (f"k{number}" for number in range(self._logs)):
             calls += [
-                Call("send", None, [["send", log, _LAST.format(log)]], log),
+                Call("send", None, [["send", log, _LAST_RECORD.format(log)]], log),
                 Call("assign", None, [log], log),
                 Call("poll", None, [["poll"]], (log, _WHOLE)),
                 Call("poll", None, [["poll"]], log),
@@ -167,29 +187,38 @@ class LogWorkload(WithParameters):
         if call.f == "assign":
             client.seek(call.given, 0)
             return OperationResult(call.value, {"seek-to-beginning?": True})
-        if isinstance(call.given, tuple):
-            return [["poll", {call.given[0]: _whole(client, call.given[0])}]]
+        if isinstance(call.given, tuple):  # (log, _WHOLE)
+            log = call.given[0]
+            return [["poll", {log: _poll_whole_log(client, log)}]]
         return [["poll", {call.given: client.poll(call.given)}]]
 
 
-def _whole(client: Any, log: str) -> list[Any]:
+def _poll_whole_log(client: Any, log: str) -> list[Any]:
     """Return all records from start to end. After a failure, the next attempt starts from the beginning again."""
-    found: list[Any] = []
+    records_so_far: list[Any] = []
     client.seek(log, 0)
     try:
-        while len(found) < _MOST_AT_ONCE and (records := client.poll(log)):
-            found += records
+        while len(records_so_far) < _MOST_AT_ONCE and (records := client.poll(log)):
+            records_so_far += records
     except Exception:
         client.seek(log, 0)
         raise
-    if not found:
+    if not records_so_far:
         raise Definite(f"{log} is empty, though a record was sent just now")
-    return found
+    return records_so_far
 
 
 PREFIX = "k"
-_AWAY = 1 / 6  # the share of sessions that do not start where the previous one ended
-_FAR = 20  # revisions
+_WATCHER_JUMP_SHARE = 1 / 6  # the share of sessions that do not start where the previous one ended
+_JUMP_REVISIONS = 20  # revisions
+
+
+def _sometimes_jump(revision: int, draw: float, share: float) -> int:
+    """Return the revision, or for a ``share`` of the draws in [0, 1) one in the future or in the past."""
+    if draw >= share:
+        return revision
+    distance = _JUMP_REVISIONS if draw < share / 2 else -_JUMP_REVISIONS
+    return max(1, revision + distance)
 
 
 class WatchWorkload(WithParameters):
@@ -217,23 +246,23 @@ class WatchWorkload(WithParameters):
         skew: float = 0.99,
     ) -> None:
         super().__init__(locals(), session_s=(0.01, 60), slow=(0, 1), slow_ms=(0, 60_000))
-        self._slow, self._slow_s = slow, slow_ms / 1000
-        self._choose = key_chooser([f"{PREFIX}{number}" for number in range(keys)], choice, skew)
+        self._slow_share = slow
+        self._slow_s = slow_ms / 1000
+        self._choose_key = key_chooser([f"{PREFIX}{number}" for number in range(keys)], choice, skew)
         self._session_s = session_s
 
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return the sessions of a watcher, or the writes of a writer."""
         if slot >= watchers_of(slots):
             values = count(slot + 1, slots)
-            return Plan(lambda: Call("write", self._choose(random.random()), next(values)))
+            return Plan(lambda: Call("write", self._choose_key(random.random()), next(values)))
 
         def session(start: int) -> Call:
-            away, slow = random.random(), random.random()
-            if away < _AWAY:  # half of them in the past, half in the future
-                start = max(1, start + (_FAR if away < _AWAY / 2 else -_FAR))
-            return watch_call(start, self._slow_s if slow < self._slow else 0.0)
+            start = _sometimes_jump(start, random.random(), _WATCHER_JUMP_SHARE)
+            is_slow = random.random() < self._slow_share
+            return watch_call(start, self._slow_s if is_slow else 0.0)
 
-        return resumed(session)
+        return plan_watcher(session)
 
     def last_calls(self) -> list[Call]:
         """Return one watch of everything from the first revision on."""
@@ -242,7 +271,7 @@ class WatchWorkload(WithParameters):
     def perform(self, client: Any, call: Call) -> Any:
         """Run one call. If the connection breaks during a watch, return the responses received so far."""
         if call.f == "watch":
-            return watched(client, call, self._session_s)
+            return run_watch_session(client, call, self._session_s)
         client.write(call.key, call.value)
         return OperationResult(call.value, {"revision": client.revision})
 
@@ -252,18 +281,18 @@ def watch_call(start_revision: int, pause_s: float = 0.0) -> Call:
     return Call("watch", None, {"start_revision": start_revision}, pause_s)
 
 
-def watched(client: Any, call: Call, session_s: float) -> OperationResult:
+def run_watch_session(client: Any, call: Call, session_s: float) -> OperationResult:
     """Run one session, and return its responses."""
     start = call.value["start_revision"]
     if isinstance(client, WatchResponses):
         received = compatible_call(client.watch_responses, PREFIX, start, session_s, pause_s=call.given or 0.0)
         responses = list(received)
     else:
-        responses = list(_in_responses(client.watch(PREFIX, start, session_s)))
+        responses = list(_group_by_revision(client.watch(PREFIX, start, session_s)))
     return OperationResult(responses, {"start_revision": start, "prev_kv": False})
 
 
-def _in_responses(changes: Iterator[tuple[int, str, Any]]) -> Iterator[dict[str, Any]]:
+def _group_by_revision(changes: Iterator[tuple[int, str, Any]]) -> Iterator[dict[str, Any]]:
     """Yield one response per revision, for systems that do not report which changes arrived together."""
     for revision, group in groupby(changes, key=lambda change: change[0]):
         events = [
@@ -273,7 +302,7 @@ def _in_responses(changes: Iterator[tuple[int, str, Any]]) -> Iterator[dict[str,
         yield {"revision": revision, "events": events}
 
 
-def resumed(session: Callable[[int], Call]) -> Plan:
+def plan_watcher(session: Callable[[int], Call]) -> Plan:
     """Return the plan of a watcher. ``session`` gets the revision after the last change that it received."""
     start = 1
 
@@ -288,11 +317,15 @@ def resumed(session: Callable[[int], Call]) -> Plan:
 
 def watchers_of(slots: int) -> int:
     """Return how many slots watch: the first ones, which are spread over the nodes. At least one writes."""
-    return min(-(-3 * slots // 5), slots - 1)
+    return min(math.ceil(3 * slots / 5), slots - 1)
 
 
 PODS = "/registry/pods/"
 _TTL_S = 5
+_LIST_BOUND = 0.1  # a controller lists if a random number is below this
+_DELETE_BOUND = 0.35  # otherwise it deletes a known object if the number is below this
+_INFORMER_JUMP_SHARE = 1 / 12
+_FILTER_SHARE = 0.1  # of an informer's sessions, for each of the two filters
 
 
 class KubernetesWorkload(WithParameters):
@@ -316,41 +349,46 @@ class KubernetesWorkload(WithParameters):
         self, *, objects: int = 12, page: int = 5, session_s: float = 1.0, compact_s: float = 2.0, leased: float = 0.1
     ) -> None:
         super().__init__(locals(), objects=SOME, page=SOME, session_s=(0.05, 60), compact_s=(0.05, 3600), leased=(0, 1))
-        self._objects, self._page, self._leased = objects, page, leased
-        self._session_s, self._compact_s = session_s, compact_s
+        self._objects = objects
+        self._page = page
+        self._leased_share = leased
+        self._session_s = session_s
+        self._compact_s = compact_s
 
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return the generator of one slot. Of three or more slots, slot 0 compacts. Other even slots watch."""
         if slots >= 3 and slot == 0:
-            return _compactor()
+            return _plan_compactor()
         if slot % 2 == 0 and slots > 1:
-            return _informer(random)
-        return self._controller(count(slot + 1, slots), random)
+            return _plan_informer(random)
+        return self._plan_controller(count(slot + 1, slots), random)
 
-    def _controller(self, values: Iterator[int], random: Random) -> Plan:
+    def _plan_controller(self, values: Iterator[int], random: Random) -> Plan:
         """Create, update and delete objects by their last known revision, and list them in one of ten cases."""
-        known: dict[str, int] = {}
+        mod_revisions: dict[str, int] = {}
 
         def call() -> Call:
-            kind, which = random.random(), random.randrange(self._objects)
-            if kind < 0.1:
+            draw = random.random()
+            number = random.randrange(self._objects)
+            if draw < _LIST_BOUND:
                 return Call("list", None, None)
-            leased = which < self._objects * self._leased
-            key = f"{PODS}{'event' if leased else 'pod'}-{which}"
-            given = known.get(key, 0), leased
-            if given[0] and kind < 0.35:
-                return Call("delete", key, None, given)
-            return Call("update" if given[0] else "create", key, next(values), given)
+
+            is_leased = number < self._objects * self._leased_share
+            key = f"{PODS}{'event' if is_leased else 'pod'}-{number}"
+            revision = mod_revisions.get(key, 0)
+            if revision and draw < _DELETE_BOUND:
+                return Call("delete", key, None, (revision, is_leased))
+            return Call("update" if revision else "create", key, next(values), (revision, is_leased))
 
         def learn(call: Call, outcome: Outcome, result: Any) -> None:
             """Learn mod revisions from lists, and from refused changes. Forget the revision after any other change."""
             if call.f != "list":
-                known.pop(call.key, None)
+                mod_revisions.pop(call.key, None)
                 if outcome is Outcome.FAIL and isinstance(result, dict):
-                    known[call.key] = result["mod"]
+                    mod_revisions[call.key] = result["mod"]
             elif outcome is Outcome.OK:
-                known.clear()
-                known.update({item["key"]: item["mod"] for item in result or ()})
+                mod_revisions.clear()
+                mod_revisions.update({item["key"]: item["mod"] for item in result or ()})
 
         return Plan(call, learn)
 
@@ -367,16 +405,17 @@ class KubernetesWorkload(WithParameters):
         if call.f == "list":
             return self._list(client)
         if call.f == "observe":
-            given = call.value
-            session = client.observe(PODS, given["start_revision"], self._session_s, without=given["without"])
-            return OperationResult(list(session), dict(given))
+            request = call.value
+            session = client.observe(PODS, request["start_revision"], self._session_s, without=request["without"])
+            return OperationResult(list(session), dict(request))
         if call.f == "compact":
             client.compact_at(call.value)
             return call.value
-        expected, leased = call.given
-        granted = client.grant(_TTL_S).lease if leased and call.value is not None else 0
-        done = client.change(call.key, expected, call.value, granted)
-        return OperationResult(call.value, {**done, "expected": expected, "leased": leased})
+
+        expected_revision, leased = call.given
+        lease = client.grant(_TTL_S).lease if leased and call.value is not None else 0
+        response = client.change(call.key, expected_revision, call.value, lease)
+        return OperationResult(call.value, {**response, "expected": expected_revision, "leased": leased})
 
     def _list(self, client: Any) -> OperationResult:
         """Return all pages at the revision of the first."""
@@ -392,47 +431,58 @@ class KubernetesWorkload(WithParameters):
             after = items[-1]["key"]
 
 
-def _newest(items: Any) -> int:
+def _newest_revision(items: Any) -> int:
     return max((item["mod"] for item in items or ()), default=0)
 
 
-def _compactor() -> Plan:
+def _plan_compactor() -> Plan:
     """List, then compact to the revision of the previous list."""
-    seen: list[int] = []
-    listed = False
+    last_two_revisions: list[int] = []
+    has_just_listed = False
 
     def learn(call: Call, outcome: Outcome, result: Any) -> None:
-        nonlocal listed
-        listed = call.f == "list" and outcome is Outcome.OK
-        if listed and (newest := _newest(result)) > max(seen, default=0):
-            seen[:] = [*seen, newest][-2:]
+        nonlocal has_just_listed
+        has_just_listed = call.f == "list" and outcome is Outcome.OK
+        if has_just_listed and (newest := _newest_revision(result)) > max(last_two_revisions, default=0):
+            last_two_revisions[:] = [*last_two_revisions, newest][-2:]
 
     def call() -> Call:
-        return Call("compact", None, seen[0]) if listed and len(seen) == 2 else Call("list", None, None)
+        if has_just_listed and len(last_two_revisions) == 2:
+            return Call("compact", None, last_two_revisions[0])
+        return Call("list", None, None)
 
     return Plan(call, learn)
 
 
-def _informer(random: Random) -> Plan:
+def _plan_informer(random: Random) -> Plan:
     """List until a revision is known, then watch and resume. One session in twelve starts elsewhere."""
     start = 0  # 0 after a watch that was refused
 
     def call() -> Call:
-        filtered, elsewhere = random.random(), random.random()
+        filter_draw = random.random()
+        jump_draw = random.random()
         if not start:
             return Call("list", None, None)
-        other = max(1, start + (20 if elsewhere < 1 / 24 else -20)) if elsewhere < 1 / 12 else start
-        without = "" if filtered >= 0.2 else "noput" if filtered < 0.1 else "nodelete"
-        return Call("observe", None, {"start_revision": other, "without": without})
+
+        if filter_draw < _FILTER_SHARE:
+            event_filter = "noput"
+        elif filter_draw < 2 * _FILTER_SHARE:
+            event_filter = "nodelete"
+        else:
+            event_filter = ""
+        revision = _sometimes_jump(start, jump_draw, _INFORMER_JUMP_SHARE)
+        return Call("observe", None, {"start_revision": revision, "without": event_filter})
 
     def learn(call: Call, outcome: Outcome, result: Any) -> None:
         nonlocal start
         if call.f == "list":
-            start = _newest(result) + 1 if outcome is Outcome.OK else start
+            start = _newest_revision(result) + 1 if outcome is Outcome.OK else start
         elif outcome is not Outcome.OK:
             start = 0
         elif call.value["start_revision"] == start and not call.value["without"]:
-            start = max([start - 1, *(event["mod"] for response in result or () for event in response["events"])]) + 1
+            # Only a session without a jump or a filter has seen every event.
+            revisions = [event["mod"] for response in result or () for event in response["events"]]
+            start = max([start - 1, *revisions]) + 1
 
     return Plan(call, learn)
 
@@ -459,18 +509,26 @@ class MixedWorkload(WithParameters):
         super().__init__(locals(), transactions=(0, 1), watchers_every=(2, math.inf), session_s=(0.01, 60))
         self._registers = RegisterWorkload(keys=keys, choice=choice, skew=skew)
         self._lists = AppendWorkload(keys=3)
-        self._transactions, self._watchers_every, self._session_s = transactions, watchers_every, session_s
+        self._transactions = transactions
+        self._watchers_every = watchers_every
+        self._session_s = session_s
 
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return the generator of one slot. The last slot of every ``watchers_every`` watches."""
         if slot % self._watchers_every == self._watchers_every - 1:
-            return resumed(watch_call)
+            return plan_watcher(watch_call)
         registers = self._registers.slot(slot, slots, Random(random.random()))
         lists = self._lists.slot(slot, slots, Random(random.random()))
-        return Plan(
-            lambda: (lists if random.random() < self._transactions else registers).next(),
-            lambda call, *ended: (lists if call.f == "txn" else registers).observe(call, *ended),
-        )
+
+        def next_call() -> Call:
+            plan = lists if random.random() < self._transactions else registers
+            return plan.next()
+
+        def learn(call: Call, outcome: Outcome, result: Any) -> None:
+            plan = lists if call.f == "txn" else registers
+            plan.observe(call, outcome, result)
+
+        return Plan(next_call, learn)
 
     def last_calls(self) -> list[Call]:
         """Return the last calls of all kinds."""
@@ -479,7 +537,7 @@ class MixedWorkload(WithParameters):
     def perform(self, client: Any, call: Call) -> Any:
         """Execute one call. The results of changes have their revision, so that watches can be compared with them."""
         if call.f == "watch":
-            return watched(client, call, self._session_s)
+            return run_watch_session(client, call, self._session_s)
         if call.f == "txn":
             return self._lists.perform(client, call)
         value = self._registers.perform(client, call)

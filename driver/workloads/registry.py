@@ -33,11 +33,12 @@ def _lacks(client: Any, kind: type) -> bool:
 
 def leave_out(workload: Workload, client: Any) -> list[str]:
     """Disable optional parts of a workload that the system's clients do not support. Describe each of them."""
-    known, sentences = workload_hooks(workload), []
-    for kind, instead in known.optional.items():
+    declared = workload_hooks(workload)
+    sentences = []
+    for kind, fallback in declared.optional.items():
         if _lacks(client, kind):
-            known.leave_out(kind)
-            sentences.append(f"the system's clients have no {', '.join(members_of(kind))}: {instead}")
+            declared.leave_out(kind)
+            sentences.append(f"the system's clients have no {', '.join(members_of(kind))}: {fallback}")
     return sentences
 
 
@@ -45,11 +46,12 @@ def check_client(workload: Workload, client: Any, system: str = "this system") -
     """Raise InputError if a client (or its class) lacks what the workload needs."""
     lacking = [kind for kind in workload.needs if _lacks(client, kind)]
     if lacking:
-        words = "; ".join(f"{kind.__name__.lower()} ({', '.join(members_of(kind))})" for kind in lacking)
+        missing_methods = "; ".join(f"{kind.__name__.lower()} ({', '.join(members_of(kind))})" for kind in lacking)
         raise InputError(
-            f"the workload {workload.name} cannot run on {system}: its client lacks {words}. "
+            f"the workload {workload.name} cannot run on {system}: its client lacks {missing_methods}. "
             "The workloads register, uniform and set need read, write and cas alone"
         )
+
     for verb, option in workload_hooks(workload).verbs.items():
         if not hasattr(client, verb):
             raise InputError(
@@ -66,13 +68,14 @@ def check_needs(workload: Workload, adapter: Adapter) -> None:
     """
     if not workload.needs and not workload_hooks(workload).verbs:
         return
-    known = hooks(adapter)
-    client_class = known.client_class()
+
+    declared = hooks(adapter)
+    client_class = declared.client_class()
     if client_class is not None:
         check_client(workload, client_class, adapter.name)
-    elif not known.nodes_needed:
-        alone = Host(adapter.name, 0, NODE_NET)
-        client = compatible_call(adapter.connect, alone, 1.0, topology=Topology((alone,)))
+    elif not declared.nodes_needed:
+        placeholder_node = Host(adapter.name, 0, NODE_NET)
+        client = compatible_call(adapter.connect, placeholder_node, 1.0, topology=Topology((placeholder_node,)))
         check_client(workload, client, adapter.name)
 
 
@@ -102,28 +105,28 @@ _COMMON = {
 """The meaning of parameters that several workloads have."""
 
 
-def _row(make: Callable[..., Workload], summary: str, **options: str) -> WorkloadKind:
+def _declare(make: Callable[..., Workload], summary: str, **options: str) -> WorkloadKind:
     """Return the row of one of raftmon's own workloads. ``options`` are further meanings of parameters."""
     meanings = _COMMON | options
     return WorkloadKind(make, summary, {name: meanings[name] for name in inspect.signature(make).parameters})
 
 
 WORKLOADS: dict[str, WorkloadKind] = {
-    "register": _row(
+    "register": _declare(
         values.RegisterWorkload,
         "reads, writes and compare-and-set on registers",
         reads="weight of reads",
         writes="weight of writes",
         cas="weight of cas",
     ),
-    "uniform": _row(
+    "uniform": _declare(
         values.UniformWorkload,
         "reckon's: reads and writes at scheduled times",
         max_key="largest key (keys are 0 to this)",
         payload_size="size of written values in bytes",
         write_ratio="fraction of writes",
     ),
-    "set": _row(
+    "set": _declare(
         values.SetWorkload,
         "adds elements to sets and reads whole sets",
         size="elements of a set before the next is started",
@@ -131,14 +134,14 @@ WORKLOADS: dict[str, WorkloadKind] = {
         reads="fraction of reads",
         at_once="sets filled at the same time: so many elements have a key of their own",
     ),
-    "append": _row(
+    "append": _declare(
         values.AppendWorkload,
         "transactions of appends to and reads of lists",
         keys="number of lists in use at a time",
         most="maximum operations in a transaction",
         length="maximum length of a list",
     ),
-    "bank": _row(
+    "bank": _declare(
         values.BankWorkload,
         "transfers between accounts and reads of all balances",
         accounts="number of accounts",
@@ -146,7 +149,7 @@ WORKLOADS: dict[str, WorkloadKind] = {
         most="maximum amount of a transfer",
         reads="fraction of reads",
     ),
-    "lock": _row(
+    "lock": _declare(
         coordination.LockWorkload,
         "read-modify-write of sets under the system's lock",
         locks="number of locks, each guarding one set",
@@ -155,13 +158,13 @@ WORKLOADS: dict[str, WorkloadKind] = {
         hold_ms="pause between reading a set and writing it",
         long="fraction of holds that last twice the time to live (none with guard=memory)",
     ),
-    "watch": _row(
+    "watch": _declare(
         deliveries.WatchWorkload,
         "writers, and watchers that resume where they stopped",
         slow="fraction of watches whose client reads slowly",
         slow_ms="pause after each response of those",
     ),
-    "lease": _row(
+    "lease": _declare(
         coordination.LeaseWorkload,
         "keys attached to leases that are renewed, revoked or expire",
         leases="leases a client holds at a time",
@@ -170,7 +173,7 @@ WORKLOADS: dict[str, WorkloadKind] = {
         pause_ms="pause between two operations of a client",
         revoked="fraction of leases that are revoked",
     ),
-    "kubernetes": _row(
+    "kubernetes": _declare(
         deliveries.KubernetesWorkload,
         "lists, watches, changes by mod revision and compaction, as Kubernetes does",
         objects="number of objects",
@@ -178,19 +181,19 @@ WORKLOADS: dict[str, WorkloadKind] = {
         compact_s="time between compactions in seconds",
         leased="fraction of objects under leases",
     ),
-    "txn": _row(
+    "txn": _declare(
         coordination.TxnWorkload,
         "random small transactions with comparisons on value, version and revision",
         most="maximum comparisons, and steps of a branch",
     ),
-    "queue": _row(
+    "queue": _declare(
         deliveries.QueueWorkload,
         "producers and consumers of queues, drained at the end",
         queues="number of queues",
         enqueues="fraction of enqueues",
         ack="manual (acknowledged by the consumer: at least once) or auto (at most once)",
     ),
-    "log": _row(
+    "log": _declare(
         deliveries.LogWorkload,
         "records sent to and polled from logs, one by one or in transactions",
         logs="number of logs",
@@ -198,7 +201,7 @@ WORKLOADS: dict[str, WorkloadKind] = {
         transactions="records of a transaction (0: none)",
         aborts="fraction of transactions that the client gives up",
     ),
-    "reads": _row(
+    "reads": _declare(
         values.ReadsWorkload,
         "writes, and reads: linearizable, at a past revision, of a node's own store",
         writes="weight of writes",
@@ -207,7 +210,7 @@ WORKLOADS: dict[str, WorkloadKind] = {
         local="weight of reads of the node's own store",
         far="how many revisions back at most",
     ),
-    "mixed": _row(
+    "mixed": _declare(
         deliveries.MixedWorkload,
         "registers, transactions and watches on the same keys",
         transactions="fraction of transactions",
@@ -216,14 +219,14 @@ WORKLOADS: dict[str, WorkloadKind] = {
 }
 
 
-def _of_class(_name: str, thing: Any) -> WorkloadKind:
-    kind = WorkloadKind(thing, first_line(thing))
+def _declare_user_class(_name: str, workload_class: Any) -> WorkloadKind:
+    kind = WorkloadKind(workload_class, first_line(workload_class))
     kind.parameters()  # raises if it has no parameters, because it is then not a workload
     return kind
 
 
 _VERBS = ("parameters", "slot", "perform")
-_KINDS = kinds_of(WorkloadKind, "raftmon.workloads", "docs/workloads.md", _VERBS, _of_class)
+_KINDS = kinds_of(WorkloadKind, "raftmon.workloads", "docs/workloads.md", _VERBS, _declare_user_class)
 
 
 def workload_names() -> list[str]:
@@ -248,6 +251,7 @@ def workload(name: str, parameters: Mapping[str, Any] | None = None) -> Workload
     for given in parameters or {}:
         if given not in known:
             raise InputError(f"the workload {name} has no parameter {given!r}; it has {', '.join(known)}")
+
     try:
         return kind.make(**(parameters or {}))
     except TypeError as error:
@@ -261,19 +265,20 @@ def parameters_of(name: str, options: Iterable[str] = (), **common: Any) -> dict
     left out, and ``options`` override them. Raises InputError if a text is not a parameter.
     """
     known = workload_kind(name).parameters()
-    found = {key: value for key, value in common.items() if key in known}
+    parameters = {key: value for key, value in common.items() if key in known}
     for option in options:
-        key, equals, text = option.partition("=")
+        key, has_value, text = option.partition("=")
         key = key.strip().replace("-", "_")
-        if not equals or key not in known:
+        if not has_value or key not in known:
             raise InputError(
                 f"--workload-option {option!r} is not understood: write NAME=VALUE; {name} has {', '.join(known)}"
             )
-        found[key] = _typed(text.strip(), known[key].default, option)
-    return found
+        parameters[key] = _convert_option(text.strip(), known[key].default, option)
+    return parameters
 
 
-def _typed(text: str, default: Any, option: str) -> Any:
+def _convert_option(text: str, default: Any, option: str) -> Any:
+    """Convert the text of an option to the type of its default. Raises InputError."""
     kind = type(default)
     if kind is str:
         return text

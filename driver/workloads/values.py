@@ -51,35 +51,40 @@ class RegisterWorkload(WithParameters):
         weights = {"reads": reads, "writes": writes, "cas": cas}
         if not sum(weights.values()) > 0:
             raise InputError("the workload register has no operation: give reads, writes or cas a weight above 0")
+
         self._weights = weights
         self.verbs = {verb: name for verb, name in (("write", "writes"), ("cas", "cas")) if weights[name]}
-        self._names = [f"{prefix}k{number}" for number in range(keys)]
-        self._choose = key_chooser(self._names, choice, skew)
+        self._key_names = [f"{prefix}k{number}" for number in range(keys)]
+        self._choose_key = key_chooser(self._key_names, choice, skew)
 
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return the calls of one slot. A cas expects the value that this slot last saw at the key, or None."""
-        reads, writes, _ = accumulate(weight / sum(self._weights.values()) for weight in self._weights.values())
-        values, last = count(slot + 1, slots), dict[str, Any]()
+        total_weight = sum(self._weights.values())
+        read_bound, write_bound, _ = accumulate(weight / total_weight for weight in self._weights.values())
+        values = count(slot + 1, slots)
+        last_seen = dict[str, Any]()
 
         def call() -> Call:
             # Each takes two random numbers, so that its kind and key do not depend on results.
-            kind, key = random.random(), self._choose(random.random())
-            if kind < reads:
+            draw = random.random()
+            key = self._choose_key(random.random())
+            if draw < read_bound:
                 return Call("read", key, None)
-            value = next(values)
-            return Call("write", key, value) if kind < writes else Call("cas", key, (last.get(key), value))
+            if draw < write_bound:
+                return Call("write", key, next(values))
+            return Call("cas", key, (last_seen.get(key), next(values)))
 
         def learn(call: Call, outcome: Outcome, result: Any) -> None:
             if outcome is Outcome.OK:
-                last[call.key] = call.value[1] if call.f == "cas" else result
+                last_seen[call.key] = call.value[1] if call.f == "cas" else result
             elif outcome is Outcome.FAIL and result is not None:
-                last[call.key] = result
+                last_seen[call.key] = result
 
         return Plan(call, learn)
 
     def last_calls(self) -> list[Call]:
         """Return a read of every key, which finds lost writes after the faults have healed."""
-        return [Call("read", name, None) for name in self._names]
+        return [Call("read", name, None) for name in self._key_names]
 
     def perform(self, client: Any, call: Call) -> Any:
         """Execute one call, and return its result."""
@@ -90,10 +95,14 @@ class RegisterWorkload(WithParameters):
             must_be_done("write", client.write(call.key, value))
         else:
             must_be_done("cas", client.cas(call.key, value[0], value[1]))
+
         version = getattr(client, "key_version", None)  # of a client with KeyVersion
         if version is None:
             return value
-        return OperationResult(value, {"version": version, **({"synced": True} if client.synced else {})})
+        extra = {"version": version}
+        if client.synced:
+            extra["synced"] = True
+        return OperationResult(value, extra)
 
 
 MAX_PAYLOAD_BYTES = 1_000_000
@@ -125,19 +134,21 @@ class UniformWorkload(WithParameters):
         skew: float = 0.99,
     ) -> None:
         super().__init__(locals(), max_key=(0, MAX_KEYS - 1), payload_size=(1, MAX_PAYLOAD_BYTES), write_ratio=(0, 1))
-        self._names = [str(number).zfill(len(str(max_key))) for number in range(max_key + 1)]
-        self._choose = key_chooser(self._names, choice, skew)
-        self._write_ratio, self._payload_bytes = write_ratio, payload_size
+        self._key_names = [str(number).zfill(len(str(max_key))) for number in range(max_key + 1)]
+        self._choose_key = key_chooser(self._key_names, choice, skew)
+        self._write_ratio = write_ratio
+        self._payload_bytes = payload_size
 
     def _calls(self, slot: int, slots: int, random: Random) -> Iterator[Call]:
         values = count(slot + 1, slots)
         while True:
-            writes, key = random.random() < self._write_ratio, self._choose(random.random())
-            yield Call("write", key, next(values)) if writes else Call("read", key, None)
+            is_write = random.random() < self._write_ratio
+            key = self._choose_key(random.random())
+            yield Call("write", key, next(values)) if is_write else Call("read", key, None)
 
     def last_calls(self) -> list[Call]:
         """Return a read of every key, or of the first thousand if there are more."""
-        return [Call("read", key, None) for key in self._names[:_LAST_KEYS]]
+        return [Call("read", key, None) for key in self._key_names[:_LAST_KEYS]]
 
     def perform(self, client: Any, call: Call) -> Any:
         """Execute one call, and return its result."""
@@ -184,20 +195,23 @@ class ReadsWorkload(WithParameters):
         weights = {"write": writes, "read": reads, "read-at": past, "read-local": local}
         if min(weights.values()) < 0 or not sum(weights.values()) > 0:
             raise InputError("the weights of the workload reads are 0 or more, and one of them above 0")
-        self._names = [f"k{number}" for number in range(keys)]
-        self._choose = key_chooser(self._names, choice, skew)
-        self._weights, self._far = weights, far
+
+        self._key_names = [f"k{number}" for number in range(keys)]
+        self._choose_key = key_chooser(self._key_names, choice, skew)
+        self._weights = weights
+        self._far = far
 
     def _calls(self, slot: int, slots: int, random: Random) -> Iterator[Call]:
         values = count(slot + 1, slots)  # every value is written once
         while True:
             (kind,) = random.choices(list(self._weights), list(self._weights.values()))
-            key, back = self._choose(random.random()), random.randrange(self._far)
-            yield Call("write", key, next(values)) if kind == "write" else Call(kind, key, None, back)
+            key = self._choose_key(random.random())
+            revisions_back = random.randrange(self._far)
+            yield Call("write", key, next(values)) if kind == "write" else Call(kind, key, None, revisions_back)
 
     def last_calls(self) -> list[Call]:
         """Return two reads of each key: a linearizable and a local one."""
-        return [Call(f, key, None) for key in self._names for f in ("read", "read-local")]
+        return [Call(f, key, None) for key in self._key_names for f in ("read", "read-local")]
 
     def perform(self, client: Any, call: Call) -> Any:
         """Execute one call. ``extra`` has the ``revision`` and, for a read of the past, the requested ``at``."""
@@ -205,14 +219,15 @@ class ReadsWorkload(WithParameters):
             client.write(call.key, call.value)
             return OperationResult(call.value, {"revision": client.revision})
         if call.f == "read-at":
-            at = max(1, client.revision - call.given)
-            value = client.read_at(call.key, at)
-            return OperationResult(value, {"revision": client.revision, "at": at})
+            past_revision = max(1, client.revision - call.given)
+            value = client.read_at(call.key, past_revision)
+            return OperationResult(value, {"revision": client.revision, "at": past_revision})
         value = client.read(call.key) if call.f == "read" else client.read_local(call.key)
         return OperationResult(value, {"revision": client.revision})
 
 
-_LATELY = 4  # elements per slot
+_RECENT_ELEMENTS = 4  # elements per slot
+_RECENT_READ_SHARE = 0.75  # of the reads; the others choose among all sets
 
 
 class SetWorkload(WithParameters):
@@ -237,35 +252,48 @@ class SetWorkload(WithParameters):
         super().__init__(locals(), size=SOME, sets=SOME, at_once=SOME)
         if not 0 <= reads < 1:
             raise InputError(f"the share of reads in the workload set is {reads:g}: give 0 or more and less than 1")
-        self._size, self._sets, self._reads, self._at_once = size, sets, reads, at_once
+        self._size = size
+        self._sets = sets
+        self._read_share = reads
+        self._at_once = at_once
         self._prefix = prefix
 
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return adds to the newest sets that a slot knows, and reads of these and sometimes of older ones."""
-        element, at_once = slot, min(self._at_once, self._sets)
-        newest = 0  # the first of the sets that are filled now
+        element = slot
+        at_once = min(self._at_once, self._sets)
+        first_open = 0  # the first of the sets that are filled now
 
         def set_of(element: int) -> int:
-            return min(newest + element % at_once, self._sets - 1)
+            return min(first_open + element % at_once, self._sets - 1)
+
+        def choose_set_to_read(draw: float) -> int:
+            if draw < _RECENT_READ_SHARE:  # a set that recently got an element, perhaps from another slot
+                return set_of(max(0, element - int(draw * _RECENT_ELEMENTS * slots)))
+            used_sets = first_open + min(element + 1, at_once)
+            fraction = (draw - _RECENT_READ_SHARE) / (1 - _RECENT_READ_SHARE)
+            return int(fraction * used_sets)
 
         def call() -> Call:
             nonlocal element
-            kind, which = random.random(), random.random()
-            if kind < self._reads:
-                # three of four reads use a set that recently got an element, perhaps from another slot
-                late = max(0, element - int(which * _LATELY * slots))
-                known = newest + min(element + 1, at_once)
-                number = set_of(late) if which < 0.75 else int((which - 0.75) * 4 * known)
-                return Call("read", f"{self._prefix}s{number}", None)
+            is_read = random.random() < self._read_share
+            set_draw = random.random()
+            if is_read:
+                return Call("read", f"{self._prefix}s{choose_set_to_read(set_draw)}", None)
+
+            add = Call("add", f"{self._prefix}s{set_of(element)}", element)
             element += slots
-            return Call("add", f"{self._prefix}s{set_of(element - slots)}", element - slots)
+            return add
 
         def learn(call: Call, outcome: Outcome, result: Any) -> None:
-            nonlocal newest
+            """Move on to the next group of sets as soon as a read shows that one of the open sets is full."""
+            nonlocal first_open
             if call.f == "read" and outcome is Outcome.OK and isinstance(result, list):
-                number, following = int(call.key[len(self._prefix) + 1 :]), newest + at_once
-                if len(result) >= self._size and newest <= number < following < self._sets:
-                    newest = following
+                number = int(call.key.removeprefix(f"{self._prefix}s"))
+                next_group = first_open + at_once
+                is_open = first_open <= number < next_group
+                if is_open and len(result) >= self._size and next_group < self._sets:
+                    first_open = next_group
 
         return Plan(call, learn)
 
@@ -300,22 +328,28 @@ class AppendWorkload(WithParameters):
 
     def __init__(self, *, keys: int = 5, most: int = 4, length: int = 32) -> None:
         super().__init__(locals(), keys=SOME, most=SOME, length=SOME)
-        self._keys, self._most, self._length = keys, most, length
+        self._keys = keys
+        self._most = most
+        self._length = length
 
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return the transactions of one slot, on lists that are not full as far as it has read them."""
-        active, values = list(range(self._keys)), count(slot + 1, slots)
+        active = list(range(self._keys))
+        values = count(slot + 1, slots)
 
         def transaction() -> Call:
-            micro: list[list[Any]] = []
+            operations: list[list[Any]] = []
             for _ in range(1 + int(random.random() * self._most)):
-                reads = random.random() < 0.5
+                is_read = random.random() < 0.5
                 key = f"a{active[int(random.random() * len(active))]}"
-                micro.append(["r", key, None] if reads else ["append", key, next(values)])
-            return Call("txn", None, micro)
+                operations.append(["r", key, None] if is_read else ["append", key, next(values)])
+            return Call("txn", None, operations)
 
         def learn(_call: Call, outcome: Outcome, result: Any) -> None:
-            for f, key, value in result if outcome is Outcome.OK else ():
+            """Replace each active list that a read found full."""
+            if outcome is not Outcome.OK:
+                return
+            for f, key, value in result:
                 number = int(key[1:])
                 if f == "r" and value is not None and len(value) >= self._length and number in active:
                     active[active.index(number)] = number + len(active)  # the same next list for all slots
@@ -336,20 +370,23 @@ def do_transaction(client: Any, micro: list[list[Any]]) -> list[list[Any]]:
 
     Raises Definite if a key has changed or could not be read, Indefinite if the outcome of the write is unknown.
     """
-    before = read_before_write(client.read_many, list(dict.fromkeys(key for _, key, _ in micro)), "the lists")
-    now = {key: list(value or []) for key, value in before.items()}
+    keys = list(dict.fromkeys(key for _, key, _ in micro))
+    before = read_before_write(client.read_many, keys, "the lists")
+
+    lists = {key: list(value or []) for key, value in before.items()}
     written: dict[str, Any] = {}
-    done = []
+    completed = []
     for f, key, value in micro:
         if f == "append":
-            now[key] = [*now[key], value]
-            written[key] = now[key]
-            done.append([f, key, value])
+            lists[key] = [*lists[key], value]
+            written[key] = lists[key]
+            completed.append([f, key, value])
         else:
-            done.append([f, key, now[key]])
+            completed.append([f, key, lists[key]])
+
     if written:
         must_be_done("transact", client.transact(before, written))
-    return done
+    return completed
 
 
 class BankWorkload(WithParameters):
@@ -369,11 +406,13 @@ class BankWorkload(WithParameters):
         if not 0 < reads < 1:
             raise InputError(f"the share of reads in the workload bank is {reads:g}: give more than 0, less than 1")
         self._accounts = [f"b{number}" for number in range(accounts)]
-        self._balance, self._most, self._reads = balance, most, reads
+        self._balance = balance
+        self._most = most
+        self._read_share = reads
 
     def _calls(self, _slot: int, _slots: int, random: Random) -> Iterator[Call]:
         while True:
-            if random.random() < self._reads:
+            if random.random() < self._read_share:
                 yield Call("read", None, None)
                 continue
             source, target = random.sample(self._accounts, 2)
@@ -382,9 +421,9 @@ class BankWorkload(WithParameters):
 
     def prepare(self, client: Any) -> None:
         """Open the accounts, unless they are open already. May be repeated."""
-        held = client.read_many(self._accounts)
-        if all(balance is None for balance in held.values()):
-            must_be_done("transact", client.transact(held, dict.fromkeys(self._accounts, self._balance)))
+        balances = client.read_many(self._accounts)
+        if all(balance is None for balance in balances.values()):
+            must_be_done("transact", client.transact(balances, dict.fromkeys(self._accounts, self._balance)))
 
     def last_calls(self) -> list[Call]:
         """Return one read of all accounts."""
@@ -394,12 +433,14 @@ class BankWorkload(WithParameters):
         """Execute one call, and return its result."""
         if call.f == "read":
             return client.read_many(self._accounts)
+
         source, target, amount = (call.value[name] for name in ("from", "to", "amount"))
         before = read_before_write(client.read_many, [source, target], "the accounts")
         if any(balance is None for balance in before.values()):
             raise Definite(f"{source} or {target} is not there")
         if before[source] < amount:
             raise Definite(f"{source} has only {before[source]}", seen=None, has_seen=True)
+
         after = {source: before[source] - amount, target: before[target] + amount}
         must_be_done("transact", client.transact(before, after))
         return call.value

@@ -32,33 +32,43 @@ class HostProcess:
     """The process of one client host, and its latest message of each kind (see host.py)."""
 
     def __init__(self, config: HostConfig, process: subprocess.Popen[bytes], log: Path) -> None:
-        self.config, self.process, self.log = config, process, log
-        self.connected, self.done, self.ended = threading.Event(), threading.Event(), threading.Event()
+        self.config = config
+        self.process = process
+        self.log = log
+        self.connected = threading.Event()
+        self.done = threading.Event()
+        self.ended = threading.Event()
         self.latencies: Counter[int] = Counter()
         self.lock = threading.Lock()
-        self._said: dict[str, dict[str, Any]] = {}
+        self._latest_messages: dict[str, dict[str, Any]] = {}
         threading.Thread(target=self._read, name=f"read-{config.host}", daemon=True).start()
 
-    def said(self, event: str) -> dict[str, Any]:
+    def latest(self, event: str) -> dict[str, Any]:
         """Return the latest message of this kind. Empty if there is none."""
-        return self._said.get(event, {})
+        return self._latest_messages.get(event, {})
 
     def _read(self) -> None:
         output: IO[bytes] | None = self.process.stdout
         assert output is not None
-        reached = {"connected": self.connected, "done": self.done}
         for line in output:
             with contextlib.suppress(KeyError, TypeError, ValueError):  # output of an adapter
-                message = orjson.loads(line)
-                with self.lock:
-                    if message["event"] == "stats":
-                        counts = message["latencies"].items()
-                        message["latencies"] = Counter({int(number): count for number, count in counts})
-                        self.latencies.update(message["latencies"])
-                    self._said[message["event"]] = message
-                reached.get(message["event"], threading.Event()).set()
+                self._receive(orjson.loads(line))
         self.ended.set()
-        self.connected.set()
+        self.connected.set()  # wakes up wait_connected, which then finds that the host has ended
+
+    def _receive(self, message: dict[str, Any]) -> None:
+        event = message["event"]
+        with self.lock:
+            if event == "stats":
+                # JSON has turned the numbers of the buckets into strings.
+                message["latencies"] = Counter({int(bucket): count for bucket, count in message["latencies"].items()})
+                self.latencies.update(message["latencies"])
+            self._latest_messages[event] = message
+
+        if event == "connected":
+            self.connected.set()
+        elif event == "done":
+            self.done.set()
 
     def tell(self, order: dict[str, Any]) -> None:
         """Send an order. If the process is gone, this does nothing: ``check`` reports it."""
@@ -70,17 +80,17 @@ class HostProcess:
 
     def check(self) -> None:
         """Raise RaftmonError if the host failed or ended too early, and UserCodeFailed if the adapter caused it."""
-        if failed := self.said("error"):
+        if failed := self.latest("error"):
             if failed.get("users"):  # the message is complete without the log
                 raise UserCodeFailed(failed["error"])
-            raise RaftmonError(f"client host {self.config.host} failed: {failed['error']}{self._tail()}")
+            raise RaftmonError(f"client host {self.config.host} failed: {failed['error']}{self._quote_log()}")
         if self.ended.is_set() and not self.done.is_set():
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self.process.wait(1)
             status = self.process.returncode
-            raise RaftmonError(f"client host {self.config.host} ended with status {status}{self._tail()}")
+            raise RaftmonError(f"client host {self.config.host} ended with status {status}{self._quote_log()}")
 
-    def _tail(self) -> str:
+    def _quote_log(self) -> str:
         try:
             text = self.log.read_bytes()[-_TAIL_BYTES:].decode(errors="replace").strip()
         except OSError:
@@ -105,19 +115,21 @@ def host_configs(topology: Topology, folder: Path, plan: ClientPlan) -> list[Hos
     adapter = system(plan.system, plan.options)
     if hooks(adapter).one_host and len(names) > 1:
         raise InputError(f"the system {plan.system} lives inside one client host: use --client-hosts 1")
-    workload(plan.workload, plan.parameters)
+    workload(plan.workload, plan.parameters)  # checks the parameters
+
     nodes = topology.nodes
     if not nodes:
         if nodes_needed(adapter):
             raise InputError(f"the system {plan.system} needs at least one node")
         nodes = (Host(adapter.name, 0, NODE_NET),)  # for the history; no client connects to it
     targets = plan.targets([node.name for node in nodes])
-    made = []
+
+    configs = []
     for number, name in enumerate(names):
         slots = list(range(number, plan.slots, len(names)))
-        own = {slot: targets[slot % len(targets)] for slot in slots}
-        made.append(HostConfig(name, number, len(names), slots, own, nodes, str(folder), plan))
-    return made
+        node_by_slot = {slot: targets[slot % len(targets)] for slot in slots}
+        configs.append(HostConfig(name, number, len(names), slots, node_by_slot, nodes, str(folder), plan))
+    return configs
 
 
 @dataclass(slots=True)
@@ -150,7 +162,9 @@ class ClientFleet:
     """
 
     def __init__(self, topology: Topology, folder: Path, plan: ClientPlan, launch: Launch) -> None:
-        self._folder, self._plan, self._launch = folder / "clients", plan, launch
+        self._folder = folder / "clients"
+        self._plan = plan
+        self._launch = launch
         self._configs = host_configs(topology, folder, plan)
         self._hosts: list[HostProcess] = []
         self._deadline_ns = 0
@@ -159,7 +173,8 @@ class ClientFleet:
         """Start the processes. They need some time to be ready, so the nodes may still be starting."""
         self._folder.mkdir(parents=True, exist_ok=True)
         for config in self._configs:
-            file, log = self._folder / f"{config.host}.json", self._folder / f"{config.host}.log"
+            file = self._folder / f"{config.host}.json"
+            log = self._folder / f"{config.host}.log"
             config.save(file)
             with log.open("ab") as errors:
                 process = self._launch(
@@ -178,10 +193,14 @@ class ClientFleet:
         The hosts' own timeout is ``connect_timeout_s``. ``check`` is called a few times per second and may raise.
         """
         limit_s = self._plan.connect_timeout_s + _JOIN_SLACK_S
-        end = time.monotonic() + limit_s
-        self._tell({"op": "connect"})
+        deadline = time.monotonic() + limit_s
+        self._broadcast({"op": "connect"})
+
         for host in self._hosts:
-            while not host.connected.wait(min(0.25, max(0.0, end - time.monotonic()))) and time.monotonic() < end:
+            while (
+                not host.connected.wait(min(0.25, max(0.0, deadline - time.monotonic())))
+                and time.monotonic() < deadline
+            ):
                 check()
             if not host.connected.is_set():
                 raise RaftmonError(f"client host {host.config.host} was not connected within {limit_s:g} s")
@@ -190,46 +209,51 @@ class ClientFleet:
     def refusals(self) -> dict[str, str]:
         """Return the errors of nodes that refuse clients, though others serve them. Call it once all are connected."""
         return {
-            node: reason for host in self._hosts for node, reason in host.said("connected").get("refused", {}).items()
+            node: reason for host in self._hosts for node, reason in host.latest("connected").get("refused", {}).items()
         }
 
     def left_out(self) -> list[str]:
         """Return a message for each capability that the workload does without. Known once all clients are connected."""
-        return sorted({sentence for host in self._hosts for sentence in host.said("connected").get("left_out", ())})
+        return sorted({sentence for host in self._hosts for sentence in host.latest("connected").get("left_out", ())})
 
     def begin(self, at_ns: int, duration_s: float) -> None:
         """Let all clients begin at ``at_ns`` (CLOCK_MONOTONIC), and end ``duration_s`` later."""
         self._deadline_ns = at_ns + int(duration_s * 1e9)
-        self._tell({"op": "begin", "at_ns": at_ns, "duration_s": duration_s})
+        self._broadcast({"op": "begin", "at_ns": at_ns, "duration_s": duration_s})
 
     def stats(self) -> FleetStats:
         """Return the results so far, which may be half a second old."""
         self._check()
-        return self._counted()
+        return self._sum_stats()
 
-    def _counted(self) -> FleetStats:
-        total, recent, everything = FleetStats(), Counter[int](), Counter[int]()
+    def _sum_stats(self) -> FleetStats:
+        total = FleetStats()
+        recent_latencies = Counter[int]()
+        all_latencies = Counter[int]()
         for host in self._hosts:
             with host.lock:
-                everything.update(host.latencies)
-                if stats := host.said("stats"):
+                all_latencies.update(host.latencies)
+                if stats := host.latest("stats"):
                     for name, counts in stats["nodes"].items():
                         total.nodes.setdefault(name, NodeCounts()).add(NodeCounts(**counts))
                     if stats["interval_s"]:
                         total.ok_per_s += sum(stats["latencies"].values()) / stats["interval_s"]
-                    recent.update(stats["latencies"])
+                    recent_latencies.update(stats["latencies"])
                     total.raised = total.raised or stats["raised"]
-                total.open += host.said("done").get("open", 0)
+                total.open += host.latest("done").get("open", 0)
+
         for node in total.nodes.values():
-            total.ok, total.fail, total.info = total.ok + node.ok, total.fail + node.fail, total.info + node.info
-        total.p50_ms, total.p99_ms = percentile_ms(recent, (0.5, 0.99))
-        total.all_p50_ms, total.all_p99_ms = percentile_ms(everything, (0.5, 0.99))
+            total.ok += node.ok
+            total.fail += node.fail
+            total.info += node.info
+        total.p50_ms, total.p99_ms = percentile_ms(recent_latencies, (0.5, 0.99))
+        total.all_p50_ms, total.all_p99_ms = percentile_ms(all_latencies, (0.5, 0.99))
         return total
 
     def stop(self) -> None:
         """Start no more operations. Those in progress end within their timeout or stay open."""
         self._deadline_ns = time.monotonic_ns()
-        self._tell({"op": "stop"})
+        self._broadcast({"op": "stop"})
 
     def end_within(self, seconds: float) -> FleetStats:
         """Stop, kill the hosts that have not ended after ``seconds``, and return the last counts. Never raises."""
@@ -239,7 +263,7 @@ class ClientFleet:
         for host in self._hosts:
             host.ended.wait(max(0.0, end_s - time.monotonic()))
         self.close()
-        return self._counted()
+        return self._sum_stats()
 
     def join(self) -> FleetStats:
         """Wait until all hosts have ended, kill those that do not, and return the last counts.
@@ -276,7 +300,7 @@ class ClientFleet:
         """Return the pids of the processes, in the order of the hosts."""
         return [host.process.pid for host in self._hosts]
 
-    def _tell(self, order: dict[str, Any]) -> None:
+    def _broadcast(self, order: dict[str, Any]) -> None:
         self._check()
         for host in self._hosts:
             host.tell(order)

@@ -48,6 +48,7 @@ def run_host(config: HostConfig) -> int:
     output = os.dup(1)
     os.dup2(2, 1)  # an adapter's output goes to the log, not between the JSON lines
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the whole group; the driver decides when to stop
+
     host = _Host(config, output)
     try:
         host.prepare()
@@ -56,9 +57,16 @@ def run_host(config: HostConfig) -> int:
         host.say({"event": "error", "error": str(error), "users": error.exit_status == EXIT_USAGE})
         status = error.exit_status
     except Exception as error:
-        users = place_in_user_code(error) is not None
-        host.say({"event": "error", "error": with_place(error) if users else traceback.format_exc(), "users": users})
-        status = EXIT_USAGE if users else EXIT_INTERNAL
+        is_in_user_code = place_in_user_code(error) is not None
+        host.say(
+            {
+                "event": "error",
+                "error": with_place(error) if is_in_user_code else traceback.format_exc(),
+                "users": is_in_user_code,
+            }
+        )
+        status = EXIT_USAGE if is_in_user_code else EXIT_INTERNAL
+
     if any(worker.is_alive() for worker in host.workers):  # it hangs in C code, and cannot be joined
         sys.stderr.flush()
         os._exit(status)
@@ -77,24 +85,29 @@ class _Host:
         self._selector = selectors.DefaultSelector()
         self._selector.register(0, selectors.EVENT_READ)
         os.set_blocking(0, False)
-        self._input = b""
-        self._said_ns = time.monotonic_ns()
-        self._said_buckets: Counter[int] = Counter()
-        self._wanted = self._begun = False
+        self._partial_line = b""
+        self._reported_ns = time.monotonic_ns()
+        self._reported_buckets: Counter[int] = Counter()
+        self._should_connect = False
+        self._begun = False
 
     def prepare(self) -> None:
         """Make the clients, while the nodes are starting."""
-        config, plan = self._config, self._config.plan
+        config = self._config
+        plan = self._config.plan
         adapter = system(plan.system, plan.options)
         hooks(adapter).use_folder(Path(config.folder))
         with uncollected():
             hooks(adapter).client_class()  # imports its library
-        work, topology = workload(plan.workload, plan.parameters), Topology(tuple(config.nodes))
+
+        work = workload(plan.workload, plan.parameters)
+        topology = Topology(tuple(config.nodes))
         connect = {
             node.name: functools.partial(compatible_call, adapter.connect, node, plan.op_timeout_s, topology=topology)
             for node in config.nodes
         }
         self.workers = [Worker(config, slot, connect, work, self._writer, self._start_signal) for slot in config.slots]
+
         gc.freeze()  # imports and set-up are not garbage
         gc.set_threshold(50_000, 20, 100)
 
@@ -107,27 +120,19 @@ class _Host:
             self._start_signal.stop()
 
     def run(self) -> int:
-        while not self._wanted and not self._start_signal.stopped:
-            self._turn()  # the nodes may still be starting
+        while not self._should_connect and not self._start_signal.stopped:
+            self._poll()  # the nodes may still be starting
         for worker in self.workers:
             worker.start()
         if not self._wait_connected():
             self.say({"event": "done", "open": 0})
             return 0
-        refused = {one.node: one.refused for one in self.workers if one.refused}
-        left_out = sorted({sentence for one in self.workers for sentence in one.left_out})
+
+        refused = {worker.node: worker.refused for worker in self.workers if worker.refused}
+        left_out = sorted({sentence for worker in self.workers for sentence in worker.left_out})
         self.say({"event": "connected", "refused": refused, "left_out": left_out})
-        grace_ns = int((self._config.plan.op_timeout_s + GRACE_S) * 1e9)
-        end_ns: int | None = None
-        while any(worker.is_alive() for worker in self.workers):
-            self._turn()
-            now_ns = time.monotonic_ns()
-            if end_ns is None and (
-                self._start_signal.stopped or (self._begun and now_ns >= self._start_signal.deadline_ns)
-            ):
-                end_ns = now_ns + grace_ns
-            if end_ns is not None and now_ns >= end_ns:
-                break  # operations in progress stay open in the history
+
+        self._wait_for_workers()
         self._start_signal.stop()
         self._check_workers()
         self._writer.flush()
@@ -135,10 +140,23 @@ class _Host:
         self.say({"event": "done", "open": sum(worker.is_alive() for worker in self.workers)})
         return 0
 
+    def _wait_for_workers(self) -> None:
+        """Handle orders until the workers have ended. An operation that hangs stays open in the history."""
+        grace_ns = int((self._config.plan.op_timeout_s + GRACE_S) * 1e9)
+        give_up_ns: int | None = None
+        while any(worker.is_alive() for worker in self.workers):
+            self._poll()
+            now_ns = time.monotonic_ns()
+            is_past_deadline = self._begun and now_ns >= self._start_signal.deadline_ns
+            if give_up_ns is None and (self._start_signal.stopped or is_past_deadline):
+                give_up_ns = now_ns + grace_ns
+            if give_up_ns is not None and now_ns >= give_up_ns:
+                return
+
     def _wait_connected(self) -> bool:
         give_up_ns = time.monotonic_ns() + int(self._config.plan.connect_timeout_s * 1e9)
         while not self._start_signal.stopped:
-            self._turn(_SOON_S)
+            self._poll(_SOON_S)
             waiting = [worker for worker in self.workers if not worker.connected.is_set()]
             if not waiting:
                 return True
@@ -151,15 +169,16 @@ class _Host:
                 )
         return False
 
-    def _turn(self, patience_s: float = FLUSH_S) -> None:
+    def _poll(self, patience_s: float = FLUSH_S) -> None:
         """Wait for an order, at most until the next flush is due."""
-        if self._selector.get_map() and self._selector.select(patience_s):
-            self._read_orders()
-        elif not self._selector.get_map():
+        if not self._selector.get_map():  # stdin has ended
             time.sleep(patience_s)
+        elif self._selector.select(patience_s):
+            self._read_orders()
+
         self._writer.flush()
         self._check_workers()
-        if time.monotonic_ns() - self._said_ns >= STATS_NS:
+        if time.monotonic_ns() - self._reported_ns >= STATS_NS:
             self._send_stats()
 
     def _read_orders(self) -> None:
@@ -168,11 +187,12 @@ class _Host:
             self._selector.unregister(0)
             self._start_signal.stop()
             return
-        *lines, self._input = (self._input + data).split(b"\n")
+
+        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         for line in lines:
             order = orjson.loads(line)
             if order["op"] == "connect":
-                self._wanted = True
+                self._should_connect = True
             elif order["op"] == "begin":
                 self._start_signal.open(order["at_ns"], order["at_ns"] + int(order["duration_s"] * 1e9))
                 self._begun = True
@@ -190,10 +210,14 @@ class _Host:
         for worker in self.workers:
             nodes.setdefault(worker.node, NodeCounts()).add(worker.counts)
             buckets.update(worker.buckets.copy())
-        fresh = {str(number): count for number, count in (buckets - self._said_buckets).items()}
-        self._said_buckets = buckets
+
+        new_latencies = {str(number): count for number, count in (buckets - self._reported_buckets).items()}
+        self._reported_buckets = buckets
         now_ns = time.monotonic_ns()
-        interval_s = (now_ns - self._said_ns) / 1e9
-        self._said_ns = now_ns
-        raised = next((one.session.raised for one in self.workers if one.session.raised), "")
-        self.say({"event": "stats", "nodes": nodes, "latencies": fresh, "interval_s": interval_s, "raised": raised})
+        interval_s = (now_ns - self._reported_ns) / 1e9
+        self._reported_ns = now_ns
+
+        raised = next((worker.session.raised for worker in self.workers if worker.session.raised), "")
+        self.say(
+            {"event": "stats", "nodes": nodes, "latencies": new_latencies, "interval_s": interval_s, "raised": raised}
+        )

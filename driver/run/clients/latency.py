@@ -41,6 +41,10 @@ def bucket_ms(number: int) -> float:
 
 def percentile_ms(counts: Mapping[int, int], fractions: Iterable[float]) -> list[float | None]:
     """Return the latency below which each fraction of all operations is, in ms. None if there are no operations."""
-    numbers = sorted(counts)
-    below = list(accumulate(counts[number] for number in numbers))
-    return [bucket_ms(numbers[bisect_left(below, share * below[-1])]) if below else None for share in fractions]
+    if not counts:
+        return [None for _ in fractions]
+
+    buckets = sorted(counts)
+    running_totals = list(accumulate(counts[number] for number in buckets))
+    total = running_totals[-1]
+    return [bucket_ms(buckets[bisect_left(running_totals, fraction * total)]) for fraction in fractions]

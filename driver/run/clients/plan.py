@@ -114,10 +114,10 @@ class HostConfig:
     def load(cls, path: Path) -> HostConfig:
         """Return the configuration that ``save`` wrote. Raises InputError if the file is invalid."""
         try:
-            given = orjson.loads(path.read_bytes())
-            given["plan"] = ClientPlan(**given["plan"])
-            given["nodes"] = [Host(**node) for node in given["nodes"]]
-            given["targets"] = {int(slot): node for slot, node in given["targets"].items()}
-            return cls(**given)
+            values = orjson.loads(path.read_bytes())
+            values["plan"] = ClientPlan(**values["plan"])
+            values["nodes"] = [Host(**node) for node in values["nodes"]]
+            values["targets"] = {int(slot): node for slot, node in values["targets"].items()}
+            return cls(**values)
         except (OSError, orjson.JSONDecodeError, TypeError, KeyError, ValueError) as error:
             raise InputError(f"{path} is no configuration of a client host: {error}") from error

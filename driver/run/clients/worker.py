@@ -26,14 +26,16 @@ LAST_PAUSE_S = 0.05
 _SLICE_S = 0.1  # how long a sleeping thread may take to notice that it has to stop
 REFUSING_S = 3.0
 """A node that refuses for this long while another serves clients does so by design, and not because of an election."""
-_AT_ONCE_S = 1.0
+_LONGEST_REFUSAL_S = 1.0
 
 
 def is_refusal(error: Exception, took_s: float) -> bool:
     """Whether the error is a refusal by the node, and not the lack of a response."""
     cause = error.__cause__
-    unheard = isinstance(cause, TimeoutError | EOFError) or (isinstance(cause, OSError) and cause.errno is not None)
-    return isinstance(error, Definite) and not unheard and took_s < _AT_ONCE_S
+    is_network_error = isinstance(cause, TimeoutError | EOFError) or (
+        isinstance(cause, OSError) and cause.errno is not None
+    )
+    return isinstance(error, Definite) and not is_network_error and took_s < _LONGEST_REFUSAL_S
 
 
 class StartSignal:
@@ -47,7 +49,8 @@ class StartSignal:
 
     def open(self, begin_ns: int, deadline_ns: int) -> None:
         """Let the threads begin at ``begin_ns``."""
-        self.begin_ns, self.deadline_ns = begin_ns, deadline_ns
+        self.begin_ns = begin_ns
+        self.deadline_ns = deadline_ns
         self._opened.set()
 
     def stop(self) -> None:
@@ -75,7 +78,7 @@ class StartSignal:
         return False
 
 
-class Ended(NamedTuple):
+class CallResult(NamedTuple):
     """How a call ended. Its key may have been chosen by the system.
 
     ``seen`` was read, or found by a failed cas. ``served`` is whether the node did what was requested. ``error`` is
@@ -109,8 +112,11 @@ class Session:
     ) -> None:
         self.process = process
         self.raised = ""
-        self._connect, self._workload, self._put = connect, workload, writer.put
-        self._step, self._where = step, dict(where)
+        self._connect = connect
+        self._workload = workload
+        self._put = writer.put
+        self._step = step
+        self._where = dict(where)
         self._client: Any = None
 
     def connect(self) -> Any:
@@ -120,15 +126,21 @@ class Session:
             self._client.process = self.process
         return self._client
 
-    def perform(self, call: Call, call_ns: int, more: Mapping[str, Any] = MappingProxyType({})) -> Ended:
+    def perform(self, call: Call, call_ns: int, more: Mapping[str, Any] = MappingProxyType({})) -> CallResult:
         """Execute a call that began at ``call_ns``. ``more`` are further fields of its beginning."""
-        f, key, process, asked = call.f, call.key, self.process, call
+        f = call.f
+        key = call.key
+        process = self.process
+        original_call = call
         self._put(call_ns, process, "invoke", f, key, call.value, {**self._where, **more})
+
         result: Any = call.value
         seen: Any = None
-        outcome, served, extra = Outcome.OK, True, dict[str, Any]()
+        outcome = Outcome.OK
+        served = True
+        extra: dict[str, Any] = {}
         try:
-            result = seen = self._workload.perform(self._connected(), call)
+            result = seen = self._workload.perform(self._ensure_connected(), call)
             if type(result) is OperationResult:
                 extra = result.extra or {}
                 if result.key is not None:  # chosen by the system: the plan needs it too
@@ -136,31 +148,40 @@ class Session:
                     call = call._replace(key=key)
                 result = seen = result.value
         except Definite as error:
-            outcome, served, extra = Outcome.FAIL, error.has_seen, {"error": said(error)}
+            outcome = Outcome.FAIL
+            served = error.has_seen
+            extra = {"error": said(error)}
             if served:
                 seen = extra["seen"] = error.seen
         except Exception as error:
-            usual = isinstance(error, Indefinite)
-            outcome, served = Outcome.INFO, False
-            extra = {"error": said(error) if usual else f"{type(error).__name__}: {said(error)}"}
+            is_expected = isinstance(error, Indefinite)
+            outcome = Outcome.INFO
+            served = False
+            extra = {"error": said(error) if is_expected else f"{type(error).__name__}: {said(error)}"}
             if not self.raised and not isinstance(error, Indefinite | OSError | EOFError):
                 self.raised = f"{f}: {with_place(error)}"
         return_ns = time.monotonic_ns()
-        wrong = why_not_recordable(result) or (why_not_recordable([key, extra]) if extra else None)
-        if wrong is not None:  # it may have happened, but its result is unknown
-            outcome, served, result, key = Outcome.INFO, False, asked.value, asked.key
-            extra = {"error": f"the adapter returned what no history can hold: {wrong}"}
+
+        defect = why_not_recordable(result) or (why_not_recordable([key, extra]) if extra else None)
+        if defect is not None:  # it may have happened, but its result is unknown
+            outcome = Outcome.INFO
+            served = False
+            result = original_call.value
+            key = original_call.key
+            extra = {"error": f"the adapter returned what no history can hold: {defect}"}
             self.raised = self.raised or f"{f}: {extra['error']}"
+
         served_by = getattr(self._client, "served_by", None)  # of a client that follows refusals
         if isinstance(served_by, str) and served_by != self._where.get("node"):
             extra = {**extra, "served_by": served_by}
         self._put(return_ns, process, outcome.value, f, key, result, extra)
+
         if outcome is Outcome.INFO:
             self.close()  # a late response must not reach the next operation
             self.process += self._step
-        return Ended(call, outcome, seen, served, return_ns, "" if outcome is Outcome.OK else extra["error"])
+        return CallResult(call, outcome, seen, served, return_ns, "" if outcome is Outcome.OK else extra["error"])
 
-    def _connected(self) -> Any:
+    def _ensure_connected(self) -> Any:
         if self._client is not None:
             return self._client
         try:
@@ -170,7 +191,8 @@ class Session:
 
     def close(self) -> None:
         """Close the connection. A faulty adapter must not end the run, so this never raises."""
-        client, self._client = self._client, None
+        client = self._client
+        self._client = None
         if client is not None:
             with contextlib.suppress(Exception):
                 client.close()
@@ -194,17 +216,23 @@ class Worker(threading.Thread):
         start_signal: StartSignal,
     ) -> None:
         super().__init__(name=f"slot-{slot}", daemon=True)
-        plan, self.slot, self.node = config.plan, slot, config.targets[slot]
+        plan = config.plan
+        self.slot = slot
+        self.node = config.targets[slot]
         self.counts = NodeCounts()
         self.buckets: dict[int, int] = {}
         self.connected = threading.Event()
         self.failure: BaseException | None = None
         self.connect_error = self.refused = ""
         self.left_out: list[str] = []
+
         where = {"node": self.node, "host": config.host}
         self.session = Session(connect[self.node], workload, writer, slot, plan.slots, where)
-        self._others = [one for node, one in connect.items() if node != self.node]
-        self._workload, self._hooks, self._start_signal = workload, hooks(workload), start_signal
+        self._connect_to_others = [connect_to_node for node, connect_to_node in connect.items() if node != self.node]
+        self._workload = workload
+        self._hooks = hooks(workload)
+        self._start_signal = start_signal
+
         self._plan = workload.slot(slot, plan.slots, slot_random(plan.seed, slot))
         self._arrivals: Iterator[int] | None = None
         if plan.rate is not None:
@@ -214,7 +242,7 @@ class Worker(threading.Thread):
     def run(self) -> None:
         """Run the thread. If raftmon itself fails, ``failure`` has the exception."""
         try:
-            if self._first_connection() and self._start_signal.wait_open():
+            if self._connect_initially() and self._start_signal.wait_open():
                 if self._arrivals is None:
                     self._closed_loop()
                 else:
@@ -223,7 +251,7 @@ class Worker(threading.Thread):
         except BaseException as error:
             self.failure = error
 
-    def _first_connection(self) -> bool:
+    def _connect_initially(self) -> bool:
         """Connect, and test the connection by reading a key that the workload does not use.
 
         Reads change nothing, so this can be repeated. A node may refuse all clients by design, as followers of some
@@ -231,29 +259,33 @@ class Worker(threading.Thread):
         """
         refusing_since_s: float | None = None
         while not self._start_signal.stopped:
-            asked_s = time.monotonic()
+            attempt_s = time.monotonic()
             try:
-                self._try_out(self.session.connect())
+                self._probe_client(self.session.connect())
                 self.connected.set()
                 return True
             except InputError:
                 raise
             except Exception as error:
-                usual = isinstance(error, Definite | Indefinite)  # an adapter's usual errors need no source location
-                self.connect_error = f"{type(error).__name__}: {error}" if usual else with_place(error)
+                is_expected = isinstance(
+                    error, Definite | Indefinite
+                )  # an adapter's usual errors need no source location
+                self.connect_error = f"{type(error).__name__}: {error}" if is_expected else with_place(error)
                 self.session.close()
-                if not is_refusal(error, time.monotonic() - asked_s):
+
+                if not is_refusal(error, time.monotonic() - attempt_s):
                     refusing_since_s = None
                 elif refusing_since_s is None:
-                    refusing_since_s = asked_s
-                elif asked_s - refusing_since_s > REFUSING_S and self._served_elsewhere():
+                    refusing_since_s = attempt_s
+                elif attempt_s - refusing_since_s > REFUSING_S and self._served_elsewhere():
                     self.refused = said(error)
                     self.connected.set()
                     return True
                 time.sleep(_SLICE_S)
         return False
 
-    def _try_out(self, client: Client) -> None:
+    def _probe_client(self, client: Client) -> None:
+        """Check that the client serves and supports the workload. The first slot also prepares the workload."""
         client.read("raftmon-connect")
         check_client(self._workload, client)
         self.left_out = leave_out(self._workload, client)
@@ -261,18 +293,20 @@ class Worker(threading.Thread):
             self._hooks.prepare(client)
 
     def _served_elsewhere(self) -> bool:
-        for connect in self._others:
+        for connect in self._connect_to_others:
             with contextlib.suppress(Exception), contextlib.closing(connect()) as client:
-                self._try_out(client)
+                self._probe_client(client)
                 return True
         return False
 
     def _closed_loop(self) -> None:
+        """Start each operation as soon as the previous one has ended, or after the workload's pause."""
         pause_s = 0.0
         while not self._start_signal.stopped:
             now_ns = time.monotonic_ns()
             if now_ns >= self._start_signal.deadline_ns:
                 break
+
             call = self._plan.next()
             pause_ms = self._hooks.pause_ms(call)
             if pause_ms > 0:
@@ -280,13 +314,15 @@ class Worker(threading.Thread):
                 if due_ns >= self._start_signal.deadline_ns or not self._start_signal.sleep_until(due_ns):
                     break
                 now_ns = time.monotonic_ns()
-            if self._one(call, now_ns, None):
+
+            if self._execute(call, now_ns, None):
                 pause_s = 0.0
             else:
                 pause_s = min(max(FIRST_PAUSE_S, 2 * pause_s), LAST_PAUSE_S)
                 time.sleep(pause_s)
 
     def _open_loop(self, arrivals: Iterator[int]) -> None:
+        """Start operations at the given times, in ns after the beginning."""
         for after_ns in arrivals:
             due_ns = self._start_signal.begin_ns + after_ns
             if due_ns >= self._start_signal.deadline_ns or not self._start_signal.sleep_until(due_ns):
@@ -294,20 +330,20 @@ class Worker(threading.Thread):
             now_ns = time.monotonic_ns()
             if now_ns >= self._start_signal.deadline_ns:
                 break
-            self._one(self._plan.next(), now_ns, due_ns)
+            self._execute(self._plan.next(), now_ns, due_ns)
 
-    def _one(self, call: Call, call_ns: int, due_ns: int | None) -> bool:
+    def _execute(self, call: Call, call_ns: int, due_ns: int | None) -> bool:
         """Execute one operation. Return whether the node served it (a cas that found another value counts)."""
-        ended = self.session.perform(call, call_ns, {} if due_ns is None else {"due_ns": due_ns})
+        result = self.session.perform(call, call_ns, {} if due_ns is None else {"due_ns": due_ns})
         counts = self.counts
-        if ended.outcome is Outcome.OK:
+        if result.outcome is Outcome.OK:
             counts.ok += 1
-            counts.last_ok_ns = ended.return_ns
-            number = bucket(ended.return_ns - (call_ns if due_ns is None else due_ns))
-            self.buckets[number] = self.buckets.get(number, 0) + 1
-        elif ended.outcome is Outcome.FAIL:
+            counts.last_ok_ns = result.return_ns
+            latency_bucket = bucket(result.return_ns - (call_ns if due_ns is None else due_ns))
+            self.buckets[latency_bucket] = self.buckets.get(latency_bucket, 0) + 1
+        elif result.outcome is Outcome.FAIL:
             counts.fail += 1
         else:
             counts.info += 1
-        self._plan.observe(ended.call, ended.outcome, ended.seen)
-        return ended.served
+        self._plan.observe(result.call, result.outcome, result.seen)
+        return result.served

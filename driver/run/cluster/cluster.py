@@ -85,7 +85,7 @@ class Cluster(StartedCluster):
     def _up(self) -> None:
         super()._up()
         if self.options.leader is not None:
-            self._have_lead(self.options.leader)
+            self._make_leader(self.options.leader)
 
     def hand_over(self, node: str, timeout_s: float) -> None:
         """Make a node the leader: the leader hands over, or else a rule prevents the election of other nodes.
@@ -95,67 +95,76 @@ class Cluster(StartedCluster):
         if self.leader() == node:
             return
         if self.capability(MoveLeader) is not None:
-            self._have_lead(node, timeout_s)
+            self._make_leader(node, timeout_s)
             return
-        monitor = self._need_monitor()
+
+        monitor = self._require_monitor()
         rules = zip(RULES, first_rules(node, len(self.topology.nodes), self.adapter), strict=True)
         monitor.add_all([{"name": name, "rule": rule.partition(": ")[2]} for name, rule in rules])
         try:
-            self._have_lead(node, timeout_s)
+            self._make_leader(node, timeout_s)
         except BaseException:
             for name in RULES:
                 monitor.remove(name)
             raise
 
-    def _have_lead(self, node: str, timeout_s: float = LEADS_S) -> None:
+    def _make_leader(self, node: str, timeout_s: float = LEADS_S) -> None:
         """Wait until a node is the leader, by a handover or by ``first_rules``, which are then removed.
 
         Some systems start with one node, which the others join. It is the first leader, and is paused until the other
         node is the leader. Raises RaftmonError if that fails.
         """
         if self.capability(MoveLeader) is not None:
-            eventually(lambda: self._handed_over(node), f"that the others hand over to {node}", timeout_s)
+            eventually(lambda: self._try_hand_over(node), f"that the others hand over to {node}", timeout_s)
             return
-        found = eventually(self.leader, "that a node leads, and somebody can say which,", timeout_s)
-        if found != node:
-            self.pause(found)
+
+        first_leader = eventually(self.leader, "that a node leads, and somebody can say which,", timeout_s)
+        if first_leader != node:
+            self.pause(first_leader)
             try:
-                eventually(lambda: self.leader() == node, f"that {node} leads while {found} is paused", timeout_s)
+                eventually(
+                    lambda: self.leader() == node, f"that {node} leads while {first_leader} is paused", timeout_s
+                )
             finally:
-                self.resume(found)
-            eventually(lambda: self.leader() == node, f"that {node} leads with {found} back", timeout_s)
+                self.resume(first_leader)
+            eventually(lambda: self.leader() == node, f"that {node} leads with {first_leader} back", timeout_s)
+
         if self.monitor is not None:
             for name in RULES:
                 self.monitor.remove(name)
 
-    def _handed_over(self, node: str) -> bool:
+    def _try_hand_over(self, node: str) -> bool:
         """Whether the node is the leader. Another leader is requested to hand over."""
-        found, system, hosts = self.leader(), self.capability(MoveLeader), self.topology
-        if found is not None and found != node:
+        leader = self.leader()
+        adapter = self.capability(MoveLeader)
+        topology = self.topology
+        if leader is not None and leader != node:
             with contextlib.suppress(Definite, Indefinite, RaftmonError):  # refused while the node is behind
-                system.move_leader(hosts.host(found), hosts.host(node), HAND_OVER_S)
-        return found == node
+                adapter.move_leader(topology.host(leader), topology.host(node), HAND_OVER_S)
+        return leader == node
 
     def add_rules(self, name: str, lines: Iterable[str]) -> None:
         """Add rules atomically, between two packets. Their names are ``name``, ``name.2``, …"""
-        listed = list(lines)
+        rules = list(lines)
         stem = _shorten(name)
-        names = [stem if number == 1 else f"{stem}.{number}" for number in range(1, len(listed) + 1)]
+        names = [stem if number == 1 else f"{stem}.{number}" for number in range(1, len(rules) + 1)]
         with self._lock:
             self._rules.setdefault(name, []).extend(names)
-            self._need_monitor().add_all({"name": each, "rule": line} for each, line in zip(names, listed, strict=True))
-        self.log.info("rules added", name=name, rules=listed)
+            self._require_monitor().add_all(
+                {"name": rule_name, "rule": line} for rule_name, line in zip(names, rules, strict=True)
+            )
+        self.log.info("rules added", name=name, rules=rules)
 
     def remove_rules(self, name: str) -> None:
         """Remove these rules, unless the user has removed them (``raftmon ctl heal``)."""
-        before = []
+        already_removed = []
         with self._lock:
-            for each in self._rules.pop(name, []):
+            for rule_name in self._rules.pop(name, []):
                 try:
-                    self._need_monitor().remove(each)
+                    self._require_monitor().remove(rule_name)
                 except InputError:
-                    before.append(each)
-        self.log.info("rules removed", name=name, **({"before": before} if before else {}))
+                    already_removed.append(rule_name)
+        self.log.info("rules removed", name=name, **({"before": already_removed} if already_removed else {}))
 
     def begin_clock(self, at_ns: int) -> None:
         """Set second 0 of the plan to ``at_ns`` (CLOCK_MONOTONIC), for rules such as ``drop @8s..13s``."""
@@ -167,30 +176,33 @@ class Cluster(StartedCluster):
 
         ``message_rules/triggers.py`` lists the triggers. Raises InputError if the trigger is invalid.
         """
-        return self._need_monitor().when(trigger)
+        return self._require_monitor().when(trigger)
 
     def armed(self, name: str) -> dict[str, Any]:
         """Return a trigger's ``state`` (waiting, fired, expired), its packet's time ``fired_ns``, and ``message``."""
-        return next(one for one in self._need_monitor().triggers() if one["name"] == name)
+        return next(trigger for trigger in self._require_monitor().triggers() if trigger["name"] == name)
 
     def acts(self) -> list[str]:
         """Describe each effect of rules on nodes since the last call. A killed node stays down."""
         if self.monitor is None:
             return []
-        found = []
+
+        sentences = []
         with self._lock:
-            new = self.monitor.acts()[self._acts_seen :]
-            self._acts_seen += len(new)
-            for act in new:
+            new_acts = self.monitor.acts()[self._acts_seen :]
+            self._acts_seen += len(new_acts)
+            for act in new_acts:
                 if act["what"] == "killed":
                     self._down.add(act["node"])
                     self._killed_by_rules.add(act["node"])
                 elif act["what"] == "paused":
                     self._paused_by_rules.add(act["node"])
                 took_us = (act["done_ns"] - act["packet_ns"]) / 1000
-                found.append(f"{act['node']} {act['what']} by rule {act['rule']}, {took_us:.0f} us after the packet")
+                sentences.append(
+                    f"{act['node']} {act['what']} by rule {act['rule']}, {took_us:.0f} us after the packet"
+                )
                 self.log.info(f"node {act['what']} by rule", **act)
-        return found
+        return sentences
 
     def revive(self) -> None:
         """Start the nodes that rules killed, and resume those that they paused."""
@@ -205,45 +217,46 @@ class Cluster(StartedCluster):
 
     def rule_counts(self, name: str) -> tuple[int, int]:
         """Return how many packets matched the rules added under this name, and on how many of them the rules acted."""
-        rules = self._need_monitor().stats()["rules"]
-        counts = [rules[each] for each in self._rules.get(name, ()) if each in rules]
-        return sum(one["packets"] for one in counts), sum(one["hits"] for one in counts)
+        rules = self._require_monitor().stats()["rules"]
+        counts = [rules[rule_name] for rule_name in self._rules.get(name, ()) if rule_name in rules]
+        return sum(counter["packets"] for counter in counts), sum(counter["hits"] for counter in counts)
 
     def message_reach(self, links: Collection[Link]) -> Reach:
         """Return how many of the messages on these links could be read so far by rules on messages."""
-        return reach_of(self._need_monitor().stats(), links)
+        return reach_of(self._require_monitor().stats(), links)
 
     def flush_held(self) -> int:
         """Deliver all delayed packets immediately, and return their number."""
-        return self._need_monitor().flush()
+        return self._require_monitor().flush()
 
-    def _need_monitor(self) -> MonitorClient:
+    def _require_monitor(self) -> MonitorClient:
         if self.monitor is None:
             raise RaftmonError("this cluster runs without the monitor: nothing can be done to its links")
         return self.monitor
 
     def deaths(self) -> list[str]:
         """Describe each node that exited by itself since the last call, and each of its programs that failed."""
-        found = []
+        sentences = []
         for name, process in self._nodes.items():
             for program, status in process.fallen().items():
                 if status:
-                    found.append(
-                        f"{program} of {name} ended by itself, with exit code {status}; {_last(process, program)}"
-                    )
+                    last_output = _quote_last_output(process, program)
+                    sentences.append(f"{program} of {name} ended by itself, with exit code {status}; {last_output}")
                     self.log.error("program died", node=name, program=program, exit_code=status)
                     self._note_end(name, f"{program} of {name}")
+
             if name in self._down or process.alive:
                 continue
             self.acts()
             if name in self._down:  # by a rule, just now
                 continue
+
             self._down.add(name)
-            code = process.exit_codes[-1] if process.exit_codes else None
-            found.append(f"{name} ended by itself, with exit code {code}; {_last(process)}")
-            self.log.error("node died", node=name, exit_code=code, tail=process.tail())
+            exit_code = process.exit_codes[-1] if process.exit_codes else None
+            sentences.append(f"{name} ended by itself, with exit code {exit_code}; {_quote_last_output(process)}")
+            self.log.error("node died", node=name, exit_code=exit_code, tail=process.tail())
             self._note_end(name, name)
-        return found
+        return sentences
 
     def _note_end(self, node: str, program: str) -> None:
         self._ended[program] = {"node": node, "program": program, "at_ns": time.monotonic_ns()}
@@ -278,7 +291,7 @@ class Cluster(StartedCluster):
         self._started_ns[node] = time.monotonic_ns()
         self._launch(node)
         self._down.discard(node)
-        for program in [name for name, one in self._ended.items() if one["node"] == node]:
+        for program in [name for name, death in self._ended.items() if death["node"] == node]:
             del self._ended[program]
         self.log.info("node started", node=node)
 
@@ -286,8 +299,7 @@ class Cluster(StartedCluster):
         """Start a node (or a spare) with an empty data folder, to join the cluster. ``members`` include it."""
         if node in self._nodes:
             self._nodes[node].kill()
-            for old in self._data[node].iterdir() if self._data[node].is_dir() else ():
-                shutil.rmtree(old) if old.is_dir() and not old.is_symlink() else old.unlink()
+            _empty_folder(self._data[node])
         self._make_node(self.topology.host(node), self.topology.with_members(members))
         self.has_other_data(node)
         self.start(node)
@@ -310,9 +322,11 @@ class Cluster(StartedCluster):
         self._down.add(node)
         if node in self._nodes:
             self._nodes[node].stop()
+
         if server is not None:
             self._servers[node] = server
         self._flags[node] = tuple(flags)
+
         if members:
             self.start_fresh(node, members)
             return
@@ -329,12 +343,13 @@ class Cluster(StartedCluster):
         if pid is None:
             return None
         try:
-            words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-            settings = Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
+            argv = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+            environment = Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
         except OSError:
             return None
-        libraries = [word for word in settings if word.startswith(b"PYTHONPATH=")]
-        return " ".join(word.decode(errors="replace") for word in [*libraries, *words[:3]])
+
+        libraries = [word for word in environment if word.startswith(b"PYTHONPATH=")]
+        return " ".join(word.decode(errors="replace") for word in [*libraries, *argv[:3]])
 
     def processes(self, node: str) -> Sequence[int]:
         """Return the process ids of a running node and of its descendants. Empty if the node is down."""
@@ -394,7 +409,11 @@ class Cluster(StartedCluster):
 
     def _clients_on(self, host: str) -> list[int]:
         """Return the clients that run on a client host. Each leads its own process group."""
-        return [one.pid for one in self._launched.get(host, ()) if host not in self._nodes and one.poll() is None]
+        return [
+            process.pid
+            for process in self._launched.get(host, ())
+            if host not in self._nodes and process.poll() is None
+        ]
 
     def _signal_clients(self, host: str, number: signal.Signals) -> None:
         for pid in self._clients_on(host):
@@ -411,5 +430,16 @@ class Cluster(StartedCluster):
         return capability(self.adapter, kind)
 
 
-def _last(process: NodeProcess, beside: str | None = None) -> str:
+def _empty_folder(folder: Path) -> None:
+    """Remove a folder's content. The folder stays, because it may be a mount point."""
+    if not folder.is_dir():
+        return
+    for path in folder.iterdir():
+        if path.is_dir() and not path.is_symlink():
+            shutil.rmtree(path)
+        else:
+            path.unlink()
+
+
+def _quote_last_output(process: NodeProcess, beside: str | None = None) -> str:
     return f"its last word: {process.last_word(beside)[:300]}"

@@ -9,9 +9,9 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from raftmon.driver.checkers.base import SAID
 from raftmon.driver.checkers.peers import APART_ADVICE
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.run.cluster.lifecycle import said_apart
+from raftmon.driver.run.cluster.lifecycle import describe_split
 
-_AGAIN_S = 0.2
+_RETRY_S = 0.2
 _PATIENCE_S = 2.0
 """Nodes that have exchanged no data after this time are reported."""
 
@@ -28,17 +28,18 @@ def nodes_answering(cluster: Cluster, timeout_s: float) -> list[str]:
     nodes = cluster.topology.node_names()
     with ThreadPoolExecutor(max(len(nodes), 1)) as pool:
         answers = pool.map(lambda node: _serves(cluster, node, timeout_s), nodes)
-        return [node for node, well in zip(nodes, answers, strict=True) if well]
+        return [node for node, is_serving in zip(nodes, answers, strict=True) if is_serving]
 
 
 def quorum_answers(cluster: Cluster, timeout_s: float) -> bool:
     """Whether more than half of the nodes serve requests. True for a system without nodes."""
-    nodes, well = cluster.topology.node_names(), 0
+    nodes = cluster.topology.node_names()
+    serving = 0
     pool = ThreadPoolExecutor(max(len(nodes), 1))
     try:
         for answer in as_completed([pool.submit(_serves, cluster, node, timeout_s) for node in nodes]):
-            well += answer.result()
-            if 2 * well > len(nodes):
+            serving += answer.result()
+            if 2 * serving > len(nodes):
                 return True
         return not nodes
     finally:
@@ -51,18 +52,25 @@ def await_quorum(cluster: Cluster, patience_s: float, timeout_s: float, say: Cal
     Each node has ``timeout_s`` to respond. This does not wait if rules stay in force to the end, because they may be
     the reason.
     """
-    deadline, nodes = time.monotonic() + patience_s, cluster.topology.node_names()
-    lasting = any("@" not in rule for rule in cluster.options.rules) or bool(cluster.options.scripts)
+    deadline = time.monotonic() + patience_s
+    nodes = cluster.topology.node_names()
+    # A rule without "@" has no end time.
+    has_permanent_rules = any("@" not in rule for rule in cluster.options.rules) or bool(cluster.options.scripts)
+
     announced = False
-    while not (well := quorum_answers(cluster, timeout_s)) and not lasting and time.monotonic() < deadline:
+    while (
+        not (has_quorum := quorum_answers(cluster, timeout_s))
+        and not has_permanent_rules
+        and time.monotonic() < deadline
+    ):
         cluster.check_alive()
         if 2 * len(set(cluster.alive()).intersection(nodes)) <= len(nodes):
             return False
         if not announced:
             say(f"no quorum answers; waiting for it, for at most {patience_s:g} s")
             announced = True
-        time.sleep(_AGAIN_S)
-    return well
+        time.sleep(_RETRY_S)
+    return has_quorum
 
 
 def await_restarted(cluster: Cluster, patience_s: float, timeout_s: float, say: Callable[[str], None]) -> None:
@@ -70,13 +78,13 @@ def await_restarted(cluster: Cluster, patience_s: float, timeout_s: float, say: 
     announced = False
     while True:
         since_ns = time.monotonic_ns() - patience_s * 1e9
-        young = {node for node, started_ns in cluster.restarted().items() if started_ns > since_ns}
-        if not young or not (late := young.difference(nodes_answering(cluster, timeout_s))):
+        recently_started = {node for node, started_ns in cluster.restarted().items() if started_ns > since_ns}
+        if not recently_started or not (late := recently_started.difference(nodes_answering(cluster, timeout_s))):
             return
         if not announced:
             say(f"waiting for {', '.join(sorted(late))}, which a fault restarted")
             announced = True
-        time.sleep(_AGAIN_S)
+        time.sleep(_RETRY_S)
 
 
 def await_together(cluster: Cluster) -> str | None:
@@ -85,6 +93,6 @@ def await_together(cluster: Cluster) -> str | None:
     Call it after a write was acknowledged, because some nodes communicate only then.
     """
     deadline = time.monotonic() + _PATIENCE_S
-    while (found := said_apart(cluster)) and time.monotonic() < deadline:
+    while (description := describe_split(cluster)) and time.monotonic() < deadline:
         time.sleep(0.1)
-    return f"{found}. {SAID}{APART_ADVICE}" if found else None
+    return f"{description}. {SAID}{APART_ADVICE}" if description else None

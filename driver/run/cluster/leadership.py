@@ -21,26 +21,27 @@ from raftmon.adapters.capabilities import Leader, Leadership, capability
 from raftmon.adapters.hooks import hooks
 from raftmon.monitor.raft.database.query import cluster_now, leader_heard
 from raftmon.monitor.raft.database.store import open_store
-from raftmon.monitor.recorder.leader_board import read_heads, record_now_ns
+from raftmon.monitor.recorder.leader_board import Heads, read_heads, record_now_ns
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.topology import Host, Topology
 from raftmon.setup.util.eventlog import EventLog
 
-WIRE, STATUS = "wire", "status"
+WIRE = "wire"
+STATUS = "status"
 SILENT_NS = 1_000_000_000
 """A leader without a recorded message for this long no longer counts. Election timeouts are of this order.
 
 It is measured in the recorder's time, which lags on a busy machine."""
 
 
-class _Seen(NamedTuple):
+class _LeaderFields(NamedTuple):
     node: str
     term: int
     witness: str
 
 
-class LeaderSeen(_Seen):
+class LeaderSeen(_LeaderFields):
     """A leader, its term (0 if the system has none), and the source of this information: ``wire`` or ``status``.
 
     ``group`` is the term's Raft group, if it is known. It is not one of the three fields, which faults unpack.
@@ -55,7 +56,7 @@ class WireRecord:
     def __init__(self, path: Path, clock_ns: Callable[[], int] = time.monotonic_ns) -> None:
         self._path = path
         self._clock_ns = clock_ns
-        self._own = threading.local()
+        self._thread_local = threading.local()
 
     def leader(self, since_ns: Mapping[str, int]) -> LeaderSeen | None:
         """Return the leader of the only Raft group, if it sent a message within SILENT_NS and after ``since_ns[node]``.
@@ -65,11 +66,19 @@ class WireRecord:
         """
         heads = read_heads(self._path.parent)
         if heads is not None and heads.known:
-            leader = heads.leader
-            if leader is None or leader not in since_ns:
-                return None
-            heard = heads.heard_ns > max(since_ns[leader], record_now_ns(heads, self._clock_ns()) - SILENT_NS)
-            return LeaderSeen(leader, heads.term, WIRE) if heard else None
+            return self._leader_from_heads(heads, since_ns)
+        return self._leader_from_database(heads, since_ns)
+
+    def _leader_from_heads(self, heads: Heads, since_ns: Mapping[str, int]) -> LeaderSeen | None:
+        leader = heads.leader
+        if leader is None or leader not in since_ns:
+            return None
+
+        recorder_now_ns = record_now_ns(heads, self._clock_ns())
+        is_active = heads.heard_ns > max(since_ns[leader], recorder_now_ns - SILENT_NS)
+        return LeaderSeen(leader, heads.term, WIRE) if is_active else None
+
+    def _leader_from_database(self, heads: Heads | None, since_ns: Mapping[str, int]) -> LeaderSeen | None:
         try:
             connection = self._connection()
             if connection is None:
@@ -77,28 +86,31 @@ class WireRecord:
             groups = cluster_now(connection)
             if len(groups) != 1:
                 return None
+
             ((group, state),) = groups.items()
             leader = state["leader"]
             if leader not in since_ns or state["nodes"].get(leader, {}).get("role") != "leader":
                 return None
+
             term = int(state["nodes"][leader]["term"])
-            record_ns = record_now_ns(heads, self._clock_ns(), connection)
-            after_ns = max(since_ns[leader], record_ns - SILENT_NS)
-            heard = leader_heard(connection, group, leader, term, after_ns)
+            recorder_now_ns = record_now_ns(heads, self._clock_ns(), connection)
+            after_ns = max(since_ns[leader], recorder_now_ns - SILENT_NS)
+            is_active = leader_heard(connection, group, leader, term, after_ns)
         except sqlite3.Error:  # the recorder is completing the file, or its disk is full
             return None
+
         seen = LeaderSeen(leader, term, WIRE)
         seen.group = group
-        return seen if heard else None
+        return seen if is_active else None
 
     def _connection(self) -> sqlite3.Connection | None:
-        found: sqlite3.Connection | None = getattr(self._own, "connection", None)
-        if found is None and self._path.exists():
+        connection: sqlite3.Connection | None = getattr(self._thread_local, "connection", None)
+        if connection is None and self._path.exists():
             try:
-                found = self._own.connection = open_store(self._path)
+                connection = self._thread_local.connection = open_store(self._path)
             except InputError:  # the file is being created
                 return None
-        return found
+        return connection
 
 
 def newest_leader(wire: LeaderSeen | None, statuses: Mapping[str, Leadership | None]) -> LeaderSeen | None:
@@ -108,19 +120,20 @@ def newest_leader(wire: LeaderSeen | None, statuses: Mapping[str, Leadership | N
     longer the leader. ``statuses`` has the reports of the nodes, None if a node did not respond.
     """
     views = {node: view for node, view in statuses.items() if view is not None}
-    leading = [LeaderSeen(node, view.term, STATUS) for node, view in views.items() if view.leads]
-    status = max(leading, key=lambda seen: seen.term, default=None)
+    claims = [LeaderSeen(node, view.term, STATUS) for node, view in views.items() if view.leads]
+    reported_leader = max(claims, key=lambda seen: seen.term, default=None)
+
     if wire is None:
-        return status
+        return reported_leader
     if any(view.term > wire.term for view in views.values()):
-        return status
-    own = views.get(wire.node)
-    if own is not None and not own.leads and own.term >= wire.term:
-        return status
+        return reported_leader
+    leaders_view = views.get(wire.node)
+    if leaders_view is not None and not leaders_view.leads and leaders_view.term >= wire.term:
+        return reported_leader
     return wire
 
 
-def _leadership(answer: object) -> Leadership | None:
+def _normalize_leadership(answer: object) -> Leadership | None:
     """Return the result of an adapter. A user's adapter may return a bool, or no term. Raises TypeError."""
     if answer is None:
         return None
@@ -138,11 +151,12 @@ class LeaderFinder:
     """
 
     def __init__(self, topology: Topology, adapter: Adapter, record: Path, say: Callable[[str], None]) -> None:
-        self.topology, self.adapter = topology, adapter
+        self.topology = topology
+        self.adapter = adapter
         self._say = say
         self._wire = WireRecord(record)
         self._started_ns: dict[str, int] = {}  # of nodes that were started again
-        self._said = False
+        self._reported_error = False
 
     def alive(self) -> Sequence[str]:
         """Return the nodes whose process runs."""
@@ -173,21 +187,21 @@ class LeaderFinder:
 
     def statuses(self, timeout_s: float) -> dict[str, Leadership | None]:
         """Return each running node's report, or None if it did not respond. Empty without the capability Leader."""
-        asked: Leader | None = capability(self.adapter, Leader)
+        adapter: Leader | None = capability(self.adapter, Leader)
         alive = set(self.alive())
         nodes = [node for node in (*self.topology.nodes, *self.topology.spares) if node.name in alive]
-        if asked is None or not nodes:
+        if adapter is None or not nodes:
             return {}
         with ThreadPoolExecutor(max_workers=len(nodes)) as pool:
-            views = pool.map(lambda node: self._view(asked, node, timeout_s), nodes)
+            views = pool.map(lambda node: self._query_node(adapter, node, timeout_s), nodes)
             return {node.name: view for node, view in zip(nodes, views, strict=True)}
 
-    def _view(self, asked: Leader, node: Host, timeout_s: float) -> Leadership | None:
+    def _query_node(self, adapter: Leader, node: Host, timeout_s: float) -> Leadership | None:
         try:
-            return _leadership(asked.leadership(node, timeout_s))
+            return _normalize_leadership(adapter.leadership(node, timeout_s))
         except Exception as error:  # many clients raise if the node is down
-            if not self._said and not isinstance(error, OSError | Definite | Indefinite):
-                self._said = True
+            if not self._reported_error and not isinstance(error, OSError | Definite | Indefinite):
+                self._reported_error = True
                 self._say(f"leadership({node.name}) raised {with_place(error)}: it counts as no answer")
             return None
 
@@ -206,26 +220,27 @@ def log_statuses(ask: Callable[[float], Views], log: EventLog, poll_s: float = P
     ``ask`` takes a time limit in seconds, and returns each running node's report (``Cluster.statuses``). An event has
     ``node``, ``term`` and ``role`` (leader or follower), or only ``node`` and the ``role`` silent.
     """
-    over = threading.Event()
+    stopped = threading.Event()
 
     def watch() -> None:
-        before: Views = {}
+        previous: Views = {}
         while True:
             try:
-                now = ask(ANSWER_S)
+                current = ask(ANSWER_S)
             except Exception as error:  # the run does not depend on it
                 log.warning("status unknown", error=with_place(error))
-                now = {}
-            for node in dict.fromkeys((*before, *now)):
-                view = now.get(node)
-                if view == before.get(node):
+                current = {}
+
+            for node in dict.fromkeys((*previous, *current)):
+                view = current.get(node)
+                if view == previous.get(node):
                     continue
                 if view is None:
                     log.info("status", node=node, role="silent")
                 else:
                     log.info("status", node=node, term=view.term, role="leader" if view.leads else "follower")
-            before = now
-            if over.wait(poll_s):
+            previous = current
+            if stopped.wait(poll_s):
                 return
 
     thread = threading.Thread(target=watch, name="status", daemon=True)
@@ -233,5 +248,5 @@ def log_statuses(ask: Callable[[float], Views], log: EventLog, poll_s: float = P
     try:
         yield
     finally:
-        over.set()
+        stopped.set()
         thread.join()

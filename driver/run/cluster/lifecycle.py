@@ -50,7 +50,7 @@ _LATE_S = 5.0
 """An adapter may exceed the time limit of the start by this time, to report whether a node is ready."""
 
 
-def said_apart(cluster: StartedCluster) -> str:
+def describe_split(cluster: StartedCluster) -> str:
     """Describe which nodes have exchanged no data, without a full stop.
 
     Return an empty text if there are none, if they need not communicate, or if no monitor is between them.
@@ -303,7 +303,7 @@ class StartedCluster(LeaderFinder):
 
     def _describe_disconnected_nodes(self) -> str:
         with contextlib.suppress(OSError, RaftmonError):
-            if description := said_apart(self):
+            if description := describe_split(self):
                 return (
                     f"{description}; each must listen on its own address, and reach the others at their presented ones"
                 )

@@ -31,7 +31,7 @@ STILL_S = 10.0
 """A monitor without a heartbeat for this long is killed. A control request may take as long."""
 
 _MOMENT_NS = 1_000_000_000
-_TAIL = 2000
+_TAIL_CHARACTERS = 2000
 _END_S = 10.0  # between the monitor's last response and its end
 
 
@@ -51,11 +51,11 @@ class MonitorProcess:
         self._on_death = on_death
         self._process: subprocess.Popen[bytes] | None = None
         self._client: MonitorClient | None = None
-        self._wanted = False  # whether it is ready and was not told to end
-        self._beats: Heartbeats | None = None
+        self._should_run = False  # whether it is ready and was not told to end
+        self._heartbeats: Heartbeats | None = None
         self._hung_s = 0.0
         self._ended = threading.Event()
-        self._beating = threading.Thread(target=self._beat, name="heartbeat", daemon=True)
+        self._heartbeat_thread = threading.Thread(target=self._exchange_heartbeats, name="heartbeat", daemon=True)
 
     def launch(self, topology: Topology, system: str, *, tls: bool = False, settings: str = "") -> None:
         """Start the process, which needs no network yet. ``system`` is the system or codec that it decodes.
@@ -67,17 +67,18 @@ class MonitorProcess:
         if settings:
             config = replace(config, codecs=(settings, *config.codecs))
         path.write_bytes(config.to_json())
-        self._beats = Heartbeats.new()
-        shared = self._beats.descriptor
+
+        self._heartbeats = Heartbeats.new()
+        heartbeat_descriptor = self._heartbeats.descriptor
         with self._log_file.open("ab") as errors:
             self._process = subprocess.Popen(
-                [*module_command("raftmon.monitor"), str(path), str(shared)],
+                [*module_command("raftmon.monitor"), str(path), str(heartbeat_descriptor)],
                 stdin=subprocess.DEVNULL,
                 stdout=errors,
                 stderr=errors,
-                pass_fds=(shared,),
+                pass_fds=(heartbeat_descriptor,),
             )
-        self._beating.start()
+        self._heartbeat_thread.start()
 
     @property
     def pid(self) -> int | None:
@@ -91,6 +92,7 @@ class MonitorProcess:
         """
         process = self._process
         assert process is not None, "launch it first"
+
         try:
             client = self._client = wait_until_ready(
                 self._folder.control_socket, "driver", READY_TIMEOUT_S, lambda: process.poll() is None
@@ -101,9 +103,10 @@ class MonitorProcess:
                 raise
             if process.returncode == EXIT_USAGE:  # a rule that is impossible on this system: the user's to change
                 raise InputError(reason) from None
-            raise RaftmonError(f"the monitor ended while it was starting: {reason[-_TAIL:]}") from error
-        self._wanted = True
-        threading.Thread(target=self._watch, args=(process,), name="monitor-death", daemon=True).start()
+            raise RaftmonError(f"the monitor ended while it was starting: {reason[-_TAIL_CHARACTERS:]}") from error
+
+        self._should_run = True
+        threading.Thread(target=self._await_death, args=(process,), name="monitor-death", daemon=True).start()
         for line in self._options.rules:  # triggers are armed before the first node starts
             if split_waiting(line) is not None:
                 client.add(line)
@@ -132,10 +135,12 @@ class MonitorProcess:
 
     def stop(self) -> None:
         """Let the monitor complete its files and end. Kill it if that takes too long."""
-        self._wanted = False
-        process, client = self._process, self._client
+        self._should_run = False
+        process = self._process
+        client = self._client
         if process is None:
             return
+
         if process.poll() is None:
             try:
                 if client is None:  # it was never ready
@@ -144,15 +149,17 @@ class MonitorProcess:
                     client.stop()
             except RaftmonError:
                 process.terminate()
+
         try:
             wait_until_ended(process, STOP_TIMEOUT_S + finish_bound_s(self._folder.path))
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
+
         self._ended.set()
-        self._beating.join()
-        if self._beats is not None:
-            self._beats.close()
+        self._heartbeat_thread.join()
+        if self._heartbeats is not None:
+            self._heartbeats.close()
         if client is not None:
             client.close()
 
@@ -162,55 +169,59 @@ class MonitorProcess:
         If ``error``, which was just raised, shows that the monitor is ending, wait for its end first.
         """
         process = self._process
-        if process is None or not self._wanted:
+        if process is None or not self._should_run:
             return None
         if isinstance(error, MonitorGone):
             with contextlib.suppress(subprocess.TimeoutExpired):
                 process.wait(_END_S)
-        code = process.poll()
-        if code is None:
+        exit_code = process.poll()
+        if exit_code is None:
             return None
+
         if self._hung_s:
             how = f"had not moved for {self._hung_s:.0f} s (stopped, starved or hung) and was killed"
         else:
-            how = how_it_ended(code)
-        yours = [Path(script).name for script in self._options.scripts]
-        blame = f" Your rules run inside it: {', '.join(yours)}." if yours else ""
-        tail = self._log_file.read_text(errors="replace")[-_TAIL:].strip()
+            how = how_it_ended(exit_code)
+        script_names = [Path(script).name for script in self._options.scripts]
+        blame = f" Your rules run inside it: {', '.join(script_names)}." if script_names else ""
+        tail = self._log_file.read_text(errors="replace")[-_TAIL_CHARACTERS:].strip()
         return (
             f"the monitor {how} in the middle of the run; from then on the cluster was cut off.{blame} "
             f"The end of monitor.log: {tail or '(empty)'}"
         )
 
-    def _beat(self) -> None:
+    def _exchange_heartbeats(self) -> None:
         """Send the driver's heartbeat, and check those of monitor and recorder. This runs in a thread.
 
         A monitor that does not respond is killed, so that all waiting threads are informed, and its recorder completes
         the files. If this thread was delayed itself, the monitor may have been, too, and gets more time.
         """
-        beats, process = self._beats, self._process
+        beats = self._heartbeats
+        process = self._process
         assert beats is not None
         assert process is not None
+
         pulse = Pulse(beats, DRIVER, (MONITOR, RECORDER))
-        looked_ns = patient_until_ns = 0
+        last_check_ns = patient_until_ns = 0
         while not self._ended.wait(PERIOD_NS / 2e9):
             now_ns = time.monotonic_ns()
-            if now_ns - looked_ns > _MOMENT_NS:
+            if now_ns - last_check_ns > _MOMENT_NS:
                 patient_until_ns = now_ns + _MOMENT_NS
-            looked_ns = now_ns
+            last_check_ns = now_ns
+
             pulse(now_ns)
-            still_s = beats.quiet_ns(MONITOR, now_ns) / 1e9
-            if still_s > STILL_S and not self._hung_s and now_ns > patient_until_ns:
-                self._hung_s = still_s
-                self._log.error("monitor hung", still_s=round(still_s, 1))
+            silent_s = beats.quiet_ns(MONITOR, now_ns) / 1e9
+            if silent_s > STILL_S and not self._hung_s and now_ns > patient_until_ns:
+                self._hung_s = silent_s
+                self._log.error("monitor hung", still_s=round(silent_s, 1))
                 process.kill()
 
     @property
     def _log_file(self) -> Path:
         return self._folder.path / "monitor.log"
 
-    def _watch(self, process: subprocess.Popen[bytes]) -> None:
+    def _await_death(self, process: subprocess.Popen[bytes]) -> None:
         process.wait()
-        if self._wanted:
+        if self._should_run:
             self._log.error("monitor died", status=process.returncode)
             self._on_death()

@@ -25,16 +25,18 @@ def nodes_in_memory(folder: RunFolder, *, keep: bool = False) -> Iterator[None]:
     """
     nodes = folder.path / "nodes"
     try:
-        free = shutil.disk_usage(_MEMORY).free if os.access(_MEMORY, os.W_OK) else 0
+        free_bytes = shutil.disk_usage(_MEMORY).free if os.access(_MEMORY, os.W_OK) else 0
     except OSError:
-        free = 0
-    if free < _ROOM_BYTES:
+        free_bytes = 0
+
+    if free_bytes < _ROOM_BYTES:
         notify_once(
-            f"the nodes write to the disk, which takes longer: {_MEMORY} has {free / 1e6:.0f} MB free, and they need "
-            f"{_ROOM_BYTES / 1e6:.0f} MB (in a container: --shm-size=4g)"
+            f"the nodes write to the disk, which takes longer: {_MEMORY} has {free_bytes / 1e6:.0f} MB free, "
+            f"and they need {_ROOM_BYTES / 1e6:.0f} MB (in a container: --shm-size=4g)"
         )
         yield
         return
+
     with temporary_folder("raftmon-nodes-", _MEMORY) as memory:
         nodes.rmdir()
         nodes.symlink_to(memory)
@@ -50,9 +52,9 @@ def nodes_in_memory(folder: RunFolder, *, keep: bool = False) -> Iterator[None]:
 
 def _copy(memory: Path, nodes: Path) -> None:
     """Copy as much as the disk has room for. The data are only for users, and no verdict needs them."""
-    done = subprocess.run(
+    copy = subprocess.run(
         ["cp", "-a", "--sparse=always", f"{memory}/.", nodes], capture_output=True, text=True, check=False
     )
-    if done.returncode:
-        last = done.stderr.strip().rpartition("\n")[2].removeprefix("cp: ")
-        announce(f"the nodes' data is kept in part: {last or f'cp ended with {done.returncode}'}")
+    if copy.returncode:
+        last_error = copy.stderr.strip().rpartition("\n")[2].removeprefix("cp: ")
+        announce(f"the nodes' data is kept in part: {last_error or f'cp ended with {copy.returncode}'}")

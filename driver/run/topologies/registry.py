@@ -59,15 +59,15 @@ class Quality:
 
     def actions(self) -> list[tuple[str, str]]:
         """Return (name for the rule, action of the rule language) pairs, in the order in which packets meet them."""
-        found = []
+        actions = []
         if self.loss_percent:
-            found.append(("loss", f"loss {plain_number(self.loss_percent)}%"))
+            actions.append(("loss", f"loss {plain_number(self.loss_percent)}%"))
         if self.rate_kbit_s is not None:
-            found.append(("rate", f"rate {plain_number(self.rate_kbit_s)}kbit"))
+            actions.append(("rate", f"rate {plain_number(self.rate_kbit_s)}kbit"))
         if self.latency_ms:
             jitter = f" ±{plain_number(self.jitter_ms)}ms" if self.jitter_ms else ""
-            found.append(("latency", f"delay {plain_number(self.latency_ms)}ms{jitter}"))
-        return found
+            actions.append(("latency", f"delay {plain_number(self.latency_ms)}ms{jitter}"))
+        return actions
 
 
 PERFECT = Quality()
@@ -93,18 +93,19 @@ def link_rules(topology: Topology, qualities: Mapping[Link, Quality]) -> tuple[t
     Links of the same quality share a rule, in which each link has its own state (buckets, order).
     """
     clients = {host.name for host in topology.clients}
-    alike: dict[tuple[str, str], list[Link]] = {}
+    links_by_action: dict[tuple[str, str], list[Link]] = {}
     for link, quality in qualities.items():
         for action in quality.actions():
-            alike.setdefault(action, []).append(link)
+            links_by_action.setdefault(action, []).append(link)
+
     rules = []
-    for number, (named, links) in enumerate(sorted(alike.items()), 1):
-        rules.append(f"{named[0]}-{number}: {_joined(links)} {named[1]}")
-    touched = {end for links in alike.values() for link in links for end in (link.source, link.target)}
-    return tuple(rules), bool(touched & clients)
+    for number, ((name, action_text), links) in enumerate(sorted(links_by_action.items()), 1):
+        rules.append(f"{name}-{number}: {_format_links(links)} {action_text}")
+    affected_hosts = {end for links in links_by_action.values() for link in links for end in (link.source, link.target)}
+    return tuple(rules), bool(affected_hosts & clients)
 
 
-def _joined(links: Iterable[Link]) -> str:
+def _format_links(links: Iterable[Link]) -> str:
     """Return a condition such as ``n1->n2,n3 or n2->n1``. The links are sorted, and grouped by source."""
     targets: dict[str, list[str]] = {}
     for link in sorted(links, key=str):
@@ -158,10 +159,10 @@ def all_links(topology: Topology) -> list[Link]:
     clients = {host.name for host in topology.clients}
     hosts = list(topology.hosts())
     return [
-        Link(a.name, b.name)
-        for a in hosts
-        for b in hosts
-        if a is not b and not (a.name in clients and b.name in clients)
+        Link(source.name, target.name)
+        for source in hosts
+        for target in hosts
+        if source is not target and not (source.name in clients and target.name in clients)
     ]
 
 
@@ -181,18 +182,23 @@ def place_wan(topology: Topology, quality: Quality, argument: str = "") -> Place
     names = [part.strip() for part in argument.split(",")] if argument else []
     at_same_distance = quality.latency_ms > 0
     count = len(topology.nodes)
-    where = tuple(f"site{n}" for n in range(1, count + 1)) if at_same_distance else regions(count, names)
+    site_names = tuple(f"site{n}" for n in range(1, count + 1)) if at_same_distance else regions(count, names)
     groups = (topology.nodes, topology.spares, topology.clients)
-    sites = {host.name: where[place % count] for group in groups for place, host in enumerate(group)}
+    sites = {host.name: site_names[index % count] for group in groups for index, host in enumerate(group)}
+
     qualities = {}
     for link in all_links(topology):
-        a, b = sites[link.source], sites[link.target]
-        if a == b:
+        source_site = sites[link.source]
+        target_site = sites[link.target]
+        if source_site == target_site:
             qualities[link] = PERFECT
         elif at_same_distance:
             qualities[link] = quality
         else:
-            qualities[link] = Quality(one_way_ms(a, b), quality.jitter_ms, quality.loss_percent, quality.rate_kbit_s)
+            qualities[link] = Quality(
+                one_way_ms(source_site, target_site), quality.jitter_ms, quality.loss_percent, quality.rate_kbit_s
+            )
+
     rules, client_traffic = link_rules(topology, qualities)
     return Placement(topology, rules, client_traffic, sites)
 
@@ -255,10 +261,11 @@ def place(
         if not quality.perfect:
             raise InputError("--link-… options go with simple and wan: a topology file says what its links are like")
         return place_file(Path(name), transparent=transparent, spares=spares)
-    word, _, argument = (name, "", "") if is_file(name) else name.partition(":")
-    kind = topology_kind(word)
+
+    kind_name, _, argument = (name, "", "") if is_file(name) else name.partition(":")
+    kind = topology_kind(kind_name)
     if argument and not kind.argument:
-        raise InputError(f"--topology {name}: {word} takes nothing behind a colon")
+        raise InputError(f"--topology {name}: {kind_name} takes nothing behind a colon")
     hosts = Topology.star(nodes, nodes if kind.client_host_a_node else client_hosts, transparent=transparent)
     return kind.place(hosts.with_spares(spares), quality, argument)
 
@@ -279,83 +286,94 @@ _TABLES = {
 def place_file(path: Path, *, transparent: bool, spares: int = 0) -> Placement:
     """Return the topology in a file, which also sets the numbers of hosts. Raises InputError if it is invalid."""
     table = toml_table(path, "--topology")
-    _known(table, _TABLES[""], f"{path}")
-    sites, inside = _sites(_list(table, "site", path), path)
-    nodes, clients = (sum(name[0] == kind for hosts in sites.values() for name in hosts) for kind in "nc")
+    _check_keys(table, _TABLES[""], f"{path}")
+    sites, inner_quality = _read_sites(_read_entries(table, "site", path), path)
+    host_names = [name for hosts in sites.values() for name in hosts]
+    nodes = sum(name.startswith("n") for name in host_names)
+    clients = sum(name.startswith("c") for name in host_names)
     if not nodes or not clients:
         raise InputError(f"--topology {path}: its sites have no nodes or no clients: give [[site]] nodes and clients")
+
     topology = Topology.star(nodes, clients, transparent=transparent).with_spares(spares)
-    with_nodes = [hosts for hosts in sites.values() if hosts and hosts[0][0] == "n"]
-    for place, spare in enumerate(topology.spares):  # at the site of the node with the same position in the order
-        with_nodes[place % len(with_nodes)].append(spare.name)
-    default = _quality(table.get("links", {}), PERFECT, f"{path}, [links]")
-    of_host = {name: site for site, hosts in sites.items() for name in hosts}
+    node_sites = [hosts for hosts in sites.values() if hosts and hosts[0][0] == "n"]
+    for index, spare in enumerate(topology.spares):  # at the site of the node with the same position in the order
+        node_sites[index % len(node_sites)].append(spare.name)
+
+    default = _read_quality(table.get("links", {}), PERFECT, f"{path}, [links]")
+    site_of_host = {name: site for site, hosts in sites.items() for name in hosts}
     qualities = {}
     for link in all_links(topology):
-        a, b = of_host[link.source], of_host[link.target]
-        qualities[link] = inside[a] if a == b else default
-    for number, entry in enumerate(_list(table, "link", path), 1):
-        what = f"{path}, [[link]] {number}"
-        _known(entry, _TABLES["link"], what)
-        for link in _between(entry, {**{name: [name] for name in of_host}, **sites}, what):
+        source_site = site_of_host[link.source]
+        target_site = site_of_host[link.target]
+        qualities[link] = inner_quality[source_site] if source_site == target_site else default
+
+    hosts_by_name = {name: [name] for name in site_of_host} | sites
+    for number, entry in enumerate(_read_entries(table, "link", path), 1):
+        location = f"{path}, [[link]] {number}"
+        _check_keys(entry, _TABLES["link"], location)
+        for link in _read_links(entry, hosts_by_name, location):
             if link in qualities:
-                qualities[link] = _quality(entry, qualities[link], what, _TABLES["link"])
+                qualities[link] = _read_quality(entry, qualities[link], location, _TABLES["link"])
+
     rules, client_traffic = link_rules(topology, qualities)
-    return Placement(topology, rules, client_traffic, of_host)
+    return Placement(topology, rules, client_traffic, site_of_host)
 
 
-def _list(table: Mapping[str, Any], name: str, path: Path) -> list[dict[str, Any]]:
+def _read_entries(table: Mapping[str, Any], name: str, path: Path) -> list[dict[str, Any]]:
     entries = table.get(name, [])
     if not isinstance(entries, list):
         raise InputError(f"--topology {path}: write [[{name}]], as there may be several")
     return entries
 
 
-def _known(table: Mapping[str, Any], names: tuple[str, ...], what: str) -> None:
+def _check_keys(table: Mapping[str, Any], names: tuple[str, ...], location: str) -> None:
     for name in table:
         if name not in names:
-            raise InputError(f"--topology {what}: unknown {name!r} (available: {', '.join(names)})")
+            raise InputError(f"--topology {location}: unknown {name!r} (available: {', '.join(names)})")
 
 
-def _sites(entries: list[dict[str, Any]], path: Path) -> tuple[dict[str, list[str]], dict[str, Quality]]:
+def _read_sites(entries: list[dict[str, Any]], path: Path) -> tuple[dict[str, list[str]], dict[str, Quality]]:
     """Return the hosts of each site, nodes first, and the quality of its inner links."""
     sites: dict[str, list[str]] = {}
     inside: dict[str, Quality] = {}
     numbers = {"nodes": itertools.count(1), "clients": itertools.count(1)}
     for number, entry in enumerate(entries, 1):
-        what = f"{path}, [[site]] {number}"
-        _known(entry, _TABLES["site"], what)
+        location = f"{path}, [[site]] {number}"
+        _check_keys(entry, _TABLES["site"], location)
         counts = {kind: entry.get(kind, 0) for kind in numbers}
         if any(type(count) is not int or count < 0 for count in counts.values()):
-            raise InputError(f"--topology {what}: nodes and clients are whole numbers of 0 or more")
+            raise InputError(f"--topology {location}: nodes and clients are whole numbers of 0 or more")
         name = str(entry.get("name", f"site{number}"))
         if name in sites:
-            raise InputError(f"--topology {what}: there is another site {name!r}")
+            raise InputError(f"--topology {location}: there is another site {name!r}")
+
+        # Hosts are numbered across all sites: n1, n2, ... and c1, c2, ...
         sites[name] = [f"{kind[0]}{next(numbers[kind])}" for kind, count in counts.items() for _ in range(count)]
-        inside[name] = _quality(entry.get("inside", {}), PERFECT, f"{what}, inside")
+        inside[name] = _read_quality(entry.get("inside", {}), PERFECT, f"{location}, inside")
     return sites, inside
 
 
-def _between(entry: Mapping[str, Any], hosts: Mapping[str, list[str]], what: str) -> list[Link]:
+def _read_links(entry: Mapping[str, Any], hosts: Mapping[str, list[str]], location: str) -> list[Link]:
     """Return the links that an entry describes. ``hosts`` has those of each site, and each host by its own name."""
     ends = []
     for side in ("from", "to"):
         if (name := str(entry.get(side, ""))) not in hosts:
-            there = ", ".join(hosts)
-            raise InputError(f"--topology {what}: {side} = {name!r} is neither a site nor a host (available: {there})")
+            available = ", ".join(hosts)
+            raise InputError(
+                f"--topology {location}: {side} = {name!r} is neither a site nor a host (available: {available})"
+            )
         ends.append(hosts[name])
-    links = [Link(a, b) for a in ends[0] for b in ends[1] if a != b]
+    links = [Link(source, target) for source in ends[0] for target in ends[1] if source != target]
     return links if entry.get("one_way") else [*links, *(link.reverse for link in links)]
 
 
-def _quality(table: Any, base: Quality, what: str, names: tuple[str, ...] = (*_QUALITY,)) -> Quality:
+def _read_quality(table: Any, base: Quality, location: str, names: tuple[str, ...] = (*_QUALITY,)) -> Quality:
     """Return ``base`` with the values that a table overrides. The table may only have these ``names``."""
     if not isinstance(table, Mapping):
-        raise InputError(f"--topology {what}: write a table with {', '.join(_QUALITY)}")
-    _known(table, names, what)
+        raise InputError(f"--topology {location}: write a table with {', '.join(_QUALITY)}")
+    _check_keys(table, names, location)
     try:
-        return replace(
-            base, **{field: parse(table[name]) for name, (field, parse) in _QUALITY.items() if name in table}
-        )
+        overrides = {field: parse(table[name]) for name, (field, parse) in _QUALITY.items() if name in table}
+        return replace(base, **overrides)
     except InputError as error:
-        raise InputError(f"--topology {what}: {error}") from error
+        raise InputError(f"--topology {location}: {error}") from error

@@ -94,7 +94,7 @@ def test_a_node_that_cannot_be_reached_ends_no_run(tmp_path):
 
 
 def test_what_nobody_answered_is_asked_again_until_somebody_does(tmp_path, monkeypatch):
-    monkeypatch.setattr(final_reads, "_AGAIN_S", 0.0)
+    monkeypatch.setattr(final_reads, "_RETRY_S", 0.0)
     asked = []
 
     def slowly(node, key):
@@ -109,8 +109,8 @@ def test_what_nobody_answered_is_asked_again_until_somebody_does(tmp_path, monke
 
 @pytest.mark.parametrize("nodes", [2, 3])
 def test_of_too_many_keys_each_node_reads_others(tmp_path, monkeypatch, nodes):
-    monkeypatch.setattr(final_reads, "_ALWAYS", 10)
-    monkeypatch.setattr(final_reads, "_AGAIN_S", 99.0)
+    monkeypatch.setattr(final_reads, "_MOST_CALLS_IN_ORDER", 10)
+    monkeypatch.setattr(final_reads, "_RETRY_S", 99.0)
     left = {f"n{number + 1}": 4 for number in range(nodes)}
 
     def some(node, key):

@@ -18,7 +18,7 @@ def test_a_fault_heals_though_somebody_removed_its_rules_by_hand():
     cluster = SimpleNamespace(
         _lock=threading.Lock(),
         _rules={"dead-n3": ["dead-n3", "dead-n3.2"]},
-        _need_monitor=lambda: SimpleNamespace(remove=remove),
+        _require_monitor=lambda: SimpleNamespace(remove=remove),
         log=SimpleNamespace(info=lambda event, **fields: said.append((event, fields))),
     )
     Cluster.remove_rules(cluster, "dead-n3")

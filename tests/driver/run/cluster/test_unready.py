@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftmon.driver.run.cluster.lifecycle import said_apart
+from raftmon.driver.run.cluster.lifecycle import describe_split
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.setup.topology import Topology
 from tests.monitor.raft.wire import Wire
@@ -15,7 +15,7 @@ from tests.monitor.raft.wire import Wire
 def said(folder, links, nodes=2):
     monitor = SimpleNamespace(stats=lambda: {"links": links})
     adapter, run = SimpleNamespace(), SimpleNamespace(path=folder)
-    return said_apart(SimpleNamespace(topology=Topology.star(nodes), monitor=monitor, adapter=adapter, folder=run))
+    return describe_split(SimpleNamespace(topology=Topology.star(nodes), monitor=monitor, adapter=adapter, folder=run))
 
 
 def test_no_packet_at_all_is_named(tmp_path):
