@@ -280,9 +280,7 @@ class LockWorkload(WithParameters):
             elif step == "read" and outcome is Outcome.OK:
                 step = "add"
                 hold = hold._replace(before=result)
-            elif step == "read":  # a set that could not be read is not written
-                step = "release"
-            elif call.f == "add":
+            elif step == "read" or call.f == "add":  # a set that could not be read is not written
                 step = "release"
 
         return Plan(call, learn)

@@ -84,8 +84,8 @@ def test_a_phase_that_lasts_says_for_how_long_it_has_and_may(monkeypatch):
     said = threading.Semaphore(0)
     console = Console(width=250, file=io.StringIO())
     screen = RunScreen(console)
-    line = screen._line
-    monkeypatch.setattr(screen, "_line", lambda *words: (line(*words), said.release()))
+    line = screen._print_line
+    monkeypatch.setattr(screen, "_print_line", lambda *words: (line(*words), said.release()))
     for phase in PHASES:
         screen.phase(phase)
         for _ in range(3):  # the phase's own line, and two of its lasting

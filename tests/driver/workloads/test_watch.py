@@ -4,7 +4,7 @@ import pytest
 
 from raftmon.checkers import History, Operation, Outcome, Valid, checkers_for
 from raftmon.driver.workloads.base import Call
-from raftmon.driver.workloads.deliveries import watch_call, watched
+from raftmon.driver.workloads.deliveries import run_watch_session, watch_call
 
 RESPONSE = {"revision": 2, "events": [{"type": "put", "key": "k1", "value": 1, "revision": 2}]}
 
@@ -24,7 +24,7 @@ class Pausing(Client):
 
 @pytest.mark.parametrize("call", [watch_call(1), watch_call(1, 0.02)])
 def test_a_client_whose_watch_knows_no_pause_is_watched_all_the_same(call: Call):
-    assert watched(Client(), call, 0.5).value == [RESPONSE]
+    assert run_watch_session(Client(), call, 0.5).value == [RESPONSE]
 
 
 def test_watches_whose_events_have_no_type_are_judged():
@@ -42,4 +42,4 @@ def test_watches_whose_events_have_no_type_are_judged():
 
 
 def test_a_client_whose_watch_knows_pauses_is_told_them():
-    assert watched(Pausing(), watch_call(1, 0.02), 0.5).value == [{**RESPONSE, "pause_s": 0.02}]
+    assert run_watch_session(Pausing(), watch_call(1, 0.02), 0.5).value == [{**RESPONSE, "pause_s": 0.02}]

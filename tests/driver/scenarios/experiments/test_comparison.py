@@ -1,0 +1,35 @@
+"""Experiments are run by the runner and the worker of scenarios."""
+
+from pathlib import Path
+
+import pytest
+
+from raftmon.driver.scenarios.experiments.comparison import run_experiments
+from raftmon.driver.scenarios.experiments.published import Contender, contender, experiment
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+
+
+@pytest.mark.servers
+def test_an_experiment_is_measured_and_its_run_is_saved(tmp_path):
+    wanted = [(experiment("haoc21"), contender("etcd"), 2)]
+
+    (row,) = run_experiments(wanted, seed=5, store=tmp_path, cut_s=1.0, after_s=1.0, jobs=1)
+
+    assert row.measured is not None, row.why
+    assert (row.scenario, row.round, row.verdict) == ("haoc21", 2, "valid")
+    folder = RunFolder(Path(row.run))
+    assert folder.load(CONFIG)["config"]["seed"] == "7"
+    assert folder.load(RESULTS)["experiment"]["answered"] == row.measured.answered
+
+
+def test_a_missing_server_does_not_end_the_comparison(tmp_path):
+    missing = Contender("missing", "etcd", str(tmp_path / "no-etcd"))
+    wanted = [(experiment("haoc21"), missing, number) for number in range(2)]
+
+    rows = list(run_experiments(wanted, seed=1, store=tmp_path, cut_s=1.0, after_s=1.0, jobs=1))
+
+    assert [(row.round, row.verdict, row.measured) for row in rows] == [
+        (0, "not set up", None),
+        (1, "not set up", None),
+    ]
+    assert "no-etcd" in rows[0].why
