@@ -68,7 +68,8 @@ def _commit_times(
     Leaders announce a commit index with their next message, which may come after the end of the recording. The last
     one is therefore also what a majority has acknowledged.
     """
-    indexes, times = [0], [0]
+    indexes = [0]
+    times = [0]
     query = (
         "SELECT time_ns, commit_index FROM messages WHERE kind IN ('MsgApp', 'MsgHeartbeat') AND grp = ? ORDER BY id"
     )
@@ -76,15 +77,16 @@ def _commit_times(
         if commit > indexes[-1]:
             indexes.append(commit)
             times.append(time_ns)
+
     if max(sent, default=(0, 0))[0] > indexes[-1]:
-        index, term, time_ns = _acknowledged(connection, group)
+        index, term, time_ns = _acknowledged_by_majority(connection, group)
         if index > indexes[-1] and (index, term) in sent:  # only an entry of the leader's own term is committed by that
             indexes.append(index)
             times.append(max(time_ns, times[-1]))
     return indexes, times
 
 
-def _acknowledged(connection: sqlite3.Connection, group: str) -> tuple[int, int, int]:
+def _acknowledged_by_majority(connection: sqlite3.Connection, group: str) -> tuple[int, int, int]:
     """Return the index that a majority acknowledged to the last leader, its term, and when. Zeros if there is none.
 
     It commits the entry if that is of the leader's own term (Ongaro 2014, section 3.6.2).
@@ -122,8 +124,9 @@ def committed_puts(
     """
     effects = operation_effects(connection)
     names = {name: effect for name, effect in effects.items() if effect in (WRITE, CONDITIONAL)}
-    took_place, of_cas = _changes(history)
+    effective, only_by_cas = _effective_writes(history)
     (auth_index,) = connection.execute("SELECT min(log_index) FROM entries WHERE operation = 'auth_enable'").fetchone()
+
     with_entries = "SELECT DISTINCT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0"
     groups = [group for (group,) in connection.execute(with_entries)]
     first_sent = """
@@ -133,10 +136,10 @@ def committed_puts(
     for group in groups:
         sent = {(index, term): time_ns for index, term, time_ns in connection.execute(first_sent, (group,))}
         indexes, times = _commit_times(connection, group, sent)
-        rows = _rows(connection, group, list(names), len(groups))
+        rows = _query_log_writes(connection, group, list(names), len(groups))
         for log_index, part, term, operation, key, value, size in rows:
-            place = bisect.bisect_left(indexes, log_index)
-            if place == len(indexes):
+            commit = bisect.bisect_left(indexes, log_index)
+            if commit == len(indexes):
                 continue
             if captured:
                 text = recorded_text(value or b"", size)
@@ -144,11 +147,12 @@ def committed_puts(
                 text = _workload_text(value, unpack)
             else:
                 continue
+
             unconditional = (
                 not captured and names[operation] == WRITE and (auth_index is None or log_index < auth_index)
             )
-            if (key, text) in took_place or (unconditional and (key, text) not in of_cas):
-                at_ns = max(times[place], sent[log_index, term])
+            if (key, text) in effective or (unconditional and (key, text) not in only_by_cas):
+                at_ns = max(times[commit], sent[log_index, term])
                 yield Committed(term, log_index, key, text, at_ns, group, part)
 
 
@@ -190,41 +194,43 @@ def _has_refused_copy(history: History) -> bool:
     return any((write.key, written_value(write)) in refused for write in writes if not write.failed)
 
 
-def _rows(connection: sqlite3.Connection, group: str, names: Sequence[str], groups: int) -> Iterator[tuple[Any, ...]]:
+def _query_log_writes(
+    connection: sqlite3.Connection, group: str, names: Sequence[str], groups: int
+) -> Iterator[tuple[Any, ...]]:
     """Yield the writes of a group's log in their order, those of the newest entry at each index.
 
     An index may have several: those of a transaction, or of entries that were sent together.
     """
-    mine = "AND message IN (SELECT id FROM messages WHERE grp = ?)" if groups > 1 else ""
+    of_group = "AND message IN (SELECT id FROM messages WHERE grp = ?)" if groups > 1 else ""
     query = f"""
         WITH newest AS (
-            SELECT log_index, max(term) AS term, message FROM entries WHERE log_index > 0 {mine} GROUP BY log_index
+            SELECT log_index, max(term) AS term, message FROM entries WHERE log_index > 0 {of_group} GROUP BY log_index
         )
         SELECT e.log_index, row_number() OVER (PARTITION BY e.log_index ORDER BY position, part), e.term, operation,
             key, value, value_size
         FROM newest JOIN entries e USING (log_index, message, term)
         WHERE operation IN ({", ".join("?" * len(names))}) ORDER BY e.log_index, position, part
     """
-    yield from connection.execute(query, (*((group,) if mine else ()), *names))
+    yield from connection.execute(query, (*((group,) if of_group else ()), *names))
 
 
-def _changes(history: History) -> tuple[set[tuple[Any, Any]], set[tuple[Any, Any]]]:
+def _effective_writes(history: History) -> tuple[set[tuple[Any, Any]], set[tuple[Any, Any]]]:
     """Return (key, new value) of all writes and cas that took effect, and of those that only a cas may have written.
 
     One with an unknown outcome took effect if its value was read.
     """
-    unknown, sure, seen, written, tried = (set[tuple[Any, Any]]() for _ in range(5))
+    unknown, acknowledged, seen, written, swapped = (set[tuple[Any, Any]]() for _ in range(5))
     for operation in history:
         pair = same_text(operation.key), same_text(written_value(operation))
         if operation.f in ("write", "cas"):
-            (tried if operation.f == "cas" else written).add(pair)
+            (swapped if operation.f == "cas" else written).add(pair)
             if operation.outcome is not Outcome.FAIL:
-                (sure if operation.outcome is Outcome.OK else unknown).add(pair)
+                (acknowledged if operation.outcome is Outcome.OK else unknown).add(pair)
             if operation.has_seen:
                 seen.add((same_text(operation.key), same_text(operation.seen)))
         elif operation.f == "read" and operation.outcome is Outcome.OK:
             seen.add(pair)
-    return sure | (unknown & seen), tried - written
+    return acknowledged | (unknown & seen), swapped - written
 
 
 _SHOWN = 5
@@ -247,22 +253,22 @@ def new_violations(folder: Path) -> Callable[[], list[RuleViolation]]:
 
     ``folder`` is that of a live run. Messages that were sent before a call are included.
     """
-    last = 0
+    last_id = 0
 
-    def new() -> list[RuleViolation]:
-        nonlocal last
+    def fetch_new() -> list[RuleViolation]:
+        nonlocal last_id
         caught_up(folder)
         query = "SELECT id, time_ns, invariant, sentence FROM violations WHERE id > ? ORDER BY id"
         with (
             contextlib.suppress(sqlite3.OperationalError),  # nothing was recorded yet
             contextlib.closing(open_store(folder / "messages.sqlite")) as record,
         ):
-            rows = record.execute(query, (last,)).fetchall()
-            last = rows[-1][0] if rows else last
+            rows = record.execute(query, (last_id,)).fetchall()
+            last_id = rows[-1][0] if rows else last_id
             return [RuleViolation(*row) for _, *row in rows]
         return []
 
-    return new
+    return fetch_new
 
 
 class Invariants:
@@ -278,26 +284,28 @@ class Invariants:
     def __init__(
         self, connection: sqlite3.Connection, *, unread_bytes: int = 0, lossy: bool = False, raised: str = ""
     ) -> None:
-        self._connection, self._raised = connection, raised
-        self._unread_bytes, self._lossy = unread_bytes, lossy
+        self._connection = connection
+        self._raised = raised
+        self._unread_bytes = unread_bytes
+        self._lossy = lossy
 
     def check(self, history: History) -> Result:
         """Return the violations that the recorder found. The history is not used.
 
         The extent counts messages, and bytes that were passed over.
         """
-        found = list_violations_by_time(self._connection)
-        rows = [row for row in found if not (self._lossy and row["invariant"] in WHOLE_RECORD)]
+        violations = list_violations_by_time(self._connection)
+        rows = [row for row in violations if not (self._lossy and row["invariant"] in WHOLE_RECORD)]
         (messages,) = self._connection.execute("SELECT count(*) FROM messages").fetchone()
         not_asked = rules_not_asked(self._connection)
         meta = read_meta(self._connection)
-        first = [
+        examples = [
             {name: row[name] for name in ("invariant", "sentence")} | {"witnesses": orjson.loads(row["witnesses"])}
             for row in rows[:_SHOWN]
         ]
         details = {
             "messages": messages,
-            "violations": first,
+            "violations": examples,
             "broken": len(rows),
             "deviations": _deviations(self._connection),
             "not_asked": not_asked,
@@ -307,27 +315,29 @@ class Invariants:
             details |= {"inferred": describe_inferred(meta), "unchecked": sorted(list_doubted(meta))}
         corrections = dict.fromkeys(doubt["advice"] for doubt in meta.get("doubts", ()) if doubt["advice"])
 
-        silent, valid = f"; {not_asked}" if not_asked else "", Valid.UNKNOWN
+        unchecked = f"; {not_asked}" if not_asked else ""
+        valid = Valid.UNKNOWN
         if rows:
-            valid, name = Valid.NO, rows[0]["invariant"]
+            valid = Valid.NO
+            name = rows[0]["invariant"]
             kind, means = ("rule", RULES[name]) if name in RULES else ("invariant", INVARIANTS.get(name, "unknown"))
             sentence = f"Raft {kind} {name} ({means}) violated: {rows[0]['sentence']}"
-        elif found:
-            sentence = f"the record is not whole, and as far as it goes {found[0]['sentence']}"
+        elif violations:
+            sentence = f"the record is not whole, and as far as it goes {violations[0]['sentence']}"
         elif not messages:
             sentence = "no Raft message was seen on the wire"
         elif corrections:
             sentence = f"{'; '.join(describe_doubts(meta))}. {SAID}{'; '.join(corrections)} (docs/raft-by-names.md)"
         elif self._raised:  # an exception of the codec ends the checks
-            why = "" if self._raised in silent else f"; the codec raised {self._raised}"
+            why = "" if self._raised in unchecked else f"; the codec raised {self._raised}"
             sentence = (
-                f"no Raft invariant violated in the {messages:,} messages that were understood{silent}{why}. "
+                f"no Raft invariant violated in the {messages:,} messages that were understood{unchecked}{why}. "
                 f"{SAID}fix the codec, with raftmon decode and raftmon test codec"
             )
         else:
             valid = Valid.YES
             sentence = "; ".join(
-                [f"no Raft invariant violated in {messages:,} messages{silent}", *describe_coverage(meta)]
+                [f"no Raft invariant violated in {messages:,} messages{unchecked}", *describe_coverage(meta)]
             )
         result = Result(valid, self.name, f"{valid.value}: {sentence}", details)
         return with_extent(result, Extent(messages, 0, self._unread_bytes), "messages", "bytes")
@@ -339,11 +349,11 @@ def rules_not_asked(connection: sqlite3.Connection) -> str:
     They depend on messages that were *not* sent, so they need a complete recording (docs/raft.md).
     """
     meta = read_meta(connection)
-    found = (meta.get("conformance") or {}).get("not_asked")
-    if not found:
+    not_asked = (meta.get("conformance") or {}).get("not_asked")
+    if not not_asked:
         return ""
     (first_ns,) = connection.execute("SELECT min(time_ns) FROM messages").fetchone()
-    return said_of_rules_not_asked(found, first_ns or 0)
+    return said_of_rules_not_asked(not_asked, first_ns or 0)
 
 
 def _deviations(connection: sqlite3.Connection) -> list[str]:
@@ -373,6 +383,7 @@ def unread_wire(counters: Mapping[str, Any] | None, system: str) -> str | None:
         )
     if clauses := [*filter(None, [describe_inferred(messages)]), *describe_doubts(messages)]:
         return f"0 Raft messages were recognised: {'; '.join(clauses)} (docs/raft-by-names.md)"
+
     unread = sum(int(messages.get(name) or 0) for name in _UNREAD)
     known = SYSTEMS.get(system)
     if known is not None and known.raft_is_read:
@@ -396,34 +407,42 @@ def wire_results(folder: RunFolder, history: History, workload: str, *, live: bo
     """
     path = folder.path / "messages.sqlite"
     counters = folder.read("monitor.json")
-    seen = ((counters.get("recorder") or {}).get("sinks") or {}).get("messages") or {}
-    if not path.exists() or not (live or seen.get("messages")):
+    decoder_counts = ((counters.get("recorder") or {}).get("sinks") or {}).get("messages") or {}
+    if not path.exists() or not (live or decoder_counts.get("messages")):
         return []
+
     connection = open_store(path)
     try:
-        unread_bytes = sum(int(seen.get(name) or 0) for name in ("unparsed_bytes", "hole_bytes"))
-        lossy = not live and any(one.spoils is Spoils.RECORD for one in find_disturbances(counters, math.inf))
-        why = str(seen.get("unparsed_first") or "")
-        checkers: list[Checker] = [Invariants(connection, unread_bytes=unread_bytes, lossy=lossy, raised=why)]
+        unread_bytes = sum(int(decoder_counts.get(name) or 0) for name in ("unparsed_bytes", "hole_bytes"))
+        lossy = not live and any(
+            disturbance.spoils is Spoils.RECORD for disturbance in find_disturbances(counters, math.inf)
+        )
+        codec_error = str(decoder_counts.get("unparsed_first") or "")
+        checkers: list[Checker] = [Invariants(connection, unread_bytes=unread_bytes, lossy=lossy, raised=codec_error)]
+
         has_puts = WRITE in operation_effects(connection).values()
         knows_commits = "state_machine_safety" not in list_doubted(read_meta(connection))
         if workload in ("register", "uniform", "reads") and has_puts and knows_commits:
             # Long values are truncated and cannot be compared, so a missing write proves nothing.
-            cut = connection.execute("SELECT 1 FROM entries WHERE length(value) != value_size LIMIT 1").fetchone()
+            has_truncated = connection.execute(
+                "SELECT 1 FROM entries WHERE length(value) != value_size LIMIT 1"
+            ).fetchone()
             captured = (folder.path / CLIENTS_CAPTURE).exists()
             if captured:
                 history, compares_beginnings = _as_recorded(history)
-                cut = cut and not compares_beginnings
+                has_truncated = has_truncated and not compares_beginnings
             unpack = hooks(make_workload(workload)).unpacked
-            complete = not cut and not any(seen.get(name) for name in ("unparsed_bytes", "hole_bytes", "lost_at_join"))
+            complete = not has_truncated and not any(
+                decoder_counts.get(name) for name in ("unparsed_bytes", "hole_bytes", "lost_at_join")
+            )
             complete = complete and not (live or lossy)
             puts = list(committed_puts(connection, history, unpack, captured=captured))
             unsaid = unsaid_operations(connection, any_client=captured)
             if captured and _has_refused_copy(history):
                 unsaid.append("refused put")
             # A user's codec may ignore connections that have entries. Built-in codecs ignore only others.
-            foreign = bool(history.meta.config.get("codecs") and seen.get("foreign_bytes"))
-            checkers.append(Wire(puts, complete=complete, foreign=foreign, unsaid=unsaid, not_understood=why))
+            foreign = bool(history.meta.config.get("codecs") and decoder_counts.get("foreign_bytes"))
+            checkers.append(Wire(puts, complete=complete, foreign=foreign, unsaid=unsaid, not_understood=codec_error))
             if workload == "reads":
                 checkers.append(RevisionReads(puts, complete=complete))
         return [check_safely(checker, history) for checker in checkers]
