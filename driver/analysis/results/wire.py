@@ -15,6 +15,7 @@ import orjson
 from rich.filesize import decimal
 
 from raftmon.adapters.registry import SYSTEMS
+from raftmon.driver.analysis.results.final_log import find_final_terms
 from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
 from raftmon.driver.checkers.base import SAID, Checker, Result, Valid
 from raftmon.driver.checkers.coverage import Extent, with_extent
@@ -114,7 +115,7 @@ def committed_puts(
 ) -> Iterator[Committed]:
     """Yield every write whose entry was committed according to the messages, in the order of each Raft group's log.
 
-    Two terms may have proposed an entry with the same index. The later one counts, because a leader has all committed
+    Two terms may have proposed an entry with the same index. The last leader's counts, as it has all committed
     entries (Leader Completeness). A conditional entry, or one that only a cas explains, only counts if the clients'
     history confirms it, because it looks the same if its condition failed. Once authentication is on, every write is
     conditional, because etcd checks permissions when it applies an entry.
@@ -136,10 +137,11 @@ def committed_puts(
     for group in groups:
         sent = {(index, term): time_ns for index, term, time_ns in connection.execute(first_sent, (group,))}
         indexes, times = _commit_times(connection, group, sent)
+        final_terms = find_final_terms(connection, group, sent)
         rows = _query_log_writes(connection, group, list(names), len(groups))
         for log_index, part, term, operation, key, value, size in rows:
             commit = bisect.bisect_left(indexes, log_index)
-            if commit == len(indexes):
+            if commit == len(indexes) or term != final_terms.get(log_index):
                 continue
             if captured:
                 text = recorded_text(value or b"", size)
@@ -197,18 +199,19 @@ def _has_refused_copy(history: History) -> bool:
 def _query_log_writes(
     connection: sqlite3.Connection, group: str, names: Sequence[str], groups: int
 ) -> Iterator[tuple[Any, ...]]:
-    """Yield the writes of a group's log in their order, those of the newest entry at each index.
+    """Yield the writes of all entries that were sent in a group, in the order of their indexes.
 
     An index may have several: those of a transaction, or of entries that were sent together.
     """
     of_group = "AND message IN (SELECT id FROM messages WHERE grp = ?)" if groups > 1 else ""
     query = f"""
-        WITH newest AS (
-            SELECT log_index, max(term) AS term, message FROM entries WHERE log_index > 0 {of_group} GROUP BY log_index
+        WITH first_sent AS (
+            SELECT log_index, term, min(message) AS message FROM entries
+            WHERE log_index > 0 {of_group} GROUP BY log_index, term
         )
-        SELECT e.log_index, row_number() OVER (PARTITION BY e.log_index ORDER BY position, part), e.term, operation,
-            key, value, value_size
-        FROM newest JOIN entries e USING (log_index, message, term)
+        SELECT e.log_index, row_number() OVER (PARTITION BY e.log_index, e.term ORDER BY position, part), e.term,
+            operation, key, value, value_size
+        FROM first_sent JOIN entries e USING (log_index, message, term)
         WHERE operation IN ({", ".join("?" * len(names))}) ORDER BY e.log_index, position, part
     """
     yield from connection.execute(query, (*((group,) if of_group else ()), *names))

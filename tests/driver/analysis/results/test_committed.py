@@ -162,3 +162,23 @@ def test_a_refused_write_may_be_committed_only_after_authentication_is_on(tmp_pa
     log = [PUT_1, PUT_2]
     log.insert(position, ("auth_enable", "", b"", "none"))
     assert judged(tmp_path, {"": log}, [write(1, 50), write(2, 60, outcome=Outcome.FAIL)]).valid is valid
+
+
+@pytest.mark.parametrize("survivor", [2, 3])
+def test_the_entry_of_the_last_leader_counts_whatever_its_term(tmp_path, survivor):
+    """In figure 8 of the Raft paper, the leader of term 4 may commit the entries of term 2, or those of term 3."""
+    store = MessageStore(tmp_path / "messages.sqlite", {}, live=False)
+
+    def append(term, indexes, **fields):
+        entries = tuple(
+            Entry(term, index, b"x", 0, lambda *_: (LoggedOperation("put", b"k", b"%d" % term),)) for index in indexes
+        )
+        store.add(dataclasses.replace(message("MsgApp", "n1", "n2", term, **fields), entries=entries))
+
+    append(2, [1, 2])
+    append(3, [1, 2])
+    append(4, [3], index=2, log_term=survivor, commit=3)
+    store.finish([], {}, [])
+
+    with contextlib.closing(open_store(store.path)) as connection:
+        assert [put.term for put in committed_puts(connection, History([]))] == [survivor, survivor, 4]
