@@ -64,6 +64,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _run(argv: Sequence[str] | None) -> int:
     # numpy's BLAS would start a thread for each processor, and a process with threads cannot fork into a sandbox.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
+
     words = list(sys.argv[1:] if argv is None else argv)
     if not words or words[0] in ("-h", "--help", "help"):
         print(_overview(), flush=True)
@@ -71,10 +72,13 @@ def _run(argv: Sequence[str] | None) -> int:
     if words[0] in ("--version", "-V", "version"):
         print(_version(), flush=True)
         return 0
-    name, rest = words[0], words[1:]
+
+    name = words[0]
+    rest = words[1:]
     if name not in COMMANDS:
         print(f"raftmon: {unknown('command', name, COMMANDS, where='raftmon --help')}", file=sys.stderr)
         return EXIT_USAGE
+
     try:
         with uncollected():
             module = importlib.import_module(command_module(name))
@@ -83,6 +87,7 @@ def _run(argv: Sequence[str] | None) -> int:
         arguments = parse(rest)
         if name in LASTING and loader.wanted() and (loader.missing() or loader.sources_left()):
             importlib.import_module("raftmon.setup.speedups.compiler").compile_behind()
+
         with ending_in_time(name) if argv is None else contextlib.nullcontext():
             status = int(module.main(arguments))
         sys.stdout.flush()

@@ -32,7 +32,7 @@ _SHARED: Mapping[str, tuple[str, str, Callable[[str], Any] | None]] = {
     "workload": ("--workload NAME", "what clients do: raftmon list workloads", None),
 }
 """Options that several commands have: usage, help text, type."""
-_OTHERWISE = {"jobs": "one for every four cores", "repeat": "1", "seed": "1"}
+_IMPLICIT_DEFAULTS = {"jobs": "one for every four cores", "repeat": "1", "seed": "1"}
 """The default of a command that has none of its own."""
 
 
@@ -69,7 +69,7 @@ class CommandParser(argparse.ArgumentParser):
             formatter_class=_HelpFormatter,
             allow_abbrev=False,
         )
-        self._into: argparse._ActionsContainer = self
+        self._current_group: argparse._ActionsContainer = self
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         """See ``ArgumentParser``, and ``lists_given_options``."""
@@ -81,7 +81,7 @@ class CommandParser(argparse.ArgumentParser):
 
     def group(self, title: str) -> None:
         """List what is added from now on under this title."""
-        self._into = self.add_argument_group(title)
+        self._current_group = self.add_argument_group(title)
 
     def add(self, usage: str, help: str, type: Callable[[str], Any] | None = None, **more: Any) -> None:
         """Add an argument, or an option as its users write it: ``-o --output FILE``. One without a value is a flag.
@@ -93,28 +93,33 @@ class CommandParser(argparse.ArgumentParser):
         if more.pop("many", False):
             more = {"action": "append", "default": [], **more}
         elif more.get("default") is not None and "default" not in help:
-            help += f" (default: %(default){'g' if isinstance(more['default'], float) else 's'})"
+            conversion = "g" if isinstance(more["default"], float) else "s"
+            help += f" (default: %(default){conversion})"
+
         if not names:
             names = [usage]
         elif metavar := usage.partition(names[-1])[2].strip():
             more["metavar"] = metavar
         elif not more.keys() & {"action", "choices", "nargs"}:
             more["action"] = "store_true"
+
         if type is not None:
             more["type"] = type
-        self._into.add_argument(*names, help=help, **more)
+        self._current_group.add_argument(*names, help=help, **more)
 
     def share(self, *names: str, **defaults: Any) -> None:
         """Add options of ``_SHARED``, those with a default of this command as ``jobs=2``."""
         for name in (*names, *defaults):
             usage, help, kind = _SHARED[name]
             more = {"default": defaults[name]} if name in defaults else {}
-            if name in _OTHERWISE and not more:
-                help += f" (default: {_OTHERWISE[name]})"
-            self.add(usage, help, kind, **(more if name != "options" else {"nargs": "*", "metavar": "OPTION"}))
+            if name in _IMPLICIT_DEFAULTS and not more:
+                help += f" (default: {_IMPLICIT_DEFAULTS[name]})"
+            if name == "options":
+                more = {"nargs": "*", "metavar": "OPTION"}
+            self.add(usage, help, kind, **more)
 
     def add_run_choice(self) -> None:
-        """``--run`` and ``--store``: which recorded run is meant."""
+        """Add ``--run`` and ``--store``, which select a recorded run."""
         self.add("--run RUN", "a run's folder or a part of its name (default: the newest)")
         self.add_store()
 
@@ -136,12 +141,12 @@ class CommandParser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Print what was wrong, and end with ``wrong_call``."""
-        words = message.partition("unrecognized arguments: ")[2].split()
-        wrong = next((word.partition("=")[0] for word in words if word.startswith("--")), None)
-        meant = suggestion(wrong, self._option_string_actions).strip() if wrong else ""
+        unrecognized = message.partition("unrecognized arguments: ")[2].split()
+        unknown_option = next((word.partition("=")[0] for word in unrecognized if word.startswith("--")), None)
+        hint = suggestion(unknown_option, self._option_string_actions).strip() if unknown_option else ""
         if message == "argument --server-flag: expected one argument":
-            meant = "write --server-flag=--FLAG, with an equals sign"
-        print(f"{self.prog}: {message}{'; ' + meant if meant else ''}\nsee {self.prog} --help", file=sys.stderr)
+            hint = "write --server-flag=--FLAG, with an equals sign"
+        print(f"{self.prog}: {message}{'; ' + hint if hint else ''}\nsee {self.prog} --help", file=sys.stderr)
         raise SystemExit(self.wrong_call)
 
 
@@ -151,16 +156,16 @@ def command(description: str | None) -> Callable[[Callable[[CommandParser], None
     ``description`` is the module's docstring: what the command does, in paragraphs, and at last examples.
     """
     summary, _, example = (description or "").rpartition("\n\n")
-    paragraphs = "\n".join(one.replace("\n", " ") for one in summary.split("\n\n"))
+    paragraphs = "\n".join(paragraph.replace("\n", " ") for paragraph in summary.split("\n\n"))
 
-    def made_by(add_arguments: Callable[[CommandParser], None]) -> Callable[[], CommandParser]:
+    def decorate(add_arguments: Callable[[CommandParser], None]) -> Callable[[], CommandParser]:
         name = add_arguments.__module__.rpartition(".")[2].replace("_", "-").replace("listing", "list")
 
         def parser() -> CommandParser:
-            made = CommandParser(name, paragraphs, example)
-            add_arguments(made)
-            return made
+            command_parser = CommandParser(name, paragraphs, example)
+            add_arguments(command_parser)
+            return command_parser
 
         return parser
 
-    return made_by
+    return decorate

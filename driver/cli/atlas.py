@@ -42,30 +42,30 @@ _PAGE_PREFIX = b"<!doctype html>"
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add("--releases LIST", "releases that known bugs are tried on: nats@2.12.5,nats@2.12.6")
-    made.add("--scenarios LIST", "of these bugs, by name or file (default: all of those systems)")
-    made.add(
+def parser(options: CommandParser) -> None:
+    options.add("--releases LIST", "releases that known bugs are tried on: nats@2.12.5,nats@2.12.6")
+    options.add("--scenarios LIST", "of these bugs, by name or file (default: all of those systems)")
+    options.add(
         "--systems LIST",
         "systems that faults are tried on, with a version and settings or without: etcd,nats@2.12.6,redis(wait=1)",
     )
-    made.add(
+    options.add(
         "--recommended",
         "each of --systems also with the settings that its documentation recommends for data that must stay",
     )
-    made.add("--faults LIST", "those faults; + joins several (default: none,kill-leader,halves,power-cut)")
-    made.add(
+    options.add("--faults LIST", "those faults; + joins several (default: none,kill-leader,halves,power-cut)")
+    options.add(
         "--join FILE",
         "also tables that an earlier --json gave, here or elsewhere; alone, it measures nothing",
         Path,
         nargs="+",
         default=[],
     )
-    made.add("--runs N", "runs for each cell", int, default=3)
-    made.add("-o --output FILE", "the page", Path, default=Path("atlas.html"))
-    made.add("--markdown FILE", "also write the tables as Markdown", Path)
-    made.share("jobs", "dask", "json", "options", workload="register", timeout="10m")
-    made.add_store()
+    options.add("--runs N", "runs for each cell", int, default=3)
+    options.add("-o --output FILE", "the page", Path, default=Path("atlas.html"))
+    options.add("--markdown FILE", "also write the tables as Markdown", Path)
+    options.share("jobs", "dask", "json", "options", workload="register", timeout="10m")
+    options.add_store()
 
 
 def main(arguments: argparse.Namespace) -> int:

@@ -61,34 +61,36 @@ _GIT_SKIP = 125
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
+def parser(options: CommandParser) -> None:
     if "--here" in sys.argv:  # git reads the exit status, and would take that of a wrong option for a bad commit
-        made.wrong_call = STOP_GIT
-    made.add("scenario", "a scenario, by name (raftmon reproduce --list) or a file", nargs="?", metavar="NAME|FILE.py")
-    made.add("--run RUN", "instead: a run that failed (latest: the newest), shrunk to a scenario first")
+        options.wrong_call = STOP_GIT
+    options.add(
+        "scenario", "a scenario, by name (raftmon reproduce --list) or a file", nargs="?", metavar="NAME|FILE.py"
+    )
+    options.add("--run RUN", "instead: a run that failed (latest: the newest), shrunk to a scenario first")
     usual = f"default: {MOST}, and {MOST_OF_RARE} once the bug was seen"
-    made.add("--attempts N", f"at most so many for one answer ({usual})", int)
-    made.add("--minutes M", "with --run: how long shrinking takes", float, default=15.0)
-    made.add_trust("with --run: ")
-    made.share("json", jobs=2)
-    made.add_start_timeout(default=None)
-    made.add_store()
-    made.group("releases")
-    made.add(
+    options.add("--attempts N", f"at most so many for one answer ({usual})", int)
+    options.add("--minutes M", "with --run: how long shrinking takes", float, default=15.0)
+    options.add_trust("with --run: ")
+    options.share("json", jobs=2)
+    options.add_start_timeout(default=None)
+    options.add_store()
+    options.group("releases")
+    options.add(
         "--from V",
         "the oldest release, or a line: 2.12.1, 2.12 (default: the line of the oldest that the scenario names)",
         dest="oldest",
     )
-    made.add("--to V", "the newest release, or a line (default: the newest there is)", dest="newest")
-    made.add("--releases LIST", "these alone, oldest first; paths of binaries too")
-    made.group("source code")
-    made.add("--git DIR", "a repository; it is built in a worktree of its own", Path)
-    made.add("--good REV", "a commit that is free of the bug, before or after the bad one")
-    made.add("--bad REV", "a commit that has it")
-    made.add("--here", "test the checkout in this folder, for git bisect run")
-    made.add("--fixed --mended", "with --here: the new commits are those free of the bug", dest="mended")
-    made.add("--build CMD", "the shell command that builds the server")
-    made.add(
+    options.add("--to V", "the newest release, or a line (default: the newest there is)", dest="newest")
+    options.add("--releases LIST", "these alone, oldest first; paths of binaries too")
+    options.group("source code")
+    options.add("--git DIR", "a repository; it is built in a worktree of its own", Path)
+    options.add("--good REV", "a commit that is free of the bug, before or after the bad one")
+    options.add("--bad REV", "a commit that has it")
+    options.add("--here", "test the checkout in this folder, for git bisect run")
+    options.add("--fixed --mended", "with --here: the new commits are those free of the bug", dest="mended")
+    options.add("--build CMD", "the shell command that builds the server")
+    options.add(
         "--binary PATH",
         "where the server is then, from the top of the source; again for programs beside it (etcdctl)",
         action="append",

@@ -40,16 +40,16 @@ _VERDICT = {EXIT_VALID: "valid", EXIT_INVALID: "invalid", EXIT_UNKNOWN: "unknown
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    add_servers(made, "the base", "the changed server")
-    made.add("--faults LIST", "faults", default="kill-leader,halves")
+def parser(options: CommandParser) -> None:
+    add_servers(options, "the base", "the changed server")
+    options.add("--faults LIST", "faults", default="kill-leader,halves")
     fewer = f"default: {FEWEST_RUNS}; with fewer, outages are not compared"
-    made.add("--runs N", f"runs for each fault and server ({fewer})", int, default=FEWEST_RUNS)
+    options.add("--runs N", f"runs for each fault and server ({fewer})", int, default=FEWEST_RUNS)
     further = f"default: {MOST_RUNS}"
-    made.add("--most-runs N", f"of each, where the servers differ ({further})", int, default=MOST_RUNS)
-    made.add("--markdown FILE", "also write the answer as a comment for the pull request", Path)
-    made.share("junit", "json", "options", workload="register", seed=1, timeout="10m")
-    made.add_store()
+    options.add("--most-runs N", f"of each, where the servers differ ({further})", int, default=MOST_RUNS)
+    options.add("--markdown FILE", "also write the answer as a comment for the pull request", Path)
+    options.share("junit", "json", "options", workload="register", seed=1, timeout="10m")
+    options.add_store()
 
 
 def main(arguments: argparse.Namespace) -> int:

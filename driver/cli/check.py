@@ -24,23 +24,17 @@ from typing import Any
 
 import orjson
 
-from raftmon.driver.analysis.applications.verdict import check_applications
 from raftmon.driver.analysis.exports.archive import is_packed_run, unpack
 from raftmon.driver.analysis.results.attached import is_attached_recording, judge_recording
-from raftmon.driver.analysis.results.recovery import kept_last_reads, kept_of_nodes, read_kept_results
-from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT, describe_interventions
-from raftmon.driver.analysis.results.verdict import stores_result
-from raftmon.driver.analysis.results.wire import wire_results
-from raftmon.driver.checkers.assumptions import Assumptions
+from raftmon.driver.analysis.results.history_check import CheckConfig, check_history
+from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
 from raftmon.driver.checkers.base import Result, Valid, combine, what_to_do
 from raftmon.driver.checkers.linearizability.models import MODELS
 from raftmon.driver.checkers.registry import checker
 from raftmon.driver.checkers.runner import MEMORY_MB, TIMEOUT_S, check_safely
-from raftmon.driver.checkers.selection import checkers_for, chosen_checkers
-from raftmon.driver.checkers.supported_operations import PerKey, explaining
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.check_options import find_ignored_on_capture, find_ignored_on_history, report_ignored
-from raftmon.driver.cli.listing import checker_lines
+from raftmon.driver.cli.list_entries import checker_lines
 from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress, spooled_input
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.field_overrides import BESIDE
@@ -54,56 +48,56 @@ _SHOWN_PROBLEMS = 20
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add(
+def parser(options: CommandParser) -> None:
+    options.add(
         "what",
         "default: the newest run in the store; - is standard input; several captures are one history",
         nargs="*",
         metavar="RUN|FILE|DIR|-",
     )
-    made.add("--format NAME", f"auto, {', '.join(FORMATS)} (default: auto)", default="auto")
-    made.share("read")
-    made.add(
+    options.add("--format NAME", f"auto, {', '.join(FORMATS)} (default: auto)", default="auto")
+    options.share("read")
+    options.add(
         "--checker NAME",
         "instead of what the history asks for; repeat for several; options behind a colon (queue:order=any); --list "
         "has them all; or FILE.py:Name, a checker or a model of your own",
         action="append",
     )
-    made.add(
+    options.add(
         "--model NAME",
         "is the history linearizable as this model? fifo-queue, stack, counter, … or FILE.py:Name",
         action="append",
     )
-    made.add("--per-key", "judge every key on its own; values [key, value] are taken apart")
-    made.add("--list", "list every checker and the functions it understands")
-    made.add(
+    options.add("--per-key", "judge every key on its own; values [key, value] are taken apart")
+    options.add("--list", "list every checker and the functions it understands")
+    options.add(
         "--initial VALUE",
         "what registers hold before they are written, as JSON: one value for all, or {key: value} (default: null)",
     )
-    made.add(
+    options.add(
         "--level NAME",
         "isolation level of transactions (default: strict-serializable) or consistency level of other models "
         "(default: linearizable; sequential, causal, pram, monotonic, monotonic-reads, read-your-writes, …)",
     )
-    made.add("--explain", "take as long as --timeout allows, not 2 s, to make a counterexample small")
-    made.add("--timeout S", "for each checker (default: 60 s)", float, default=TIMEOUT_S)
-    made.add(
+    options.add("--explain", "take as long as --timeout allows, not 2 s, to make a counterexample small")
+    options.add("--timeout S", "for each checker (default: 60 s)", float, default=TIMEOUT_S)
+    options.add(
         "--memory MB",
         "for reading the history, and for each checker (default: 4000 for each checker; for reading what is free)",
         float,
     )
-    made.add("--closed", "of a capture: it has every client that writes (docs/captures.md)")
-    made.add("--strict", "of a capture: also check reads that may be late as documented")
-    made.add(
+    options.add("--closed", "of a capture: it has every client that writes (docs/captures.md)")
+    options.add("--strict", "of a capture: also check reads that may be late as documented")
+    options.add(
         "--skew-ms MS",
         "of several captures: how much their clocks may differ (default: found from packets that are in both)",
         float,
     )
-    made.add("--tls-keys FILE", "of a capture: decrypt TLS with this key log (SSLKEYLOGFILE)", Path)
-    made.add("--html FILE", "draw the history and the verdict as one offline page", Path)
-    made.share("json")
-    made.add_trust("of a run: ")
-    made.add_store()
+    options.add("--tls-keys FILE", "of a capture: decrypt TLS with this key log (SSLKEYLOGFILE)", Path)
+    options.add("--html FILE", "draw the history and the verdict as one offline page", Path)
+    options.share("json")
+    options.add_trust("of a run: ")
+    options.add_store()
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -113,22 +107,26 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.list:
         print("\n".join(checker_lines()))
         return 0
+
     models = arguments.model or []
-    if strange := [name for name in models if ".py:" not in name and name not in MODELS]:
-        raise InputError(f"there is no model {strange[0]!r} (available: {', '.join(MODELS)}, or FILE.py:Name)")
+    if unknown_models := [name for name in models if ".py:" not in name and name not in MODELS]:
+        raise InputError(f"there is no model {unknown_models[0]!r} (available: {', '.join(MODELS)}, or FILE.py:Name)")
     arguments.checker = [
         *(arguments.checker or ()),
         *(f"linearizable-{name}" if name in MODELS else name for name in models),
     ]
     for name in arguments.checker:
-        checker(name)  # a name that is none is told before anything is read
-    files, arguments.what = arguments.what, next(iter(arguments.what), None)
+        checker(name)  # refuses an unknown name before anything is read
+
+    files = arguments.what
+    arguments.what = files[0] if files else None
     if len(files) > 1:
         return _check_captures([*map(Path, files)], arguments, ", ".join(files))
     if is_stream(arguments.what):
         with spooled_input(arguments.what) as path:
             return _check_file(path, arguments, name_of_input(arguments.what))
-    path = _path(arguments)
+
+    path = _find_input(arguments)
     if is_packed_run(path):
         with tempfile.TemporaryDirectory(prefix="raftmon-") as folder:
             return _check_file(unpack(path, Path(folder)).path, arguments, str(path))
@@ -148,7 +146,7 @@ def _check_recording(path: Path, arguments: argparse.Namespace) -> int:
 
     results = judge_recording(RunFolder(path))
     if arguments.json:
-        print(_json({"file": str(path), **results.to_json()}))
+        print(_format_json({"file": str(path), **results.to_json()}))
     else:
         print(f"{path}: a recording of raftmon monitor")
         warnings = [f"warning: {warning}" for warning in results.warnings]
@@ -157,13 +155,14 @@ def _check_recording(path: Path, arguments: argparse.Namespace) -> int:
     return results.valid.exit_status
 
 
-def _read(path: Path, arguments: argparse.Namespace) -> History:
+def _read_history(path: Path, arguments: argparse.Namespace) -> History:
     reading = Reading()
     with progress(f"reading {path.name}", reading.share):
         history = read_history(path, arguments.format, reading, arguments.memory, arguments.read)
     if arguments.initial is not None:
-        history.meta.initial, history.meta.initial_known = arguments.initial, True
-        with contextlib.suppress(orjson.JSONDecodeError):  # a text
+        history.meta.initial = arguments.initial
+        history.meta.initial_known = True
+        with contextlib.suppress(orjson.JSONDecodeError):  # what is not JSON is taken as a string
             history.meta.initial = orjson.loads(arguments.initial)
     return history
 
@@ -180,11 +179,14 @@ def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: 
             raise InputError(f"{path} is not a capture (pcap or pcapng): check several other files one by one")
     if arguments.tls_keys is not None and not arguments.tls_keys.is_file():
         raise InputError(f"there is no file {arguments.tls_keys}: --tls-keys is what a client wrote to SSLKEYLOGFILE")
+
     start = time.perf_counter()
     with progress(f"reading {name}"):
         history, results = check_captures(
             paths,
-            lambda one, operations: check_safely(one, operations, arguments.timeout, arguments.memory or MEMORY_MB),
+            lambda capture_checker, operations: check_safely(
+                capture_checker, operations, arguments.timeout, arguments.memory or MEMORY_MB
+            ),
             closed=arguments.closed,
             strict=arguments.strict,
             skew_ms=arguments.skew_ms,
@@ -192,22 +194,21 @@ def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: 
             tls_keys=arguments.tls_keys,
         )
     report_ignored(find_ignored_on_capture(arguments), combine(results))
-    return _report_of(history, results, time.perf_counter() - start, arguments, name)
+    return _report(history, results, time.perf_counter() - start, arguments, name)
 
 
 def _check_file(path: Path, arguments: argparse.Namespace, name: str | None = None) -> int:
     name = str(path) if name is None else name
     if is_capture(path):
         return _check_captures([path], arguments, name)
-    history = _read(path, arguments)
+    history = _read_history(path, arguments)
     start = time.perf_counter()
-    results = _judge(history, arguments)
-    return _report_of(history, results, time.perf_counter() - start, arguments, name)
+    results = _check_history(history, arguments)
+    return _report(history, results, time.perf_counter() - start, arguments, name)
 
 
-def _report_of(
-    history: History, results: list[Result], seconds: float, arguments: argparse.Namespace, name: str
-) -> int:
+def _report(history: History, results: list[Result], seconds: float, arguments: argparse.Namespace, name: str) -> int:
+    """Print the results, write the page of ``--html``, and return the exit status."""
     if arguments.html is not None:
         refuse_source(arguments.html, history.meta.source)
         refuse_foreign(arguments.html, b"<!doctype html>", "page")
@@ -216,90 +217,83 @@ def _report_of(
         )
 
         write_page(history, results, arguments.html)
+
     if not arguments.json:
         _print(name, history, results, seconds)
         return combine(results).exit_status
-    found: dict[str, Any] = {"file": name.encode(errors="backslashreplace").decode(), "valid": combine(results).value}
-    found |= {"seconds": round(seconds, 6), "operations": len(history)}
-    found |= {"format": history.meta.format, "read_as": history.meta.read_as}
+
+    output: dict[str, Any] = {"file": name.encode(errors="backslashreplace").decode(), "valid": combine(results).value}
+    output |= {"seconds": round(seconds, 6), "operations": len(history)}
+    output |= {"format": history.meta.format, "read_as": history.meta.read_as}
     for title, notes in (("problems", history.problems), ("notes", history.notes)):
-        found[title] = [{"line": note.line, "sentence": note.sentence} for note in notes]
-    print(_json({**found, "checkers": {result.checker: result.as_json() for result in results}}))
+        output[title] = [{"line": note.line, "sentence": note.sentence} for note in notes]
+    print(_format_json({**output, "checkers": {result.checker: result.as_json() for result in results}}))
     return combine(results).exit_status
 
 
-def _path(arguments: argparse.Namespace) -> Path:
-    if arguments.what is not None and (there := Path(arguments.what)).exists():
-        if there.is_dir() and not os.access(there, os.R_OK | os.X_OK):
-            find_run(arguments.what, arguments.store)  # which says that it is another user's
-        return there
+def _find_input(arguments: argparse.Namespace) -> Path:
+    """Return the file or folder to check: the given path, or else the run of that name."""
+    if arguments.what is not None and (path := Path(arguments.what)).exists():
+        if path.is_dir() and not os.access(path, os.R_OK | os.X_OK):
+            find_run(arguments.what, arguments.store)  # raises the error that explains the missing permission
+        return path
     if arguments.what is not None and ("/" in arguments.what or "." in arguments.what):
         raise InputError(f"there is no file or folder {arguments.what}")
     return find_run(arguments.what, arguments.store).path
 
 
-def _judge(history: History, arguments: argparse.Namespace) -> list[Result]:
-    config = history.meta.config.get("config", history.meta.config)
-    workload = config.get("workload", "") if isinstance(config, dict) else ""
-    chosen = arguments.checker
-    if chosen:
-        checkers = [Assumptions(), *chosen_checkers(chosen, history, level=arguments.level)]
-    else:
-        checkers = checkers_for(str(workload), history, level=arguments.level, trusted=arguments.trust)
-    ignored = find_ignored_on_history(arguments, checkers)
-    if arguments.per_key:
-        checkers = [one if isinstance(one, Assumptions) else PerKey(one) for one in checkers]
-    if arguments.explain:
-        checkers = [explaining(one, arguments.timeout) for one in checkers]
-    results = []
-    for one in checkers:
-        with progress(f"checking ({one.name})", limit_s=arguments.timeout):
-            results.append(check_safely(one, history, arguments.timeout, arguments.memory or MEMORY_MB))
-    report_ignored(ignored, combine(results))
-    if history.meta.folder is None:
-        return results
-    folder = RunFolder(history.meta.folder)
-    results += [*kept_last_reads(folder, history), *kept_of_nodes(folder), *read_kept_results(folder, [EXPERIMENT])]
-    results += check_applications(folder.path)
-    if not chosen:
-        results += wire_results(folder, history, str(workload))
-        results += stores_result(folder, list(history.meta.config.get("nodes") or ()))
-    return results
+def _check_history(history: History, arguments: argparse.Namespace) -> list[Result]:
+    """Return the results of the checkers on a history, and on the other files of its run."""
+    config = CheckConfig(
+        checkers=arguments.checker,
+        level=arguments.level,
+        per_key=arguments.per_key,
+        explain=arguments.explain,
+        timeout_s=arguments.timeout,
+        memory_mb=arguments.memory or MEMORY_MB,
+        trusted=arguments.trust,
+    )
+    check = check_history(history, config, lambda name: progress(f"checking ({name})", limit_s=config.timeout_s))
+    report_ignored(find_ignored_on_history(arguments, check.checkers), combine(check.history_results))
+    return check.history_results + check.run_results
 
 
 def _check_folder(folder: Path, arguments: argparse.Namespace) -> int:
     """Check every history in a folder, or if there is none, those in the folders below (a store's tests)."""
     files = sorted(path for path in folder.iterdir() if path.is_file())
+    # A file FILE.read only names the fields of the history FILE.
     histories = [path for path in files if path.suffix != BESIDE or path.with_suffix("") not in files]
-    verdicts = _judged_each(histories, folder, arguments) or _judged_each(histories_below(folder), folder, arguments)
+    verdicts = _check_each(histories, folder, arguments) or _check_each(histories_below(folder), folder, arguments)
     if not verdicts:
         print(f"raftmon check: there is no history in {folder} (read as {arguments.format})", file=sys.stderr)
         return EXIT_USAGE
     if arguments.json:
-        print(_json(verdicts))
+        print(_format_json(verdicts))
     return combine([Result(verdict, name, "") for name, verdict in verdicts.items()]).exit_status
 
 
-def _judged_each(paths: Iterable[Path], folder: Path, arguments: argparse.Namespace) -> dict[str, Valid]:
+def _check_each(paths: Iterable[Path], folder: Path, arguments: argparse.Namespace) -> dict[str, Valid]:
+    """Check and print each history, and return the verdicts by relative path. Other files are skipped."""
     verdicts: dict[str, Valid] = {}
     for path in paths:
         name = str(path.relative_to(folder))
         try:
-            history = _read(path, arguments)
+            history = _read_history(path, arguments)
             if not len(history) and history.meta.lines:
                 raise InputError(f"{path} holds no history (read as {history.meta.format})")
         except InputError as error:
             print(f"raftmon check: passed over: {error}", file=sys.stderr)
             continue
-        judged = _judge(history, arguments)
-        verdict = verdicts[name] = combine(judged)
+
+        results = _check_history(history, arguments)
+        verdict = verdicts[name] = combine(results)
         if not arguments.json:
-            decisive = [result for result in judged if result.valid is verdict] or judged
+            decisive = [result for result in results if result.valid is verdict] or results
             print(f"{name}: {decisive[-1 if verdict is Valid.YES else 0].sentence}")
     return verdicts
 
 
-def _json(value: Any) -> str:
+def _format_json(value: Any) -> str:
     options = orjson.OPT_INDENT_2 | orjson.OPT_NON_STR_KEYS | orjson.OPT_SERIALIZE_NUMPY
     return orjson.dumps(value, default=repr, option=options).decode()
 
@@ -312,17 +306,20 @@ def _print(name: str, history: History, results: Sequence[Result], seconds: floa
             print(sentence)
     if history.meta.read_as:
         print(f"read as: {history.meta.read_as}")
-    for title, found in (("problems", history.problems), ("notes", history.notes)):
-        if found:
+
+    for title, remarks in (("problems", history.problems), ("notes", history.notes)):
+        if remarks:
             print(f"{title}:")
-            print("\n".join(f"  {problem}" for problem in found[:_SHOWN_PROBLEMS]))
-            if len(found) > _SHOWN_PROBLEMS:
-                print(f"  and {len(found) - _SHOWN_PROBLEMS} more (--json gives them all)")
+            print("\n".join(f"  {problem}" for problem in remarks[:_SHOWN_PROBLEMS]))
+            if len(remarks) > _SHOWN_PROBLEMS:
+                print(f"  and {len(remarks) - _SHOWN_PROBLEMS} more (--json gives them all)")
+
     width = max(len(result.checker) for result in results)
     for result in results:
         print(f"{result.checker:<{width}}  {result.sentence}  [{result.seconds:.2f} s]")
         if result.counterexample is not None and result.counterexample.timeline:
             print("\n".join(f"    {line}" for line in result.counterexample.timeline.splitlines()))
+
     verdict = combine(results)
     print(f"verdict: {verdict.value} ({seconds:.2f} s)")
     unsure = [result.sentence for result in results if result.valid is Valid.UNKNOWN]

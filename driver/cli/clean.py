@@ -18,42 +18,50 @@ from raftmon.setup.errors import InputError
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add_store()
-    made.add("--keep N", "keep the newest N runs (default: 0)", int)
-    made.add("--yes", "remove them without asking")
+def parser(options: CommandParser) -> None:
+    options.add_store()
+    options.add("--keep N", "keep the newest N runs (default: 0)", int)
+    options.add("--yes", "remove them without asking")
 
 
 def main(arguments: argparse.Namespace) -> int:
-    """Remove them and say how many."""
+    """List the runs to remove, ask for confirmation on a terminal, and remove them."""
     keep = arguments.keep or 0
     if keep < 0:
         raise InputError(f"--keep is {keep}: give 0 or more")
+
     stored = list(list_runs(arguments.store))
     size_mb = sum(run.size_bytes for run in stored) / 1e6
     print(f"{counted(len(stored), 'run')} in {arguments.store}, {size_mb:,.1f} MB")
-    doomed = []
+
+    removable = []
     for run in stored[: max(0, len(stored) - keep)]:
         if run.is_live or run.is_held:
             print(f"kept, since it is live: {run.title}")
         else:
-            doomed.append(run)
-    if not doomed:
+            removable.append(run)
+    if not removable:
         print(f"nothing to remove in {arguments.store}")
         return 0
-    for run in doomed:
+
+    for run in removable:
         print(f"{run.size_bytes / 1e6:8.1f} MB  {run.title}" + ("" if run.is_marked else "  (no mark)"))
-    if any(not run.is_marked for run in doomed):
+    if any(not run.is_marked for run in removable):
         print("runs without a mark are of raftmon's first release, and known by their config.json")
+
     # In a script, which has no terminal to answer on, the command itself is the order.
-    asks = not arguments.yes and sys.stdin and sys.stdin.isatty()
-    if asks and input(f"remove {counted(len(doomed), 'run')}? [y/N] ").strip().lower() not in ("y", "yes"):
+    needs_confirmation = not arguments.yes and sys.stdin and sys.stdin.isatty()
+    if needs_confirmation and input(f"remove {counted(len(removable), 'run')}? [y/N] ").strip().lower() not in (
+        "y",
+        "yes",
+    ):
         print("nothing was removed (--yes removes without asking)")
         return 0
+
     try:
-        for run in doomed:
+        for run in removable:
             run.remove()
     except OSError as error:
         raise InputError(f"the store {arguments.store} could not be cleaned ({error}): remove it by hand") from error
-    print(f"removed {counted(len(doomed), 'run')} from {arguments.store}")
+    print(f"removed {counted(len(removable), 'run')} from {arguments.store}")
     return 0

@@ -52,9 +52,9 @@ def say(text: str) -> None:
 
 def machine() -> str:
     """``Linux 6.18.44, 2 processors (AMD EPYC), 24 GB of memory``. The kernel may not give the processors' name."""
-    named = ""
+    cpu_model = ""
     with contextlib.suppress(OSError):
-        found = re.search(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
-        named = f" ({found[1].strip()})" if found else ""
-    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 1e9
-    return f"Linux {platform.release()}, {os.cpu_count()} processors{named}, {memory:.0f} GB of memory"
+        match = re.search(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+        cpu_model = f" ({match[1].strip()})" if match else ""
+    memory_gb = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 1e9
+    return f"Linux {platform.release()}, {os.cpu_count()} processors{cpu_model}, {memory_gb:.0f} GB of memory"

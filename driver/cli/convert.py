@@ -20,12 +20,12 @@ from raftmon.driver.storage.atomic_write import refuse_source
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add("source", "a history, or a run's folder; - is standard input", Path, metavar="IN")
-    made.add("target", "the file to write", Path, metavar="OUT")
-    made.add("--format NAME", f"of IN: auto, {', '.join(FORMATS)}", default="auto")
-    made.share("read")
-    made.add("--to NAME", f"of OUT: auto, {', '.join(WRITERS)}", default="auto")
+def parser(options: CommandParser) -> None:
+    options.add("source", "a history, or a run's folder; - is standard input", Path, metavar="IN")
+    options.add("target", "the file to write", Path, metavar="OUT")
+    options.add("--format NAME", f"of IN: auto, {', '.join(FORMATS)}", default="auto")
+    options.share("read")
+    options.add("--to NAME", f"of OUT: auto, {', '.join(WRITERS)}", default="auto")
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -35,7 +35,7 @@ def main(arguments: argparse.Namespace) -> int:
         history = read_history(path, arguments.format, reading, read=arguments.read)
     refuse_source(arguments.target, history.meta.source)
     written = write_history(history, arguments.target, arguments.to)
-    for lost in _lost(history, written):
+    for lost in _describe_losses(history, written):
         print(f"raftmon convert: {arguments.target}: {lost}", file=sys.stderr)
     for problem in history.problems:
         print(f"raftmon convert: {name_of_input(arguments.source)}: {problem}", file=sys.stderr)
@@ -43,11 +43,17 @@ def main(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _lost(history: History, written: str) -> Iterator[str]:
-    """What of a history its new format does not hold, or not where others look for it."""
-    if written == "edn" and any(one.key is not None for one in history) and not keys_in_values(history):
+def _describe_losses(history: History, target_format: str) -> Iterator[str]:
+    """Yield a warning for each part of a history that the target format cannot hold, or other tools will not find."""
+    if (
+        target_format == "edn"
+        and any(operation.key is not None for operation in history)
+        and not keys_in_values(history)
+    ):
         yield "some operations have no key, so keys stand in a field :key, which Elle and Knossos do not know"
-    if written == "jepsen-log":
-        fields = {name for one in history for name in one.extra or ()} | {"seen" for one in history if one.has_seen}
+    if target_format == "jepsen-log":
+        fields = {name for operation in history for name in operation.extra or ()}
+        if any(operation.has_seen for operation in history):
+            fields.add("seen")
         if fields:
             yield f"a text log has no further fields ({', '.join(sorted(fields))}), and a checker may ask for them"

@@ -45,23 +45,24 @@ _OPERATIONS = (
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.share("json")
-    made.add_store()
-    made.add("--run RUN", "a run's folder or a part of its time stamp (default: the newest)")
-    made.add("--socket PATH", "a monitor's control socket, instead of a run", Path)
-    made.add("--author NAME", "the name in the run's log (default: your user name)")
-    made.intermixed = True  # options may stand between the operation and what it is about
-    made.add("operation", "what to do", choices=_OPERATIONS)
-    made.add("argument", "what to add, remove, release or deliver", nargs="*", metavar="RULE|NAME|ID")
+def parser(options: CommandParser) -> None:
+    options.share("json")
+    options.add_store()
+    options.add("--run RUN", "a run's folder or a part of its time stamp (default: the newest)")
+    options.add("--socket PATH", "a monitor's control socket, instead of a run", Path)
+    options.add("--author NAME", "the name in the run's log (default: your user name)")
+    options.intermixed = True  # options may stand between the operation and what it is about
+    options.add("operation", "what to do", choices=_OPERATIONS)
+    options.add("argument", "what to add, remove, release or deliver", nargs="*", metavar="RULE|NAME|ID")
 
 
 def main(arguments: argparse.Namespace) -> int:
     """Do one operation and print its result."""
-    operation, (argument, *more) = arguments.operation, arguments.argument or [None]
+    operation = arguments.operation
+    argument, *more = arguments.argument or [None]
     extra: list[Any] = []  # how many to release, or to which node to deliver
     if operation == "release" and len(more) == 1:
-        extra = [_number(more[0], "how many messages to release")]
+        extra = [_parse_number(more[0], "how many messages to release")]
     elif operation == "deliver" and len(more) == 2 and more[0] == "to":
         extra = more[1:]
     elif more:
@@ -69,13 +70,16 @@ def main(arguments: argparse.Namespace) -> int:
     if (argument is not None) != (operation in _WITH_ARGUMENT):
         needs = "needs " + _WITH_ARGUMENT[operation].replace("%%", "%") if operation in _WITH_ARGUMENT else "takes none"
         raise InputError(f"{operation} {needs}, not {argument!r}" if argument else f"{operation} {needs}")
+
     if operation == "words":
         print(f"{vocabulary_help()}\n{triggers_help()}")
         return 0
+
     path = arguments.socket or live_socket(find_run(arguments.run, arguments.store))
     author = arguments.author or str(os.getuid())
     with contextlib.suppress(KeyError, OSError):  # a user id without a name
         author = arguments.author or getpass.getuser()
+
     with MonitorClient(path, author) as client:
         if operation == "watch":
             return _watch(client, arguments.json)
@@ -84,17 +88,18 @@ def main(arguments: argparse.Namespace) -> int:
             return 0
         method = getattr(client, operation)
         if operation == "deliver":
-            argument = _number(argument, "the id of a recorded message")
+            argument = _parse_number(argument, "the id of a recorded message")
         result = method() if argument is None else method(argument, *extra)
+
     if arguments.json:
         print(orjson.dumps(result).decode())
     else:
-        for line in _words(operation, argument, result):
+        for line in _format_result(operation, argument, result):
             print(line)
     return 0
 
 
-def _number(text: str, what: str) -> int:
+def _parse_number(text: str, what: str) -> int:
     if not text.isdecimal() or int(text) < 1:
         raise InputError(f"{what} is a number from 1, not {text!r}")
     return int(text)
@@ -114,18 +119,18 @@ def _describe_rules(rules: list[dict[str, Any]], counters: Mapping[str, Any]) ->
     return [*(lines or ["no rules"]), *warnings]
 
 
-def _words(operation: str, argument: str | None, result: Any) -> list[str]:
+def _format_result(operation: str, argument: str | None, result: Any) -> list[str]:
     if operation in ("held", "release"):
         form = "{rule}: {kind} {link} term {term} index {index}"
-        return [form.format_map(one) for one in result] or ["no rule holds a message"]
+        return [form.format_map(message) for message in result] or ["no rule holds a message"]
     if operation == "triggers":
-        shown = []
-        for one in result:
-            times = f", fired {one['fired']} time{'' if one['fired'] == 1 else 's'}" if one["fired"] else ""
-            shown.append(f"{one['name']}: {one['trigger']} ({one['state']}{times})")
-        return shown or ["nothing is waited for"]
+        lines = []
+        for trigger in result:
+            times = f", fired {trigger['fired']} time{'' if trigger['fired'] == 1 else 's'}" if trigger["fired"] else ""
+            lines.append(f"{trigger['name']}: {trigger['trigger']} ({trigger['state']}{times})")
+        return lines or ["nothing is waited for"]
     if operation == "stats":
-        return _stats(result)
+        return _format_stats(result)
     if operation == "deliver":
         return [f"delivered again to {result['to']}: {result['text']}"]
     if operation == "heal":
@@ -138,13 +143,14 @@ def _words(operation: str, argument: str | None, result: Any) -> list[str]:
     }[operation]
 
 
-def _stats(stats: Mapping[str, Any]) -> list[str]:
-    own, late = stats["own_time_us"], stats["hold_lateness_ms"]
+def _format_stats(stats: Mapping[str, Any]) -> list[str]:
+    own_time = stats["own_time_us"]
+    lateness = stats["hold_lateness_ms"]
     lines = [
         f"packets {stats['packets']} ({stats['bytes']} bytes), judged {stats['judged']}, dropped {stats['dropped']}, "
         f"delayed {stats['delayed']}, modified {stats['modified']}, held now {stats['held']}",
-        f"own time p50 {own['p50']} us, p99 {own['p99']} us, max {own['max']} us; "
-        f"hold lateness p99 {late['p99']} ms; record lost {stats['recorder_lost_packets']} packets"
+        f"own time p50 {own_time['p50']} us, p99 {own_time['p99']} us, max {own_time['max']} us; "
+        f"hold lateness p99 {lateness['p99']} ms; record lost {stats['recorder_lost_packets']} packets"
         + ("; PAUSED" if stats["paused"] else ""),
     ]
     lines += [f"  {link}: {count}" for link, count in stats["links"].items() if count]
@@ -156,19 +162,19 @@ def _stats(stats: Mapping[str, Any]) -> list[str]:
 
 
 def _watch(client: MonitorClient, as_json: bool) -> int:
-    before: Mapping[str, Any] | None = None
+    previous: Mapping[str, Any] | None = None
     for stats in client.watch():
         if as_json:
             print(orjson.dumps(stats).decode(), flush=True)
         else:
-            counted = ("packets", "bytes", "dropped", "delayed")
-            new = {key: stats[key] - (before[key] if before else 0) for key in counted}
+            counters = ("packets", "bytes", "dropped", "delayed")
+            increase = {key: stats[key] - (previous[key] if previous else 0) for key in counters}
             in_force = sum(not rule.get("removed") for rule in stats["rules"].values())
             print(
-                f"{time.strftime('%H:%M:%S')}  {new['packets']} packets, {new['bytes'] / 1e6:.1f} MB, "
-                f"dropped {new['dropped']}, delayed {new['delayed']}, held {stats['held']}, "
+                f"{time.strftime('%H:%M:%S')}  {increase['packets']} packets, {increase['bytes'] / 1e6:.1f} MB, "
+                f"dropped {increase['dropped']}, delayed {increase['delayed']}, held {stats['held']}, "
                 f"rules {in_force}, own time p99 {stats['own_time_us']['p99']} us",
                 flush=True,
             )
-        before = stats
+        previous = stats
     return 0

@@ -10,9 +10,10 @@ import argparse
 import time
 from pathlib import Path
 
+from raftmon.driver.analysis.messages.source import codecs_of_run, names_of_run
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
-from raftmon.driver.cli.message_source import add_capture_options, codecs_of_run, names_of_run
+from raftmon.driver.cli.message_source import add_capture_options
 from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress, spooled_input
 from raftmon.monitor.packets.link_layer import CaptureNotes
 from raftmon.monitor.raft.checks import describe_coverage
@@ -21,15 +22,15 @@ from raftmon.setup.errors import InputError
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add("file", "a pcap or pcapng file, packed or not; - is standard input", Path, metavar="FILE")
-    made.add("-o --output FILE", "the database to write (default: NAME.messages.sqlite beside NAME.pcapng)", Path)
-    add_capture_options(made)
-    made.share("json")
+def parser(options: CommandParser) -> None:
+    options.add("file", "a pcap or pcapng file, packed or not; - is standard input", Path, metavar="FILE")
+    options.add("-o --output FILE", "the database to write (default: NAME.messages.sqlite beside NAME.pcapng)", Path)
+    add_capture_options(options)
+    options.share("json")
 
 
 def default_target(capture: Path) -> Path:
-    """The record beside a capture, named after it: two captures in one folder have two."""
+    """Return the default path of a capture's message database: NAME.messages.sqlite next to NAME.pcapng."""
     name = capture.name
     for suffix in (".gz", ".zst", ".lz4", ".pcapng", ".pcap", ".cap"):
         name = name.removesuffix(suffix)
@@ -41,12 +42,15 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.output is None and is_stream(arguments.file):
         raise InputError(f"give -o FILE: where to write the record of {name_of_input(arguments.file)}")
     target = arguments.output or default_target(arguments.file)
+
     begin = time.perf_counter()
     notes = CaptureNotes()
     with spooled_input(arguments.file) as path, progress(f"decoding {name_of_input(arguments.file)}", notes.share):
-        names, codecs = names_of_run(path.parent), codecs_of_run(path.parent, arguments.codec)
+        names = names_of_run(path.parent)
+        codecs = codecs_of_run(path.parent, arguments.codec)
         result = decode_capture(path, target, names, ports=arguments.port, codecs=codecs, notes=notes)
     seconds = time.perf_counter() - begin
+
     if arguments.json:
         result |= {"output": str(target), "seconds": round(seconds, 3)}
         print_json(result)
@@ -61,9 +65,10 @@ def main(arguments: argparse.Namespace) -> int:
             print(f"{result['tls_bytes']:,} B are TLS, whose messages raftmon cannot read")
         if arguments.port is not None:
             print(f"ignored (other ports): {result['left_out_bytes']:,} B")
+
         conformance = result["conformance"]
         for title, rules in (("invariants", result["invariants"]), ("rules on single nodes", conformance["rules"])):
-            broken = [f"{name} broken {found['broken']} times" for name, found in rules.items() if found["broken"]]
+            broken = [f"{name} broken {rule['broken']} times" for name, rule in rules.items() if rule["broken"]]
             print(f"{title}: {', '.join(broken) or 'none broken'}")
         for clause in describe_coverage(result):
             print(clause)

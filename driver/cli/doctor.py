@@ -24,15 +24,16 @@ _MARKS = {"ok": "ok", "warning": "WARN", "failed": "FAIL", "skipped": "-"}
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.share("json")
+def parser(options: CommandParser) -> None:
+    options.share("json")
 
 
 def main(arguments: argparse.Namespace) -> int:
-    """Examine and show; 0 if raftmon can run here, else 70."""
-    findings = [*examine(), _compiled()]
+    """Probe the machine and print the results. Return 0 if raftmon can run here, else 70."""
+    findings = [*examine(), _check_compiled_modules()]
     for chain in find_stale():
-        why, advice = f"{chain.name} of a killed monitor is in force", f"remove it: {chain.removal()}"
+        why = f"{chain.name} of a killed monitor is in force"
+        advice = f"remove it: {chain.removal()}"
         findings.append(ProbeReport("stale chain", "warning", why, advice))
     if arguments.json:
         print_json([dataclasses.asdict(finding) for finding in findings])
@@ -45,15 +46,16 @@ def main(arguments: argparse.Namespace) -> int:
     return 0 if fit(findings) else EXIT_INTERNAL
 
 
-def _compiled() -> ProbeReport:
-    name, slower = "compiled parts", "everything works, but decoding and long histories take 3 to 6 times as long"
+def _check_compiled_modules() -> ProbeReport:
+    name = "compiled parts"
+    slower = "everything works, but decoding and long histories take 3 to 6 times as long"
     if not loader.wanted():
         return ProbeReport(name, "warning", f"RAFTMON_INTERPRETED is set: {slower}")
-    if not (left := loader.missing()) and not loader.sources_left():
+    if not (uncompiled := loader.missing()) and not loader.sources_left():
         return ProbeReport(name, "ok", "decoding, reading histories and searching are compiled")
     if why := last_failure():
         return ProbeReport(
             name, "warning", f"could not be compiled: {slower}", f"{why}; it is tried again behind each run"
         )
-    missing = f"{len(left)} of {len(loader.TWINS)}" if left else "the packet queue"
+    missing = f"{len(uncompiled)} of {len(loader.TWINS)}" if uncompiled else "the packet queue"
     return ProbeReport(name, "warning", f"not compiled yet ({missing}): {slower}", "it is done behind the next run")

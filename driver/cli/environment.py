@@ -20,7 +20,8 @@ from raftmon.setup.util.temporary_folder import remove_own
 if TYPE_CHECKING:
     import psutil
 
-_GRACE_S, _LOOK_S = 5.0, 0.2  # until a process that was asked to end is killed; between looks
+_GRACE_S = 5.0  # between SIGTERM and SIGKILL
+_POLL_S = 0.2
 
 
 @contextlib.contextmanager
@@ -46,20 +47,21 @@ def ending_in_time(command: str) -> Iterator[None]:
 
 
 def _end_children() -> None:
-    """End whatever this process started or still starts, until it ends itself: runs have time for a verdict."""
+    """Send SIGTERM to each child, and SIGKILL after a grace period in which runs make their verdict. Never returns."""
     import psutil  # not for every command that ends by itself
 
-    killed_from_s = time.monotonic() + _GRACE_S
-    asked: set[int] = set()
-    while time.monotonic() < killed_from_s:
+    deadline_s = time.monotonic() + _GRACE_S
+    signalled: set[int] = set()
+    while time.monotonic() < deadline_s:
         for child in psutil.Process().children():
-            if child.pid not in asked:  # a second signal would end a run without a verdict
-                asked.add(child.pid)
+            if child.pid not in signalled:  # a second signal would end a run without a verdict
+                signalled.add(child.pid)
                 _send(child, signal.SIGTERM)
-        time.sleep(_LOOK_S)
+        time.sleep(_POLL_S)
+
     while True:
         _kill_all()
-        time.sleep(_LOOK_S)
+        time.sleep(_POLL_S)
 
 
 def _kill_all() -> None:
@@ -76,14 +78,14 @@ def _send(process: psutil.Process, number: signal.Signals) -> None:
 
 def ready_streams() -> None:
     """Open the standard streams that the caller closed (``>&-``) on /dev/null: no file may get their numbers."""
-    for number in range(3):
+    for descriptor in range(3):
         try:
-            os.fstat(number)
+            os.fstat(descriptor)
         except OSError:
             os.set_inheritable(os.open(os.devnull, os.O_RDWR), True)  # the lowest number that is free
-    for number, name in enumerate(("stdin", "stdout", "stderr")):
+    for descriptor, name in enumerate(("stdin", "stdout", "stderr")):
         if getattr(sys, name) is None:
-            setattr(sys, name, os.fdopen(number, "w" if number else "r", closefd=False))
+            setattr(sys, name, os.fdopen(descriptor, "w" if descriptor else "r", closefd=False))
 
 
 def discard_streams(*streams: TextIO) -> None:
@@ -97,24 +99,26 @@ def discard_streams(*streams: TextIO) -> None:
 
 def why_failed(error: BaseException) -> str | None:
     """Return which limit or permission made a command fail, and what to do. None if it is an error in raftmon."""
-    number = error.errno if isinstance(error, OSError) else None
+    error_code = error.errno if isinstance(error, OSError) else None
     # With RLIMIT_NPROC met, fork gives EAGAIN, and threads a text (setrlimit(2)). With RLIMIT_AS met, a library may
     # raise SystemError.
-    if number == errno.EAGAIN or (isinstance(error, RuntimeError) and "can't start new thread" in str(error)):
+    if error_code == errno.EAGAIN or (isinstance(error, RuntimeError) and "can't start new thread" in str(error)):
         return "this user may start no more processes or threads: raise `ulimit -u`, or end some"
-    limited = resource.getrlimit(resource.RLIMIT_AS)[0] != resource.RLIM_INFINITY
-    if isinstance(error, MemoryError) or (isinstance(error, SystemError) and limited):
+
+    memory_is_limited = resource.getrlimit(resource.RLIMIT_AS)[0] != resource.RLIM_INFINITY
+    if isinstance(error, MemoryError) or (isinstance(error, SystemError) and memory_is_limited):
         return (
             "it needs more memory than it may have: raise `ulimit -v`, or give it less to read (--memory says how much)"
         )
     if is_full(error):
         what = getattr(error, "filename", None) or "the output"
         return f"cannot write {what}: {getattr(error, 'strerror', error)}; make room and try again"
+
     if not isinstance(error, OSError):
         return None
-    if number in (errno.EACCES, errno.EPERM, errno.EROFS):
+    if error_code in (errno.EACCES, errno.EPERM, errno.EROFS):
         return f"{error.filename or 'a file'}: {error.strerror}; it is another user's, or its disk cannot be written"
-    if number in (errno.EMFILE, errno.ENFILE):
+    if error_code in (errno.EMFILE, errno.ENFILE):
         return f"{error.strerror}: this process may open no more files; raise `ulimit -n` (64 is enough for most runs)"
     if isinstance(error, FileNotFoundError):
         try:

@@ -19,10 +19,10 @@ from raftmon.setup.errors import InputError
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add_run_choice()
-    made.add("host", "n1, n2, …, c1, …", metavar="HOST")
-    made.add("argv", "the command and its arguments", nargs=argparse.REMAINDER, metavar="COMMAND")
+def parser(options: CommandParser) -> None:
+    options.add_run_choice()
+    options.add("host", "n1, n2, …, c1, …", metavar="HOST")
+    options.add("argv", "the command and its arguments", nargs=argparse.REMAINDER, metavar="COMMAND")
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -30,6 +30,7 @@ def main(arguments: argparse.Namespace) -> int:
     argv = arguments.argv[1:] if arguments.argv[:1] == ["--"] else arguments.argv
     if not argv:
         raise InputError(f"raftmon exec {arguments.host} needs a command: ip addr, for one")
+
     folder = find_run(arguments.run, arguments.store)
     command = command_on_host(folder, arguments.host, argv)
     server = ((folder.load(CONFIG) or {}).get("config") or {}).get("server")
@@ -46,19 +47,21 @@ def command_on_host(folder: RunFolder, host: str, argv: Sequence[str]) -> list[s
 
     Raises InputError if the run is over or has no such host.
     """
-    found = folder.load(LIVE)
+    live = folder.load(LIVE)
     try:
-        (init,) = psutil.Process(found["outer_pid"]).children()
+        (init,) = psutil.Process(live["outer_pid"]).children()
     except (TypeError, KeyError, ValueError, psutil.Error):
         raise InputError(f"the run {folder.path} is not on any more: raftmon exec needs one that is") from None
-    root = Path(f"/proc/{init.pid}/root/run/netns")
+
+    namespaces = Path(f"/proc/{init.pid}/root/run/netns")
     try:
-        hosts = sorted(path.name for path in root.iterdir())
+        hosts = sorted(path.name for path in namespaces.iterdir())
     except OSError as error:
         raise InputError(f"the run {folder.path} belongs to somebody else ({error.strerror})") from error
     if host not in hosts:
         raise InputError(f"unknown host {host!r} in that run (available: {', '.join(hosts)})")
-    enter = ["nsenter", f"--target={init.pid}", "--mount", "--pid", f"--net={root / host}", "--wd"]
+
+    enter = ["nsenter", f"--target={init.pid}", "--mount", "--pid", f"--net={namespaces / host}", "--wd"]
     if os.geteuid() != 0:
         enter += ["--user", "--preserve-credentials"]
     return [*enter, "--", *argv]

@@ -27,7 +27,7 @@ from raftmon.driver.cli.console import NeutralConsole, print_json
 from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome
 from raftmon.driver.scenarios.runner import made_by
 from raftmon.driver.storage.index import attempt_words
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, find_run
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, find_run
 from raftmon.setup.errors import InputError
 
 _NOTHING = "nothing to explain: no checker says invalid"
@@ -36,11 +36,11 @@ _WIDE = 110
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add("run", "a run's folder or a part of its name (default: the newest)", nargs="?", metavar="RUN")
-    made.share("json")
-    made.add_trust()
-    made.add_store()
+def parser(options: CommandParser) -> None:
+    options.add("run", "a run's folder or a part of its name (default: the newest)", nargs="?", metavar="RUN")
+    options.share("json")
+    options.add_trust()
+    options.add_store()
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -51,41 +51,54 @@ def main(arguments: argparse.Namespace) -> int:
 
     results = folder.read(RESULTS)
     scenario = results.get("scenario")
-    found: list[Explanation] = []
+    explanations: list[Explanation] = []
     # a scenario need not have clients whose history is kept
     with contextlib.suppress(InputError) if scenario else contextlib.nullcontext():
-        found = explain_run(folder, trusted=arguments.trust)
-    status = 1 if found or (scenario or {}).get("outcome") == "shown" else 0
+        explanations = explain_run(folder, trusted=arguments.trust)
+
+    status = 1 if explanations or (scenario or {}).get("outcome") == "shown" else 0
     if arguments.json:
-        print_json([one.to_json() for one in found])
+        print_json([explanation.to_json() for explanation in explanations])
         return status
+
     if scenario:
-        config = folder.read(CONFIG)
-        if config.get("control"):
-            name, server = config.get("scenario"), config.get("server")
-            print(f"this is the control of {name}, on {server}, which should not have the bug")
-            attempts = made_by(str(config.get("call")), folder.path.parent.parent).items()
-            shown = (
-                one["run"]
-                for (of, side, _), one in attempts
-                if (of, side, one["outcome"]) == (name, AFFECTED, AttemptOutcome.SHOWN)
-            )
-            if run := next(shown, None):
-                print(f"the run that shows the bug: raftmon explain {shlex.quote(run)}")
+        _print_control_note(folder)
         print("\n".join([*attempt_words(scenario), *(scenario.get("sources") or ())]))
+
     console = NeutralConsole(highlight=False, width=None if sys.stdout.isatty() else 160)
-    for one in found:
-        console.print(_shown(one, console.width))
-    if not found and not scenario:
+    for explanation in explanations:
+        console.print(_make_panel(explanation, console.width))
+    if not explanations and not scenario:
         outages = outage_sentences(build_story(folder.path, results)) if results else []
         print("no checker says invalid, and clients had outages:" if outages else _NOTHING)
-        print("\n".join(outages), end="\n" * bool(outages))
+        for outage in outages:
+            print(outage)
     return status
 
 
-def _shown(one: Explanation, width: int) -> Panel:
+def _print_control_note(folder: RunFolder) -> None:
+    """If the run is the control of a scenario, print that, and the run of the same call that shows the bug."""
+    config = folder.read(CONFIG)
+    if not config.get("control"):
+        return
+
+    name = config.get("scenario")
+    print(f"this is the control of {name}, on {config.get('server')}, which should not have the bug")
+    attempts = made_by(str(config.get("call")), folder.path.parent.parent)
+    for (scenario, side, _seed), attempt in attempts.items():
+        if (scenario, side, attempt["outcome"]) == (name, AFFECTED, AttemptOutcome.SHOWN):
+            if attempt["run"]:
+                print(f"the run that shows the bug: raftmon explain {shlex.quote(attempt['run'])}")
+            return
+
+
+def _make_panel(explanation: Explanation, width: int) -> Panel:
     """The anomaly, its cause, and the three witnesses: side by side where there is room, else below each other."""
-    witnesses = {"results of clients": one.clients, "on the wire": one.wire, "nodes and disks": one.nodes}
+    witnesses = {
+        "results of clients": explanation.clients,
+        "on the wire": explanation.wire,
+        "nodes and disks": explanation.nodes,
+    }
     table = Table(box=None, pad_edge=False, header_style="dim", expand=True)
     if width >= _WIDE:
         for name in witnesses:
@@ -97,6 +110,10 @@ def _shown(one: Explanation, width: int) -> Panel:
         for name, lines in witnesses.items():
             table.add_row(Text(name, style="dim"))
             table.add_row(Text("\n".join(f"  {line}" for line in lines)))
-    cause = [Text(f"blame: {one.blame}", style="bold"), *([Text(one.known)] if one.known else [])]
-    body = Group(Text(judged_words(one.anomaly)), *cause, Text(), table)
-    return Panel(body, title=Text(one.checker), title_align="left")
+
+    cause = [
+        Text(f"blame: {explanation.blame}", style="bold"),
+        *([Text(explanation.known)] if explanation.known else []),
+    ]
+    body = Group(Text(judged_words(explanation.anomaly)), *cause, Text(), table)
+    return Panel(body, title=Text(explanation.checker), title_align="left")

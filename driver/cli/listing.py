@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from raftmon.adapters.registry import system_kinds
 from raftmon.driver.checkers.registry import checker_kinds
 from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.cli.list_entries import NAME_WIDTH, checker_lines, format_entry
 from raftmon.driver.run.faults.base import SELECTORS, FaultKind
 from raftmon.driver.run.faults.builtin import node_kinds
 from raftmon.driver.run.faults.registry import fault_kinds
@@ -27,36 +28,29 @@ from raftmon.monitor.rules.language.cursor import Word
 from raftmon.monitor.rules.language.message_words import MESSAGE_ACTIONS, MESSAGE_CONDITIONS
 from raftmon.setup.plugins.registry import unknown
 
-_WIDTH = 28
 _FORM_WIDTH = 54  # words of rules come with their parameters
 _PAGE_WIDTH = 100
 _NODES = "NODES"  # stands for a selector in the name of a fault
-_Listed = tuple[Callable[[], Iterable[str]], Callable[[], Iterator[str]]]
-"""What gives the names of a list, and what gives its lines."""
+_Listing = tuple[Callable[[], Iterable[str]], Callable[[], Iterator[str]]]
+"""Two functions: one returns the names of a list, and the other its lines."""
 
 
-def _row(name: str, summary: str, *more: str) -> Iterator[str]:
-    yield f"{name:<{_WIDTH}} {summary}".rstrip()
-    for line in more:
-        yield f"{'':<{_WIDTH}} {line}"
-
-
-def _option(name: str, default: object, help: str) -> str:
+def _format_option(name: str, default: object, help: str) -> str:
     return f"{name}={default}".ljust(20) + f" {help}".rstrip()
 
 
-def _systems() -> Iterator[str]:
+def _list_systems() -> Iterator[str]:
     for name, kind in system_kinds().items():
-        yield from _row(name, kind.summary, *((f"server {kind.server}",) if kind.server else ()))
+        yield from format_entry(name, kind.summary, *((f"server {kind.server}",) if kind.server else ()))
 
 
 def fold_faults() -> dict[str, FaultKind]:
     """Return the faults, with one row for all that differ only in their nodes (kill-leader, kill-one, …)."""
-    of_nodes = node_kinds(())
-    found: dict[str, FaultKind] = {}
+    node_faults = node_kinds(())
+    folded: dict[str, FaultKind] = {}
     for name, kind in fault_kinds().items():
-        found.setdefault(f"{name.partition('-')[0]}-{_NODES}" if name in of_nodes else name, kind)
-    return found
+        folded.setdefault(f"{name.partition('-')[0]}-{_NODES}" if name in node_faults else name, kind)
+    return folded
 
 
 def summarize_fault(name: str, kind: FaultKind) -> str:
@@ -76,41 +70,33 @@ def list_fault_needs(kind: FaultKind) -> list[str]:
     return [need for need, applies in needs.items() if applies]
 
 
-def _faults() -> Iterator[str]:
+def _list_faults() -> Iterator[str]:
     yield f"{_NODES} is {', '.join(SELECTORS)} or a node's name: kill-leader, pause-n1"
     for name, kind in fold_faults().items():
         needs = list_fault_needs(kind)
-        options = [_option(option, known.default, known.help) for option, known in kind.options.items()]
+        options = [_format_option(option, known.default, known.help) for option, known in kind.options.items()]
         summary = summarize_fault(name, kind)
-        yield from _row(name, summary, *options, *([f"needs {', '.join(needs)}"] if needs else []))
+        yield from format_entry(name, summary, *options, *([f"needs {', '.join(needs)}"] if needs else []))
 
 
-def checker_lines() -> Iterator[str]:
-    """Yield the list of all checkers, with their functions and options."""
-    for name, kind in checker_kinds().items():
-        functions = ", ".join(sorted([*(kind.functions or ()), *kind.aliases])) or "what it finds: it decides by itself"
-        options = [f"option {option}: {help}" for option, help in kind.options.items()]
-        yield from _row(name, kind.summary, f"understands {functions}", *options)
-
-
-def _workloads() -> Iterator[str]:
+def _list_workloads() -> Iterator[str]:
     for name, kind in workload_kinds().items():
         options = [
-            _option(option, known.default, kind.options.get(option, ""))
-            for option, known in kind.parameters().items()
-            if known.default is not known.empty
+            _format_option(option, parameter.default, kind.options.get(option, ""))
+            for option, parameter in kind.parameters().items()
+            if parameter.default is not parameter.empty
         ]
-        yield from _row(name, kind.summary, *options)
+        yield from format_entry(name, kind.summary, *options)
 
 
-def _topologies() -> Iterator[str]:
+def _list_topologies() -> Iterator[str]:
     for name, kind in topology_kinds().items():
-        yield from _row(f"{name}[:{kind.argument}]" if kind.argument else name, kind.summary)
-    yield from _row("FILE.toml", "sites and links of your own")
+        yield from format_entry(f"{name}[:{kind.argument}]" if kind.argument else name, kind.summary)
+    yield from format_entry("FILE.toml", "sites and links of your own")
 
 
-def _words(on_packets: Sequence[Word[object]], on_messages: Sequence[Word[object]]) -> _Listed:
-    """The words of rules with their parameters; those that only Raft messages have say so."""
+def _list_rule_words(on_packets: Sequence[Word[object]], on_messages: Sequence[Word[object]]) -> _Listing:
+    """Return the listing of keywords of rules. Those that apply only to Raft messages are marked."""
 
     def lines() -> Iterator[str]:
         for note, rows in (("", on_packets), ("Raft messages: ", on_messages)):
@@ -120,18 +106,18 @@ def _words(on_packets: Sequence[Word[object]], on_messages: Sequence[Word[object
     return lambda: dict.fromkeys(word for row in (*on_packets, *on_messages) for word in row.words), lines
 
 
-LISTS: dict[str, _Listed] = {
-    "systems": (system_kinds, _systems),
-    "faults": (fold_faults, _faults),
+LISTS: dict[str, _Listing] = {
+    "systems": (system_kinds, _list_systems),
+    "faults": (fold_faults, _list_faults),
     "checkers": (checker_kinds, checker_lines),
-    "workloads": (workload_kinds, _workloads),
-    "topologies": (topology_kinds, _topologies),
+    "workloads": (workload_kinds, _list_workloads),
+    "topologies": (topology_kinds, _list_topologies),
     "codecs": (
         lambda: [codec.name for codec in (*all_codecs(), load_named_codec())],
-        lambda: (f"{codec.name:<{_WIDTH}} {codec.summary}" for codec in (*all_codecs(), load_named_codec())),
+        lambda: (f"{codec.name:<{NAME_WIDTH}} {codec.summary}" for codec in (*all_codecs(), load_named_codec())),
     ),
-    "actions": _words(PACKET_ACTIONS, MESSAGE_ACTIONS),
-    "conditions": _words(PACKET_CONDITIONS, MESSAGE_CONDITIONS),
+    "actions": _list_rule_words(PACKET_ACTIONS, MESSAGE_ACTIONS),
+    "conditions": _list_rule_words(PACKET_CONDITIONS, MESSAGE_CONDITIONS),
     "triggers": (
         lambda: [row.form for row in TRIGGERS],
         lambda: (f"when {row.form:<{_FORM_WIDTH - 5}} {row.help}" for row in TRIGGERS),
@@ -141,12 +127,12 @@ LISTS: dict[str, _Listed] = {
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add("what", f"{', '.join(LISTS)} (default: the names of all)", nargs="?", metavar="WHAT")
+def parser(options: CommandParser) -> None:
+    options.add("what", f"{', '.join(LISTS)} (default: the names of all)", nargs="?", metavar="WHAT")
 
 
 def main(arguments: argparse.Namespace) -> int:
-    """Print them; 0."""
+    """Print one list with descriptions, or the names of all lists."""
     if arguments.what is None:
         for what, (names, _) in LISTS.items():
             print(f"{what}:")

@@ -8,41 +8,44 @@ _SHOWN_STATES = 8
 _KAFKA_INVARIANTS = ("named_leader", "in_sync_leader", "in_sync_complete", "no_cut_below_commit")
 
 
-def print_statistics(found: dict[str, Any]) -> None:
+def print_statistics(stats: dict[str, Any]) -> None:
     """Print what ``raftmon.monitor.raft.database.query.statistics`` found."""
-    counters = found["counters"]
-    rate = f", {found['per_second']:,.0f}/s" if found["per_second"] else ""
-    print(f"{found['messages']:,} messages, {found['bytes']:,} B in {found['seconds']:.3f} s{rate}")
-    if found["puts"]:  # not every codec reads what entries write
-        print(f"{found['puts']:,} different puts in the log")
+    counters = stats["counters"]
+    rate = f", {stats['per_second']:,.0f}/s" if stats["per_second"] else ""
+    print(f"{stats['messages']:,} messages, {stats['bytes']:,} B in {stats['seconds']:.3f} s{rate}")
+    if stats["puts"]:  # not every codec reads what entries write
+        print(f"{stats['puts']:,} different puts in the log")
     print(
-        f"unparsed {found['unparsed_bytes']:,} B, skipped before a join {counters.get('skipped_bytes', 0):,} B, "
+        f"unparsed {stats['unparsed_bytes']:,} B, skipped before a join {counters.get('skipped_bytes', 0):,} B, "
         f"holes {counters.get('hole_bytes', 0):,} B"
     )
     if counters.get("tls_bytes"):
         print(f"{counters['tls_bytes']:,} B are TLS, whose messages raftmon cannot read")
-    if not found["finished"]:
+    if not stats["finished"]:
         print("the record is still being written, or its run broke off")
+
     print("\nby link and kind")
-    for link in found["links"]:
+    for link in stats["links"]:
         per_second = "" if link["per_second"] is None else f"{link['per_second']:>10,.1f}/s"
         print(
             f"  {link['from'] or '?':>8} -> {link['to'] or '?':<8} {link['kind']:<18} {link['messages']:>9,} "
             f"{link['bytes']:>12,} B {per_second}"
         )
+
     for title, key in (
         ("heartbeat interval", "heartbeat_interval_ms"),
         ("append round trip", "append_round_trip_ms"),
         ("heartbeat round trip", "heartbeat_round_trip_ms"),
     ):
         print(f"\n{title} (ms)")
-        for link, numbers in found[key].items():
+        for link, numbers in stats[key].items():
             if numbers:
                 spread = "  ".join(f"{name} {numbers[name]:>9.3f}" for name in ("p50", "p99", "max"))
                 print(f"  {link:<18} {spread}  ({numbers['count']:,})")
-    _print_lag(found["lag"])
+
+    _print_lag(stats["lag"])
     print("\nelections")
-    for election in found["elections"]:
+    for election in stats["elections"]:
         took = (
             "no winner" if election["took_ms"] is None else f"{election['winner']} leads after {election['took_ms']} ms"
         )
@@ -52,8 +55,9 @@ def print_statistics(found: dict[str, Any]) -> None:
             f"  {election['at_s']:>10.3f} s  term {election['term']}{group}: {election['candidate']} stands "
             f"({election['cause']}{silent}), votes of {', '.join(election['votes']) or 'no node'}; {took}"
         )
+
     print("\nnodes (term, role, commit, match over time)")
-    for node, states in found["nodes"].items():
+    for node, states in stats["nodes"].items():
         print(f"  {node}")
         step = max(1, len(states) // _SHOWN_STATES)
         shown = states[::step]
@@ -62,7 +66,7 @@ def print_statistics(found: dict[str, Any]) -> None:
         for state in shown:
             place = f"commit {state['commit']:<9} match {state['match']}"
             print(f"    {state['at_s']:>10.3f} s  term {state['term']:<4} {state['role']:<10} {place}")
-    _print_invariants(found)
+    _print_invariants(stats)
 
 
 def _print_lag(followers: list[dict[str, Any]]) -> None:
@@ -88,21 +92,22 @@ def _describe_state(rule: dict[str, Any]) -> str:
     return "holds"
 
 
-def _print_invariants(found: dict[str, Any]) -> None:
-    conformance = found["conformance"]
-    for title, rows in (("invariants", found["invariants"]), ("conformance of nodes", conformance.get("rules", {}))):
+def _print_invariants(stats: dict[str, Any]) -> None:
+    conformance = stats["conformance"]
+    for title, rows in (("invariants", stats["invariants"]), ("conformance of nodes", conformance.get("rules", {}))):
         print(f"\n{title}")
         for name, result in rows.items():
-            if name in _KAFKA_INVARIANTS and "kafka" not in found["systems"]:
+            if name in _KAFKA_INVARIANTS and "kafka" not in stats["systems"]:
                 continue
             state = _describe_state(result)
             print(f"  {name:<22} {state}, checked {result['checked']:,} times; not visible: {result['not_visible']}")
+
     if conformance.get("complete") is False:
         why = (conformance.get("not_asked") or {}).get("why", "bytes of the record are missing")
         print(f"  {why}: rules that rest on what was not seen were not asked from then on")
     for system, words in conformance.get("deviations", {}).items():
         print(f"  {system} differs by design: {words}")
-    for violation in found["violations"]:
+    for violation in stats["violations"]:
         print(f"\n  {violation['invariant']}: {violation['sentence']}")
         for witness in violation["witnesses"]:
             print(f"    packet {witness['first_packet']}..{witness['last_packet']}: {witness['sentence']}")

@@ -7,9 +7,9 @@ import re
 import sys
 
 from raftmon.driver.analysis.messages import writes
+from raftmon.driver.analysis.messages.source import MessageSource, timed_lines
 from raftmon.driver.analysis.messages.trace import WriteTrace
 from raftmon.driver.checkers.wire.checker import written_value
-from raftmon.driver.cli.message_source import MessageSource, timed_lines
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.monitor.raft.database.query import Filter
 from raftmon.setup.errors import InputError

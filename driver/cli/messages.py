@@ -28,10 +28,11 @@ from raftmon.driver.analysis.messages.formatting import format_detail, format_op
 from raftmon.driver.analysis.messages.lag import measure_lag
 from raftmon.driver.analysis.messages.mermaid import format_diagram
 from raftmon.driver.analysis.messages.reader import MessageReader
+from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.messages.trace import WriteTrace
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
-from raftmon.driver.cli.message_source import MessageSource, add_message_source, message_source, print_zero
+from raftmon.driver.cli.message_source import add_message_source, message_source, print_zero
 from raftmon.driver.cli.message_statistics import print_statistics
 from raftmon.driver.cli.message_trace import find_write, print_outcome, read_operation
 from raftmon.driver.cli.rule_preview import RulePreview
@@ -121,47 +122,47 @@ _POLL_S = 0.2
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    add_message_source(made)
-    made.add(
+def parser(options: CommandParser) -> None:
+    add_message_source(options)
+    options.add(
         "--where EXPR",
         f"only messages that match this expression of {', '.join(FIELDS)}; op, key, value and request match any entry",
     )
-    made.add("--kind KIND", "only this kind, such as MsgVote or RequestVote (may be repeated)", many=True)
-    made.add("--from NODE", "only messages of this node", dest="sender")
-    made.add("--to NODE", "only messages to this node")
-    made.add("--term N", "only messages of this term", int)
-    made.add(
+    options.add("--kind KIND", "only this kind, such as MsgVote or RequestVote (may be repeated)", many=True)
+    options.add("--from NODE", "only messages of this node", dest="sender")
+    options.add("--to NODE", "only messages to this node")
+    options.add("--term N", "only messages of this term", int)
+    options.add(
         "--since S",
         "from so many seconds after the clients' first operation on (of a capture: after its first message)",
         float,
     )
-    made.add("--until S", "up to so many seconds after it; negative is before it", float)
-    made.add("--around OP", "while this operation of the history was going on", int)
-    made.add("--lost", "only messages that were dropped and that TCP did not deliver later")
-    made.add(
+    options.add("--until S", "up to so many seconds after it; negative is before it", float)
+    options.add("--around OP", "while this operation of the history was going on", int)
+    options.add("--lost", "only messages that were dropped and that TCP did not deliver later")
+    options.add(
         "--trace WRITE",
         "follow one write from its proposal to its commit on each node: KEY, KEY=VALUE, index:N of the log, or op:N of "
         "the history; the first one within --since, --until and --term",
     )
-    made.add(
+    options.add(
         "--rule RULE", "dry run: only messages on which this rule would act, with its action; repeatable", many=True
     )
-    made.add("--rules FILE.py", "dry run of your rules in Python; repeatable", many=True)
-    made.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
-    made.add("-v --verbose", "print all operations of a message, not only the first three")
-    made.add("--limit N", "at most so many", int)
-    made.add("--follow", "keep printing new messages of a live run")
-    made.add("--stats", "counts, rates, round trips, each follower's lag, elections and node states")
-    made.add("--format", "mermaid is a sequence diagram", choices=tuple(_PRINTERS), default="table")
+    options.add("--rules FILE.py", "dry run of your rules in Python; repeatable", many=True)
+    options.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
+    options.add("-v --verbose", "print all operations of a message, not only the first three")
+    options.add("--limit N", "at most so many", int)
+    options.add("--follow", "keep printing new messages of a live run")
+    options.add("--stats", "counts, rates, round trips, each follower's lag, elections and node states")
+    options.add("--format", "mermaid is a sequence diagram", choices=tuple(_PRINTERS), default="table")
 
 
-def _known_nodes(connection: sqlite3.Connection, *names: str | None) -> None:
-    """Refuse a node that the record does not know; one that is not finished may come to know it."""
+def _check_node_names(connection: sqlite3.Connection, *names: str | None) -> None:
+    """Raise InputError for a node that a finished recording does not have."""
     if not any(names) or not read_meta(connection).get("finished"):
         return
-    sides = "SELECT source AS name FROM channels UNION SELECT target FROM channels ORDER BY 1"
-    known = [row["name"] for row in connection.execute(sides) if row["name"] is not None]
+    query = "SELECT source AS name FROM channels UNION SELECT target FROM channels ORDER BY 1"
+    known = [row["name"] for row in connection.execute(query) if row["name"] is not None]
     for name in names:
         if name is not None and known and name not in known:
             raise InputError(f"unknown node {name!r} in this record (available: {', '.join(known)})")
@@ -175,8 +176,8 @@ def main(arguments: argparse.Namespace) -> int:
             _print_statistics(source, arguments)
             return 0
 
-        _known_nodes(source.connection, arguments.sender, arguments.to)
-        wanted = _filter(arguments, source, source.zero_ns)
+        _check_node_names(source.connection, arguments.sender, arguments.to)
+        wanted = _make_filter(arguments, source, source.zero_ns)
         wanted.condition(source.zero_ns)  # what is wrong with it is said before the first line
         if arguments.lost and read_meta(source.connection).get("capture"):
             raise InputError("--lost needs the monitor's own recording: name a run's folder, without --port")
@@ -252,7 +253,7 @@ def _print_trace(source: MessageSource, reader: MessageReader, wanted: Filter, a
         print_outcome(trace, format_operations(operations, complete=True))
 
 
-def _filter(arguments: argparse.Namespace, source: MessageSource, start_ns: int) -> Filter:
+def _make_filter(arguments: argparse.Namespace, source: MessageSource, start_ns: int) -> Filter:
     since_ns = None if arguments.since is None else start_ns + int(arguments.since * 1e9)
     until_ns = None if arguments.until is None else start_ns + int(arguments.until * 1e9)
     if arguments.around is not None:

@@ -47,37 +47,37 @@ _WARN_EVERY_S = 1.0
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add("--queue N", "the NFQUEUE number to serve", int)
-    made.add(
+def parser(options: CommandParser) -> None:
+    options.add("--queue N", "the NFQUEUE number to serve", int)
+    options.add(
         "--clients PORT",
         "instead of the traffic between nodes: copy that of clients with these TCP ports (default: all), and say "
         "every few seconds whether what they saw can be right. Exit status as of `raftmon check`",
         int,
         nargs="*",
     )
-    made.add("--interface NAME", "with --clients: only the packets of this one (default: all)")
-    made.add("--closed", "with --clients: no client elsewhere writes (docs/captures.md)")
-    made.add("--tls-keys FILE", "with --clients: decrypt TLS with this key log (SSLKEYLOGFILE)", Path)
-    made.add("--node NAME=ADDRESS[:PORT]", "one node; give it for each", many=True)
-    made.add(
+    options.add("--interface NAME", "with --clients: only the packets of this one (default: all)")
+    options.add("--closed", "with --clients: no client elsewhere writes (docs/captures.md)")
+    options.add("--tls-keys FILE", "with --clients: decrypt TLS with this key log (SSLKEYLOGFILE)", Path)
+    options.add("--node NAME=ADDRESS[:PORT]", "one node; give it for each", many=True)
+    options.add(
         "--present NAME=ADDRESS",
         "the address under which its peers know the node; this host must be the route to it",
         many=True,
     )
-    made.add(
+    options.add(
         "--record DIR", "write packets.pcapng, messages.sqlite, events.jsonl, monitor.json and report.html there", Path
     )
-    made.add("--store DIR", "with --record: the store that lists the recording (default: ./store)", Path)
-    made.add("--system NAME", "what the nodes run: its messages are decoded, and rules may name them")
-    made.add("--codec CODEC", "a codec by name, or your own FILE.py", many=True)
-    made.add("--rules FILE.py", "rules in Python", many=True)
-    made.add("--rule RULE", "a one-line rule in force from the start", many=True)
-    made.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
-    made.add("--strict", "end at the first exception in a rule's Python code")
-    made.add("--malformed", "what to do with malformed packets", choices=("accept", "drop"), default="accept")
-    made.add("--seed N", "random seed of the rules", default="0")
-    made.add("--install", "add the iptables rules, and remove them on exit")
+    options.add("--store DIR", "with --record: the store that lists the recording (default: ./store)", Path)
+    options.add("--system NAME", "what the nodes run: its messages are decoded, and rules may name them")
+    options.add("--codec CODEC", "a codec by name, or your own FILE.py", many=True)
+    options.add("--rules FILE.py", "rules in Python", many=True)
+    options.add("--rule RULE", "a one-line rule in force from the start", many=True)
+    options.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
+    options.add("--strict", "end at the first exception in a rule's Python code")
+    options.add("--malformed", "what to do with malformed packets", choices=("accept", "drop"), default="accept")
+    options.add("--seed N", "random seed of the rules", default="0")
+    options.add("--install", "add the iptables rules, and remove them on exit")
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -92,7 +92,7 @@ def main(arguments: argparse.Namespace) -> int:
         raise InputError("--store lists a recording: give --record DIR too")
 
     hosts = parse_hosts(arguments.node, arguments.present)
-    with _folder(arguments.record) as folder:
+    with _open_recording_folder(arguments.record) as folder:
         _serve(arguments, hosts, folder)
         _conclude(arguments, RunFolder(folder))
     return 0
@@ -144,18 +144,25 @@ def _watch_clients(arguments: argparse.Namespace) -> int:
             _warn(f"warning: --{name} has no effect with --clients")
     if any(not 0 < port < 65_536 for port in arguments.clients) or len(arguments.clients) > 100:
         raise InputError("--clients takes up to 100 TCP ports, from 1 to 65535")
+
     with contextlib.ExitStack() as stack:
-        record = None if arguments.record is None else stack.enter_context(_folder(arguments.record)) / _CAPTURE
-        ports, interface = [*dict.fromkeys(arguments.clients)], arguments.interface
+        record = (
+            None
+            if arguments.record is None
+            else stack.enter_context(_open_recording_folder(arguments.record)) / _CAPTURE
+        )
+        ports = [*dict.fromkeys(arguments.clients)]
+        interface = arguments.interface
         return ClientWatch(ports, interface, record, closed=arguments.closed, tls_keys=arguments.tls_keys).run()
 
 
 def _serve(arguments: argparse.Namespace, hosts: tuple[MonitoredHost, ...], folder: Path) -> None:
-    known, system = all_codecs(arguments.codec), arguments.system
+    codecs = all_codecs(arguments.codec)
+    system = arguments.system
     if system is None and arguments.codec:
-        system = known[0].name  # a codec of one's own says what it is for
-    elif system is not None and codec_of(system, known) is None:
-        names = sorted({name.rstrip("*") for codec in known for name in (codec.name, *codec.systems)})
+        system = codecs[0].name  # a codec of one's own says what it is for
+    elif system is not None and codec_of(system, codecs) is None:
+        names = sorted({name.rstrip("*") for codec in codecs for name in (codec.name, *codec.systems)})
         raise InputError(f"--system {system}: no codec reads its messages; there are codecs for {', '.join(names)}")
 
     interface, mtu = find_largest_mtu(hosts, local_addresses())
@@ -180,10 +187,12 @@ def _serve(arguments: argparse.Namespace, hosts: tuple[MonitoredHost, ...], fold
     )
     path = folder / "monitor-config.json"
     path.write_bytes(config.to_json())
+
     commands = plan(hosts, arguments.queue, local_addresses(), several_bridges=len(bridges()) > 1)
     process = Monitor(config, path)
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, lambda *_: process.stop())
+
     if mtu > MOST_BYTES:
         _warn(
             f"the MTU of {interface} is {mtu}, and the kernel truncates queued packets over {MOST_BYTES} bytes: run "
@@ -192,12 +201,13 @@ def _serve(arguments: argparse.Namespace, hosts: tuple[MonitoredHost, ...], fold
     if any("FORWARD" in line for line in commands.lines()):
         for why in filter(None, (unseen(), unreached({host.name: host.address for host in hosts}))):
             _warn(why)
+
     with contextlib.ExitStack() as chains:
         ended = threading.Event()
         chains.callback(ended.set)
 
-        def serving() -> None:
-            """Have packets queued only when they are answered at once: a start may outlast an election timeout."""
+        def on_ready() -> None:
+            """Install the chains only now: packets queued during the start could wait beyond an election timeout."""
             if arguments.install:
                 chains.enter_context(installed(commands))
                 print(f"chains of queue {arguments.queue} are installed; they go when this ends", flush=True)
@@ -210,11 +220,11 @@ def _serve(arguments: argparse.Namespace, hosts: tuple[MonitoredHost, ...], fold
             print(f"raftmon ctl --socket {folder / 'monitor.sock'} talks to this monitor; Ctrl-C ends it", flush=True)
             threading.Thread(target=_keep_warning, args=(process, ended), name="warnings", daemon=True).start()
 
-        process.run(serving)
+        process.run(on_ready)
 
 
 @contextlib.contextmanager
-def _folder(given: Path | None) -> Iterator[Path]:
+def _open_recording_folder(given: Path | None) -> Iterator[Path]:
     """The folder to record into; without one, a temporary folder for the socket, which goes with the monitor.
 
     Raises InputError for a folder that holds a record, or that another monitor uses now.
@@ -223,13 +233,14 @@ def _folder(given: Path | None) -> Iterator[Path]:
         with temporary_folder("raftmon-monitor-") as folder:
             yield folder
         return
+
     try:
         given.mkdir(mode=0o700, parents=True, exist_ok=True)
-        held = os.open(given, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        lock_fd = os.open(given, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     except OSError as error:
         raise InputError(f"cannot write to {given}: {error.strerror}; give --record another folder") from error
     try:
-        fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)  # released by the kernel, however this ends
+        fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)  # released by the kernel, however this ends
         recorded = next((name for name in _RECORDED if (given / name).exists()), None)
         if recorded is not None:
             raise InputError(f"{given} holds a record already ({recorded}): give --record a new folder")
@@ -237,4 +248,4 @@ def _folder(given: Path | None) -> Iterator[Path]:
     except BlockingIOError as error:
         raise InputError(f"another monitor records into {given}: give --record a new folder") from error
     finally:
-        os.close(held)
+        os.close(lock_fd)

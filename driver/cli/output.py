@@ -21,14 +21,14 @@ __all__ = ["NeutralStream", "neutral", "neutral_output"]
 _ESCAPES = "raftmon-escapes"
 
 
-def _escaped(error: UnicodeError) -> tuple[str, int]:
-    """What takes the place of characters that cannot be encoded (``codecs.register_error``)."""
+def _escape_unencodable(error: UnicodeError) -> tuple[str, int]:
+    """Return JSON escapes for characters that cannot be encoded. A handler for ``codecs.register_error``."""
     if not isinstance(error, UnicodeEncodeError):
         raise error
     return json.dumps(error.object[error.start : error.end])[1:-1], error.end
 
 
-codecs.register_error(_ESCAPES, _escaped)
+codecs.register_error(_ESCAPES, _escape_unencodable)
 
 
 class NeutralStream:
@@ -53,13 +53,14 @@ class NeutralStream:
 
 @contextmanager
 def neutral_output() -> Iterator[None]:
-    """``sys.stdout`` and ``sys.stderr`` are neutral inside."""
-    before = sys.stdout, sys.stderr
-    for stream in before:
+    """Escape control characters on ``sys.stdout`` and ``sys.stderr`` inside the block."""
+    originals = sys.stdout, sys.stderr
+    for stream in originals:
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors=_ESCAPES)
-    sys.stdout, sys.stderr = NeutralStream(before[0]), NeutralStream(before[1])
+    sys.stdout = NeutralStream(originals[0])
+    sys.stderr = NeutralStream(originals[1])
     try:
         yield
     finally:
-        sys.stdout, sys.stderr = before
+        sys.stdout, sys.stderr = originals

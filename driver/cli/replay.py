@@ -30,12 +30,12 @@ from raftmon.setup.errors import EXIT_INVALID, InputError
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add("run", "a run's folder or a part of its name (default: the newest)", nargs="?", metavar="RUN|FILE.py")
-    made.add("--by-time", "faults at their recorded times, even if messages are decoded live")
-    made.share("json")
-    made.add_trust()
-    made.add_store()
+def parser(options: CommandParser) -> None:
+    options.add("run", "a run's folder or a part of its name (default: the newest)", nargs="?", metavar="RUN|FILE.py")
+    options.add("--by-time", "faults at their recorded times, even if messages are decoded live")
+    options.share("json")
+    options.add_trust()
+    options.add_store()
 
 
 def by_messages(folder: RunFolder, config: RunConfig) -> RunConfig | None:

@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from contextlib import redirect_stdout
 from operator import itemgetter
 
-from raftmon.driver.cli.message_source import MessageSource, codecs_of_run
+from raftmon.driver.analysis.messages.source import MessageSource, codecs_of_run
 from raftmon.driver.quantities import counted
 from raftmon.monitor.dry_run.evaluator import DryRun, MessageResult, ReplayResult
 from raftmon.monitor.dry_run.recording import RecordedTraffic

@@ -34,8 +34,8 @@ if TYPE_CHECKING:
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    add_run_command_line(made)
+def parser(options: CommandParser) -> None:
+    add_run_command_line(options)
 
 
 def main(arguments: argparse.Namespace) -> int:

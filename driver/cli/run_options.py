@@ -30,91 +30,91 @@ _CLIENT_OVERTIME_S = 60.0
 _CLIENT_TIMEOUT_S = 3600.0
 
 
-def add_run_command_line(made: CommandParser) -> None:
+def add_run_command_line(options: CommandParser) -> None:
     """Add all options of a single run: those of ``add_run_options``, and those for its output."""
-    made.usage = "raftmon run [options]"
-    made.lists_given_options = True
-    made.share("json")
-    add_run_options(made)
-    made.group("output, and runs again")
-    made.add("--replay RUN", "the configuration and seed of a recorded run; options are ignored")
-    made.add_trust("with --replay: ")
-    made.add("-d --shell", "open a prompt with the live cluster, without clients")
-    made.add("-v --verbose", "end with everything that was counted, not one screen")
-    made.add("--serve", "show the run live in a browser; prints the address (see raftmon serve)")
+    options.usage = "raftmon run [options]"
+    options.lists_given_options = True
+    options.share("json")
+    add_run_options(options)
+    options.group("output, and runs again")
+    options.add("--replay RUN", "the configuration and seed of a recorded run; options are ignored")
+    options.add_trust("with --replay: ")
+    options.add("-d --shell", "open a prompt with the live cluster, without clients")
+    options.add("-v --verbose", "end with everything that was counted, not one screen")
+    options.add("--serve", "show the run live in a browser; prints the address (see raftmon serve)")
 
 
-def add_run_options(made: CommandParser) -> None:
+def add_run_options(options: CommandParser) -> None:
     """Add the options that make a RunConfig, for every command that runs clusters."""
-    made.group("cluster")
+    options.group("cluster")
     systems = f"{', '.join(system_names())}, a .py or a .toml file (default: that of --server, or etcd)"
-    made.add("--system NAME", systems, default="etcd")
-    made.add(
+    options.add("--system NAME", systems, default="etcd")
+    options.add(
         "--server SPEC",
         "the server: etcd@3.4.23, etcd@3.5.1 or a path; n1=SPEC,n2=SPEC mixes versions (default: the system's own, "
         "see raftmon servers)",
     )
-    made.add("--nodes N", "nodes of the cluster", int, default=3)
-    made.add("--leader NODE", "the node that leads when clients begin (default: whoever is elected)")
-    made.add("--system-option K=V", "the adapter's own options (docs/adapters.md)", many=True)
-    made.add("--server-flag FLAG", "a further flag for the server; repeatable", many=True)
-    made.add_start_timeout()
-    made.add("--topology NAME", "simple, wan, wan:REGION,… or FILE.toml", default="simple")
-    made.add("--link-latency T", "one-way latency of every link: 20ms (default: none)", default="0")
-    made.add("--link-jitter T", "its jitter, both ways round: 2ms (default: none)", default="0")
-    made.add("--link-loss P", "packets lost on every link: 1%% (default: none)", default="0")
-    made.group("clients")
-    made.add("--duration T", "how long clients work: 20, 90s, 5m", default="20")
-    made.add("--clients N", "client threads in all", int, default=5)
-    made.add("--client-hosts N", "hosts that the clients are spread over", int, default=1)
-    made.add("--workload NAME", ", ".join(workload_names()), default="register")
-    made.add("--workload-option K=V", "its own options (docs/workloads.md)", many=True)
-    made.add(
+    options.add("--nodes N", "nodes of the cluster", int, default=3)
+    options.add("--leader NODE", "the node that leads when clients begin (default: whoever is elected)")
+    options.add("--system-option K=V", "the adapter's own options (docs/adapters.md)", many=True)
+    options.add("--server-flag FLAG", "a further flag for the server; repeatable", many=True)
+    options.add_start_timeout()
+    options.add("--topology NAME", "simple, wan, wan:REGION,… or FILE.toml", default="simple")
+    options.add("--link-latency T", "one-way latency of every link: 20ms (default: none)", default="0")
+    options.add("--link-jitter T", "its jitter, both ways round: 2ms (default: none)", default="0")
+    options.add("--link-loss P", "packets lost on every link: 1%% (default: none)", default="0")
+    options.group("clients")
+    options.add("--duration T", "how long clients work: 20, 90s, 5m", default="20")
+    options.add("--clients N", "client threads in all", int, default=5)
+    options.add("--client-hosts N", "hosts that the clients are spread over", int, default=1)
+    options.add("--workload NAME", ", ".join(workload_names()), default="register")
+    options.add("--workload-option K=V", "its own options (docs/workloads.md)", many=True)
+    options.add(
         "--client COMMAND",
         "your own program instead of clients and workload; repeat it for further hosts (docs/applications.md)",
         action="append",
     )
-    made.add("--instances N", "run each --client on N hosts, as a service that is stopped after --duration", int)
-    made.add(
+    options.add("--instances N", "run each --client on N hosts, as a service that is stopped after --duration", int)
+    options.add(
         "--client-timeout T",
         "the programs have to end by themselves within this time (default for a single --client: --duration plus "
         "60s, or 1h without --duration)",
     )
-    made.add("--keys N", "keys they work on", int, default=5)
-    made.add("--rate R", "operations a second in all (default: as fast as answers come)", float)
-    made.add("--arrival HOW", "with --rate: uniform or poisson", default="uniform")
-    made.add("--op-timeout T", "how long a client waits for an answer", default="2s")
-    made.add("--pin NODE", "all clients talk to this node (default: spread over all)")
-    made.add("--lie LIST", "only with --system memory: the lies it tells (stale-read,lost-write,…)")
-    made.group("faults and rules")
-    made.add(
+    options.add("--keys N", "keys they work on", int, default=5)
+    options.add("--rate R", "operations a second in all (default: as fast as answers come)", float)
+    options.add("--arrival HOW", "with --rate: uniform or poisson", default="uniform")
+    options.add("--op-timeout T", "how long a client waits for an answer", default="2s")
+    options.add("--pin NODE", "all clients talk to this node (default: spread over all)")
+    options.add("--lie LIST", "only with --system memory: the lies it tells (stale-read,lost-write,…)")
+    options.group("faults and rules")
+    options.add(
         "--fault LIST",
         "NAME, NAME@10s..20s or NAME@when(term > 5)..3s, or none; `raftmon list faults` has the names",
         default=DEFAULT_FAULTS,
     )
-    made.add("--mtbf T", "with --fault random: mean time between faults", default="5")
-    made.add("--rule RULE", "a rule from the start: 'n1->n2 drop 10%%'; repeatable", many=True)
-    made.add("--rules FILE.py", "your own rules in Python; repeatable", many=True)
-    made.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
-    made.add("--strict", "an exception in your rules ends the run")
-    made.add(
+    options.add("--mtbf T", "with --fault random: mean time between faults", default="5")
+    options.add("--rule RULE", "a rule from the start: 'n1->n2 drop 10%%'; repeatable", many=True)
+    options.add("--rules FILE.py", "your own rules in Python; repeatable", many=True)
+    options.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
+    options.add("--strict", "an exception in your rules ends the run")
+    options.add(
         "--allow-crash",
         "accept nodes that end by themselves, and a cluster that does not come back (default: invalid where the "
         "system promises to survive the faults)",
     )
-    made.group("monitor and record")
-    made.add("--seed N", "random seed (default: random; -v and the report name it)")
-    made.add("--name NAME", "the folder under the store (default: SYSTEM-WORKLOAD)")
-    made.add("--store DIR", "where runs are kept", Path, default=Path("store"))
-    made.add("--keep-data", "keep the nodes' data after a valid verdict, too")
-    made.add("--no-record", "do not record packets")
-    made.add(
+    options.group("monitor and record")
+    options.add("--seed N", "random seed (default: random; -v and the report name it)")
+    options.add("--name NAME", "the folder under the store (default: SYSTEM-WORKLOAD)")
+    options.add("--store DIR", "where runs are kept", Path, default=Path("store"))
+    options.add("--keep-data", "keep the nodes' data after a valid verdict, too")
+    options.add("--no-record", "do not record packets")
+    options.add(
         "--codec CODEC",
         "reads the nodes' messages: a name (raftmon list codecs), or your own FILE.py; repeatable",
         many=True,
     )
-    made.add("--transparent", "nodes know each other by their real addresses")
-    made.add("--no-monitor", "no queue at all, for comparison (only with --fault none)")
+    options.add("--transparent", "nodes know each other by their real addresses")
+    options.add("--no-monitor", "no queue at all, for comparison (only with --fault none)")
 
 
 def config_of(arguments: argparse.Namespace) -> RunConfig:

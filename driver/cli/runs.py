@@ -15,22 +15,22 @@ from raftmon.driver.storage.index import FIELDS, select_runs
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add_store()
-    made.add("--where EXPR", f"only runs that match this expression of {', '.join(FIELDS)}")
-    made.add("--format", "", choices=("table", "json"), default="table")
+def parser(options: CommandParser) -> None:
+    options.add_store()
+    options.add("--where EXPR", f"only runs that match this expression of {', '.join(FIELDS)}")
+    options.add("--format", "", choices=("table", "json"), default="table")
 
 
 def main(arguments: argparse.Namespace) -> int:
-    """Print them."""
-    found = select_runs(arguments.store, arguments.where)
+    """Print the selected runs."""
+    runs = select_runs(arguments.store, arguments.where)
     if arguments.format == "json":
-        print_json(found)
+        print_json(runs)
         return 0
-    for run in found:
+    for run in runs:
         print(
             f"{run['verdict']:<10} {run['size_mb']:>8.1f} MB  {run['server'] or run['system'] or '?':<16} {run['path']}"
         )
-    size_mb = sum(run["size_mb"] for run in found)
-    print(f"{counted(len(found), 'run')} in {arguments.store}, {size_mb:,.1f} MB")
+    size_mb = sum(run["size_mb"] for run in runs)
+    print(f"{counted(len(runs), 'run')} in {arguments.store}, {size_mb:,.1f} MB")
     return 0

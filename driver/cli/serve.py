@@ -27,17 +27,17 @@ from raftmon.driver.cli.environment import discard_streams
 from raftmon.driver.serve.app import application
 from raftmon.setup.errors import InputError
 
-_LOOK_S = 0.2
+_POLL_S = 0.2
 _GRACE_S = 3.0  # a page that looks every two seconds learns that the run is over
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add_store()
-    made.add("--port N", "the port (default: any that is free)", int, default=0)
-    made.add("--host ADDRESS", "the address to listen on", default="127.0.0.1")
-    made.add("--token TEXT", "the token (default: random)")
-    made.add("--while-pid PID", "print the address of the live run, and end soon after this process", int)
+def parser(options: CommandParser) -> None:
+    options.add_store()
+    options.add("--port N", "the port (default: any that is free)", int, default=0)
+    options.add("--host ADDRESS", "the address to listen on", default="127.0.0.1")
+    options.add("--token TEXT", "the token (default: random)")
+    options.add("--while-pid PID", "print the address of the live run, and end soon after this process", int)
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -49,11 +49,13 @@ def main(arguments: argparse.Namespace) -> int:
     token = arguments.token or secrets.token_hex(16)  # chats cut a link before a sign such as - or _ at its end
     if len(token) < 8:
         raise InputError("--token is too short: give at least 8 characters")
+
     try:
         listening = socket.create_server((arguments.host, arguments.port), reuse_port=False)
     except OSError as error:
         where = f"{arguments.host}:{arguments.port}"
         raise InputError(f"cannot listen on {where} ({error.strerror}): give --port another") from error
+
     port = listening.getsockname()[1]
     with contextlib.suppress(KeyboardInterrupt):  # from the moment the address is printed, a signal is the normal end
         page = "" if arguments.while_pid is None else "live"
@@ -77,6 +79,6 @@ def _end_after(pid: int, server: uvicorn.Server) -> None:
     with contextlib.suppress(psutil.NoSuchProcess):
         process = psutil.Process(pid)
         while process.is_running() and process.status() != psutil.STATUS_ZOMBIE:
-            time.sleep(_LOOK_S)
+            time.sleep(_POLL_S)
         time.sleep(_GRACE_S)
     server.should_exit = True

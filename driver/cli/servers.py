@@ -20,16 +20,18 @@ from raftmon.setup.errors import InputError
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add("action", "what to do (default list)", nargs="?", choices=("list", "install", "releases"), default="list")
-    made.add("spec", "which to install: etcd, etcd@3.5.1, etcd@3.7 (the newest 3.7), …", nargs="*")
-    made.add("--again", "install even what is there already")
-    made.share("json")
-    made.intermixed = True
+def parser(options: CommandParser) -> None:
+    options.add(
+        "action", "what to do (default list)", nargs="?", choices=("list", "install", "releases"), default="list"
+    )
+    options.add("spec", "which to install: etcd, etcd@3.5.1, etcd@3.7 (the newest 3.7), …", nargs="*")
+    options.add("--again", "install even what is there already")
+    options.share("json")
+    options.intermixed = True
 
 
 def main(arguments: argparse.Namespace) -> int:
-    """Carry it out; raises InputError for an unknown specification."""
+    """Install servers, or list servers or releases. Raises InputError for an unknown one."""
     if arguments.action == "install":
         if not arguments.spec:
             raise InputError("install what? Name at least one, such as etcd@3.5.1")
@@ -42,20 +44,24 @@ def main(arguments: argparse.Namespace) -> int:
     elif arguments.action == "releases":
         if not arguments.spec:
             raise InputError("releases of what? Name at least one system, such as etcd")
-        found = {system: servers.releases(system) for system in arguments.spec}
-        print(json.dumps(found, indent=1) if arguments.json else "\n\n".join(map(_in_words, found, found.values())))
+        releases = {system: servers.releases(system) for system in arguments.spec}
+        print(
+            json.dumps(releases, indent=1)
+            if arguments.json
+            else "\n\n".join(map(_format_releases, releases, releases.values()))
+        )
         return 0
     elif arguments.spec:
         raise InputError(f"list takes no {arguments.spec[0]!r}: did you mean `raftmon servers install`?")
-    _show(arguments.json)
+    _print_servers(arguments.json)
     return 0
 
 
-def _in_words(system: str, versions: list[str]) -> str:
+def _format_releases(system: str, versions: list[str]) -> str:
     row = next(row for row in RELEASES if row.system == system)
-    quick = servers.quick_releases(system)
-    built = [version for version in versions if version not in quick]
-    lines = [f"{system}, in seconds: {', '.join(quick)}"] if quick else []
+    prebuilt = servers.quick_releases(system)
+    built = [version for version in versions if version not in prebuilt]
+    lines = [f"{system}, in seconds: {', '.join(prebuilt)}"] if prebuilt else []
     if built:
         lines.append(f"{system}, built in {row.cost}: {', '.join(built)}")
         lines.append(
@@ -64,20 +70,26 @@ def _in_words(system: str, versions: list[str]) -> str:
     return "\n".join(lines)
 
 
-def _show(as_json: bool) -> None:
+def _print_servers(as_json: bool) -> None:
     listed = servers.available()
     if as_json:
         rows = []
         for recipe, binary in listed:
             tools = {name: str(path) for name, path in binary.tools.items()} if binary else {}
-            there = {"installed": binary is not None, "path": str(binary.path) if binary else None, "tools": tools}
-            rows.append({"spec": recipe.spec, **there, "about": recipe.about})
+            installation = {
+                "installed": binary is not None,
+                "path": str(binary.path) if binary else None,
+                "tools": tools,
+            }
+            rows.append({"spec": recipe.spec, **installation, "about": recipe.about})
         print_json(rows)
         return
+
     width = max(len(recipe.spec) for recipe, _ in listed)
     for recipe, binary in listed:
         missing = f"not installed ({recipe.size_mb} MB): raftmon servers install {recipe.spec}"
         print(f"{recipe.spec:<{width}}  {recipe.about}\n{'':<{width}}  {binary.path if binary else missing}")
+
     print("\nAny release by its name, made when it is first asked for (the time is that of a build):")
     width = max(len(row.system) for row in RELEASES) + len("@VERSION")
     for row in RELEASES:

@@ -45,18 +45,18 @@ def name_of_input(given: str | Path) -> str:
 
 
 @contextmanager
-def _opened(pipe: Path) -> Iterator[BinaryIO]:
+def _open_pipe(pipe: Path) -> Iterator[BinaryIO]:
     """Open a named pipe, which blocks until another process writes to it. After a while, a message says so."""
-    words = f"raftmon: waiting until a program opens the pipe {pipe} for writing (Ctrl-C ends it)"
-    timer = threading.Timer(_SAID_AFTER_S, print, (words,), {"file": sys.stderr, "flush": True})
+    notice = f"raftmon: waiting until a program opens the pipe {pipe} for writing (Ctrl-C ends it)"
+    timer = threading.Timer(_SAID_AFTER_S, print, (notice,), {"file": sys.stderr, "flush": True})
     timer.daemon = True
     timer.start()
     try:
-        opened = pipe.open("rb")
+        stream = pipe.open("rb")
     finally:
         timer.cancel()
-    with opened:
-        yield opened
+    with stream:
+        yield stream
 
 
 @contextmanager
@@ -69,12 +69,13 @@ def spooled_input(given: str | Path = STANDARD_INPUT) -> Iterator[Path]:
     if not is_stream(given):
         yield Path(given)
         return
+
     with tempfile.TemporaryDirectory(prefix="raftmon-stdin-") as folder:
         path = Path(folder) / "standard-input"
         try:
             with path.open("wb") as file:
                 standard = str(given) == STANDARD_INPUT
-                with contextlib.nullcontext(sys.stdin.buffer) if standard else _opened(Path(given)) as stream:
+                with contextlib.nullcontext(sys.stdin.buffer) if standard else _open_pipe(Path(given)) as stream:
                     room = shutil.disk_usage(folder).free // 2  # it may have no end
                     while chunk := stream.read(_CHUNK):
                         room -= len(chunk)
@@ -90,7 +91,8 @@ def spooled_input(given: str | Path = STANDARD_INPUT) -> Iterator[Path]:
         yield path
 
 
-_FIRST_S, _EVERY_S = 2.0, 0.5
+_FIRST_S = 2.0
+_EVERY_S = 0.5
 
 
 @contextmanager
@@ -101,7 +103,8 @@ def progress(
     if not (sys.stderr.isatty() and os.isatty(2)) or threading.current_thread() is not threading.main_thread():
         yield
         return
-    begin, shown = time.monotonic(), False
+    begin = time.monotonic()
+    shown = False
 
     def show(*_: object) -> None:
         nonlocal shown
@@ -109,12 +112,12 @@ def progress(
         line = progress_line(what, time.monotonic() - begin, share() if share is not None else None, limit_s)
         os.write(2, f"\r{line[:78]}\x1b[K".encode())
 
-    before = signal.signal(signal.SIGALRM, show)
+    previous_handler = signal.signal(signal.SIGALRM, show)
     signal.setitimer(signal.ITIMER_REAL, _FIRST_S, _EVERY_S)
     try:
         yield
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
-        signal.signal(signal.SIGALRM, before)
+        signal.signal(signal.SIGALRM, previous_handler)
         if shown:
             os.write(2, b"\r\x1b[K")

@@ -29,25 +29,25 @@ from raftmon.setup.errors import InputError
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add(
+def parser(options: CommandParser) -> None:
+    options.add(
         "--systems LIST",
         "systems, each with its server's version, and settings, or without: etcd,nats@2.9.10,redis(wait=1)",
     )
-    made.add("--workloads LIST", "workloads (default: register)")
-    made.add("--faults LIST", "faults; + joins several into one schedule (default: none)")
-    made.add("--topologies LIST", "topologies (default: simple)")
-    made.add("--nodes LIST", "numbers of nodes (default: 3)")
-    made.add("--matrix FILE.toml", "the lists from a file; options on the command line win", Path)
-    made.add("--name NAME", "the sweep's folder in the store (default: from its lists)")
-    made.add("--resume", "go on with a sweep that was interrupted")
-    made.add(
+    options.add("--workloads LIST", "workloads (default: register)")
+    options.add("--faults LIST", "faults; + joins several into one schedule (default: none)")
+    options.add("--topologies LIST", "topologies (default: simple)")
+    options.add("--nodes LIST", "numbers of nodes (default: 3)")
+    options.add("--matrix FILE.toml", "the lists from a file; options on the command line win", Path)
+    options.add("--name NAME", "the sweep's folder in the store (default: from its lists)")
+    options.add("--resume", "go on with a sweep that was interrupted")
+    options.add(
         "--keep", "of valid runs: all, failed (nothing), thin (no packets, node data)", choices=KEEP, default="all"
     )
-    made.add("--csv FILE", "also write the table of all runs as CSV", Path)
-    made.add("--parquet FILE", "also write it as Parquet (needs raftmon[parquet])", Path)
-    made.share("repeat", "seed", "jobs", "dask", "junit", "json", "options", timeout="10m")
-    made.add_store()
+    options.add("--csv FILE", "also write the table of all runs as CSV", Path)
+    options.add("--parquet FILE", "also write it as Parquet (needs raftmon[parquet])", Path)
+    options.share("repeat", "seed", "jobs", "dask", "junit", "json", "options", timeout="10m")
+    options.add_store()
 
 
 def _read_matrix(arguments: argparse.Namespace) -> Matrix | None:

@@ -50,33 +50,38 @@ def screen(
     ``stats`` are the monitor's counters, and ``before`` those ``interval_s`` earlier (None at the first call).
     ``record`` is the message database, or None. ``now_ns`` is CLOCK_MONOTONIC.
     """
-    old, links = before or stats, stats.get("links") or {}
+    previous = before or stats
+    links = stats.get("links") or {}
 
     def per_s(count: int, earlier: int) -> float:
         return max(0.0, (count - earlier) / interval_s) if interval_s > 0 else 0.0
 
-    rates = {name: per_s(count, (old.get("links") or {}).get(name, count)) for name, count in links.items() if count}
+    rates = {
+        name: per_s(count, (previous.get("links") or {}).get(name, count)) for name, count in links.items() if count
+    }
     busiest = sorted(rates, key=rates.__getitem__, reverse=True)[:_MOST_LINKS]
-    rules = {name: one for name, one in (stats.get("rules") or {}).items() if not one.get("removed")}
+    rules = {name: rule for name, rule in (stats.get("rules") or {}).items() if not rule.get("removed")}
+
     parts: list[RenderableType] = [
-        _nodes(record, now_ns),
-        _table(
+        _render_nodes(record, now_ns),
+        _make_table(
             ("link", "packets", "a second"), ((name, f"{links[name]:,}", f"{rates[name]:,.0f}") for name in busiest)
         ),
     ]
     if rules:
-        counts = ((name, f"{one.get('packets', 0):,}", f"{one.get('hits', 0):,}") for name, one in rules.items())
-        parts.append(_table(("rule", "matched", "acted"), counts))
+        counts = ((name, f"{rule.get('packets', 0):,}", f"{rule.get('hits', 0):,}") for name, rule in rules.items())
+        parts.append(_make_table(("rule", "matched", "acted"), counts))
     if record is not None:
-        parts += _messages(record, now_ns)
+        parts += _render_messages(record, now_ns)
+
     packets = int(stats.get("packets", 0))
-    rate = per_s(packets, int(old.get("packets", packets)))
+    rate = per_s(packets, int(previous.get("packets", packets)))
     waiting = f", {stats['queue_length']:,} waiting in the queue" if stats.get("queue_length") else ""
     # As Text, because rich would interpret brackets in a plain title as markup.
     return Panel(Group(*parts), title=Text(f"{title}: {packets:,} packets, {rate:,.0f} a second{waiting}"))
 
 
-def _table(columns: Iterable[str], rows: Iterable[Iterable[str | Text]]) -> Table:
+def _make_table(columns: Iterable[str], rows: Iterable[Iterable[str | Text]]) -> Table:
     table = Table(box=None, pad_edge=False, header_style="dim", expand=False)
     for name in columns:
         table.add_column(name, justify="left" if name in ("node", "group", "role", "link", "rule", "kind") else "right")
@@ -85,20 +90,23 @@ def _table(columns: Iterable[str], rows: Iterable[Iterable[str | Text]]) -> Tabl
     return table
 
 
-def _nodes(record: sqlite3.Connection | None, now_ns: int) -> RenderableType:
+def _render_nodes(record: sqlite3.Connection | None, now_ns: int) -> RenderableType:
     groups = {} if record is None else cluster_now(record)
-    if record is None or not any(found["nodes"] for found in groups.values()):
+    if record is None or not any(group_state["nodes"] for group_state in groups.values()):
         return Text("no Raft message decoded yet", style="dim")
-    newest = dict(
+
+    last_sent_ns = dict(
         record.execute(
             "SELECT source, max(time_ns) FROM messages WHERE rowid > (SELECT max(rowid) FROM messages) - 5000 "
             "GROUP BY source"
         ).fetchall()
     )
+
     rows = []
-    for group, found in sorted(groups.items()):
-        for node, state in sorted(found["nodes"].items()):
-            role, silent_s = state["role"], (now_ns - newest.get(node, now_ns)) / 1e9
+    for group, group_state in sorted(groups.items()):
+        for node, state in sorted(group_state["nodes"].items()):
+            role = state["role"]
+            silent_s = (now_ns - last_sent_ns.get(node, now_ns)) / 1e9
             rows.append(
                 [
                     node,
@@ -108,10 +116,12 @@ def _nodes(record: sqlite3.Connection | None, now_ns: int) -> RenderableType:
                     f"{silent_s:.0f} s" if silent_s >= _SILENT_S else "",
                 ]
             )
-    return _table(("node", *(["group"] if len(groups) > 1 else []), "role", "term", "commit", "match", "silent"), rows)
+    return _make_table(
+        ("node", *(["group"] if len(groups) > 1 else []), "role", "term", "commit", "match", "silent"), rows
+    )
 
 
-def _messages(record: sqlite3.Connection, now_ns: int) -> Iterator[RenderableType]:
+def _render_messages(record: sqlite3.Connection, now_ns: int) -> Iterator[RenderableType]:
     """Yield the latest messages of rare kinds, and the first violated rules of Raft."""
     marks = ", ".join("?" * len(STEADY_KINDS))
     query = f"SELECT kind, source, target, term, time_ns FROM messages WHERE kind NOT IN ({marks}) ORDER BY id DESC"
@@ -120,16 +130,16 @@ def _messages(record: sqlite3.Connection, now_ns: int) -> Iterator[RenderableTyp
         for kind, source, target, term, time_ns in record.execute(f"{query} LIMIT {_MOST_MESSAGES}", STEADY_KINDS)
     ]
     if rows:
-        yield _table(("kind", "link", "term", "ago"), rows)
+        yield _make_table(("kind", "link", "term", "ago"), rows)
     for (sentence,) in record.execute("SELECT sentence FROM violations ORDER BY id LIMIT 3"):
         yield Text(f"invariant violated: {sentence}", style="bold red")
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add_run_choice()
-    made.add("--interval S", "seconds between two looks", float, default=1.0)
-    made.add("--once", "look once and print it")
+def parser(options: CommandParser) -> None:
+    options.add_run_choice()
+    options.add("--interval S", "seconds between two looks", float, default=1.0)
+    options.add("--once", "look once and print it")
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -139,20 +149,21 @@ def main(arguments: argparse.Namespace) -> int:
     folder = find_run(arguments.run, arguments.store)
     console = NeutralConsole(highlight=False, width=None if sys.stdout.isatty() else 100)
     with MonitorClient(live_socket(folder), "top") as client:
-        looks = _looks(client, folder, arguments.interval)
+        frames = _render_frames(client, folder, arguments.interval)
         if arguments.once:
-            console.print(next(looks))
+            console.print(next(frames))
             return 0
         with (
             Live(console=console, auto_refresh=False, screen=sys.stdout.isatty()) as live,
             contextlib.suppress(KeyboardInterrupt),
         ):
-            for look in looks:
-                live.update(look, refresh=True)
+            for frame in frames:
+                live.update(frame, refresh=True)
     return 0
 
 
-def _looks(client: MonitorClient, folder: RunFolder, interval_s: float) -> Iterator[RenderableType]:
+def _render_frames(client: MonitorClient, folder: RunFolder, interval_s: float) -> Iterator[RenderableType]:
+    """Yield the screen every ``interval_s`` seconds until the run ends."""
     before: dict[str, Any] | None = None
     record: sqlite3.Connection | None = None
     last_s = time.monotonic()
@@ -162,12 +173,15 @@ def _looks(client: MonitorClient, folder: RunFolder, interval_s: float) -> Itera
                 stats = client.stats()
             except RaftmonError:
                 return  # the run is over
+
             path = folder.path / "messages.sqlite"
             with contextlib.suppress(RaftmonError):  # it is being made
                 record = record or (open_store(path) if path.exists() else None)
+
             now_s = time.monotonic()
             yield screen(folder.title, stats, before, now_s - last_s if before else 0.0, record, time.monotonic_ns())
-            before, last_s = stats, now_s
+            before = stats
+            last_s = now_s
             time.sleep(interval_s)
     finally:
         if record is not None:

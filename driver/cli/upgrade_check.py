@@ -78,11 +78,11 @@ _STATUS = {UpgradeVerdict.SAFE: EXIT_VALID, UpgradeVerdict.UNSAFE: EXIT_INVALID,
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    add_servers(made, "the version that the cluster has", "the version that it is to have")
-    made.add("--programs M", "minutes of programs over the API (0: none)", float, default=2.0)
-    made.share("json", "options", seed=1, jobs=1)
-    made.add_store()
+def parser(options: CommandParser) -> None:
+    add_servers(options, "the version that the cluster has", "the version that it is to have")
+    options.add("--programs M", "minutes of programs over the API (0: none)", float, default=2.0)
+    options.share("json", "options", seed=1, jobs=1)
+    options.add_store()
 
 
 def main(arguments: argparse.Namespace) -> int:

@@ -5,7 +5,8 @@ import threading
 
 import pytest
 
-from raftmon.driver.cli import main, reproduce
+from raftmon.driver.cli import main
+from raftmon.driver.scenarios import reproduction
 from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, Loaded, load_scenario, scenarios
 from raftmon.driver.scenarios.runner import (
     attempts,
@@ -178,7 +179,7 @@ def test_a_call_is_gone_on_with_where_it_was_interrupted(tmp_path, monkeypatch, 
             raise KeyboardInterrupt
         return outcome
 
-    monkeypatch.setattr(reproduce, "play_once", play_once)
+    monkeypatch.setattr(reproduction, "play_once", play_once)
     asked = ["reproduce", "etcd-18089", "nats-cas", "--repeat", "2", "--jobs", "1", "--store", str(tmp_path)]
     assert main(asked) == 130
     assert "--resume goes on" in capfd.readouterr().err
@@ -201,7 +202,7 @@ def test_after_a_scenario_commands_take_the_run_that_shows_the_bug(tmp_path, mon
         folder.save("results.json", {"scenario": {**outcome, "title": "writers win"}})
         return outcome
 
-    monkeypatch.setattr(reproduce, "play_once", play_once)
+    monkeypatch.setattr(reproduction, "play_once", play_once)
     assert main(["reproduce", "nats-cas", "--jobs", "1", "--store", str(tmp_path)]) == 0
     shown = runs[AFFECTED].path
     assert f"raftmon explain {shown}" in capfd.readouterr().out

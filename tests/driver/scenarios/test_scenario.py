@@ -16,7 +16,6 @@ from raftmon.adapters.registry import system
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.cli import main
-from raftmon.driver.cli.scenario import KINDS, new_scenario
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.cluster.options import RULES, first_rules
@@ -25,6 +24,8 @@ from raftmon.driver.scenarios.loader import AttemptOutcome, load_scenario, scena
 from raftmon.driver.scenarios.runner import Reproduced, Side, recorded, to_reproduce
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.scenarios.stage import Stage
+from raftmon.driver.scenarios.templates import KINDS, new_scenario
+from raftmon.driver.scenarios.worker import played
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.cluster_fixture import RecordedClient
 from raftmon.monitor.rules.language import parse_rule

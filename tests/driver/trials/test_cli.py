@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from raftmon.driver.analysis.results.statistics import Observation
-from raftmon.driver.cli import compare, main
+from raftmon.driver.cli import main
+from raftmon.driver.scenarios.experiments import side_by_side
 from raftmon.driver.trials.pools import COLUMNS
 
 
@@ -40,8 +41,10 @@ def test_a_comparison_goes_on_where_it_was_interrupted(
             raise KeyboardInterrupt
         return {**dict.fromkeys(COLUMNS), "verdict": "valid", "path": f"{store}/{len(begun)}"}
 
-    monkeypatch.setattr(compare, "judged", run)
-    monkeypatch.setattr(compare, "observe", lambda folder: Observation("valid", 0.0, 0.0, int(folder.path.name), 0, 0))
+    monkeypatch.setattr(side_by_side, "judged", run)
+    monkeypatch.setattr(
+        side_by_side, "observe", lambda folder: Observation("valid", 0.0, 0.0, int(folder.path.name), 0, 0)
+    )
     asked = ["compare", "--systems", "memory,nothing", "--repeat", "2", "--json", "--store", str(tmp_path)]
     options = ["--", "--fault", "none"]
     assert main([*asked, *options]) == 130

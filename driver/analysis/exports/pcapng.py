@@ -1,0 +1,63 @@
+"""Writes a capture for Wireshark, with Raft messages as the comments of packets."""
+
+from __future__ import annotations
+
+import sqlite3
+from pathlib import Path
+
+from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.packets.pcapng_writer import PcapngWriter
+
+_MAX_COMMENT_LENGTH = 8000
+_BATCH = 1000
+
+
+def write_commented_capture(connection: sqlite3.Connection, capture: Path, target: Path) -> tuple[int, int]:
+    """Copy a capture, with each message as a comment on its last packet. Return the numbers of packets and comments."""
+    rows = connection.execute("SELECT * FROM messages ORDER BY last_packet, id")
+    row = rows.fetchone()
+    writer = PcapngWriter((), 0, "raftmon export")
+    interfaces: dict[str, int] = {}
+    packets = comments = 0
+
+    with target.open("wb") as file:
+        blocks = [writer.header]
+        for packet in read_capture(capture):
+            parts = [packet.comment] if packet.comment else []
+            has_message = False
+            while row is not None and row["last_packet"] <= packet.number:
+                if row["last_packet"] == packet.number:
+                    parts.append(describe(row))
+                    has_message = True
+                row = rows.fetchone()
+
+            if packet.interface not in interfaces:
+                interfaces[packet.interface] = len(interfaces)
+                blocks.append(writer.interface(packet.interface or "capture"))
+            comment = "; ".join(parts)[:_MAX_COMMENT_LENGTH]
+            blocks.append(writer.packet(interfaces[packet.interface], packet.time_ns, packet.data, comment))
+
+            packets += 1
+            comments += has_message
+            if len(blocks) >= _BATCH:
+                file.write(b"".join(blocks))
+                blocks.clear()
+        file.write(b"".join(blocks))
+    return packets, comments
+
+
+def describe(row: sqlite3.Row) -> str:
+    """Format a row of the message database as one line."""
+    text = f"{row['kind']} {row['source'] or '?'}->{row['target'] or '?'} term {row['term']} index {row['log_index']}"
+    entries = f"{row['entries']} entries"
+    if row["first_index"]:
+        entries = f"entries {row['first_index']}..{row['last_index']}"
+    parts = {
+        "entries": entries,
+        "commit_index": f"commit {row['commit_index']}",
+        "snapshot_index": f"snapshot {row['snapshot_index']}",
+        "reject": f"rejected hint {row['reject_hint']}",
+        "grp": f"group {row['grp']}",
+    }
+    text = " ".join([text, *(part for column, part in parts.items() if row[column])])
+    return text if row["first_packet"] == row["last_packet"] else f"{text} (from packet {row['first_packet']})"

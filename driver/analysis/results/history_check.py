@@ -1,0 +1,81 @@
+"""Checks a recorded history with the checkers and limits that the caller chooses."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from raftmon.driver.analysis.applications.verdict import check_applications
+from raftmon.driver.analysis.results.recovery import kept_last_reads, kept_of_nodes, read_kept_results
+from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
+from raftmon.driver.analysis.results.verdict import stores_result
+from raftmon.driver.analysis.results.wire import wire_results
+from raftmon.driver.checkers.assumptions import Assumptions
+from raftmon.driver.checkers.base import Checker, Result
+from raftmon.driver.checkers.runner import MEMORY_MB, TIMEOUT_S, check_safely
+from raftmon.driver.checkers.selection import checkers_for, chosen_checkers
+from raftmon.driver.checkers.supported_operations import PerKey, explaining
+from raftmon.driver.histories.history import History
+from raftmon.driver.storage.run_folder import RunFolder
+
+
+@dataclass(frozen=True, slots=True)
+class CheckConfig:
+    """How to check a history. Without ``checkers``, the history selects them. The limits apply to each checker."""
+
+    checkers: Sequence[str] = ()
+    level: str | None = None
+    per_key: bool = False
+    explain: bool = False
+    timeout_s: float = TIMEOUT_S
+    memory_mb: float = MEMORY_MB
+    trusted: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryCheck:
+    """The selected checkers, their results, and the results on the other files of the history's run."""
+
+    checkers: Sequence[Checker]
+    history_results: list[Result]
+    run_results: list[Result]
+
+
+def check_history(
+    history: History,
+    config: CheckConfig,
+    show_progress: Callable[[str], contextlib.AbstractContextManager[object]] = contextlib.nullcontext,
+) -> HistoryCheck:
+    """Check a recorded history. Each checker runs inside ``show_progress(its name)``."""
+    run_config = history.meta.config.get("config", history.meta.config)
+    workload = str(run_config.get("workload", "")) if isinstance(run_config, dict) else ""
+    if config.checkers:
+        checkers = [Assumptions(), *chosen_checkers(config.checkers, history, level=config.level)]
+    else:
+        checkers = checkers_for(workload, history, level=config.level, trusted=config.trusted)
+
+    results = []
+    for selected in checkers:
+        if config.per_key and not isinstance(selected, Assumptions):
+            selected = PerKey(selected)
+        if config.explain:
+            selected = explaining(selected, config.timeout_s)
+        with show_progress(selected.name):
+            results.append(check_safely(selected, history, config.timeout_s, config.memory_mb))
+
+    return HistoryCheck(checkers, results, _check_run_files(history, workload, config))
+
+
+def _check_run_files(history: History, workload: str, config: CheckConfig) -> list[Result]:
+    """Return the results on what a run recorded besides its history. Empty if the history is not a run's."""
+    if history.meta.folder is None:
+        return []
+
+    folder = RunFolder(history.meta.folder)
+    results = [*kept_last_reads(folder, history), *kept_of_nodes(folder), *read_kept_results(folder, [EXPERIMENT])]
+    results += check_applications(folder.path)
+    if not config.checkers:
+        results += wire_results(folder, history, workload)
+        results += stores_result(folder, list(history.meta.config.get("nodes") or ()))
+    return results

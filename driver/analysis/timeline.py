@@ -1,0 +1,187 @@
+"""Merges the elections, faults, rules and outages of a recording into one list of events."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Any
+
+import numpy as np
+import orjson
+
+from raftmon.driver.analysis.applications.timeline import list_application_lines
+from raftmon.driver.analysis.messages.milestones import find_milestones
+from raftmon.driver.analysis.messages.source import MessageSource, timed_lines
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.statistics import client_outages
+from raftmon.driver.checkers.availability.rule_windows import rule_windows
+from raftmon.driver.histories.history import NEVER
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.storage.run_folder import CONFIG, NODE_ENDS, RESULTS, RunFolder
+from raftmon.monitor.fidelity import standstills
+from raftmon.monitor.raft.tracker import PRE_CANDIDATE, SUPERSEDED
+from raftmon.setup.errors import InputError
+
+_Line = tuple[int, str, str]
+_LINES_PER_TOPIC = 20
+_DETAIL_PATTERN = re.compile(r"^wire: \S+ is (in term|the leader|a follower|a candidate)|^status: .* reports ")
+"""What other lines say too: a new leader, an election."""
+_BECAME = {
+    SUPERSEDED: "is superseded: another node leads a newer term",
+    PRE_CANDIDATE: "is a pre-candidate: it asks for pre-votes, and stays in its term",
+}
+_DEPOSED = "SELECT kind, term, source FROM messages WHERE last_packet = ? AND target = ? ORDER BY term DESC LIMIT 1"
+
+
+def build_timeline(
+    source: MessageSource, outage_ms: float, *, verbose: bool, warn: Callable[[str], None]
+) -> list[_Line]:
+    """Return the time, the origin and the text of each event, in order. Times are those of the message database."""
+    offset_ns = source.run_offset_ns
+    events = [] if source.folder is None else list(timed_lines(source.folder / "events.jsonl"))
+    node_ends = [
+        (event["time_ns"] + offset_ns, event.get("node")) for event in events if event.get("event") in NODE_ENDS
+    ]
+    lines = [*_list_raft_events(source, node_ends), *_list_milestones(source, verbose=verbose)]
+
+    if source.folder is not None:
+        folder = RunFolder(source.folder)
+        began_ns = None if source.began_ns is None else source.began_ns - offset_ns
+        run_lines = [
+            *_list_events(events),
+            *_list_monitor_events(folder.read("monitor.json")),
+            *list_application_lines(folder.path, verbose=verbose),
+            *_list_outages(folder, began_ns, outage_ms, warn),
+        ]
+        lines += [(time_ns + offset_ns, origin, text) for time_ns, origin, text in run_lines]
+
+    if not verbose:
+        lines = [
+            (time_ns, origin, text)
+            for time_ns, origin, text in lines
+            if not _DETAIL_PATTERN.search(f"{origin}: {text}")
+        ]
+    return sorted(lines, key=lambda line: line[0])
+
+
+def _list_raft_events(source: MessageSource, ends: Sequence[tuple[int, Any]]) -> Iterator[_Line]:
+    """Yield changes of term and role, elections and violations. ``ends`` has the time and node of each process exit."""
+    connection = source.connection
+    roles: dict[tuple[str, str], tuple[str, int]] = {}
+    leaders: dict[tuple[str, str], str] = {}
+    for row in connection.execute("SELECT * FROM changes ORDER BY rowid"):
+        group = f" ({row['grp']})" if row["grp"] else ""
+        packet = f"  [packet {row['packet']}]"
+        match row["what"]:
+            case "term":
+                text = f"{row['node']} is in term {row['value']}"
+            case "leader":
+                text = f"{row['node']} LEADS term {row['value']}"
+                leaders[row["grp"], row["value"]] = row["node"]
+            case "role":
+                previous_role, since_ns = roles.get((row["grp"], row["node"]), ("", 0))
+                # A leader that was restarted in between did not step down.
+                ended = any(node == row["node"] and since_ns <= at_ns <= row["time_ns"] for at_ns, node in ends)
+                was_leader = previous_role == "leader" and not ended
+                roles[row["grp"], row["node"]] = row["value"], row["time_ns"]
+                article = "the" if row["value"] == "leader" else "a"
+                change = _BECAME.get(row["value"], f"is {article} {row['value']}")
+                text = f"{row['node']} {change}"
+                if was_leader and row["value"] == "follower":
+                    cause = connection.execute(_DEPOSED, (row["packet"], row["node"])).fetchone()
+                    why = f": {cause['kind']} of term {cause['term']} from {cause['source']}" if cause else ""
+                    text = f"{row['node']} steps down{why}"
+            case _:
+                continue
+        yield row["time_ns"], "wire", text + group + packet
+
+    for row in connection.execute("SELECT * FROM elections ORDER BY start_ns"):
+        group = f" ({row['grp']})" if row["grp"] else ""
+        silent = f" for {row['silent_ms']:.0f} ms" if row["silent_ms"] is not None else ""
+        votes = ", ".join(orjson.loads(row["votes"])) or "no node"
+        if row["end_ns"] is None:
+            leader = leaders.get((row["grp"], str(row["term"])))
+            result = "no winner was seen" if leader is None else f"{leader} led that term already"
+        else:
+            result = f"{row['winner']} led {(row['end_ns'] - row['start_ns']) / 1e6:.1f} ms later"
+        candidacy = f"{row['candidate']} is a candidate ({row['cause']}{silent})"
+        yield row["start_ns"], "wire", f"election of term {row['term']}: {candidacy}, votes of {votes}; {result}{group}"
+    for row in connection.execute("SELECT * FROM violations ORDER BY id"):
+        yield row["time_ns"], "BROKEN", f"{row['invariant']}: {row['sentence']}"
+
+
+def _list_milestones(source: MessageSource, *, verbose: bool) -> Iterator[_Line]:
+    """Yield the milestones. Unless ``verbose``, a frequent topic is cut short, so that it does not bury elections."""
+    counts: Counter[str] = Counter()
+    for milestone in find_milestones(source.connection):
+        counts[milestone.topic] += 1
+        if verbose or counts[milestone.topic] <= _LINES_PER_TOPIC:
+            yield milestone.time_ns, "wire", milestone.text
+        elif counts[milestone.topic] == _LINES_PER_TOPIC + 1:
+            yield milestone.time_ns, "wire", f"further lines about {milestone.topic} are left out; -v prints all"
+
+
+def _list_events(events: Iterable[dict[str, Any]]) -> Iterator[_Line]:
+    for event in events:
+        name = str(event.get("event", ""))
+        if name == "status":
+            facts = ", ".join(f"{key} {event[key]}" for key in ("term", "role", "leader", "commit") if key in event)
+            silent = event.get("role") == "silent"
+            text = f"{event.get('node')} does not respond" if silent else f"{event.get('node')} reports {facts}"
+            yield event["time_ns"], "status", text
+        elif name == "health after fault":
+            answers = "answers" if event.get("healthy") else "does not answer"
+            yield event["time_ns"], "fault", f"a quorum {answers} after {event.get('fault')}"
+        elif "fault" in event:
+            label = str(event["fault"])
+            text = str(event.get("sentence") or "").removeprefix(f"{label} healed")
+            receipt = f", {event['receipt']}: {event['shown_by']}" if "receipt" in event and "shown_by" in event else ""
+            yield event["time_ns"], "fault", f"{name}: {label}{text and ', '}{text}{receipt}"
+        elif name.startswith("node "):
+            yield event["time_ns"], "node", f"{event.get('node')} {name.removeprefix('node ')}"
+        elif name in ("workload began", "workload ended", "run ended"):
+            yield event.get("begin_ns", event["time_ns"]), "run", name  # the order to begin is logged ahead of time
+
+
+def _list_monitor_events(counters: dict[str, Any]) -> Iterator[_Line]:
+    """Yield the start and the end of each rule, and the stalls of raftmon's own processes."""
+    for window in rule_windows(counters):
+        yield window["start_ns"], "rule", f"in force: {window['did']}"
+        if window["stop_ns"] is not None:
+            yield window["stop_ns"], "rule", f"over: {window['name']}"
+
+    for stall in standstills(counters):
+        if stall.began_ns is not None:
+            yield stall.began_ns, "monitor", f"the {stall.process} stood still for {stall.ms / 1000:.1f} s"
+
+
+def _list_outages(
+    folder: RunFolder, began_ns: int | None, outage_ms: float, warn: Callable[[str], None]
+) -> Iterator[_Line]:
+    """Yield the clients' outages. A run without results is taken to end with the last event of its history."""
+    path = folder.path / "history.jsonl"
+    if not path.exists() or not path.stat().st_size:
+        return  # the clients have not begun
+    try:
+        history = read_history(path)
+    except InputError as error:
+        warn(f"the clients' outages are not known: {error}")
+        return
+
+    calls_ns = history.columns.call_ns
+    returns_ns = history.columns.return_ns
+    if not len(calls_ns):
+        return
+
+    facts = RunFacts.from_json(folder.load(RESULTS) or {})
+    if facts.began_ns is None:
+        facts.began_ns = int(calls_ns.min()) if began_ns is None else began_ns
+    if facts.ended_ns is None:
+        facts.ended_ns = int(max(calls_ns.max(), returns_ns[returns_ns != NEVER].max(initial=0)))
+
+    config = (folder.load(CONFIG) or {}).get("config", {})
+    for outage in client_outages(history, config, facts, outage_ms):
+        start_ns = facts.began_ns + round(outage["start_s"] * 1e9)
+        invoked = np.count_nonzero((calls_ns >= start_ns) & (calls_ns < start_ns + outage["ms"] * 1e6))
+        yield start_ns, "clients", f"no operation succeeded for {outage['ms']:.0f} ms ({invoked} invoked)"

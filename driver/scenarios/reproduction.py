@@ -1,0 +1,142 @@
+"""Runs scenarios on their affected versions and controls, and reports the progress."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from raftmon.driver.quantities import counted
+from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome, Loaded
+from raftmon.driver.scenarios.records import AttemptResult
+from raftmon.driver.scenarios.runner import (
+    Attempt,
+    Reproduced,
+    Side,
+    attempts,
+    call_to_resume,
+    left_s,
+    made_by,
+    new_call,
+    not_set_up,
+    play_all,
+    play_once,
+    to_reproduce,
+)
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.setup.errors import RaftmonError
+
+_SHORTEST_ESTIMATE_S = 45  # a shorter remaining time is not reported
+
+
+@dataclass(frozen=True, slots=True)
+class ReproductionConfig:
+    """The scenarios to reproduce. ``affected`` and ``control`` replace their versions, and ``only`` selects a side."""
+
+    scenarios: list[Loaded]
+    store: Path
+    affected: str | None = None
+    control: str | None = None
+    only: str | None = None
+    repeat: int = 1
+    seed: int = 1
+    jobs: int = 1
+    resume: bool = False
+
+
+def reproduce_scenarios(config: ReproductionConfig, say: Callable[[str], None]) -> list[tuple[Loaded, Reproduced]]:
+    """Run the missing attempts, and return each scenario with its result. ``say`` gets the progress."""
+    results = [(loaded, to_reproduce(loaded, config.affected, config.control)) for loaded in config.scenarios]
+    wanted = attempts(results, config.repeat, config.seed, config.only)
+    call = (call_to_resume(config.store, results) if config.resume else None) or new_call(results)
+    progress = _Progress(results, len(wanted), config.jobs, say)
+
+    earlier = made_by(call, config.store) if config.resume else {}
+    for attempt in wanted:
+        if (outcome := earlier.get((*attempt.of, attempt.seed))) is not None:
+            progress.count(attempt, outcome)
+    missing = [attempt for attempt in wanted if (*attempt.of, attempt.seed) not in earlier]
+    progress.begin(missing)
+
+    def play(attempt: Attempt) -> AttemptResult:
+        began_s = time.time()
+        try:
+            return play_once(attempt, config.store, call)
+        except RaftmonError as error:
+            if len(config.scenarios) == 1:
+                raise
+            return not_set_up(f"{type(error).__name__}: {error}", began_s)  # the others are played all the same
+
+    try:
+        for attempt, outcome in play_all(missing, config.jobs, play, say):
+            progress.ended(attempt, outcome)
+    except KeyboardInterrupt:
+        raise KeyboardInterrupt("the same command with --resume goes on with it") from None
+
+    for _, result in results:  # the control may have started or ended later
+        if (run := result.affected.folders.get(AttemptOutcome.SHOWN)) and (folder := RunFolder(Path(run))).is_run:
+            folder.make_latest()
+    return results
+
+
+class _Progress:
+    """Adds each attempt to the result of its scenario, and reports it."""
+
+    def __init__(
+        self, results: list[tuple[Loaded, Reproduced]], total: int, jobs: int, say: Callable[[str], None]
+    ) -> None:
+        self._results = {loaded.scenario.name: (loaded.scenario, result) for loaded, result in results}
+        self._say = say
+        self._total = total
+        self._jobs = jobs
+        self._done_count = 0
+        self._pending: list[Attempt] = []
+        self._spent_s: dict[tuple[str, str], list[float]] = {}
+
+    def begin(self, missing: list[Attempt]) -> None:
+        """Announce the scenarios and the number of attempts."""
+        self._pending = list(missing)
+        for scenario, result in self._results.values():
+            needs = [f"needs: {scenario.needs}"] if scenario.needs else []
+            self._say("\n  ".join([f"{scenario.name}: {scenario.title}", *scenario.sources, *needs]))
+            if result.control is None:
+                reason = "left out" if scenario.control or scenario.control_options else "none is known"
+                self._say(f"  no control: {scenario.why_no_control or reason}")
+
+        resumed = f", {self._done_count} of them there already" if self._done_count else ""
+        self._say(f"{counted(self._total, 'attempt')}{resumed}, {min(self._jobs, max(len(missing), 1))} at a time")
+
+    def count(self, attempt: Attempt, outcome: AttemptResult) -> Side:
+        """Add an attempt to the affected version or the control, and return that side."""
+        _, result = self._results[attempt.loaded.scenario.name]
+        side = result.affected if attempt.side == AFFECTED else result.control
+        assert side is not None, "an attempt on the control has one"
+
+        side.add(outcome)
+        self._done_count += 1
+        self._spent_s.setdefault(attempt.of, []).append(outcome["ended_s"] - outcome["began_s"])
+        return side
+
+    def ended(self, attempt: Attempt, outcome: AttemptResult) -> None:
+        """Count and report an attempt. The details of a bug are reported only when it first shows."""
+        scenario = attempt.loaded.scenario
+        side = self.count(attempt, outcome)
+        self._pending.remove(attempt)
+
+        remaining_s = left_s(self._pending, self._spent_s, self._jobs) if self._pending else None
+        estimate = ""
+        if remaining_s is not None and remaining_s > _SHORTEST_ESTIMATE_S:
+            estimate = f"; about {max(1, round(remaining_s / 60))} min left"
+        title = f"{self._done_count} of {self._total}: {scenario.name} on {side.label}"
+        self._say(f"{title}: {outcome['outcome']} ({outcome['seconds']:.1f} s){estimate}")
+
+        shown = outcome["outcome"] == AttemptOutcome.SHOWN
+        if outcome["sentence"] and (not shown or side.shown == 1):
+            lines = [outcome["sentence"]]
+            if shown and scenario.promise:
+                lines.append(f"promised: {scenario.promise} {scenario.promise_source}".strip())
+            lines += [f"blame: {blame}" for blame in dict.fromkeys(outcome.get("blame", []))]
+            if outcome["run"]:
+                lines.append(f"run: {outcome['run']}")
+            self._say("\n".join(f"    {line}" for line in lines))
