@@ -30,7 +30,7 @@ from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.releases.bayesian_search import MOST, MOST_OF_RARE, RowVerdict
 from raftmon.driver.releases.bisect import (
-    mended_and_begun,
+    find_fixes_and_origins,
     to_json,
 )
 from raftmon.driver.releases.bisect_runner import (
@@ -118,7 +118,7 @@ def main(arguments: argparse.Namespace) -> int:
             repository = Repository(arguments.git)
             bisection = bisect_commits(config, repository, build, _read_commits(arguments, repository), say, report)
 
-    fixed_in, began_in = mended_and_begun(bisection.results)
+    fixed_in, began_in = find_fixes_and_origins(bisection.results)
     if arguments.json:
         output = {
             "scenario": scenario.name,

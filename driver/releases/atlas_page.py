@@ -25,10 +25,16 @@ _FAULTS = (
 
 
 def _about(table: AtlasTable) -> tuple[str, str]:
+    """Return the legend of a table, and a sentence on how it was measured."""
     seconds = table.seconds
-    took = f"{seconds:.0f} s" if seconds < 120 else f"{seconds / 60:.0f} minutes"
-    took = f"{seconds / 3600:.1f} hours" if seconds >= 7200 else took
-    measured = "".join(f" {one}." for one in table.measured if one)
+    if seconds < 2 * 60:
+        took = f"{seconds:.0f} s"
+    elif seconds < 2 * 3600:
+        took = f"{seconds / 60:.0f} minutes"
+    else:
+        took = f"{seconds / 3600:.1f} hours"
+
+    measured = "".join(f" {provenance}." for provenance in table.measured if provenance)
     return (
         _BUGS if table.system else _FAULTS,
         f"{counted(table.runs, 'run')}, which took {took} one after the other.{measured}",
@@ -40,7 +46,7 @@ def _short(table: AtlasTable, column: str) -> str:
     return column.partition("@")[2] if table.system else column
 
 
-def _heads(table: AtlasTable, first: str) -> list[str]:
+def _list_headings(table: AtlasTable, first: str) -> list[str]:
     """Return the headings of a table. ``first`` is that of its bugs."""
     heads = [first, *_FACTS] if table.system else ["system"]
     return heads + [_short(table, column) for column in table.columns]
@@ -53,15 +59,15 @@ def html(tables: Sequence[AtlasTable]) -> str:
         tables=tables,
         anchor=lambda title: re.sub(r"\W+", "-", title.lower()).strip("-"),
         about=_about,
-        heads=_heads,
+        heads=_list_headings,
         facts=_facts,
         short=_short,
         is_web_address=is_web_address,
     )
 
 
-def _spans(row: AtlasRow) -> tuple[str, str]:
-    """The first releases with it and without it, as measured."""
+def _format_first_releases(row: AtlasRow) -> tuple[str, str]:
+    """Return two texts: the first measured releases with the bug, and the first without it."""
     since = row.since()
     if not since.with_it:
         measured = any(cell.shown is not None for cell in row.cells.values())
@@ -73,21 +79,21 @@ def _spans(row: AtlasRow) -> tuple[str, str]:
 def _facts(row: AtlasRow) -> dict[str, str]:
     """Return what is known of a bug, by heading."""
     status = format_status(row.status or BugStatus.UNKNOWN, row.fixed_in, row.fixed)
-    texts = (row.needs or "–", row.control or "–", *_spans(row), status)
+    texts = (row.needs or "–", row.control or "–", *_format_first_releases(row), status)
     return dict(zip(_FACTS, texts, strict=True))
 
 
 def markdown(tables: Sequence[AtlasTable]) -> str:
-    """The same without what a cell opens to; what is promised follows each table."""
+    """Return the tables as Markdown, without the details of cells. Documented promises follow each table."""
     lines = []
     for table in tables:
-        heads = map(markdown_text, _heads(table, "command"))
+        heads = map(markdown_text, _list_headings(table, "command"))
         lines += [
             f"## {markdown_text(table.title)}",
             "",
             " ".join(map(markdown_text, _about(table))),
             "",
-            *markdown_table([*heads], (_texts(table, row) for row in table.rows)),
+            *markdown_table([*heads], (_format_row(table, row) for row in table.rows)),
             "",
             *_notes(table),
             "",
@@ -95,22 +101,22 @@ def markdown(tables: Sequence[AtlasTable]) -> str:
     return "\n".join(lines)
 
 
-def _texts(table: AtlasTable, row: AtlasRow) -> Iterator[str]:
-    yield from _described(table, row)
+def _format_row(table: AtlasTable, row: AtlasRow) -> Iterator[str]:
+    yield from _format_row_start(table, row)
     for cell in map(row.cells.get, table.columns):
-        yield _bold(cell) if cell is not None else "–"
+        yield _format_cell(cell) if cell is not None else "–"
 
 
-def _described(table: AtlasTable, row: AtlasRow) -> list[str]:
+def _format_row_start(table: AtlasTable, row: AtlasRow) -> list[str]:
     """The first cells of a row: the system, or the command that shows a bug, and what is known of it."""
     if not table.system:
         return [markdown_text(row.name)]
     commands = (cell.command.partition(" --affected ")[0] for cell in row.cells.values())
-    command = next((one for one in commands if one.startswith("raftmon reproduce ")), row.name)
-    *known, _status = _facts(row).values()
+    command = next((text for text in commands if text.startswith("raftmon reproduce ")), row.name)
+    *facts, _status = _facts(row).values()
     source = row.fixed_source or row.status_source
     status = link_status(row.status or BugStatus.UNKNOWN, row.fixed_in, source, row.fixed)
-    return [markdown_code(command), *map(markdown_text, known), status]
+    return [markdown_code(command), *map(markdown_text, facts), status]
 
 
 def _notes(table: AtlasTable) -> Iterator[str]:
@@ -124,6 +130,6 @@ def _notes(table: AtlasTable) -> Iterator[str]:
             yield f"- {markdown_code(row.name)}:{about}{promise}{disagrees}"
 
 
-def _bold(cell: AtlasCell) -> str:
+def _format_cell(cell: AtlasCell) -> str:
     text = f"**{markdown_text(cell.said)}**" if cell.means == BAD else markdown_text(cell.said)
     return "; ".join((text, *map(markdown_text, cell.facts)))

@@ -16,13 +16,14 @@ from dataclasses import dataclass
 
 from raftmon.driver.trials.repeats import Repeats
 
-MOST, MOST_OF_RARE = 60, 180
+MOST = 60
+MOST_OF_RARE = 180
 """After this number of attempts without an answer there is none; the second is for a bug that was seen."""
 RAREST = 0.2
 """A bug that shows in fewer attempts than this may be taken for none."""
 _SURE = 0.99
 _DOUBT = 0.05  # of there being no change: above it the ends of a row are asked again
-_CLOSE = 3  # attempts that each neighbour of a change has at least
+_MIN_NEIGHBOUR_ATTEMPTS = 3  # attempts that each neighbour of a change has at least
 _LIKELY = 0.8
 _WEIGHT = 10.0  # of what other rows have taught, in attempts
 
@@ -39,10 +40,10 @@ class Rates:
 
     def taught(self, has: Repeats, free: Repeats) -> Rates:
         """Return the rates after another row, whose versions with and without the bug had these attempts."""
-        return Rates(_taught(self.has, has), _taught(self.free, free))
+        return Rates(_update_prior(self.has, has), _update_prior(self.free, free))
 
 
-def _taught(before: tuple[float, float], tally: Repeats) -> tuple[float, float]:
+def _update_prior(before: tuple[float, float], tally: Repeats) -> tuple[float, float]:
     share = min(1.0, _WEIGHT / tally.of) if tally.of else 0.0
     return before[0] + share * tally.shown, before[1] + share * tally.quiet
 
@@ -86,7 +87,7 @@ def rarest_seen(quiet: int) -> float:
     return 1 - (1 - _SURE) ** (1 / quiet) if quiet else 1.0
 
 
-def _free(tally: Repeats, rarest: float) -> bool:
+def _is_surely_free(tally: Repeats, rarest: float) -> bool:
     """Whether a version that shows the bug in a share ``rarest`` of attempts would have shown it more often."""
     chances = (math.comb(tally.of, n) * rarest**n * (1 - rarest) ** (tally.of - n) for n in range(tally.shown + 1))
     return sum(chances) <= (1 - _SURE) / 2  # half, as it is asked after each attempt
@@ -104,47 +105,61 @@ def next_step(
     ``at_once`` attempts are made at a time. All versions count as free only if a bug that shows in a share ``rarest``
     of attempts would have been seen at both ends.
     """
-    answer, places = _decided(row, rates or Rates(), rarest)
-    if answer is not None and not places:
+    answer, positions = _decide(row, rates or Rates(), rarest)
+    if answer is not None and not positions:
         return answer
-    shown = any(tally.shown for tally in row)
-    if sum(tally.of for tally in row) < (most or (MOST_OF_RARE if shown else MOST)):
-        return RowStep(RowVerdict.ASK, _spread(places, row, at_once))
-    return RowStep(RowVerdict.OPEN) if answer is None or answer.verdict is RowVerdict.CHANGE or shown else answer
+
+    bug_was_seen = any(tally.shown for tally in row)
+    default_limit = MOST_OF_RARE if bug_was_seen else MOST
+    if sum(tally.of for tally in row) < (most or default_limit):
+        return RowStep(RowVerdict.ASK, _spread(positions, row, at_once))
+
+    # At the limit, the only unconfirmed answer that counts is that no version has the bug.
+    if answer is None or answer.verdict is RowVerdict.CHANGE or bug_was_seen:
+        return RowStep(RowVerdict.OPEN)
+    return answer
 
 
-def _decided(row: Sequence[Repeats], rates: Rates, rarest: float) -> tuple[RowStep | None, Sequence[int]]:
+def _decide(row: Sequence[Repeats], rates: Rates, rarest: float) -> tuple[RowStep | None, Sequence[int]]:
     """Return the answer, or None if there is none yet, and the positions that need more attempts."""
-    ends, has = sorted({0, len(row) - 1}), _all_have(sum(row, Repeats()))
-    enough = all(row[place].of >= 2 for place in ends)
+    ends = sorted({0, len(row) - 1})
+    all_have_bug = _all_have(sum(row, Repeats()))
+    ends_were_tried = all(row[index].of >= 2 for index in ends)
     if len(row) == 1:
-        with_it, free = (math.exp(_evidence(row[0], prior)) for prior in (rates.has, rates.free))
-        has, same, between = with_it > free, max(with_it, free) / (with_it + free), [0.0]
+        affected, free = (math.exp(_log_likelihood(row[0], prior)) for prior in (rates.has, rates.free))
+        all_have_bug = affected > free
+        p_no_change = max(affected, free) / (affected + free)
+        p_change_after = [0.0]
     else:
-        same, births, cures = _weighed(row, rates)
-        between = [birth + cure for birth, cure in zip(births, cures, strict=True)]
-    if enough and same >= _SURE:
+        p_no_change, p_introduced, p_fixed = _compute_posterior(row, rates)
+        p_change_after = [introduced + fixed for introduced, fixed in zip(p_introduced, p_fixed, strict=True)]
+
+    if ends_were_tried and p_no_change >= _SURE:
         # A rare bug may hide in a few attempts, so *free* needs more of them.
-        unsure = [place for place in ends if has is False and not _free(row[place], rarest)]
-        return RowStep(RowVerdict.SAME, has_after=has, chance=same), unsure
-    last = max(range(len(between)), key=between.__getitem__)
-    if between[last] >= _SURE:
-        has_after = births[last] > cures[last]
-        answer = RowStep(RowVerdict.CHANGE, (), last, has_after, between[last])
+        unsure = [index for index in ends if all_have_bug is False and not _is_surely_free(row[index], rarest)]
+        return RowStep(RowVerdict.SAME, has_after=all_have_bug, chance=p_no_change), unsure
+
+    last = max(range(len(p_change_after)), key=p_change_after.__getitem__)
+    if p_change_after[last] >= _SURE:
+        has_after = p_introduced[last] > p_fixed[last]
+        answer = RowStep(RowVerdict.CHANGE, (), last, has_after, p_change_after[last])
         return answer, _to_confirm(row, last, has_after=has_after)
-    return None, ends if not enough or same > _DOUBT or len(row) == 1 else _dividing(row, between)
+
+    if not ends_were_tried or p_no_change > _DOUBT or len(row) == 1:
+        return None, ends
+    return None, _choose_split(row, p_change_after)
 
 
 def _to_confirm(row: Sequence[Repeats], last: int, *, has_after: bool) -> list[int]:
     """Return the neighbours of a change that need more attempts: the bug must show on one, and not on the other."""
-    has, free = (last + 1, last) if has_after else (last, last + 1)
-    seen = sum(row[last + 1 :] if has_after else row[: last + 1], Repeats())
-    again = [place for place in (last, last + 1) if row[place].of < _CLOSE]
-    if not row[has].shown:
-        again.append(has)
-    if not _free(row[free], rarest_of(seen, RAREST / 2)):
-        again.append(free)
-    return list(dict.fromkeys(again))
+    affected, free = (last + 1, last) if has_after else (last, last + 1)
+    affected_tally = sum(row[last + 1 :] if has_after else row[: last + 1], Repeats())
+    to_repeat = [index for index in (last, last + 1) if row[index].of < _MIN_NEIGHBOUR_ATTEMPTS]
+    if not row[affected].shown:
+        to_repeat.append(affected)
+    if not _is_surely_free(row[free], rarest_of(affected_tally, RAREST / 2)):
+        to_repeat.append(free)
+    return list(dict.fromkeys(to_repeat))
 
 
 def _all_have(tally: Repeats) -> bool | None:
@@ -154,52 +169,65 @@ def _all_have(tally: Repeats) -> bool | None:
     return None if tally.shown * 4 >= tally.of else False
 
 
-def _spread(places: Sequence[int], row: Sequence[Repeats], count: int) -> tuple[int, ...]:
+def _spread(positions: Sequence[int], row: Sequence[Repeats], count: int) -> tuple[int, ...]:
     """Return ``count`` attempts on these positions, first on those with the fewest."""
-    tried = {place: row[place].of for place in places}
-    made = []
+    attempts = {position: row[position].of for position in positions}
+    chosen = []
     for _ in range(count):
-        place = min(tried, key=lambda one: (tried[one], one))
-        tried[place] += 1
-        made.append(place)
-    return tuple(made)
+        position = min(attempts, key=lambda candidate: (attempts[candidate], candidate))
+        attempts[position] += 1
+        chosen.append(position)
+    return tuple(chosen)
 
 
-def _dividing(row: Sequence[Repeats], between: Sequence[float]) -> Sequence[int]:
+def _choose_split(row: Sequence[Repeats], p_change_after: Sequence[float]) -> Sequence[int]:
     """Return the positions that divide the likely changes most evenly, or the neighbours of a likely one."""
-    if max(between) / sum(between) >= _LIKELY:
-        last = between.index(max(between))
+    if max(p_change_after) / sum(p_change_after) >= _LIKELY:
+        last = p_change_after.index(max(p_change_after))
         return last, last + 1
-    total, before, uneven = sum(between), 0.0, []
-    for place in range(len(row)):
-        uneven.append(round(abs(before - total / 2), 3))
-        before += between[place] if place < len(between) else 0.0
-    return [place for place, value in enumerate(uneven) if value == min(uneven)]
+    total = sum(p_change_after)
+    p_before = 0.0
+    imbalances = []
+    for index in range(len(row)):
+        imbalances.append(round(abs(p_before - total / 2), 3))
+        p_before += p_change_after[index] if index < len(p_change_after) else 0.0
+    return [index for index, value in enumerate(imbalances) if value == min(imbalances)]
 
 
-def _weighed(row: Sequence[Repeats], rates: Rates) -> tuple[float, list[float], list[float]]:
+def _compute_posterior(row: Sequence[Repeats], rates: Rates) -> tuple[float, list[float], list[float]]:
     """Return the probability of no change, and for each pair of neighbours that the bug begins or ends between them.
 
     By Bayes' rule. Before the attempts, no change and a change are equally likely, and so is each position.
     """
-    total, before = sum(row, Repeats()), Repeats()
+    total = sum(row, Repeats())
+    before = Repeats()
     unsteady = (1.0, 1.0)  # versions may also be alike in showing it now and then
-    same = [_evidence(total, prior) for prior in (rates.free, rates.has, unsteady)]
-    births, cures = [], []
+    log_same = [_log_likelihood(total, prior) for prior in (rates.free, rates.has, unsteady)]
+
+    log_introduced = []
+    log_fixed = []
     for tally in row[:-1]:
         before += tally
         after = Repeats(total.shown - before.shown, total.quiet - before.quiet)
-        births.append(_evidence(before, rates.free) + _evidence(after, rates.has))
-        cures.append(_evidence(before, rates.has) + _evidence(after, rates.free))
-    most = max(*same, *births, *cures)
-    no_change = sum(math.exp(one - most) for one in same) / len(same)
-    scale = 1 / (2 * len(births))
-    born, cured = ([scale * math.exp(one - most) for one in kind] for kind in (births, cures))
-    whole = no_change + sum(born) + sum(cured)
-    return no_change / whole, [one / whole for one in born], [one / whole for one in cured]
+        log_introduced.append(_log_likelihood(before, rates.free) + _log_likelihood(after, rates.has))
+        log_fixed.append(_log_likelihood(before, rates.has) + _log_likelihood(after, rates.free))
+
+    # Subtracting the largest logarithm keeps the exponentials from underflowing.
+    largest = max(*log_same, *log_introduced, *log_fixed)
+    no_change = sum(math.exp(weight - largest) for weight in log_same) / len(log_same)
+    scale = 1 / (2 * len(log_introduced))
+    introduced, fixed = (
+        [scale * math.exp(weight - largest) for weight in kind] for kind in (log_introduced, log_fixed)
+    )
+    normalizer = no_change + sum(introduced) + sum(fixed)
+    return (
+        no_change / normalizer,
+        [weight / normalizer for weight in introduced],
+        [weight / normalizer for weight in fixed],
+    )
 
 
-def _evidence(tally: Repeats, prior: tuple[float, float]) -> float:
+def _log_likelihood(tally: Repeats, prior: tuple[float, float]) -> float:
     """Return the logarithm of the probability of these attempts, if the rate is distributed like ``prior``."""
     return _log_beta(tally.shown + prior[0], tally.quiet + prior[1]) - _log_beta(*prior)
 

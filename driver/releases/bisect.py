@@ -21,6 +21,7 @@ from raftmon.adapters.registry import with_server
 from raftmon.driver.releases.bayesian_search import Rates, RowStep, RowVerdict, next_step, rarest_of, rarest_seen
 from raftmon.driver.releases.tables import since
 from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome, Loaded
+from raftmon.driver.scenarios.records import AttemptResult
 from raftmon.driver.scenarios.runner import Attempt, Side, not_set_up, play_all, play_once
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.matrix import Cell
@@ -34,12 +35,12 @@ FOLDER = "releases"
 _ROOMS = ("adapters", "monitor", "setup", "driver")
 # Folders of driver that only present results. A change in them keeps the stored answers valid.
 _PRESENTATION = ("cli/", "releases/", "serve/", "analysis/report/", "analysis/exports/")
-_BROKEN = 3
-_SEVERAL = 3
+_MAX_SETUP_FAILURES = 3
+_MIN_ATTEMPTS_FOR_RATE = 3
 
 
 @functools.cache
-def _raftmon() -> str:
+def _digest_of_raftmon() -> str:
     digest = hashlib.sha256()
     for room in _ROOMS:
         top = Path(str(files("raftmon") / room)).resolve()
@@ -52,21 +53,22 @@ def _raftmon() -> str:
 
 def state_of(loaded: Loaded, made_by: str = "") -> str:
     """Return a digest of raftmon, of the user's files of a scenario, and of how its servers are made."""
-    scenario, digest = loaded.scenario, hashlib.sha256(f"{_raftmon()} {made_by}\0".encode())
-    own = (loaded.where, scenario.system, scenario.workload, *scenario.codecs, *scenario.rules)
-    for name in own:
+    scenario = loaded.scenario
+    digest = hashlib.sha256(f"{_digest_of_raftmon()} {made_by}\0".encode())
+    user_files = (loaded.where, scenario.system, scenario.workload, *scenario.codecs, *scenario.rules)
+    for name in user_files:
         if is_file(name) and Path(name).is_file():
             digest.update(Path(name).read_bytes() + b"\0")
     digest.update(f"{scenario.start_timeout_s:g}".encode())
     return digest.hexdigest()[:16]
 
 
-def _short(version: str) -> str:
+def _abbreviate(version: str) -> str:
     return version[:12] if re.fullmatch(r"[0-9a-f]{40,64}", version) else version
 
 
-def _tally(asked: Side) -> Repeats:
-    return Repeats(asked.shown, asked.of - asked.shown - asked.not_set_up)
+def _tally(attempts: Side) -> Repeats:
+    return Repeats(attempts.shown, attempts.of - attempts.shown - attempts.not_set_up)
 
 
 class ScenarioAnswers:
@@ -86,14 +88,18 @@ class ScenarioAnswers:
         *,
         server: Callable[[str], str] = str,
         made_by: str = "",
-        play: Callable[[Attempt, Path, str], dict[str, Any]] = play_once,
+        play: Callable[[Attempt, Path, str], AttemptResult] = play_once,
     ) -> None:
         self.loaded = loaded
         self.jobs = 1 if loaded.scenario.alone else jobs
-        self._store, self._say, self._server, self._play = store, say, server, play
+        self._store = store
+        self._say = say
+        self._server = server
+        self._play = play
         self._state = state_of(loaded, made_by)
         self._by_version: dict[str, Side] = {}
         self._unbuilt: dict[str, str] = {}
+
         try:
             (store / FOLDER).mkdir(parents=True, exist_ok=True)
         except OSError as error:
@@ -101,10 +107,19 @@ class ScenarioAnswers:
         self._ledger = Ledger(store / FOLDER / "answers.sqlite")
         self._seeds: Counter[str] = Counter()
         self._names: dict[str, str] = {}
+
         for row in self._ledger.rows():
+            # The ledger is that of sweeps: its columns hold the scenario, the state and the version.
             if row["workload"] == loaded.scenario.name and row["fault"] == self._state:
-                outcome = {"outcome": row["verdict"], "sentence": row["sentence"], "run": row["path"]}
-                self._count(row["system"], int(row["seed"]), {**outcome, "seconds": row["seconds"] or 0.0})
+                outcome = AttemptResult(
+                    outcome=row["verdict"],
+                    sentence=row["sentence"],
+                    run=row["path"],
+                    seconds=row["seconds"] or 0.0,
+                    began_s=0.0,  # not stored
+                    ended_s=0.0,
+                )
+                self._count(row["system"], int(row["seed"]), outcome)
 
     def close(self) -> None:
         """Close the ledger."""
@@ -112,59 +127,64 @@ class ScenarioAnswers:
 
     def __getitem__(self, version: str) -> Side:
         """Return the attempts on a version (``nats@2.12.6``, or a binary's path)."""
-        name = self._kept_as(version)
+        name = self._ledger_name(version)
         return self._by_version.setdefault(name, Side(name))
 
     def tally(self, version: str) -> Repeats:
         """Return the attempts on a version that could be set up."""
         return _tally(self[version])
 
-    def _kept_as(self, version: str) -> str:
+    def _ledger_name(self, version: str) -> str:
         """Return a version's name in the ledger. That of a binary has a digest, because its contents may change."""
         if version not in self._names:
-            path = Path(version)
-            content = (
-                f" {hashlib.sha256(path.read_bytes()).hexdigest()[:16]}" if "/" in version and path.is_file() else ""
-            )
-            self._names[version] = version + content
+            name = version
+            if "/" in version and Path(version).is_file():
+                name += " " + hashlib.sha256(Path(version).read_bytes()).hexdigest()[:16]
+            self._names[version] = name
         return self._names[version]
 
-    def _count(self, name: str, seed: int, outcome: dict[str, Any]) -> None:
+    def _count(self, name: str, seed: int, outcome: AttemptResult) -> None:
         self._seeds[name] = max(self._seeds[name], seed)
         self._by_version.setdefault(name, Side(name)).add(outcome)
 
     def seen(self, but: Sequence[str]) -> Repeats:
         """Return the sum of the attempts on other versions that showed the bug and were tried several times."""
-        names = {self._kept_as(version) for version in but}
-        tallies = [_tally(asked) for name, asked in self._by_version.items() if name not in names]
-        return sum((one for one in tallies if one.shown and one.of >= _SEVERAL), Repeats())
+        excluded = {self._ledger_name(version) for version in but}
+        tallies = [_tally(attempts) for name, attempts in self._by_version.items() if name not in excluded]
+        return sum((tally for tally in tallies if tally.shown and tally.of >= _MIN_ATTEMPTS_FOR_RATE), Repeats())
 
     def unusable(self, version: str) -> str | None:
         """Return why a version cannot be used, or None if it can."""
         if version in self._unbuilt:
             return self._unbuilt[version]
-        asked = self[version]
-        broken = asked.not_set_up
-        return asked.said[AttemptOutcome.NOT_SET_UP] if broken >= _BROKEN and broken > 2 * (asked.of - broken) else None
+
+        attempts = self[version]
+        failures = attempts.not_set_up
+        successes = attempts.of - failures
+        if failures >= _MAX_SETUP_FAILURES and failures > 2 * successes:
+            return attempts.said[AttemptOutcome.NOT_SET_UP]
+        return None
 
     def ask(self, versions: Sequence[str]) -> None:
         """Make one attempt for each element of ``versions``, in parallel. A version may be there several times.
 
         Raises InputError if the scenario's own file has a mistake, and RaftmonError if raftmon itself fails.
         """
-        wanted, labels = [], {}
+        attempts = []
+        version_by_server = {}
         for version in versions:
-            if version not in self._unbuilt and (server := self._installed(version)) is not None:
-                name = self._kept_as(version)
+            if version not in self._unbuilt and (server := self._provide_server(version)) is not None:
+                name = self._ledger_name(version)
                 self._seeds[name] += 1
-                labels[server] = version
-                wanted.append(Attempt(self.loaded, AFFECTED, server, self._seeds[name]))
-        for one, outcome in play_all(wanted, self.jobs, self._made, self._say):
+                version_by_server[server] = version
+                attempts.append(Attempt(self.loaded, AFFECTED, server, self._seeds[name]))
+
+        for attempt, outcome in play_all(attempts, self.jobs, self._run_attempt, self._say):
             if outcome.get("mistake"):
                 raise InputError(f"the scenario {self.loaded.where} has a mistake: {outcome['sentence']}")
-            self._keep(labels[one.version], one.seed, outcome)
+            self._keep(version_by_server[attempt.version], attempt.seed, outcome)
 
-    def _installed(self, version: str) -> str | None:
+    def _provide_server(self, version: str) -> str | None:
         """Return the server of a version, built or installed if necessary. None if that is impossible."""
         try:
             server = self._server(version)
@@ -172,37 +192,45 @@ class ScenarioAnswers:
         except InputError:
             raise
         except RaftmonError as error:
-            # of this call alone: a registry may answer the next
+            # This is not stored in the ledger, because the registry may respond next time.
             self._unbuilt[version] = str(error)
-            self._say(f"{_short(version)} cannot be had: {error}")
+            self._say(f"{_abbreviate(version)} cannot be had: {error}")
             return None
         return server
 
-    def _made(self, one: Attempt) -> dict[str, Any]:
+    def _run_attempt(self, attempt: Attempt) -> AttemptResult:
         """Return the result of an attempt. A failure of raftmon itself costs this attempt alone."""
         began_s = time.time()
         try:
-            return self._play(one, self._store, "bisect")
+            return self._play(attempt, self._store, "bisect")
         except RaftmonError as error:
             if error.exit_status == EXIT_USAGE:
                 raise
             return not_set_up(str(error), began_s)
 
-    def _keep(self, version: str, seed: int, outcome: dict[str, Any]) -> None:
+    def _keep(self, version: str, seed: int, outcome: AttemptResult) -> None:
         """Record an attempt. Of those with the same outcome on one version, one run is kept."""
-        asked, name, result = self[version], self._kept_as(version), str(outcome["outcome"])
-        if outcome["run"] and Path(asked.folders.get(result, "/nonexistent")).is_dir():
+        attempts = self[version]
+        name = self._ledger_name(version)
+        result = str(outcome["outcome"])
+        if outcome["run"] and Path(attempts.folders.get(result, "/nonexistent")).is_dir():
             RunFolder(Path(outcome["run"])).remove()
             outcome = {**outcome, "run": ""}
-        row = {key: outcome[key] for key in ("sentence", "seconds")}
-        row |= {"verdict": result, "path": outcome["run"] or None}
+
+        row = {
+            "sentence": outcome["sentence"],
+            "seconds": outcome["seconds"],
+            "verdict": result,
+            "path": outcome["run"] or None,
+        }
         scenario = self.loaded.scenario
         cell = Cell(seed, name, scenario.name, self._state, "", scenario.nodes, f"{seed}", ())
         self._ledger.add(cell, row)
         self._count(name, seed, outcome)
-        tally = _tally(asked)
-        self._say(f"{_short(version)}: {result} ({outcome['seconds']:.0f} s); {tally.shown} of {tally.of} so far")
-        if result == AttemptOutcome.NOT_SET_UP or (result == AttemptOutcome.SHOWN and asked.shown == 1):
+
+        tally = _tally(attempts)
+        self._say(f"{_abbreviate(version)}: {result} ({outcome['seconds']:.0f} s); {tally.shown} of {tally.of} so far")
+        if result == AttemptOutcome.NOT_SET_UP or (result == AttemptOutcome.SHOWN and attempts.shown == 1):
             self._say(f"    {outcome['sentence']}")
 
 
@@ -226,7 +254,8 @@ class BisectResult:
         if self.step.has_after is None or self.step.verdict not in (RowVerdict.CHANGE, RowVerdict.SAME):
             return (), ()
         cut = self.step.last + 1 if self.step.verdict is RowVerdict.CHANGE else 0
-        before, after = self.versions[:cut], self.versions[cut:]
+        before = self.versions[:cut]
+        after = self.versions[cut:]
         return (after, before) if self.step.has_after else (before, after)
 
 
@@ -240,27 +269,27 @@ def bisect_row(
     """Try versions, oldest first, until there is an answer. ``seen`` are attempts on other versions with the bug."""
     rarest = rarest_of(answers.seen(row) if seen is None else seen)
     while True:
-        gone = {version: why for version in row if (why := answers.unusable(version)) is not None}
-        usable = tuple(version for version in row if version not in gone)
+        skipped = {version: why for version in row if (why := answers.unusable(version)) is not None}
+        usable = tuple(version for version in row if version not in skipped)
         if not usable:
-            return BisectResult((), RowStep(RowVerdict.OPEN), gone)
+            return BisectResult((), RowStep(RowVerdict.OPEN), skipped)
         step = next_step([answers.tally(version) for version in usable], answers.jobs, rates, most, rarest)
         if step.verdict is not RowVerdict.ASK:
-            return BisectResult(usable, step, gone)
-        answers.ask([usable[place] for place in step.ask])
+            return BisectResult(usable, step, skipped)
+        answers.ask([usable[index] for index in step.ask])
 
 
 def bisect_rows(
     rows: Sequence[Sequence[str]], answers: ScenarioAnswers, most: int | None, tell: Callable[[Sequence[str]], None]
 ) -> Iterator[BisectResult]:
     """Yield the result of each row. What earlier rows showed about the bug's frequency shortens the later ones."""
-    has = free = Repeats()
+    affected_tally = free_tally = Repeats()
     for row in rows:
         tell(row)
-        finding = bisect_row(row, answers, Rates().taught(has, free), most, has)
-        of_has, of_free = finding.sides()
-        has = sum(map(answers.tally, of_has), has)
-        free = sum(map(answers.tally, of_free), free)
+        finding = bisect_row(row, answers, Rates().taught(affected_tally, free_tally), most, affected_tally)
+        affected_versions, free_versions = finding.sides()
+        affected_tally = sum(map(answers.tally, affected_versions), affected_tally)
+        free_tally = sum(map(answers.tally, free_versions), free_tally)
         yield finding
 
 
@@ -268,64 +297,71 @@ _MOST_NAMED = 6
 _FREE = "all are free of it"
 
 
-def sentences(finding: BisectResult, answers: ScenarioAnswers, named: Callable[[str], str] = str) -> Iterator[str]:
+def describe_result(
+    finding: BisectResult, answers: ScenarioAnswers, named: Callable[[str], str] = str
+) -> Iterator[str]:
     """Yield the result of one row, a run for each neighbour of the change, and why versions were skipped."""
     yield _headline(finding, answers, named)
-    shown = finding.neighbours or (finding.versions[-1:] if finding.versions else ())
-    for version in shown:
-        asked = answers[version]
-        if asked.run is not None:
-            yield f"  {named(version)}, {_counts(answers.tally(version))}: {asked.run}"
-        if asked.said[AttemptOutcome.SHOWN]:
-            yield f"    {asked.said[AttemptOutcome.SHOWN]}"
+    for version in finding.neighbours or finding.versions[-1:]:
+        attempts = answers[version]
+        if attempts.run is not None:
+            yield f"  {named(version)}, {_format_counts(answers.tally(version))}: {attempts.run}"
+        if attempts.said[AttemptOutcome.SHOWN]:
+            yield f"    {attempts.said[AttemptOutcome.SHOWN]}"
     for version, why in list(finding.gone_round.items())[:_MOST_NAMED]:
         yield f"  gone round: {named(version)}: {why}"
-    if (left := len(finding.gone_round) - _MOST_NAMED) > 0:
-        yield f"  and {left} more"
+    if (omitted := len(finding.gone_round) - _MOST_NAMED) > 0:
+        yield f"  and {omitted} more"
 
 
 def _headline(finding: BisectResult, answers: ScenarioAnswers, named: Callable[[str], str]) -> str:
-    step, versions = finding.step, finding.versions
+    step = finding.step
+    versions = finding.versions
     if not versions:
         return "none of these versions could be asked"
+
     if finding.neighbours is not None:
         before, after = map(named, finding.neighbours)
         if step.has_after:
             return f"{after} is the first that has it; {before} is free of it"
         return f"{after} is the first that is fixed; {before} has the bug"
+
     total = sum(map(answers.tally, versions), Repeats())
     span = named(versions[0]) if len(versions) == 1 else f"{named(versions[0])} to {named(versions[-1])}"
     if step.verdict is RowVerdict.OPEN:
-        return f"{span}: no answer, it was {_counts(total)}; --attempts allows more"
+        return f"{span}: no answer, it was {_format_counts(total)}; --attempts allows more"
     if step.has_after is None:
-        return f"{span}: {_counts(total)}, at either end alike: no version is to blame"
+        return f"{span}: {_format_counts(total)}, at either end alike: no version is to blame"
     if step.has_after:
-        return f"{span} {'has' if len(versions) == 1 else 'have'} it ({_counts(total)})"
-    limit = f"a bug that shows in {_rarest(finding, answers):.0%} of attempts or more would have been seen"
-    return f"{span} {'is' if len(versions) == 1 else 'are'} free of it ({_counts(total)}; {limit})"
+        return f"{span} {'has' if len(versions) == 1 else 'have'} it ({_format_counts(total)})"
+    limit = f"a bug that shows in {_detection_limit(finding, answers):.0%} of attempts or more would have been seen"
+    return f"{span} {'is' if len(versions) == 1 else 'are'} free of it ({_format_counts(total)}; {limit})"
 
 
-def _rarest(finding: BisectResult, answers: ScenarioAnswers) -> float:
+def _detection_limit(finding: BisectResult, answers: ScenarioAnswers) -> float:
     ends = (finding.versions[0], finding.versions[-1])
     return rarest_seen(min(answers.tally(version).of for version in ends))
 
 
-def _counts(tally: Repeats) -> str:
+def _format_counts(tally: Repeats) -> str:
     return f"shown {tally.shown} of {tally.of}"
 
 
-def mended_and_begun(findings: Sequence[BisectResult]) -> tuple[list[str], list[str]]:
+def find_fixes_and_origins(findings: Sequence[BisectResult]) -> tuple[list[str], list[str]]:
     """Return the releases that fixed the bug, and those that introduced it, over all rows, oldest first.
 
     A line that is free from its first release on counts as fixed by that release if the line before had the bug.
     """
-    has: dict[str, bool] = {}
+    has_bug: dict[str, bool] = {}
     for finding in findings:
-        with_it, free = finding.sides()
-        if with_it or free:
-            has |= {version: version in with_it for version in finding.versions}
-    found = since(has)
-    return list(found.without_it), list(found.with_it[1 if found.from_the_first else 0 :])
+        affected, free = finding.sides()
+        if affected or free:
+            has_bug |= {version: version in affected for version in finding.versions}
+
+    changes = since(has_bug)
+    # If the oldest version has the bug, an even older one may have introduced it.
+    introduced = changes.with_it[1:] if changes.from_the_first else changes.with_it
+    return list(changes.without_it), list(introduced)
 
 
 def to_json(findings: Sequence[BisectResult], answers: ScenarioAnswers) -> list[dict[str, Any]]:
@@ -333,17 +369,18 @@ def to_json(findings: Sequence[BisectResult], answers: ScenarioAnswers) -> list[
 
     ``detects`` is the least share of attempts in which a bug has to show to be seen, if all versions are free of it.
     """
-    made = []
+    rows = []
     for finding in findings:
-        answer, (before, after) = _answer(finding), finding.neighbours or (None, None)
+        answer = _answer(finding)
+        before, after = finding.neighbours or (None, None)
         tried = [(version, answers.tally(version)) for version in finding.versions]
-        made.append(
+        rows.append(
             {
                 "answer": answer,
                 "before": before,
                 "after": after,
                 "chance": round(finding.step.chance, 4),
-                "detects": round(_rarest(finding, answers), 3) if answer == _FREE else None,
+                "detects": round(_detection_limit(finding, answers), 3) if answer == _FREE else None,
                 "versions": [
                     {"version": version, "shown": tally.shown, "of": tally.of, "run": answers[version].run}
                     for version, tally in tried
@@ -351,7 +388,7 @@ def to_json(findings: Sequence[BisectResult], answers: ScenarioAnswers) -> list[
                 "gone_round": finding.gone_round,
             }
         )
-    return made
+    return rows
 
 
 def _answer(finding: BisectResult) -> str:

@@ -12,7 +12,7 @@ from raftmon.driver.releases.bisect import (
     ScenarioAnswers,
     bisect_row,
     bisect_rows,
-    sentences,
+    describe_result,
 )
 from raftmon.driver.releases.builds import (
     Build,
@@ -76,7 +76,7 @@ def bisect_releases(
     with contextlib.closing(ScenarioAnswers(config.loaded, config.store, config.jobs, say)) as answers:
         for result in bisect_rows(releases, answers, config.max_attempts, announce):
             results.append(result)
-            report("\n".join(sentences(result, answers)))
+            report("\n".join(describe_result(result, answers)))
     return Bisection(results, answers)
 
 
@@ -97,7 +97,7 @@ def bisect_commits(
                 say(repository.describe_range(commits))
                 result = bisect_row(commits, answers, most=config.max_attempts)
                 results.append(result)
-                report("\n".join(sentences(result, answers, repository.describe)))
+                report("\n".join(describe_result(result, answers, repository.describe)))
                 if result.neighbours is None:
                     break
                 # If a merge made the difference, continue with the commits that it brought in.
@@ -117,5 +117,5 @@ def checkout_has_bug(
 
     with contextlib.closing(ScenarioAnswers(config.loaded, config.store, config.jobs, say)) as answers:
         result = bisect_row([server], answers, most=config.max_attempts)
-        report("\n".join(sentences(result, answers, lambda _: "this checkout")))
+        report("\n".join(describe_result(result, answers, lambda _: "this checkout")))
     return result.step.has_after

@@ -17,7 +17,11 @@ from raftmon.driver.escaping import is_web_address
 from raftmon.driver.serve.query import Campaign, QueryResult, Trial
 from raftmon.driver.storage.index import attempt_words, verdict_of
 
-_WIDTH, _HEIGHT, _LEFT, _BOTTOM, _TOP = 900, 260, 62, 34, 14
+_WIDTH = 900
+_HEIGHT = 260
+_LEFT = 62
+_BOTTOM = 34
+_TOP = 14
 _LINES = (("——", ""), ("– –", "7 4"), ("···", "2 3"), ("–·–", "10 3 2 3"))
 """What the legend shows of the first lines, and their dashes."""
 _SIGNS = {
@@ -38,46 +42,52 @@ class Series(NamedTuple):
 
 def chart(title: str, x_label: str, y_label: str, series: Sequence[Series]) -> str:
     """Return several series with common axes, which begin at zero. Empty if there are no points."""
-    series = [one for one in series if one.points]
+    series = [data for data in series if data.points]
     if not series:
         return ""
-    right = max(x for one in series for x, _, _ in one.points) * 1.05 or 1.0
-    high = max(y for one in series for _, y, _ in one.points) * 1.05 or 1.0
+    max_x = max(x for data in series for x, _, _ in data.points) * 1.05 or 1.0
+    max_y = max(y for data in series for _, y, _ in data.points) * 1.05 or 1.0
 
-    def place(x: float, y: float) -> tuple[float, float]:
-        across, up = x / right * (_WIDTH - _LEFT - 8), y / high * (_HEIGHT - _BOTTOM - _TOP)
+    def to_pixels(x: float, y: float) -> tuple[float, float]:
+        across = x / max_x * (_WIDTH - _LEFT - 8)
+        up = y / max_y * (_HEIGHT - _BOTTOM - _TOP)
         return _LEFT + across, _HEIGHT - _BOTTOM - up
 
-    parts, legend, lines = [], [], 0
-    for value in _steps(right, 8):
-        x, y = place(value, 0)
+    parts = []
+    legend = []
+    line_count = 0
+    for value in _choose_ticks(max_x, 8):
+        x, y = to_pixels(value, 0)
         parts.append(f'<path d="M{x:.1f} {_TOP}V{y}" class="grid"/>')
         parts.append(f'<text x="{x:.1f}" y="{y + 14}" text-anchor="middle" class="tick">{value:,g}</text>')
-    for value in _steps(high, 5):
-        x, y = place(0, value)
+    for value in _choose_ticks(max_y, 5):
+        x, y = to_pixels(0, value)
         parts.append(f'<path d="M{x} {y:.1f}H{_WIDTH - 8}" class="grid"/>')
         parts.append(f'<text x="{x - 6}" y="{y + 4:.1f}" text-anchor="end" class="tick">{value:,g}</text>')
-    for one in series:
-        if one.kind == "line":
-            sign, dash = _LINES[lines % len(_LINES)]
-            lines += 1
-            path = "L".join("{:.1f} {:.1f}".format(*place(x, y)) for x, y, _ in one.points)
-            parts.append(f'<path d="M{path}" class="curve {one.colour}" stroke-dasharray="{dash}"/>')
+
+    for data in series:
+        if data.kind == "line":
+            sign, dash = _LINES[line_count % len(_LINES)]
+            line_count += 1
+            path = "L".join("{:.1f} {:.1f}".format(*to_pixels(x, y)) for x, y, _ in data.points)
+            parts.append(f'<path d="M{path}" class="curve {data.colour}" stroke-dasharray="{dash}"/>')
         else:
-            sign, form = _SIGNS[one.kind]
-            for x, y, text in one.points:
-                parts.append(form.format(*place(x, y), one.colour, f"<title>{html.escape(text)}</title>"))
-        legend.append(f"{sign} {one.name}")
-    title, shown = html.escape(title), html.escape(", ".join(legend))
+            sign, form = _SIGNS[data.kind]
+            for x, y, text in data.points:
+                parts.append(form.format(*to_pixels(x, y), data.colour, f"<title>{html.escape(text)}</title>"))
+        legend.append(f"{sign} {data.name}")
+
+    title = html.escape(title)
+    legend_text = html.escape(", ".join(legend))
     return (
-        f"<figure><figcaption>{title} <span>{shown}</span></figcaption>"
-        f'<svg viewBox="0 0 {_WIDTH} {_HEIGHT}" role="img" aria-label="{title}: {shown}">{"".join(parts)}'
+        f"<figure><figcaption>{title} <span>{legend_text}</span></figcaption>"
+        f'<svg viewBox="0 0 {_WIDTH} {_HEIGHT}" role="img" aria-label="{title}: {legend_text}">{"".join(parts)}'
         f'<text x="{_WIDTH - 4}" y="{_HEIGHT - 4}" text-anchor="end" class="tick">{html.escape(x_label)}</text>'
         f'<text x="4" y="10" class="tick">{html.escape(y_label)}</text></svg></figure>'
     )
 
 
-def _steps(limit: float, count: int) -> list[float]:
+def _choose_ticks(limit: float, count: int) -> list[float]:
     """Return round values up to the limit, about ``count`` of them."""
     power = 10.0 ** math.floor(math.log10(limit / count))
     step = next(base * power for base in (1, 2, 5, 10) if base * power >= limit / count * 0.999)
@@ -88,6 +98,7 @@ _FOLDER_TIME = "%Y%m%dT%H%M%S.%fZ"
 _SHOWN_TIME = "%Y-%m-%d %H:%M:%S"
 _COLOURS = {"valid": "good", "invalid": "bad", "unknown": "doubt", "error": "ink"}
 _LISTED = 200
+_BEST_TRIALS = 50
 
 
 def run_name(run: Mapping[str, Any]) -> str:
@@ -117,12 +128,13 @@ def run_page(
     live: bool = False,
 ) -> str:
     """Return the page of a run. ``files`` are (path, size), and ``answer`` is the result of ``sql``, or an error."""
-    scenario, sources = results.get("scenario"), []
+    scenario = results.get("scenario")
+    sources = []
     sentences = results.get("sentences") or [results.get("error")]
     sentences = [*(results.get("interventions") or ()), *sentences, *(results.get("warnings") or ())]
     if isinstance(scenario, Mapping):  # an attempt of raftmon reproduce
         sentences = attempt_words(scenario)
-        sources = [one for one in scenario.get("sources") or () if is_web_address(one)]
+        sources = [source for source in scenario.get("sources") or () if is_web_address(source)]
     return render(
         "serve/web/run.html",
         title=name,
@@ -178,39 +190,45 @@ def _sweep_charts(rows: Sequence[Mapping[str, Any]]) -> str:
     """Return charts of the number of verdicts so far, and of each run's longest outage and 99th percentile."""
     verdicts = [str(row["verdict"]) for row in rows]
     lines = []
-    for word, colour in _COLOURS.items():
-        so_far = accumulate((one == word for one in verdicts), initial=0)
+    for verdict, colour in _COLOURS.items():
+        so_far = accumulate((actual == verdict for actual in verdicts), initial=0)
         points = [(number, float(count), "") for number, count in enumerate(so_far)]
-        lines += [Series(word, "line", points, colour)] if word in verdicts else []
+        lines += [Series(verdict, "line", points, colour)] if verdict in verdicts else []
     charts = chart("Verdicts so far", "run", "runs", lines)
+
     for column, title in (("outage_ms", "Longest outage"), ("p99_ms", "99th percentile of latency")):
-        signs: dict[str, list[tuple[float, float, str]]] = {word: [] for word in _COLOURS}
+        markers: dict[str, list[tuple[float, float, str]]] = {verdict: [] for verdict in _COLOURS}
         for number, row in enumerate(rows, 1):
-            if isinstance(value := row[column], int | float) and row["verdict"] in signs:
-                what = f"{row['system']}, {row['workload']}, {row['fault']}: {value:,g} ms"
-                signs[row["verdict"]].append((number, value, what))
+            if isinstance(value := row[column], int | float) and row["verdict"] in markers:
+                tooltip = f"{row['system']}, {row['workload']}, {row['fault']}: {value:,g} ms"
+                markers[row["verdict"]].append((number, value, tooltip))
         kinds = {"valid": "dot", "invalid": "cross"}
-        series = [Series(word, kinds.get(word, "ring"), signs[word], colour) for word, colour in _COLOURS.items()]
+        series = [
+            Series(verdict, kinds.get(verdict, "ring"), markers[verdict], colour)
+            for verdict, colour in _COLOURS.items()
+        ]
         charts += chart(title, "run", "ms", series)
     return charts
 
 
-def exploration_page(name: str, found: Sequence[Sequence[Trial]]) -> str:
+def exploration_page(name: str, explorations: Sequence[Sequence[Trial]]) -> str:
     """Return the page of an exploration: states over time, violations, and the schedules that reached most states."""
     series = []
-    for number, one in enumerate(found, 1):
-        points = [(seconds, float(states), "") for _, seconds, states, _, _, _ in one]
-        series.append(Series(f"exploration {number}" if len(found) > 1 else "states", "line", points))
-    trials = [trial for one in found for trial in one]
-    bad = [trial for trial in trials if trial[4]]
-    crosses = [(seconds, float(states), f"{failing}: {how}") for _, seconds, states, _, failing, how in bad]
+    for number, exploration in enumerate(explorations, 1):
+        points = [(trial.seconds, float(trial.states), "") for trial in exploration]
+        series.append(Series(f"exploration {number}" if len(explorations) > 1 else "states", "line", points))
+
+    trials = [trial for exploration in explorations for trial in exploration]
+    bad = [trial for trial in trials if trial.failing]
+    crosses = [(trial.seconds, float(trial.states), f"{trial.failing}: {trial.schedule}") for trial in bad]
     curves = chart("States reached", "seconds", "states", [*series, Series("violation", "cross", crosses, "bad")])
-    new = sorted((trial for trial in trials if trial[3]), key=lambda trial: -trial[3])[:50]
+    new = sorted((trial for trial in trials if trial.new_states), key=lambda trial: -trial.new_states)[:_BEST_TRIALS]
+
     return render(
         "serve/web/exploration.html",
         title=name,
         trials=len(trials),
-        states=max((trial[2] for trial in trials), default=0),
+        states=max((trial.states for trial in trials), default=0),
         curves=curves,
         bad=bad,
         new=new,

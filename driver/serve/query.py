@@ -24,9 +24,19 @@ from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.limits import limit_memory
 from raftmon.setup.process.python_child import end_with_parent, module_command
 
-MOST_CAMPAIGNS, MOST_TRIALS = 500, 20_000
-Trial = tuple[int, float, int, int, str, str]
-"""(trial, seconds, states, new, failing, schedule)."""
+MOST_CAMPAIGNS = 500
+MOST_TRIALS = 20_000
+
+
+class Trial(NamedTuple):
+    """A row of an exploration's ``curve.csv``. ``states`` counts all states reached so far."""
+
+    number: int
+    seconds: float
+    states: int
+    new_states: int
+    failing: str
+    schedule: str
 
 
 class Campaign(NamedTuple):
@@ -39,14 +49,14 @@ class Campaign(NamedTuple):
 
 def campaigns(store: Path) -> list[Campaign]:
     """Return the store's sweeps and explorations, the latest first. Empty if the store cannot be read."""
-    found = []
+    stored = []
     with contextlib.suppress(OSError):
         for folder in sorted(store.iterdir()):
             for name, kind in (("ledger.sqlite", "sweep"), ("curve.csv", "exploration")):
                 path = folder / name
                 if not folder.is_symlink() and path.is_file() and not path.is_symlink():
-                    found.append(Campaign(folder.name, kind, path.stat().st_mtime))
-    return sorted(found, key=lambda one: -one.changed_s)[:MOST_CAMPAIGNS]
+                    stored.append(Campaign(folder.name, kind, path.stat().st_mtime))
+    return sorted(stored, key=lambda campaign: -campaign.changed_s)[:MOST_CAMPAIGNS]
 
 
 def sweep_rows(folder: Path) -> tuple[list[dict[str, Any]], int]:
@@ -63,21 +73,23 @@ def sweep_rows(folder: Path) -> tuple[list[dict[str, Any]], int]:
 
 def explorations(folder: Path) -> list[list[Trial]]:
     """Return the trials of each exploration in a folder's ``curve.csv``. Raises InputError if it is unreadable."""
-    found: list[list[Trial]] = []
+    groups: list[list[Trial]] = []
     try:
         with (folder / "curve.csv").open(newline="", encoding="utf-8", errors="replace") as file:
             for row in islice(csv.reader(file), MOST_TRIALS + 1):
                 with contextlib.suppress(ValueError, IndexError):  # the heading, and a torn last line
-                    trial = int(row[0]), float(row[1]), int(row[2]), int(row[3]), row[4], row[5]
-                    if not found or trial[0] <= found[-1][-1][0]:
-                        found.append([])
-                    found[-1].append(trial)
+                    trial = Trial(int(row[0]), float(row[1]), int(row[2]), int(row[3]), row[4], row[5])
+                    # Each exploration numbers its trials from the start.
+                    if not groups or trial.number <= groups[-1][-1].number:
+                        groups.append([])
+                    groups[-1].append(trial)
     except OSError as error:
         raise InputError(f"{folder} cannot be read ({error.strerror})") from error
-    return found
+    return groups
 
 
-MOST_ROWS, MOST_S = 1000, 5.0
+MOST_ROWS = 1000
+MOST_S = 5.0
 _READING_S = 60.0
 _MOST_BYTES = 256 << 20
 _ALLOWED = {sqlite3.SQLITE_SELECT, sqlite3.SQLITE_READ, sqlite3.SQLITE_FUNCTION, sqlite3.SQLITE_RECURSIVE}
@@ -99,11 +111,11 @@ def ask(rows: RunRows, sql: str) -> QueryResult:
     The query runs in its own process, because a function of SQLite cannot be interrupted. Raises InputError if the text
     is not a valid SELECT, or if it takes more than 5 s or 256 MB.
     """
-    order = orjson.dumps({"run": str(rows.folder.path), "sql": sql, "most_s": MOST_S})
+    request = orjson.dumps({"run": str(rows.folder.path), "sql": sql, "most_s": MOST_S})
     try:
-        done = subprocess.run(
+        process = subprocess.run(
             module_command(__name__),
-            input=order,
+            input=request,
             capture_output=True,
             timeout=_READING_S + MOST_S,
             check=False,
@@ -111,64 +123,69 @@ def ask(rows: RunRows, sql: str) -> QueryResult:
         )
     except subprocess.TimeoutExpired as error:
         raise InputError(f"the run's history cannot be read within {_READING_S:g} s") from error
-    if done.returncode == -signal.SIGALRM:
-        raise _refused(f"it took longer than {MOST_S:g} s")
-    if done.returncode < 0 or b"MemoryError" in done.stderr:
-        raise _refused(f"it took more than {_MOST_BYTES >> 20} MB")
-    if done.returncode:
-        raise RaftmonError(f"the query could not be asked: {done.stderr.decode(errors='replace')[-400:]}")
-    found = orjson.loads(done.stdout)
-    if "error" in found:
-        raise InputError(found["error"])
-    return QueryResult(found["columns"], [tuple(row) for row in found["rows"]], found["more"])
+
+    if process.returncode == -signal.SIGALRM:
+        raise _refusal(f"it took longer than {MOST_S:g} s")
+    if process.returncode < 0 or b"MemoryError" in process.stderr:
+        raise _refusal(f"it took more than {_MOST_BYTES >> 20} MB")
+    if process.returncode:
+        raise RaftmonError(f"the query could not be asked: {process.stderr.decode(errors='replace')[-400:]}")
+
+    response = orjson.loads(process.stdout)
+    if "error" in response:
+        raise InputError(response["error"])
+    return QueryResult(response["columns"], [tuple(row) for row in response["rows"]], response["more"])
 
 
-def _refused(why: str) -> InputError:
+def _refusal(why: str) -> InputError:
     return InputError(f"the query cannot be answered: {why}")
 
 
 def main() -> None:
     """Execute the request on standard input, and print the result as JSON."""
-    order = orjson.loads(sys.stdin.buffer.read())
+    request = orjson.loads(sys.stdin.buffer.read())
     try:
-        found = _asked(RunRows(RunFolder(Path(order["run"]))), order["sql"], order["most_s"])._asdict()
+        response = _execute(RunRows(RunFolder(Path(request["run"]))), request["sql"], request["most_s"])._asdict()
     except RaftmonError as error:
-        found = {"error": str(error)}
-    sys.stdout.buffer.write(orjson.dumps(found))
+        response = {"error": str(error)}
+    sys.stdout.buffer.write(orjson.dumps(response))
 
 
-def _asked(rows: RunRows, sql: str, most_s: float) -> QueryResult:
+def _execute(rows: RunRows, sql: str, most_s: float) -> QueryResult:
     record = rows.folder.path / "messages.sqlite"
     with contextlib.closing(open_store(record) if record.exists() else sqlite3.connect(":memory:")) as connection:
         connection.row_factory = None
         connection.execute("PRAGMA temp_store = MEMORY")
         connection.execute(f"CREATE TEMP TABLE operations ({', '.join(OPERATION_COLUMNS)})")
-        marks = ", ".join("?" * len(OPERATION_COLUMNS))
-        connection.executemany(f"INSERT INTO operations VALUES ({marks})", rows.operations())
+        placeholders = ", ".join("?" * len(OPERATION_COLUMNS))
+        connection.executemany(f"INSERT INTO operations VALUES ({placeholders})", rows.operations())
         connection.commit()
-        connection.set_authorizer(_may)
+
+        connection.set_authorizer(_authorize)
         limit_memory(_MOST_BYTES)
         signal.setitimer(signal.ITIMER_REAL, most_s)  # ends the process
         try:
             cursor = connection.execute(sql)
-            found = [tuple(map(_shown, row)) for row in islice(cursor, MOST_ROWS + 1)]
+            selected = [tuple(map(_format_value, row)) for row in islice(cursor, MOST_ROWS + 1)]
         except MemoryError as error:
-            raise _refused(f"it took more than {_MOST_BYTES >> 20} MB") from error
+            raise _refusal(f"it took more than {_MOST_BYTES >> 20} MB") from error
         except (sqlite3.Error, sqlite3.Warning, ValueError) as error:
-            raise _refused(str(error)) from error
+            raise _refusal(str(error)) from error
         finally:
             signal.setitimer(signal.ITIMER_REAL, 0)
-    return QueryResult([one[0] for one in cursor.description or ()], found[:MOST_ROWS], len(found) > MOST_ROWS)
+    return QueryResult(
+        [column[0] for column in cursor.description or ()], selected[:MOST_ROWS], len(selected) > MOST_ROWS
+    )
 
 
-def _may(action: int, first: str | None, second: str | None, _database: str | None, _trigger: str | None) -> int:
+def _authorize(action: int, first: str | None, second: str | None, _database: str | None, _trigger: str | None) -> int:
     function = second if action == sqlite3.SQLITE_FUNCTION else None
     if action not in _ALLOWED or (function or "").lower() in _REFUSED_FUNCTIONS:
         return sqlite3.SQLITE_DENY
     return sqlite3.SQLITE_OK
 
 
-def _shown(value: Any) -> Any:
+def _format_value(value: Any) -> Any:
     if isinstance(value, bytes):
         value = value.hex()
     return value[:_MOST_TEXT] if isinstance(value, str) else value

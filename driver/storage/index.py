@@ -46,43 +46,43 @@ def select_runs(store: Path, where: str | None = None) -> list[dict[str, Any]]:
     Finished runs are cached in ``STORE/.runs.sqlite``, and read again if their results change.
     """
     condition = parse_where(where, {name: (f"r.{name}", kind) for name, kind in _TYPES.items()}) if where else None
-    connection = _index(store)
+    connection = _open_index(store)
     try:
         try:
             _refresh(connection, store)
-        except (
-            sqlite3.Error
-        ):  # the disk is full, or the store belongs to another user: a copy in memory takes what is new
-            connection = _in_memory(connection)
+        except sqlite3.Error:
+            # The disk is full, or the store belongs to another user.
+            connection = _copy_to_memory(connection)
             _refresh(connection, store)
+
         columns = ", ".join(f"r.{name}" for name in FIELDS)
         sql = f"SELECT {columns} FROM runs r" + (f" WHERE {condition.sql}" if condition else "")
-        found = connection.execute(f"{sql} ORDER BY r.time, r.path", condition.parameters if condition else {})
-        return [dict(row) for row in found]
+        rows = connection.execute(f"{sql} ORDER BY r.time, r.path", condition.parameters if condition else {})
+        return [dict(row) for row in rows]
     finally:
         connection.close()
 
 
-def _index(store: Path) -> sqlite3.Connection:
+def _open_index(store: Path) -> sqlite3.Connection:
     """Return the index, created if it is missing or old, or in memory if the store is read-only or newer."""
     try:
         if store.is_dir():
-            return _opened(str(store / INDEX))
+            return _connect(str(store / INDEX))
     except sqlite3.Error:
         pass
     except InputError as error:
         notify_once(f"{error}; every run is looked at instead")
-    return _opened(":memory:")
+    return _connect(":memory:")
 
 
-def _opened(target: str) -> sqlite3.Connection:
+def _connect(target: str) -> sqlite3.Connection:
     """Return a connection to an index. Raises sqlite3.Error, or InputError if a newer raftmon created it."""
     connection = sqlite3.connect(target, timeout=5.0)
     try:
         connection.row_factory = sqlite3.Row
-        found = connection.execute("PRAGMA user_version").fetchone()[0]
-        check_format(Path(target), found, _VERSION)
-        if found != _VERSION:
+        version = connection.execute("PRAGMA user_version").fetchone()[0]
+        check_format(Path(target), version, _VERSION)
+        if version != _VERSION:
             connection.execute("DROP TABLE IF EXISTS runs")
             connection.execute(f"CREATE TABLE runs ({', '.join(FIELDS)}, seen_ns INTEGER, PRIMARY KEY (path))")
             connection.execute(f"PRAGMA user_version = {_VERSION}")
@@ -93,9 +93,9 @@ def _opened(target: str) -> sqlite3.Connection:
     return connection
 
 
-def _in_memory(index: sqlite3.Connection) -> sqlite3.Connection:
+def _copy_to_memory(index: sqlite3.Connection) -> sqlite3.Connection:
     """Close the index, and return a copy in memory with its readable rows."""
-    copy = _opened(":memory:")
+    copy = _connect(":memory:")
     with contextlib.closing(index), contextlib.suppress(sqlite3.Error):
         marks = ", ".join("?" * (len(FIELDS) + 1))
         copy.executemany(f"INSERT INTO runs VALUES ({marks})", map(tuple, index.execute("SELECT * FROM runs")))
@@ -103,32 +103,34 @@ def _in_memory(index: sqlite3.Connection) -> sqlite3.Connection:
 
 
 def _refresh(connection: sqlite3.Connection, store: Path) -> None:
-    known = {row["path"]: row["seen_ns"] for row in connection.execute("SELECT path, seen_ns FROM runs")}
-    there: set[str] = set()
-    fresh = []
+    """Add new and changed runs to the index, and remove deleted ones."""
+    indexed = {row["path"]: row["seen_ns"] for row in connection.execute("SELECT path, seen_ns FROM runs")}
+    present: set[str] = set()
+    changed_rows = []
     for run in list_runs(store):
         path = str(run.path)
-        there.add(path)
+        present.add(path)
         seen_ns = _changed_ns(run)
-        if seen_ns is None or known.get(path) != seen_ns:
-            row = _row(run)
-            fresh.append({**row, "seen_ns": None if row["verdict"] == _NEWER else seen_ns})
-    marks = ", ".join(f":{name}" for name in (*FIELDS, "seen_ns"))
+        if seen_ns is None or indexed.get(path) != seen_ns:
+            row = _read_row(run)
+            changed_rows.append({**row, "seen_ns": None if row["verdict"] == _NEWER else seen_ns})
+
+    placeholders = ", ".join(f":{name}" for name in (*FIELDS, "seen_ns"))
     with connection:
-        connection.executemany(f"INSERT OR REPLACE INTO runs VALUES ({marks})", fresh)
-        connection.executemany("DELETE FROM runs WHERE path = ?", [(path,) for path in known.keys() - there])
+        connection.executemany(f"INSERT OR REPLACE INTO runs VALUES ({placeholders})", changed_rows)
+        connection.executemany("DELETE FROM runs WHERE path = ?", [(path,) for path in indexed.keys() - present])
 
 
 def _changed_ns(run: RunFolder) -> int | None:
     """Return when the results of a finished run were written, or None if the run is active or was interrupted."""
     try:
-        results = (run.path / RESULTS).stat().st_mtime_ns
+        modified_ns = (run.path / RESULTS).stat().st_mtime_ns
     except OSError:
         return None
-    return None if (run.path / LIVE).exists() else results
+    return None if (run.path / LIVE).exists() else modified_ns
 
 
-def _row(run: RunFolder) -> dict[str, Any]:
+def _read_row(run: RunFolder) -> dict[str, Any]:
     """Return a run's row. Values of a wrong type become null."""
     config: dict[str, Any] = {}
     server = verdict = None
@@ -138,6 +140,7 @@ def _row(run: RunFolder) -> dict[str, Any]:
     except InputError as error:
         verdict = _NEWER
         notify_once(str(error))
+
     results = None if (run.path / RESULTS).is_symlink() else run.load(RESULTS)
     values = {
         **{name: config.get(name) for name in ("system", "workload", "seed", "nodes")},
@@ -160,10 +163,10 @@ LIKE = {"shown": "invalid", "not shown": "valid", "not set up": "unknown"}
 
 def attempt_words(scenario: Mapping[str, Any]) -> list[str]:
     """Return the result of an attempt at a scenario (``scenario`` of results.json) in sentences."""
-    words = [scenario.get("title"), f"{scenario.get('outcome')}: {scenario.get('sentence') or 'nothing was seen'}"]
-    words += [f"needs: {scenario['needs']}"] if scenario.get("needs") else []
-    words += [f"blame: {one}" for one in scenario.get("blame") or ()]
-    return [str(word) for word in words if word]
+    sentences = [scenario.get("title"), f"{scenario.get('outcome')}: {scenario.get('sentence') or 'nothing was seen'}"]
+    sentences += [f"needs: {scenario['needs']}"] if scenario.get("needs") else []
+    sentences += [f"blame: {cause}" for cause in scenario.get("blame") or ()]
+    return [str(sentence) for sentence in sentences if sentence]
 
 
 def verdict_of(results: Any) -> str:
@@ -171,5 +174,7 @@ def verdict_of(results: Any) -> str:
     if not isinstance(results, dict):
         return "none"
     scenario = results.get("scenario")
-    found = scenario.get("outcome") if isinstance(scenario, dict) else results.get("valid")
-    return "not set up" if found == _NOT_SET_UP else found if isinstance(found, str) else "none"
+    verdict = scenario.get("outcome") if isinstance(scenario, dict) else results.get("valid")
+    if verdict == _NOT_SET_UP:
+        return "not set up"
+    return verdict if isinstance(verdict, str) else "none"

@@ -35,7 +35,8 @@ MARK = ".raftmon-run"
 LIVE = "live.json"
 """Names the outer process of a running run's sandbox. Its one child is pid 1 inside (setup/process/sandbox.py)."""
 _OUTER_PID = "RAFTMON_OUTER_PID"
-SCENE, TYPED = "scene.json", "typed.txt"
+SCENE = "scene.json"
+TYPED = "typed.txt"
 """What a stepped cluster looks like, and what was typed on its page (raftmon step --serve)."""
 NODE_ENDS = {"node killed": "was killed", "node stopped": "was stopped", "node died": "ended by itself"}
 """The events in events.jsonl after which a node is down, with what happened to it."""
@@ -62,11 +63,11 @@ def json_objects(lines: Iterable[bytes]) -> Iterator[dict[str, Any]]:
     """Yield the JSON objects in lines, as of events.jsonl. Incomplete lines and other values are left out."""
     for line in lines:
         try:
-            found = orjson.loads(line)
+            value = orjson.loads(line)
         except orjson.JSONDecodeError:
             continue
-        if isinstance(found, dict):
-            yield found
+        if isinstance(value, dict):
+            yield value
 
 
 def enter_sandbox() -> None:
@@ -76,7 +77,7 @@ def enter_sandbox() -> None:
         enter()
 
 
-def _unless_gone(_function: Any, _path: str, error: Any) -> None:
+def _ignore_missing(_function: Any, _path: str, error: Any) -> None:
     if not isinstance(error[1], FileNotFoundError):
         raise error[1]
 
@@ -87,7 +88,7 @@ class RunFolder:
     def __init__(self, path: Path, made: Sequence[Path] = ()) -> None:
         """``made`` are the parent folders that this run created. ``hand_over`` changes their owner, too."""
         self.path = path
-        self._made = tuple(made)
+        self._created_parents = tuple(made)
 
     @classmethod
     def create(cls, store: Path, name: str) -> RunFolder:
@@ -99,22 +100,24 @@ class RunFolder:
         check_name(name)
         if (store / name).is_symlink():
             raise InputError(f"{store / name} is a symbolic link, which runs do not follow: give --name another name")
+
         stamp = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%S.%fZ")
         path = store / name / stamp
-        made = [folder for folder in (store, store / name) if not folder.exists()]
+        new_parents = [folder for folder in (store, store / name) if not folder.exists()]
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.mkdir(mode=0o700)
             (path / MARK).write_text("a run of raftmon: raftmon clean may remove this folder\n")
             (path / "nodes").mkdir()
-            _point(store / "latest", path)
+            _set_link(store / "latest", path)
         except OSError as error:
             if is_full(error):
                 raise
             raise InputError(
                 f"the store {store} cannot be written ({error.strerror}): give --store a folder that you can write"
             ) from error
-        folder = cls(path, made)
+
+        folder = cls(path, new_parents)
         folder._hold()
         return folder
 
@@ -147,7 +150,7 @@ class RunFolder:
         """Whether this is the folder of a run, and no part of its path below the store is a symbolic link."""
         try:
             file = self.path / (MARK if self.is_marked else CONFIG)
-            linked = any(one.is_symlink() for one in (file, self.path, self.path.parent))
+            linked = any(path.is_symlink() for path in (file, self.path, self.path.parent))
             return not linked and (self.is_marked or is_run_config(file))
         except OSError:  # it was just removed, or is not readable
             return False
@@ -170,9 +173,9 @@ class RunFolder:
     @property
     def is_live(self) -> bool:
         """Whether the run is in progress: the process that it recorded is still running."""
-        noted = self.load(LIVE)
+        live = self.load(LIVE)
         try:
-            return bool(abs(psutil.Process(noted["outer_pid"]).create_time() - noted["started"]) < 1.0)
+            return bool(abs(psutil.Process(live["outer_pid"]).create_time() - live["started"]) < 1.0)
         except (TypeError, KeyError, ValueError, psutil.Error):
             return False
 
@@ -188,7 +191,7 @@ class RunFolder:
     @property
     def size_bytes(self) -> int:
         """The allocated size on the disk."""
-        return sum(one.lstat().st_blocks * 512 for one in self.path.rglob("*"))
+        return sum(path.lstat().st_blocks * 512 for path in self.path.rglob("*"))
 
     @property
     def history(self) -> Path:
@@ -222,14 +225,17 @@ class RunFolder:
         partial = target.with_suffix(target.suffix + ".partial")
         options = orjson.OPT_INDENT_2 | orjson.OPT_NON_STR_KEYS | orjson.OPT_SERIALIZE_NUMPY
         data = orjson.dumps(value, default=str, option=options) + b"\n"
+
         try:
             partial.write_bytes(data)
         except OSError as error:
             partial.unlink(missing_ok=True)
             if error.errno not in NO_ROOM:
                 raise
+            # The disk is full: free the space that ``reserve`` has set aside, and try again.
             (self.path / _RESERVE).unlink(missing_ok=True)
             partial.write_bytes(data)
+
         partial.replace(target)
         if name == RESULTS:
             (self.path / _RESERVE).unlink(missing_ok=True)
@@ -256,23 +262,23 @@ class RunFolder:
 
     def read(self, name: str) -> dict[str, Any]:
         """Return the saved JSON object, or an empty one if there is none. Raises InputError as ``load`` does."""
-        found = self.load(name)
-        return found if isinstance(found, dict) else {}
+        value = self.load(name)
+        return value if isinstance(value, dict) else {}
 
     @property
     def config(self) -> dict[str, Any]:
         """The recorded configuration of the run (``RunConfig.to_json``), empty if there is none."""
-        found = self.read(CONFIG).get("config")
-        return found if isinstance(found, dict) else {}
+        config = self.read(CONFIG).get("config")
+        return config if isinstance(config, dict) else {}
 
     def began_ns(self) -> int | None:
         """Return second 0 of all commands, which is when the clients began (CLOCK_MONOTONIC). None if they did not.
 
         ``raftmon run`` records this time. In a test, or an attempt at a scenario, it is that of the first call.
         """
-        found = self.read(RESULTS).get("began_ns")
-        if isinstance(found, int):
-            return found
+        recorded_ns = self.read(RESULTS).get("began_ns")
+        if isinstance(recorded_ns, int):
+            return recorded_ns
         for event in json_lines(self.events):
             if event.get("event") == "workload began" and isinstance(event.get("begin_ns"), int):
                 return int(event["begin_ns"])
@@ -283,34 +289,38 @@ class RunFolder:
         """Return ``began_ns``, or else when the run was started, or its first event (CLOCK_MONOTONIC). 0 if unknown."""
         if (began_ns := self.began_ns()) is not None:
             return began_ns
-        first = (
-            event.get("time_ns") for event in json_lines(self.events)
-        )  # an attempt at a scenario has no other time
-        started = (json_object(self.path / CONFIG).get("monotonic_ns"), next(first, None))
-        return next((one for one in started if isinstance(one, int)), 0)
+
+        started_ns = json_object(self.path / CONFIG).get("monotonic_ns")
+        if isinstance(started_ns, int):
+            return started_ns
+
+        # An attempt at a scenario records no start.
+        first_event_ns = next(json_lines(self.events), {}).get("time_ns")
+        return first_event_ns if isinstance(first_event_ns, int) else 0
 
     def remove(self) -> None:
         """Delete the folder, and its parent if that is empty then. ``latest`` refers to the newest remaining run."""
-        shutil.rmtree(self.path, onerror=_unless_gone)  # processes that are still ending may remove their own files
+        shutil.rmtree(self.path, onerror=_ignore_missing)  # processes that are still ending may remove their own files
         with contextlib.suppress(OSError):  # it contains other runs, or was just removed
             self.path.parent.rmdir()
+
         store = self.path.parent.parent
         latest = store / "latest"
         if latest.is_symlink() and not latest.exists():
             latest.unlink()
-            for newest in list(list_runs(store))[-1:]:
-                _point(latest, newest.path)
+            if runs := list(list_runs(store)):
+                _set_link(latest, runs[-1].path)
 
     def make_latest(self) -> None:
         """Let ``store/latest`` refer to this run, which commands then take by default."""
         latest = self.path.parent.parent / "latest"
-        _point(latest, self.path)
+        _set_link(latest, self.path)
         own_to_caller(latest, alone=True)
 
     def hand_over(self) -> None:
         """Change the owner of the run's files to the user who called sudo, and leave all other files unchanged."""
         own_to_caller(self.path)
-        for folder in self._made:
+        for folder in self._created_parents:
             own_to_caller(folder, alone=True)
         own_to_caller(self.path.parent.parent / "latest", alone=True)
 
@@ -321,7 +331,7 @@ def json_lines(path: Path) -> Iterator[dict[str, Any]]:
         yield from json_objects(lines)
 
 
-def _point(link: Path, target: Path) -> None:
+def _set_link(link: Path, target: Path) -> None:
     """Set a symbolic link atomically, relative to its own folder."""
     fresh = link.with_name(f".latest-{secrets.token_hex(8)}")  # drivers in two sandboxes have the same pid
     fresh.symlink_to(os.path.relpath(target, link.parent))
@@ -330,10 +340,10 @@ def _point(link: Path, target: Path) -> None:
 
 def check_store(store: Path) -> None:
     """Raise InputError if a run's folder cannot be created in the store. This creates nothing."""
-    there = store.absolute()
-    while not there.exists() and there != there.parent:
-        there = there.parent
-    if not there.is_dir() or not os.access(there, os.W_OK | os.X_OK):
+    ancestor = store.absolute()
+    while not ancestor.exists() and ancestor != ancestor.parent:
+        ancestor = ancestor.parent
+    if not ancestor.is_dir() or not os.access(ancestor, os.W_OK | os.X_OK):
         raise InputError(f"the store {store} cannot be written: give --store a folder that you can write")
 
 
@@ -352,8 +362,8 @@ def check_name(name: str) -> None:
 
 def list_runs(store: Path) -> Iterator[RunFolder]:
     """Yield the runs in a store, the oldest first."""
-    found = (RunFolder(store / name / stamp) for name in _names(store) for stamp in _names(store / name))
-    yield from sorted((run for run in found if run.is_run), key=lambda run: run.path.name)
+    folders = (RunFolder(store / name / stamp) for name in _names(store) for stamp in _names(store / name))
+    yield from sorted((run for run in folders if run.is_run), key=lambda run: run.path.name)
 
 
 def _names(folder: Path) -> list[str]:
@@ -369,34 +379,38 @@ def find_run(given: str | None, store: Path) -> RunFolder:
 
     Raises InputError if there is none, or if a newer raftmon recorded it.
     """
-    found = _found(given, store)
-    if not os.access(found.path, os.R_OK | os.X_OK):
-        raise InputError(f"{found.path} belongs to another user, who lets nobody else read it: ask for a copy")
-    found.load(CONFIG)
-    return found
+    folder = _select_run(given, store)
+    if not os.access(folder.path, os.R_OK | os.X_OK):
+        raise InputError(f"{folder.path} belongs to another user, who lets nobody else read it: ask for a copy")
+    folder.load(CONFIG)  # raises if the format is too new
+    return folder
 
 
-def _found(given: str | None, store: Path) -> RunFolder:
+def _select_run(given: str | None, store: Path) -> RunFolder:
     if given is None or given == "latest":
         latest = store / "latest"
         if not latest.exists():
-            for newest in list(list_runs(store))[-1:]:  # a store that was copied without its link
-                return newest
+            if runs := list(list_runs(store)):  # a store that was copied without its link
+                return runs[-1]
             raise InputError(f"there is no run in {store} yet: start one with `raftmon run`, or name a run's folder")
         if not latest.resolve().is_relative_to(store.resolve()):
             raise InputError(f"{latest} points to {latest.resolve()}, out of the store: name a run's folder")
         return RunFolder(latest.resolve())
+
     path = Path(given)
     if path.is_dir():
         return RunFolder(path.resolve())
     if path.is_absolute() or given.startswith("."):
         raise InputError(f"there is no folder {given}: name a run's folder, or a part of its time stamp")
+
     matches = [run for run in list_runs(store) if given in run.title]
     if not matches:
         raise InputError(f"there is no folder {given!r}, and no run in {store} is called so: name a run's folder")
     if len(matches) > 1:
-        found = ", ".join(run.title for run in matches[:5])
-        raise InputError(f"{len(matches)} runs in {store} are called {given!r} ({found}…): name one's folder instead")
+        examples = ", ".join(run.title for run in matches[:5])
+        raise InputError(
+            f"{len(matches)} runs in {store} are called {given!r} ({examples}…): name one's folder instead"
+        )
     return matches[0]
 
 

@@ -78,8 +78,8 @@ def test_the_index_is_kept_and_follows_what_changes(tmp_path: Path, monkeypatch:
     assert len(select_runs(tmp_path)) == 2
     assert (tmp_path / run_list.INDEX).exists()
     looked: list[str] = []
-    row = run_list._row
-    monkeypatch.setattr(run_list, "_row", lambda run: looked.append(str(run.path)) or row(run))
+    row = run_list._read_row
+    monkeypatch.setattr(run_list, "_read_row", lambda run: looked.append(str(run.path)) or row(run))
     assert len(select_runs(tmp_path)) == 2
     assert looked == []  # nothing changed: no file of a run was read
     RunFolder(Path(first)).save(RESULTS, {"valid": "invalid"})
