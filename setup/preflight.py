@@ -63,30 +63,31 @@ def _try(do: Callable[[], str]) -> ProbeResult:
         return ProbeResult(False, str(error), (cause.errno or 0) if isinstance(cause, OSError) else 0)
 
 
-def _answers(run: Callable[[Callable[[ProbeResult], None]], object], count: int) -> list[ProbeResult]:
-    """Fork; ``run(send)`` in the child sends up to ``count`` answers, of which those that came are returned."""
-    reading, writing = multiprocessing.Pipe(duplex=False)
+def _collect_from_child(run: Callable[[Callable[[ProbeResult], None]], object], count: int) -> list[ProbeResult]:
+    """Call ``run(send)`` in a forked child, and return up to ``count`` results that it sends within the timeout."""
+    receiver, sender = multiprocessing.Pipe(duplex=False)
 
     def work() -> None:
         os.dup2(os.open(os.devnull, os.O_WRONLY), 2)  # the answers say it better
-        run(writing.send)
+        run(sender.send)
 
     child = multiprocessing.get_context("fork").Process(target=work)
     child.start()
-    writing.close()
-    got: list[ProbeResult] = []
+    sender.close()
+
+    results: list[ProbeResult] = []
     deadline = time.monotonic() + _LONGEST_PROBE_S
-    with reading, contextlib.suppress(EOFError):
-        while len(got) < count and reading.poll(max(0.0, deadline - time.monotonic())):
-            got.append(reading.recv())
+    with receiver, contextlib.suppress(EOFError):
+        while len(results) < count and receiver.poll(max(0.0, deadline - time.monotonic())):
+            results.append(receiver.recv())
     child.kill()
     child.join()
-    return got
+    return results
 
 
 def ask(probe: Probe) -> ProbeResult:
     """Run a probe in a child process, which may change its namespaces."""
-    answers = _answers(lambda send: send(_try(probe.do)), 1)
+    answers = _collect_from_child(lambda send: send(_try(probe.do)), 1)
     return answers[0] if answers else ProbeResult(False, "it gave no answer in time")
 
 
@@ -100,7 +101,7 @@ def ask_in_sandbox(probes: Sequence[Probe]) -> list[ProbeResult]:
 
         sandbox_init.run(body)
 
-    return _answers(run, len(probes))
+    return _collect_from_child(run, len(probes))
 
 
 _QUEUE = 0
@@ -108,7 +109,8 @@ _TOPOLOGY = Topology.star(2, client_hosts=0)
 _LEAST_FREE_MB = 500
 _SLOW_SYNC_MS = 50.0
 _SYNCS = 20
-_LOG_GROUP, _NOBODY = 77, "127.77.0.1"
+_LOG_GROUP = 77
+_NOBODY = "127.77.0.1"
 
 
 def _user_flag() -> int:
@@ -121,14 +123,14 @@ def _user_flag() -> int:
     return 0 if os.geteuid() == 0 and ask(Probe("", without)).works else CLONE_NEWUSER
 
 
-def _user_namespace() -> str:
+def _probe_user_namespace() -> str:
     if not _user_flag():
         return "not needed: root may make all others"
     sandbox_init.make_namespaces(CLONE_NEWUSER)
     return f"user {os.geteuid()} inside"
 
 
-def _namespace(flag: int, kind: str) -> Callable[[], str]:
+def _make_namespace_probe(flag: int, kind: str) -> Callable[[], str]:
     def do() -> str:
         before = os.readlink(f"/proc/self/ns/{kind}")
         sandbox_init.make_namespaces(flag | _user_flag())
@@ -144,7 +146,7 @@ def _namespace(flag: int, kind: str) -> Callable[[], str]:
     return do
 
 
-def _private_mounts() -> str:
+def _probe_private_mounts() -> str:
     sandbox_init.make_namespaces(CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET | _user_flag())
 
     def mount() -> str:
@@ -157,22 +159,23 @@ def _private_mounts() -> str:
     return answer.words
 
 
-def _veth() -> str:
+def _probe_veth() -> str:
     with Network(_TOPOLOGY) as network:
         return f"two hosts and a router; IPv6 {'too' if network.has_ipv6 else 'is not in this kernel'}"
 
 
-def _iptables() -> str:
-    words, reasons = [], []
+def _probe_iptables() -> str:
+    working = []
+    reasons = []
     for backend, name in (("iptc", "python-iptables (legacy tables)"), ("restore", "iptables-restore")):
         try:
             with Network(_TOPOLOGY), Firewall(_TOPOLOGY, _QUEUE, backend=backend):  # type: ignore[arg-type]
-                words.append(name)
+                working.append(name)
         except RaftmonError as error:
             reasons.append(str(error))
-    if not words:
+    if not working:
         raise RaftmonError("; ".join(reasons))
-    return f"{' and '.join(words)} work{'' if len(words) > 1 else 's'}"
+    return f"{' and '.join(working)} work{'' if len(working) > 1 else 's'}"
 
 
 @contextlib.contextmanager
@@ -192,8 +195,8 @@ def _queue(judge: Callable[[Any], None]) -> Iterator[Any]:
 def _present(packet: Any) -> None:
     """Change the destination from 10.78.x.x to 10.77.x.x, and the source in reverse. Every checksum stays valid."""
     data = bytearray(packet.get_payload())
-    data[13] += 1
-    data[17] -= 1
+    data[13] += 1  # the second byte of the source address
+    data[17] -= 1  # the second byte of the destination address
     chosen = packet if content_can_be_replaced() else ResentPacket(packet, _send)
     chosen.set_payload(bytes(data))
     chosen.accept()
@@ -204,12 +207,12 @@ def _send(packet: bytes) -> None:
         raw.sendto(packet, (socket.inet_ntoa(packet[16:20]), 0))
 
 
-def _raw_sockets() -> str:
+def _probe_raw_sockets() -> str:
     with socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW):
         return "packets can be sent as they are"
 
 
-def _one_packet() -> str:
+def _probe_queue() -> str:
     """Send one datagram through the queue to a presented address, and return the result as text."""
     count = 0
 
@@ -250,10 +253,10 @@ def _drain(queue: Any, done: Callable[[], bool]) -> None:
                 queue.run(block=False)
 
 
-def _tcp() -> str:
+def _probe_tcp() -> str:
     """Exchange 100 messages over TCP, rewritten both ways, and return the time per round trip as text."""
     target = _TOPOLOGY.host("n2")
-    finished: list[float] = []
+    round_trip_us: list[float] = []
     with _queue(_present) as queue:
         with in_namespace("n2"):
             listening = socket.create_server((target.address, 2380))
@@ -271,18 +274,18 @@ def _tcp() -> str:
                 for _ in range(100):
                     client.sendall(b"raftmon")
                     client.recv(99)
-                finished.append((time.monotonic() - began) * 1e6 / 100)
+                round_trip_us.append((time.monotonic() - began) * 1e6 / 100)
 
         threads = [threading.Thread(target=job, daemon=True) for job in (serve, exchange)]
         for thread in threads:
             thread.start()
         _drain(queue, lambda: not threads[1].is_alive())
-    if not finished:
+    if not round_trip_us:
         raise RaftmonError("the connection under the presented address failed")
-    return f"rewritten both ways, {finished[0]:.0f} us a round trip"
+    return f"rewritten both ways, {round_trip_us[0]:.0f} us a round trip"
 
 
-def _forwarding() -> str:
+def _probe_forwarding() -> str:
     """Say whether the kernel can forward links without rules. Raise RaftmonError if all packets are queued."""
     if not kernel_can():
         raise RaftmonError(f"Linux {os.uname().release} is older than 5.18: every packet is queued")
@@ -293,14 +296,14 @@ def _forwarding() -> str:
     return "links without rules are left to the kernel"
 
 
-def _server() -> str:
-    there = [binary.spec for _, binary in servers.available() if binary is not None]
-    if not there:
+def _probe_server() -> str:
+    installed = [binary.spec for _, binary in servers.available() if binary is not None]
+    if not installed:
         raise RaftmonError("no server binary is installed")
-    return f"{', '.join(there)} in {servers.cache_folder()}"
+    return f"{', '.join(installed)} in {servers.cache_folder()}"
 
 
-def _disk() -> str:
+def _probe_disk() -> str:
     free_mb = shutil.disk_usage(".").free // 1_000_000
     with tempfile.NamedTemporaryFile(dir=".", prefix=".raftmon-doctor-") as file:
         began = time.monotonic()
@@ -309,6 +312,7 @@ def _disk() -> str:
             file.flush()
             os.fdatasync(file.fileno())
         sync_ms = (time.monotonic() - began) * 1000 / _SYNCS
+
     if free_mb < _LEAST_FREE_MB:
         raise OSError(errno.ENOSPC, f"{free_mb} MB free in {Path.cwd()}")
     if sync_ms > _SLOW_SYNC_MS:
@@ -316,7 +320,7 @@ def _disk() -> str:
     return f"{free_mb / 1000:.0f} GB free, {sync_ms:.1f} ms an fdatasync"
 
 
-def _system_calls() -> str:
+def _probe_system_calls() -> str:
     os.close(syscalls.memfd_create("raftmon-doctor"))
     pidfd = syscalls.pidfd_open(os.getpid())
     try:
@@ -327,22 +331,22 @@ def _system_calls() -> str:
 
 
 OUTSIDE: tuple[Probe, ...] = (
-    Probe("user namespace", _user_namespace),
-    Probe("network namespace", _namespace(CLONE_NEWNET, "net")),
-    Probe("mount namespace", _namespace(CLONE_NEWNS, "mnt")),
-    Probe("pid namespace", _namespace(CLONE_NEWPID, "pid")),
-    Probe("private mounts", _private_mounts),
-    Probe("system calls", _system_calls, essential=False),
-    Probe("server binary", _server, essential=False),
-    Probe("disk", _disk, essential=False),
+    Probe("user namespace", _probe_user_namespace),
+    Probe("network namespace", _make_namespace_probe(CLONE_NEWNET, "net")),
+    Probe("mount namespace", _make_namespace_probe(CLONE_NEWNS, "mnt")),
+    Probe("pid namespace", _make_namespace_probe(CLONE_NEWPID, "pid")),
+    Probe("private mounts", _probe_private_mounts),
+    Probe("system calls", _probe_system_calls, essential=False),
+    Probe("server binary", _probe_server, essential=False),
+    Probe("disk", _probe_disk, essential=False),
 )
 IN_SANDBOX: tuple[Probe, ...] = (
-    Probe("veth pairs", _veth),
-    Probe("iptables", _iptables),
-    Probe("raw sockets", _raw_sockets),
-    Probe("NFQUEUE", _one_packet),
-    Probe("presented TCP", _tcp),
-    Probe("kernel forwarding", _forwarding, essential=False),
+    Probe("veth pairs", _probe_veth),
+    Probe("iptables", _probe_iptables),
+    Probe("raw sockets", _probe_raw_sockets),
+    Probe("NFQUEUE", _probe_queue),
+    Probe("presented TCP", _probe_tcp),
+    Probe("kernel forwarding", _probe_forwarding, essential=False),
 )
 
 
@@ -462,23 +466,26 @@ def examine(
 ) -> list[ProbeReport]:
     """Run all probes, and return their findings. The order ensures that the first failure causes those after it."""
     facts = Facts.read() if facts is None else facts
-    first = [probe for probe in outside if probe.essential]
-    last = [probe for probe in outside if not probe.essential]
-    findings = [_finding(probe, asking(probe), facts) for probe in first]
+    essential = [probe for probe in outside if probe.essential]
+    optional = [probe for probe in outside if not probe.essential]
+
+    findings = [_make_report(probe, asking(probe), facts) for probe in essential]
     if all(finding.state == "ok" for finding in findings):
         answers = asking_in_sandbox(in_sandbox)
-        findings += [_finding(probe, answer, facts) for probe, answer in zip(in_sandbox, answers, strict=False)]
-        rest = in_sandbox[len(answers) :]
-        if rest:
-            findings.append(ProbeReport(rest[0].name, "failed", "the sandbox died or hung at it", "please report this"))
-            rest = rest[1:]
-        findings += [ProbeReport(probe.name, "skipped", "not reached") for probe in rest]
+        findings += [_make_report(probe, answer, facts) for probe, answer in zip(in_sandbox, answers, strict=False)]
+        unanswered = in_sandbox[len(answers) :]
+        if unanswered:
+            findings.append(
+                ProbeReport(unanswered[0].name, "failed", "the sandbox died or hung at it", "please report this")
+            )
+            unanswered = unanswered[1:]
+        findings += [ProbeReport(probe.name, "skipped", "not reached") for probe in unanswered]
     else:
         findings += [ProbeReport(probe.name, "skipped", "there is no sandbox to try it in") for probe in in_sandbox]
-    return findings + [_finding(probe, asking(probe), facts) for probe in last]
+    return findings + [_make_report(probe, asking(probe), facts) for probe in optional]
 
 
-def _finding(probe: Probe, answer: ProbeResult, facts: Facts) -> ProbeReport:
+def _make_report(probe: Probe, answer: ProbeResult, facts: Facts) -> ProbeReport:
     if answer.works:
         return ProbeReport(probe.name, "ok", answer.words)
     return ProbeReport(

@@ -63,6 +63,7 @@ def uv_settings(given: Mapping[str, str]) -> dict[str, str]:
     parser = configparser.RawConfigParser(strict=False)
     with contextlib.suppress(configparser.Error, OSError, UnicodeError):  # pip will say what is wrong with it
         parser.read([*files, given.get("PIP_CONFIG_FILE", "")])
+
     settings = {"UV_SYSTEM_CERTS": "1"}
     for name, variable in _OF_PIP.items():
         value = given.get(f"PIP_{name.upper().replace('-', '_')}") or next(
@@ -77,35 +78,42 @@ class Installer:
     """Installs packages into the environment whose Python is ``inner``. It may have no pip yet."""
 
     def __init__(self, run: Runs, python: str, inner: str, say: Callable[[str], None]) -> None:
-        self._run, self._python, self._inner, self._say = run, python, inner, say
+        self._run = run
+        self._python = python
+        self._venv_python = inner
+        self._say = say
         self._folder = Path(inner).parents[1]
-        self._uv = self._found_uv() or self._fetched_uv()
+        self._uv = self._find_uv() or self._fetch_uv()
 
-    def _found_uv(self) -> str | None:
+    def _find_uv(self) -> str | None:
         own = str(self._folder / "bin" / "uv")
         return next((name for name in (own, "uv") if self._run([name, "--version"])[0] == 0), None)
 
-    def _fetched_uv(self) -> str | None:
-        """By pip's own wheel, unpacked: to install pip with ``ensurepip`` takes longer than all that uv does."""
+    def _fetch_uv(self) -> str | None:
+        """Install uv and return its path, or None. pip runs from its unpacked wheel, because ``ensurepip`` is slow."""
         self._say("fetching uv, which installs the rest (20 MB)")
         pip = str(self._folder / "pip-to-begin-with")
         if self._run([self._python, "-I", "-c", _WHEEL_OF_PIP, pip])[0] != 0:
             return None
         words = ["install", "-q", "--no-compile", "--disable-pip-version-check", "uv"]
-        status, _ = self._run([self._inner, "-m", "pip", *words], environment={"PYTHONPATH": pip})
+        status, _ = self._run([self._venv_python, "-m", "pip", *words], environment={"PYTHONPATH": pip})
         return str(self._folder / "bin" / "uv") if status == 0 else None
 
     def for_a_run(self, quiet: bool) -> tuple[int, str]:
         """Install raftmon and the dependencies that need no compiler. Return the exit status and the output."""
         if self._uv is not None:
+            # A marker that is never true makes uv skip these packages.
             without = self._folder / "without.txt"
             without.write_text("".join(f"{name} ; python_version < '3'\n" for name in COMPILED))
             override = without.relative_to(self._folder.parent)  # uv would split an absolute path at its spaces
-            done = self._by_uv("pip", "-e", ".", quiet=quiet, environment={"UV_OVERRIDE": str(override)})
-            if done[0] == 0:
-                return done
-        done = self._by_pip(*requirements(self._folder.parent / "setup.cfg", compiled=False), quiet=quiet)
-        return done if done[0] != 0 else self._by_pip("--no-deps", "-e", ".", quiet=quiet)
+            status, output = self._by_uv("pip", "-e", ".", quiet=quiet, environment={"UV_OVERRIDE": str(override)})
+            if status == 0:
+                return status, output
+
+        status, output = self._by_pip(*requirements(self._folder.parent / "setup.cfg", compiled=False), quiet=quiet)
+        if status != 0:
+            return status, output
+        return self._by_pip("--no-deps", "-e", ".", quiet=quiet)
 
     def __call__(self, *words: str, quiet: bool = True) -> tuple[int, str]:
         """Run ``pip install WORDS``, and return the exit status and the output. If uv fails, pip is tried."""
@@ -116,17 +124,20 @@ class Installer:
     def _by_uv(self, *words: str, quiet: bool, environment: Mapping[str, str] | None = None) -> tuple[int, str]:
         settings = uv_settings(os.environ) | dict(environment or {})
         cache = Path(os.environ.get("XDG_CACHE_HOME") or Path("~/.cache").expanduser())
-        there = next(folder for folder in (cache, *cache.parents) if folder.exists())
-        if "UV_CACHE_DIR" not in os.environ and not os.access(there, os.W_OK):  # a home that cannot be written
+        existing_ancestor = next(folder for folder in (cache, *cache.parents) if folder.exists())
+        if "UV_CACHE_DIR" not in os.environ and not os.access(
+            existing_ancestor, os.W_OK
+        ):  # a home that cannot be written
             settings["UV_CACHE_DIR"] = str(self._folder.parent / ".cache" / "uv")
-        command = [str(self._uv), "pip", "install", "-c", LOCK_FILE, "--python", self._inner, *words]
+
+        command = [str(self._uv), "pip", "install", "-c", LOCK_FILE, "--python", self._venv_python, *words]
         status, output = self._run(command, quiet=quiet, environment=settings)
         if status != 0:
             self._say("uv could not; trying pip")
         return status, output
 
     def _by_pip(self, *words: str, quiet: bool) -> tuple[int, str]:
-        if self._run([self._inner, "-m", "pip", "--version"])[0] != 0:
-            self._run([self._inner, "-m", "ensurepip"])
-        command = [self._inner, "-m", "pip", "install", "--disable-pip-version-check", "-c", LOCK_FILE, *words]
+        if self._run([self._venv_python, "-m", "pip", "--version"])[0] != 0:
+            self._run([self._venv_python, "-m", "ensurepip"])
+        command = [self._venv_python, "-m", "pip", "install", "--disable-pip-version-check", "-c", LOCK_FILE, *words]
         return self._run(command, quiet=quiet)

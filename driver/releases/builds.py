@@ -17,7 +17,7 @@ from pathlib import Path
 from raftmon.driver.releases.git import Repository, git
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.python_child import end_with_parent
-from raftmon.setup.util.cache import cache_home, make_room, most_bytes, used
+from raftmon.setup.util.cache import cache_home, make_room, mark_used, most_bytes
 
 _BUILD_TIMEOUT_S = 3600.0
 _LOG_TAIL_BYTES = 2000
@@ -124,7 +124,7 @@ def open_builder(repository: Repository, build: Build, say: Callable[[str], None
             build.make(worktree, target)
             say(f"{commit[:12]}: built in {time.monotonic() - began_s:.0f} s")
             _evict_old_builds(target.parent)
-        used(target)
+        mark_used(target)
         return str(build.server(target))
 
     with worktree.with_suffix(".lock").open("a") as lock:
@@ -167,5 +167,5 @@ def build_checkout(build: Build, source: Path) -> Path:
             staging.rename(target)
 
     _evict_old_builds(folder)
-    used(target)
+    mark_used(target)
     return build.server(target)

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.process.commands import last_words, step, tried
+from raftmon.setup.process.commands import last_words, step, try_command
 
 _APT_HELPER = Path("/usr/lib/apt/apt-helper")
 _APT_FAILURE = re.compile(r"Failed to fetch (\S+) +(.*)")
@@ -40,7 +40,7 @@ def _download_with_apt(downloads: list[tuple[str, Path, str]]) -> None:
     for url, target, digest in downloads:
         command += [url, str(target), f"SHA256:{digest}"]
 
-    done = tried(command, "download Debian's packages", environment=os.environ | {"LC_ALL": "C"})
+    done = try_command(command, "download Debian's packages", environment=os.environ | {"LC_ALL": "C"})
     if done.returncode != 0:
         failure = _APT_FAILURE.search(done.stderr)
         reason = f"{failure[1]}: {failure[2]}" if failure else f"Debian's packages: {last_words(done)}"

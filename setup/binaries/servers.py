@@ -25,8 +25,16 @@ from raftmon.setup.binaries.sources import Fetch, fill_from_first
 from raftmon.setup.errors import InputError, RaftmonError, suggestion
 from raftmon.setup.plugins.names import LATEST, in_line, plain_spec
 from raftmon.setup.process import sandbox
-from raftmon.setup.process.commands import step, tried
-from raftmon.setup.util.cache import cache_home, file_lock, filled, make_room, most_bytes, readable_homes, used
+from raftmon.setup.process.commands import step, try_command
+from raftmon.setup.util.cache import (
+    cache_home,
+    ensure_entry,
+    file_lock,
+    make_room,
+    mark_used,
+    most_bytes,
+    readable_homes,
+)
 from raftmon.setup.util.notices import announce
 
 
@@ -67,7 +75,7 @@ def cache_folder() -> Path:
     return cache_home() / "servers"
 
 
-def _state() -> Path:
+def _apt_state_folder() -> Path:
     """Where the lists of apt's private suites are kept, beside the servers."""
     return cache_home() / "apt"
 
@@ -84,28 +92,28 @@ def _readable_folders() -> list[Path]:
 
 def available() -> list[tuple[Recipe, ServerBinary | None]]:
     """Return all recipes with their binary (None if not installed), then all other installed releases."""
-    found = [(recipe, _installed(recipe)) for recipe in RECIPES]
+    servers = [(recipe, _installed(recipe)) for recipe in RECIPES]
     known = {recipe.spec for recipe in RECIPES}
     for release in RELEASES:
-        for version in _versions_here(release):
+        for version in _cached_versions(release):
             recipe = release.recipe(version)
             if recipe.spec not in known and (binary := _installed(recipe)) is not None:
-                found.append((recipe, binary))
-    return found
+                servers.append((recipe, binary))
+    return servers
 
 
-def _versions_here(release: Releases) -> list[str]:
+def _cached_versions(release: Releases) -> list[str]:
     """The releases whose folders are in the caches, oldest first."""
     folders = {path.name for cache in _readable_folders() for path in cache.glob(f"{release.system}@*")}
     return ordered([name.partition("@")[2] for name in folders if release.has(name.partition("@")[2])])
 
 
-def _listed(system: str) -> Releases:
-    found = next((row for row in RELEASES if row.system == system), None)
-    if found is None:
+def _find_releases(system: str) -> Releases:
+    catalog = next((row for row in RELEASES if row.system == system), None)
+    if catalog is None:
         known = ", ".join(row.system for row in RELEASES)
         raise InputError(f"the releases of {system!r} cannot be listed: only those of {known}")
-    return found
+    return catalog
 
 
 def releases(system: str) -> list[str]:
@@ -113,8 +121,8 @@ def releases(system: str) -> list[str]:
 
     Raises InputError if the system's releases cannot be listed, RaftmonError if the registry does not respond.
     """
-    found = _listed(system)
-    return ordered([*filter(found.has, found.source.versions(toolchains_of(_state())))])
+    catalog = _find_releases(system)
+    return ordered([*filter(catalog.has, catalog.source.versions(toolchains_of(_apt_state_folder())))])
 
 
 def own_versions(system: str) -> list[str]:
@@ -128,10 +136,10 @@ def _with_recipes(system: str) -> list[str]:
 
 def quick_releases(system: str) -> list[str]:
     """As ``releases``, but only what is installed or can be fetched in seconds."""
-    found = _listed(system)
-    fetched = filter(found.has, found.source.quick(toolchains_of(_state())))
+    catalog = _find_releases(system)
+    fetched = filter(catalog.has, catalog.source.quick(toolchains_of(_apt_state_folder())))
     packaged = {recipe.version for recipe in RECIPES if recipe.system == system and recipe.fetch} - {NEWEST}
-    return ordered([*{*packaged, *_versions_here(found), *fetched}])
+    return ordered([*{*packaged, *_cached_versions(catalog), *fetched}])
 
 
 def resolve(spec: str) -> ServerBinary:
@@ -145,7 +153,7 @@ def resolve(spec: str) -> ServerBinary:
 
     recipe, *other_releases = _recipes(spec)
     if (binary := _installed(recipe)) is not None:
-        used(cache_folder() / recipe.spec / _STAMP)
+        mark_used(cache_folder() / recipe.spec / _STAMP)
         return binary
 
     _refuse_if_logging(recipe)
@@ -173,9 +181,10 @@ def install(spec: str, *, again: bool = False) -> ServerBinary:
 
     Raises InputError for an unknown name or an unwritable cache, RaftmonError if the installation fails.
     """
-    recipe, cache = _recipes(spec)[0], cache_folder()
+    recipe = _recipes(spec)[0]
+    cache = cache_folder()
 
-    def there() -> bool:
+    def is_installed() -> bool:
         return not again and _installed(recipe) is not None
 
     def fill(folder: Path) -> None:
@@ -191,18 +200,19 @@ def install(spec: str, *, again: bool = False) -> ServerBinary:
         except OSError as error:
             raise RaftmonError(f"cannot write {recipe.spec} into {cache}: {error}") from error
 
-    if not there():  # a cache that cannot be written has it, too
+    if not is_installed():  # checked before the lock is taken, which a read-only cache would refuse
         _refuse_if_logging(recipe)
         try:
-            filled(cache, recipe.spec, recipe.binary, fill, there)
+            ensure_entry(cache, recipe.spec, recipe.binary, fill, is_installed)
         except OSError as error:
             raise InputError(
                 f"cannot write the server cache {cache}: {error.strerror}; set RAFTMON_CACHE to a folder of yours"
             ) from error
-        _keep_bound(cache)
+        _evict_old_releases(cache)
         sandbox.own_to_caller(cache / recipe.spec)
-        for above in (cache, cache / ".locks", cache.parent):
-            sandbox.own_to_caller(above, alone=True)
+        for parent in (cache, cache / ".locks", cache.parent):
+            sandbox.own_to_caller(parent, alone=True)
+
     binary = _installed(recipe)
     if binary is None:
         raise RaftmonError(f"{recipe.spec} did not stay in {cache} after it was installed: does something clean it?")
@@ -219,60 +229,66 @@ def _check_room(recipe: Recipe, cache: Path) -> None:
         )
 
 
-def _keep_bound(cache: Path) -> None:
-    """Remove the releases, and what Go compiled for them, that were not used for long; rows of their own stay."""
-    own = {recipe.spec for recipe in RECIPES}
+def _evict_old_releases(cache: Path) -> None:
+    """Remove the least recently used releases and Go's caches if the cache is too large. Those in RECIPES stay."""
+    permanent = {recipe.spec for recipe in RECIPES}
     with file_lock(cache / ".locks" / "room", "making room in the cache"):
-        servers = [(path, path / _STAMP) for path in cache.glob("*@*") if path.name not in own]
-        tools = toolchains_of(_state())
+        servers = [(path, path / _STAMP) for path in cache.glob("*@*") if path.name not in permanent]
+        tools = toolchains_of(_apt_state_folder())
         make_room([*servers, *((path, path) for path in tools.glob("go-*"))], most_bytes())
 
 
 def _recipes(asked: str) -> list[Recipe]:
-    """The recipes a name allows, the preferred one first."""
+    """Return the recipes that match ``SYSTEM[@VERSION]``, the preferred one first. Raises InputError if none does."""
     spec = plain_spec(asked)
     system, _, version = spec.partition("@")
-    own = [recipe for recipe in RECIPES if recipe.system == system]
-    found = [recipe for recipe in own if version in ("", recipe.version)]
-    if found and not spec.endswith("@"):
-        return found
+    system_recipes = [recipe for recipe in RECIPES if recipe.system == system]
+    matching = [recipe for recipe in system_recipes if version in ("", recipe.version)]
+    if matching and not spec.endswith("@"):
+        return matching
+
     release = next((row for row in RELEASES if row.system == system), None)
     if release is not None and spec == system:
-        return [release.recipe(one) for one in release.named]
+        return [release.recipe(named) for named in release.named]
     if release is not None and version == NEWEST:
         version = LATEST
     if release is not None and (version == LATEST or release.has(version)):
         return [release.recipe(version if release.exact(version) else _newest(release, version))]
-    of_line = ordered([one.version for one in own if in_line(one.version, version)])
-    if not of_line or spec.endswith("@"):
-        raise _no_server(asked, system, own, release)
-    return [next(recipe for recipe in own if recipe.version == of_line[-1])]
+
+    # The version may name a line of releases, such as 3.5.
+    versions_in_line = ordered(
+        [candidate.version for candidate in system_recipes if in_line(candidate.version, version)]
+    )
+    if not versions_in_line or spec.endswith("@"):
+        raise _no_server(asked, system, system_recipes, release)
+    return [next(recipe for recipe in system_recipes if recipe.version == versions_in_line[-1])]
 
 
-def _no_server(asked: str, system: str, own: Sequence[Recipe], release: Releases | None) -> InputError:
+def _no_server(asked: str, system: str, system_recipes: Sequence[Recipe], release: Releases | None) -> InputError:
     path = "the path of a binary with a / in it"
-    if not own and release is None:
+    if not system_recipes and release is None:
         known = sorted({row.system for row in RECIPES} | {row.system for row in RELEASES})
         return InputError(
             f"there is no server {asked!r}: {suggestion(system, known)}there are those of {', '.join(known)} "
             f"(`raftmon servers` lists them), or give {path}; "
             "a system that raftmon does not know needs an adapter (docs/adapters.md)"
         )
-    there = ", ".join(recipe.spec for recipe in own)
+
+    specs = ", ".join(recipe.spec for recipe in system_recipes)
     others = f"any release from {release.oldest} on (`raftmon servers releases {system}`), " if release else ""
-    return InputError(f"there is no server {asked!r}: give {there + ', ' if there else ''}{others}or {path}")
+    return InputError(f"there is no server {asked!r}: give {specs + ', ' if specs else ''}{others}or {path}")
 
 
 def _newest(release: Releases, line: str) -> str:
     """The newest release of a line, or of all, by its registry; else the newest of them that is installed."""
     try:
-        return release.newest(line, toolchains_of(_state()))
+        return release.newest(line, toolchains_of(_apt_state_folder()))
     except RaftmonError:
-        here = [version for version in _versions_here(release) if in_line(version, line)]
-        if not here:
+        cached = [version for version in _cached_versions(release) if in_line(version, line)]
+        if not cached:
             raise
-        announce(f"the releases of {release.system} cannot be asked for: taking {here[-1]}, which is installed")
-        return here[-1]
+        announce(f"the releases of {release.system} cannot be asked for: taking {cached[-1]}, which is installed")
+        return cached[-1]
 
 
 def _list_variants(recipe: Recipe) -> list[Recipe]:
@@ -285,7 +301,7 @@ def _list_variants(recipe: Recipe) -> list[Recipe]:
 
 def _fill(recipe: Recipe, fetch: Fetch, folder: Path) -> None:
     """Fetch into ``folder``, check that the binary starts and is the right release, and stamp it last."""
-    origin = fetch(folder, _state())
+    origin = fetch(folder, _apt_state_folder())
     if recipe.prepare is not None:
         recipe.prepare(folder)
 
@@ -303,7 +319,7 @@ def _fill(recipe: Recipe, fetch: Fetch, folder: Path) -> None:
         "sha256": origin.sha256,
         "binary_sha256": hashlib.sha256(binary.read_bytes()).hexdigest(),
         "binary_bytes": binary.stat().st_size,
-        "sources": _sources(recipe),
+        "sources": _digest_sources(recipe),
     }
     (folder / _STAMP).write_text(json.dumps(stamp, indent=1))
 
@@ -357,7 +373,7 @@ def _describe_host() -> str:
     return " ".join([distribution, platform.machine(), *platform.libc_ver()])
 
 
-def _sources(recipe: Recipe) -> str | None:
+def _digest_sources(recipe: Recipe) -> str | None:
     """A digest of what the binary is built from, None where it is not built here."""
     if recipe.sources is None:
         return None
@@ -379,11 +395,11 @@ def _find_binary(recipe: Recipe) -> ServerBinary | None:
         binary = folder / recipe.binary
         try:
             stamp = json.loads((folder / _STAMP).read_text())
-            whole = stamp["binary_bytes"] == binary.stat().st_size and os.access(binary, os.X_OK)
-            whole = whole and stamp.get("sources") == _sources(recipe)
+            is_complete = stamp["binary_bytes"] == binary.stat().st_size and os.access(binary, os.X_OK)
+            is_complete = is_complete and stamp.get("sources") == _digest_sources(recipe)
         except (OSError, ValueError, KeyError, TypeError):
             continue
-        if whole and _starts(recipe, folder):
+        if is_complete and _starts(recipe, folder):
             tools = {name: folder / path for name, path in recipe.tools.items()}
             version = stamp.get("version", recipe.version)  # of a line, and of the newest, the release that came
             return ServerBinary(recipe.system, version, binary, tools, stamp.get("origin", ""))
@@ -395,20 +411,21 @@ def _by_path(path: Path) -> ServerBinary:
         raise InputError(f"there is no server binary {path}: check the path")
     if not os.access(path, os.X_OK):
         raise InputError(f"{path} is not executable: chmod +x it, or give another path")
+
     path = path.resolve()
     names = {"raftkv": "hashicorp-raft"} | {
         name: name for name in ("etcd", "nats", "zookeeper", "ovsdb", "dqlite", "kafka")
     }
     system = next((names[name] for name in names if path.name.startswith(name)), path.name)
     tools = {"etcdctl": path.with_name("etcdctl")} if path.with_name("etcdctl").is_file() else {}
-    return ServerBinary(system, _asked_version(path) or "unknown", path, tools)
+    return ServerBinary(system, _query_version(path) or "unknown", path, tools)
 
 
-def _asked_version(binary: Path) -> str | None:
+def _query_version(binary: Path) -> str | None:
     """The version ``binary --version`` says, None if it says none or cannot be executed."""
     try:
-        done = tried([binary, "--version"], "ask for the version", longest_s=_LONGEST_VERSION_ANSWER_S)
+        process = try_command([binary, "--version"], "ask for the version", longest_s=_LONGEST_VERSION_ANSWER_S)
     except RaftmonError:
         return None
-    found = _VERSION.search(done.stdout + done.stderr)
-    return found.group(1) if found and done.returncode == 0 else None
+    match = _VERSION.search(process.stdout + process.stderr)
+    return match.group(1) if match and process.returncode == 0 else None

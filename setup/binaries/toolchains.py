@@ -13,8 +13,8 @@ from pathlib import Path
 from raftmon.setup.binaries.sources import DebianPackages, fill_from_first
 from raftmon.setup.binaries.trust_store import encode_trust_store, read_host_certificates
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.process.commands import last_words, step, tried, watched
-from raftmon.setup.util.cache import filled
+from raftmon.setup.process.commands import last_words, run_with_progress, step, try_command
+from raftmon.setup.util.cache import ensure_entry
 from raftmon.setup.util.notices import announce
 from raftmon.setup.util.temporary_folder import temporary_folder
 
@@ -58,40 +58,46 @@ class Go:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        found = shutil.which("go")
-        self._go: Path | None = Path(found) if found else None
+        on_path = shutil.which("go")
+        self._go: Path | None = Path(on_path) if on_path else None
         self._settings: dict[str, str] = {}
 
     def __call__(self, what: str, folder: Path, *words: str) -> str:
         """Run ``go WORDS`` in ``folder``, and return its output. Raises RaftmonError ("cannot WHAT: …") if it fails."""
         with temporary_folder("raftmon-go-") as temporary:  # a compiler that is killed removes nothing
-            return self._ran(what, folder, words, self._environment() | {"GOTMPDIR": str(temporary)})
+            return self._run(what, folder, words, self._environment() | {"GOTMPDIR": str(temporary)})
 
-    def _ran(self, what: str, folder: Path, words: Sequence[str], environment: Mapping[str, str]) -> str:
+    def _run(self, what: str, folder: Path, words: Sequence[str], environment: Mapping[str, str]) -> str:
+        """Run go, and return its output. If the machine's is missing or too old, Debian's is used from then on."""
         if self._go is not None:
-            done = tried([self._go, *words], what, folder, environment)
-            if done.returncode == 0:
-                return done.stdout
-            if not _TOO_OLD.search(done.stderr):
-                raise RaftmonError(f"cannot {what}: {last_words(done)}")
-        self._go = self._own()
+            process = try_command([self._go, *words], what, folder, environment)
+            if process.returncode == 0:
+                return process.stdout
+            if not _TOO_OLD.search(process.stderr):
+                raise RaftmonError(f"cannot {what}: {last_words(process)}")
+
+        self._go = self._fetch_toolchain()
         self._settings = {"GOTOOLCHAIN": "auto"}  # Go fetches its own newer release if a module needs one
         return step([self._go, *words], what, folder, {**environment, **self._settings})
 
     def build(self, name: str, package: str, folder: Path, flags: Sequence[str], program: Path) -> None:
         """Build a package that was already fetched, and print the progress. Raises RaftmonError."""
-        most = len(self(f"list what {name} is built from", folder, "list", "-deps", *flags, package).splitlines())
-        announce(f"building {name}, some minutes; up to {most:,} packages")
+        package_count = len(
+            self(f"list what {name} is built from", folder, "list", "-deps", *flags, package).splitlines()
+        )
+        announce(f"building {name}, some minutes; up to {package_count:,} packages")
 
         def say(lines: int, took_s: float) -> None:
-            announce(f"building {name}: {lines:,} of up to {most:,} packages after {took_s:.0f} s")
+            announce(f"building {name}: {lines:,} of up to {package_count:,} packages after {took_s:.0f} s")
 
         command = [str(self._go), "build", "-v", *flags, "-o", str(program), package]
         with temporary_folder("raftmon-go-") as temporary:
-            watched(command, f"build {name}", folder, self._environment() | {"GOTMPDIR": str(temporary)}, say)
+            run_with_progress(command, f"build {name}", folder, self._environment() | {"GOTMPDIR": str(temporary)}, say)
 
-    def _own(self) -> Path:
-        return filled(self._folder, "go", "usr/lib/go-1.24/bin/go", functools.partial(_unpack, "a Go compiler", _GO))
+    def _fetch_toolchain(self) -> Path:
+        return ensure_entry(
+            self._folder, "go", "usr/lib/go-1.24/bin/go", functools.partial(_unpack, "a Go compiler", _GO)
+        )
 
     def _environment(self) -> dict[str, str]:
         kept = {name: value for name, value in os.environ.items() if name not in ("GOROOT", "GOBIN", "GO111MODULE")}
@@ -109,14 +115,14 @@ class Go:
 
 def java(folder: Path) -> Path:
     """Return the path of Java 17 or newer: the machine's, or else Debian's in ``folder``. Raises RaftmonError."""
-    found = shutil.which("java")
-    if found is not None:
-        output = tried([found, "-version"], "ask java for its version", Path("/")).stderr
+    on_path = shutil.which("java")
+    if on_path is not None:
+        output = try_command([on_path, "-version"], "ask java for its version", Path("/")).stderr
         version = re.search(r'version "(\d+)', output)
         if version is not None and int(version[1]) >= _OLDEST_JAVA:
-            return Path(found).resolve()
+            return Path(on_path).resolve()
 
-    return filled(folder, "openjdk", "home/bin/java", _unpack_java)
+    return ensure_entry(folder, "openjdk", "home/bin/java", _unpack_java)
 
 
 def _unpack_java(folder: Path) -> None:
@@ -129,7 +135,9 @@ def _unpack_java(folder: Path) -> None:
     trust_store.write_bytes(encode_trust_store(read_host_certificates()))
 
     step([home / "bin/java", "-version"], "start Debian's Java (install Java 17 or newer instead)", folder)
-    tried([home / "bin/java", "-Xshare:dump"], "archive Java's own classes", folder)  # without it, starts are slower
+    try_command(
+        [home / "bin/java", "-Xshare:dump"], "archive Java's own classes", folder
+    )  # without it, starts are slower
 
 
 def _maven(folder: Path, what: str, artifacts: Sequence[str], *words: str) -> subprocess.CompletedProcess[str]:
@@ -142,7 +150,8 @@ def _maven(folder: Path, what: str, artifacts: Sequence[str], *words: str) -> su
     runtime = java(folder)
     if command is None:
         fill = functools.partial(_unpack, "Maven", _MAVEN)
-        command = str(filled(folder, "maven", "usr/share/maven/bin/mvn", fill))
+        command = str(ensure_entry(folder, "maven", "usr/share/maven/bin/mvn", fill))
+
     rows = [artifact.split(":") for artifact in artifacts]
     dependencies = "\n    ".join(
         f"<dependency><groupId>{group}</groupId><artifactId>{name}</artifactId><version>{version}</version></dependency>"
@@ -151,16 +160,16 @@ def _maven(folder: Path, what: str, artifacts: Sequence[str], *words: str) -> su
     with temporary_folder(".build-", folder) as project:
         (project / "pom.xml").write_text(_POM.format(dependencies=dependencies))
         environment = {**os.environ, "JAVA_HOME": str(runtime.parents[1])}
-        return tried([command, "-B", "-Dstyle.color=never", *words], what, project, environment)
+        return try_command([command, "-B", "-Dstyle.color=never", *words], what, project, environment)
 
 
 def maven_jars(folder: Path, artifacts: Sequence[str], into: Path) -> None:
     """Fetch artifacts (``group:artifact:version``) with their dependencies into ``into``. Raises RaftmonError."""
     into.mkdir(parents=True, exist_ok=True)
     words = ("-q", "dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={into.resolve()}")
-    done = _maven(folder, f"fetch {artifacts[0]}", artifacts, *words)
-    if done.returncode != 0 or not any(into.glob("*.jar")):
-        raise RaftmonError(f"cannot fetch {artifacts[0]} with Maven: {last_words(done)}")
+    process = _maven(folder, f"fetch {artifacts[0]}", artifacts, *words)
+    if process.returncode != 0 or not any(into.glob("*.jar")):
+        raise RaftmonError(f"cannot fetch {artifacts[0]} with Maven: {last_words(process)}")
 
 
 @functools.cache
@@ -173,9 +182,10 @@ def maven_versions(folder: Path, artifact: str) -> tuple[str, ...]:
     output = _maven(folder, what, [f"{artifact}:[99999,)"], "-X", "dependency:resolve").stdout
     repository = _REPOSITORY.search(output)
     group, _, name = artifact.partition(":")
-    lists = Path(repository[1], *group.split("."), name).glob("maven-metadata-*.xml") if repository else ()
-    found = dict.fromkeys(version for path in lists for version in _LISTED.findall(path.read_text()))
-    if not found:
+    metadata_files = Path(repository[1], *group.split("."), name).glob("maven-metadata-*.xml") if repository else ()
+
+    versions = dict.fromkeys(version for path in metadata_files for version in _LISTED.findall(path.read_text()))
+    if not versions:
         reason = next((line for line in output.splitlines() if line.startswith("[ERROR]")), "it printed no reason")
         raise RaftmonError(f"cannot {what} with Maven: {reason}")
-    return tuple(found)
+    return tuple(versions)

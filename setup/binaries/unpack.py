@@ -19,7 +19,7 @@ from pathlib import Path
 
 from raftmon.setup.binaries.deb_files import download_packages, extract_package
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.process.commands import step, tried
+from raftmon.setup.process.commands import step, try_command
 from raftmon.setup.util.cache import file_lock
 
 MIRROR_VARIABLE = "RAFTMON_DEBIAN_MIRROR"
@@ -130,8 +130,10 @@ def archive() -> str:
         return _PUBLIC_ARCHIVE
 
     form = "$(ORIGIN)\t$(LABEL)\t$(COMPONENT)\t$(REPO_URI)"
-    done = tried(["apt-get", "indextargets", "--format", form, "Created-By: Packages"], "ask apt for its archive")
-    return debian_archive([line.split("\t") for line in done.stdout.splitlines()]) or _PUBLIC_ARCHIVE
+    process = try_command(
+        ["apt-get", "indextargets", "--format", form, "Created-By: Packages"], "ask apt for its archive"
+    )
+    return debian_archive([line.split("\t") for line in process.stdout.splitlines()]) or _PUBLIC_ARCHIVE
 
 
 def debian_archive(rows: Sequence[Sequence[str]]) -> str | None:

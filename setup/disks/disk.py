@@ -57,12 +57,12 @@ class Injector:
         self.failed = 0
         self.delayed = 0
         self.refused = 0
-        self._left = 0
+        self._failures_left = 0
 
     def set(self, behaviour: Behaviour) -> None:
         """Replace the behaviour. The counters continue."""
         self.behaviour = behaviour
-        self._left = behaviour.fail_count
+        self._failures_left = behaviour.fail_count
 
     def pause_s(self, operation: str) -> float:
         """Return how long to delay the call, in seconds. 0 if it is not slowed."""
@@ -74,12 +74,12 @@ class Injector:
 
     def error(self, operation: str) -> int | None:
         """Return the errno with which the call fails, or None."""
-        now = self.behaviour
-        if operation not in now.fail or (now.fail_count and self._left <= 0):
+        behaviour = self.behaviour
+        if operation not in behaviour.fail or (behaviour.fail_count and self._failures_left <= 0):
             return None
-        if now.fail_chance < 1 and self._random.random() >= now.fail_chance:
+        if behaviour.fail_chance < 1 and self._random.random() >= behaviour.fail_chance:
             return None
-        self._left -= 1
+        self._failures_left -= 1
         self.failed += 1
         return errno.EIO
 
@@ -125,6 +125,7 @@ class NodeDisk:
         """Mount the disk, with the files that are already at ``mount``. Raises RaftmonError if that fails."""
         if (reason := why_not()) is not None:
             raise RaftmonError(f"no disk of our own for {self.mount.name}: {reason}")
+
         self.mount.mkdir(parents=True, exist_ok=True)
         os.rename(self.mount, self.backing)
         self.mount.mkdir()
@@ -136,6 +137,7 @@ class NodeDisk:
                 stderr=log,
                 start_new_session=True,
             )
+
         deadline = time.monotonic() + _MOUNT_S
         while not os.path.ismount(self.mount):
             if self._process.poll() is not None or time.monotonic() > deadline:
@@ -149,15 +151,15 @@ class NodeDisk:
     def cut(self, how: CutShare | None = None) -> dict[str, Any]:
         """Discard everything that was not synced. The node must be dead. Return the lost ``files`` and ``entries``."""
         chosen = how or CutShare()
-        return self._ask({"op": "cut", "keep": chosen.keep, "torn": chosen.torn})
+        return self._request({"op": "cut", "keep": chosen.keep, "torn": chosen.torn})
 
     def behave(self, behaviour: Behaviour) -> None:
         """Change the disk's behaviour. It is in force on return."""
-        self._ask({"op": "behave", **asdict(behaviour)})
+        self._request({"op": "behave", **asdict(behaviour)})
 
     def usage(self) -> dict[str, Any]:
         """Return the counters of ``DiskFilesystem.usage``."""
-        return self._ask({"op": "usage"})
+        return self._request({"op": "usage"})
 
     def close(self) -> None:
         """Unmount the disk, and move the files back to ``mount``."""
@@ -169,6 +171,7 @@ class NodeDisk:
                 self._process.kill()
                 self._process.communicate()
         self._process = None
+
         if os.path.ismount(self.mount):
             subprocess.run(["umount", "--lazy", str(self.mount)], check=False, stderr=subprocess.DEVNULL)
         if self.backing.exists():
@@ -176,11 +179,12 @@ class NodeDisk:
                 shutil.rmtree(self.backing / GRAVEYARD, ignore_errors=True)
                 self.mount.rmdir()
                 os.rename(self.backing, self.mount)
+
         with contextlib.suppress(FileNotFoundError):
             if all(line.startswith(_NOISE) for line in self._log.read_text(errors="replace").splitlines()):
                 self._log.unlink()
 
-    def _ask(self, request: dict[str, Any]) -> dict[str, Any]:
+    def _request(self, request: dict[str, Any]) -> dict[str, Any]:
         with self._lock:
             try:
                 if self._process is None or self._process.stdin is None or self._process.stdout is None:
@@ -193,6 +197,7 @@ class NodeDisk:
                 answer = orjson.loads(self._process.stdout.readline() or b"null")
             except (OSError, ValueError) as error:
                 raise RaftmonError(f"the disk of {self.mount.name} does not answer: {error}") from error
+
         if not answer or not answer["ok"]:
             raise RaftmonError(f"the disk of {self.mount.name}: {answer['error'] if answer else 'it ended'}")
         result: dict[str, Any] = answer["result"]

@@ -76,7 +76,7 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         self._sleep = sleep
         self._files: dict[int, OpenFile] = {}  # by inode number; a removed file's inode lives on in the graveyard
         self._handles: dict[int, OpenFile] = {}  # by descriptor, if open for writing
-        self._told: dict[int, int] = {}  # descriptor -> number of its file's failures that it reported
+        self._reported_failures: dict[int, int] = {}  # descriptor -> number of its file's failures that it reported
         self._changed: set[int] = set()  # inode numbers: contents or attributes, since the last commit
         self.synced = 0
         self._used_bytes = self._count_used()  # later at least what is used: removed files count until the next count
@@ -94,14 +94,15 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
                     if not file.dirty.dirty:
                         continue
                     before = file.size
-                    found = file.dirty.cut(file.read, how, random)
-                    for offset, content in found.writes:
+                    restored = file.dirty.cut(file.read, how, random)
+                    for offset, content in restored.writes:
                         os.pwrite(file.descriptor, content, offset)
-                    os.ftruncate(file.descriptor, found.size)
-                    file.dirty = DirtyFile(found.size)
+                    os.ftruncate(file.descriptor, restored.size)
+                    file.dirty = DirtyFile(restored.size)
                     files.append(
-                        {"name": file.name, "lost_bytes": found.lost_bytes, "before": before, "after": found.size}
+                        {"name": file.name, "lost_bytes": restored.lost_bytes, "before": before, "after": restored.size}
                     )
+
             entries = self._entries.cut()
             self._changed.clear()
             self._forget_unused()
@@ -124,21 +125,21 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
 
     def create(self, path: str, mode: int, flags: int) -> int:
         """Make a file and open it."""
-        real = self._real(path)
+        real = self._backing_path(path)
         with self._lock:
             new = not os.path.lexists(real)
             descriptor = os.open(real, (flags & ~os.O_APPEND) | os.O_CREAT, mode)
             if new:
                 self._entries.created(real)
-            self._opened(real, descriptor, flags)
+            self._register_descriptor(real, descriptor, flags)
             return descriptor
 
     def open(self, path: str, flags: int) -> int:
         """Open a file."""
-        real = self._real(path)
+        real = self._backing_path(path)
         with self._lock:
             descriptor = os.open(real, flags & ~(os.O_APPEND | os.O_DIRECT | os.O_TRUNC))
-            self._opened(real, descriptor, flags)
+            self._register_descriptor(real, descriptor, flags)
             return descriptor
 
     def read(self, path: str, size: int, offset: int, fh: int) -> bytes:
@@ -151,23 +152,23 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         self._misbehave("write")
         file = self._of_handle(fh)
         with file.lock:
-            self._grow(offset + len(data) - file.size)
+            self._reserve_space(offset + len(data) - file.size)
             file.dirty.writing(offset, len(data), file.read)
-            done = os.pwrite(fh, data, offset)
+            written = os.pwrite(fh, data, offset)
         self._changed.add(file.inode)
         # The kernel follows most writes under O_DSYNC with a sync, but not asynchronous direct ones.
         if fcntl.fcntl(fh, fcntl.F_GETFL) & os.O_DSYNC:
             self.fsync(path, 1, fh)
         if file.dirty.held_bytes > MOST_HELD_BYTES // 4:
             self._write_back()
-        return done
+        return written
 
     def truncate(self, path: str, length: int, fh: int | None = None) -> None:
         """Change a file's size."""
         with self._lock:
-            real = self._real(path)
+            real = self._backing_path(path)
             descriptor = os.open(real, os.O_RDWR)
-            self._opened(real, descriptor, os.O_RDWR)
+            self._register_descriptor(real, descriptor, os.O_RDWR)
         try:
             self._resize(self._of_handle(descriptor), length)
         finally:
@@ -188,25 +189,25 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
 
     def getattr(self, path: str, fh: int | None = None) -> dict[str, Any]:
         """Return the attributes of the backing file, as of lstat(2)."""
-        found = os.lstat(self._real(path))
-        values: dict[str, Any] = {name: getattr(found, name) for name in _STAT}
+        status = os.lstat(self._backing_path(path))
+        values: dict[str, Any] = {name: getattr(status, name) for name in _STAT}
         for name in ("st_atime", "st_ctime", "st_mtime"):
             values[name] = values.pop(f"{name}_ns")
         return values
 
     def readdir(self, path: str, fh: int) -> list[str]:
         """The names in a folder."""
-        return [".", "..", *(name for name in os.listdir(self._real(path)) if name != GRAVEYARD)]
+        return [".", "..", *(name for name in os.listdir(self._backing_path(path)) if name != GRAVEYARD)]
 
     def mkdir(self, path: str, mode: int) -> None:
         """Make a folder."""
         with self._lock:
-            os.mkdir(self._real(path), mode)
-            self._entries.made_folder(self._real(path))
+            os.mkdir(self._backing_path(path), mode)
+            self._entries.made_folder(self._backing_path(path))
 
     def rmdir(self, path: str) -> None:
         """Remove an empty folder."""
-        real = self._real(path)
+        real = self._backing_path(path)
         with self._lock:
             was = os.stat(real)
             os.rmdir(real)
@@ -214,14 +215,15 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
 
     def unlink(self, path: str) -> None:
         """Remove a file's name."""
-        real = self._real(path)
+        real = self._backing_path(path)
         with self._lock:
             self._entries.removing(real)
             os.unlink(real)
 
     def rename(self, old: str, new: str) -> None:
         """Rename, replacing an existing target. The class describes when the data become durable."""
-        source, target = self._real(old), self._real(new)
+        source = self._backing_path(old)
+        target = self._backing_path(new)
         replaces = target.is_file()
         with self._lock:
             os.lstat(source)
@@ -235,58 +237,61 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
                 if file.name == source.name:
                     file.name = target.name
         if replaces:
-            self._send(self._files.get(target.lstat().st_ino))
+            self._send_to_disk(self._files.get(target.lstat().st_ino))
 
     def link(self, target: str, source: str) -> None:
         """Make the hard link ``target`` to ``source``."""
         with self._lock:
-            os.link(self._real(source), self._real(target))
-            self._entries.created(self._real(target))
+            os.link(self._backing_path(source), self._backing_path(target))
+            self._entries.created(self._backing_path(target))
 
     def symlink(self, target: str, source: str) -> None:
         """Make the symbolic link ``target``."""
         with self._lock:
-            os.symlink(source, self._real(target))
-            self._entries.created(self._real(target))
+            os.symlink(source, self._backing_path(target))
+            self._entries.created(self._backing_path(target))
 
     def readlink(self, path: str) -> str:
         """Return the target of a symbolic link."""
-        return os.readlink(self._real(path))
+        return os.readlink(self._backing_path(path))
 
     def chmod(self, path: str, mode: int) -> None:
         """Change the mode."""
-        os.chmod(self._real(path), stat.S_IMODE(mode))
-        self._touched(path)
+        os.chmod(self._backing_path(path), stat.S_IMODE(mode))
+        self._mark_changed(path)
 
     def chown(self, path: str, uid: int, gid: int) -> None:
         """Change the owner."""
-        os.chown(self._real(path), uid, gid, follow_symlinks=False)
-        self._touched(path)
+        os.chown(self._backing_path(path), uid, gid, follow_symlinks=False)
+        self._mark_changed(path)
 
     def utimens(self, path: str, times: tuple[int, int] | None = None) -> None:
         """Change the times, in nanoseconds."""
-        os.utime(self._real(path), ns=times) if times else os.utime(self._real(path))
-        self._touched(path)
+        if times:
+            os.utime(self._backing_path(path), ns=times)
+        else:
+            os.utime(self._backing_path(path))
+        self._mark_changed(path)
 
     def statfs(self, path: str) -> dict[str, int]:
         """Return the backing file system's numbers, with the size and free space that ``full_bytes`` allows."""
-        found = os.statvfs(self._real(path))
-        values = {name: getattr(found, name) for name in _STATFS}
+        status = os.statvfs(self._backing_path(path))
+        values = {name: getattr(status, name) for name in _STATFS}
         size = self._injector.behaviour.full_bytes
         if size is not None:
             with self._lock:
                 self._used_bytes = self._count_used()
-            free = max(0, size - self._used_bytes) // found.f_frsize
-            values |= {"f_bfree": free, "f_bavail": free, "f_blocks": size // found.f_frsize}
+            free = max(0, size - self._used_bytes) // status.f_frsize
+            values |= {"f_bfree": free, "f_bavail": free, "f_blocks": size // status.f_frsize}
         return values
 
     def release(self, path: str, fh: int) -> int:
         """Close a descriptor of an open file."""
         file = self._handles.get(fh)
         if file is not None and file.emptied:
-            self._send(file)
+            self._send_to_disk(file)
         with self._lock:
-            self._told.pop(fh, None)
+            self._reported_failures.pop(fh, None)
             self._handles.pop(fh, None)
             os.close(fh)
             if file is not None:
@@ -301,7 +306,9 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
             file = self._files.get(inode)
             resized = file is not None and file.dirty.resized
             if file is not None:
+                # Counting this call as a user keeps the file's descriptor open while the lock is released.
                 file.users += 1
+
         try:
             self._sync(file, fh)
         finally:
@@ -309,6 +316,7 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
                 with self._lock:
                     file.users -= 1
                     self._forget_unused(file)
+
         with self._lock:
             self.synced += 1
             changed = inode in self._changed or self._entries.concern(inode)
@@ -336,7 +344,7 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
             with file.lock:
                 file.dirty.committed()
 
-    def _real(self, path: str) -> Path:
+    def _backing_path(self, path: str) -> Path:
         return self._backing / path.lstrip("/")
 
     def _sync(self, file: OpenFile | None, fh: int) -> None:
@@ -348,19 +356,20 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
                 with file.lock:
                     file.dirty.sending(works=False)
                     file.failures += 1
-                    self._told[fh] = file.failures
+                    self._reported_failures[fh] = file.failures
             raise
+
         if file is None:
             os.fsync(fh)
             return
         with file.lock:
-            if file.failures > self._told.get(fh, 0):
-                self._told[fh] = file.failures
+            if file.failures > self._reported_failures.get(fh, 0):
+                self._reported_failures[fh] = file.failures
                 raise OSError(errno.EIO, os.strerror(errno.EIO))
             os.fdatasync(file.descriptor)
             file.dirty.synced()
 
-    def _send(self, file: OpenFile | None) -> None:
+    def _send_to_disk(self, file: OpenFile | None) -> None:
         if file is not None:
             with file.lock:
                 file.dirty.sending()
@@ -376,21 +385,23 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
 
     def _resize(self, file: OpenFile, size: int) -> None:
         with file.lock:
-            self._grow(size - file.size)
+            self._reserve_space(size - file.size)
             file.dirty.resizing(size, file.read)
             os.ftruncate(file.descriptor, size)
             file.emptied = file.emptied or size == 0
         self._changed.add(file.inode)
 
-    def _touched(self, path: str) -> None:
-        self._changed.add(self._real(path).lstat().st_ino)
+    def _mark_changed(self, path: str) -> None:
+        self._changed.add(self._backing_path(path).lstat().st_ino)
 
-    def _opened(self, real: Path, descriptor: int, flags: int) -> None:
+    def _register_descriptor(self, real: Path, descriptor: int, flags: int) -> None:
+        """Track a new descriptor. It reports no earlier failures of syncs, and gets an OpenFile if it can write."""
         inode = os.fstat(descriptor).st_ino
         if inode in self._files:
-            self._told[descriptor] = self._files[inode].failures
+            self._reported_failures[descriptor] = self._files[inode].failures
         if flags & os.O_ACCMODE == os.O_RDONLY:
             return
+
         if inode not in self._files:
             self._files[inode] = OpenFile(real.name, os.open(real, os.O_RDWR))
         self._files[inode].users += 1
@@ -408,12 +419,13 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
                 os.close(file.descriptor)
                 del self._files[file.inode]
 
-    def _grow(self, more_bytes: int) -> None:
+    def _reserve_space(self, more_bytes: int) -> None:
         if more_bytes <= 0:
             return
         with self._lock:
             size = self._injector.behaviour.full_bytes
             if size is not None and self._used_bytes + more_bytes > size:
+                # The running total still includes removed files, so count again before refusing.
                 self._used_bytes = self._count_used()
             if not self._injector.has_room(self._used_bytes, more_bytes):
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -426,8 +438,9 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
             folders[:] = [name for name in folders if name != GRAVEYARD]
             for name in names:
                 with contextlib.suppress(FileNotFoundError):
-                    found = os.lstat(os.path.join(folder, name))
-                    sizes |= {found.st_ino: found.st_size} if stat.S_ISREG(found.st_mode) else {}
+                    status = os.lstat(os.path.join(folder, name))
+                    if stat.S_ISREG(status.st_mode):
+                        sizes[status.st_ino] = status.st_size
         return sum(sizes.values())
 
     def _write_back(self) -> None:
@@ -435,7 +448,7 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         with self._lock:
             if sum(file.dirty.held_bytes for file in self._files.values()) <= MOST_HELD_BYTES:
                 return
-            file = max(self._files.values(), key=lambda one: one.dirty.held_bytes)
+            file = max(self._files.values(), key=lambda candidate: candidate.dirty.held_bytes)
         with file.lock:
             os.fdatasync(file.descriptor)
             file.dirty.synced()

@@ -44,7 +44,7 @@ class CutShare:
 
 
 @dataclass(slots=True)
-class Restored:
+class RestoredFile:
     """The state of one file after a power cut: the bytes to write by offset, then the new size."""
 
     writes: list[tuple[int, bytes]] = field(default_factory=list)
@@ -56,12 +56,12 @@ class Restored:
 class ChangedPage:
     """A page that the disk holds with another content. Content shorter than a page is followed by zeros.
 
-    ``disk`` is what the disk has now, and ``soon`` what it has after the next commit: None if that is the current
+    ``disk`` is what the disk has now, and ``after_commit`` what the next commit leaves: None if that is the current
     content. ``dirty``: the next sync sends the current content.
     """
 
     disk: bytes
-    soon: bytes | None
+    after_commit: bytes | None
     dirty: bool = True
 
 
@@ -69,7 +69,7 @@ class DirtyFile:
     """The changes of one file since its last sync. ``size`` is the durable size in bytes."""
 
     def __init__(self, size: int) -> None:
-        self.size = self._soon_size = self._now_size = size
+        self.size = self._size_after_commit = self._current_size = size
         self._pages: dict[int, ChangedPage] = {}
         self._held = 0
         self.uncommitted = False
@@ -78,7 +78,7 @@ class DirtyFile:
     @property
     def resized(self) -> bool:
         """Whether the file has another size than on the disk."""
-        return self.size != self._now_size
+        return self.size != self._current_size
 
     @property
     def dirty(self) -> bool:
@@ -95,42 +95,47 @@ class DirtyFile:
         if count <= 0:
             return
         for number in range(offset // PAGE_BYTES, (offset + count - 1) // PAGE_BYTES + 1):
-            start, page = number * PAGE_BYTES, self._pages.get(number)
+            start = number * PAGE_BYTES
+            page = self._pages.get(number)
             if page is None:
-                held = read(start, min(PAGE_BYTES, self.size - start)) if start < self.size else b""
-                self._pages[number] = ChangedPage(held, held)
-                self._held += len(held)
+                durable = read(start, min(PAGE_BYTES, self.size - start)) if start < self.size else b""
+                self._pages[number] = ChangedPage(durable, durable)
+                self._held += len(durable)
             else:
-                page.soon = read(start, PAGE_BYTES) if page.soon is None else page.soon
+                page.after_commit = read(start, PAGE_BYTES) if page.after_commit is None else page.after_commit
                 page.dirty = True
-        self._now_size = max(self._now_size, offset + count)
+        self._current_size = max(self._current_size, offset + count)
 
     def resizing(self, size: int, read: Reader) -> None:
         """Record a change of the size to ``size`` bytes, before it is made."""
-        if size == self._now_size:
+        if size == self._current_size:
             return
-        self.writing(size, min(self._now_size, self.size) - size, read)
+        self.writing(size, min(self._current_size, self.size) - size, read)
         for number, page in self._pages.items():
-            if page.soon is not None:
-                page.soon = page.soon[: max(0, size - number * PAGE_BYTES)]
-                page.dirty |= size < min(self._now_size, (number + 1) * PAGE_BYTES)  # the last page is written again
-        self._soon_size = self._now_size = size
+            if page.after_commit is not None:
+                page.after_commit = page.after_commit[: max(0, size - number * PAGE_BYTES)]
+                page.dirty |= size < min(
+                    self._current_size, (number + 1) * PAGE_BYTES
+                )  # the last page is written again
+        self._size_after_commit = self._current_size = size
         self.uncommitted = True
 
     def sending(self, *, works: bool = True) -> None:
         """Record that all dirty pages are sent to the disk. If that fails, they are lost, but count as clean."""
         for page in self._pages.values():
-            page.soon = None if page.dirty and works else page.soon
+            page.after_commit = None if page.dirty and works else page.after_commit
             page.dirty = False
-        self._soon_size, self.uncommitted = self._now_size, True
+        self._size_after_commit = self._current_size
+        self.uncommitted = True
 
     def committed(self) -> None:
         """Record a commit of the file system's journal: the file's size and the sent pages are durable."""
-        self.size, self.uncommitted = self._soon_size, False
-        differ = {number: page for number, page in self._pages.items() if page.soon is not None}
-        self._pages = {number: page for number, page in differ.items() if number * PAGE_BYTES < self._now_size}
+        self.size = self._size_after_commit
+        self.uncommitted = False
+        differ = {number: page for number, page in self._pages.items() if page.after_commit is not None}
+        self._pages = {number: page for number, page in differ.items() if number * PAGE_BYTES < self._current_size}
         for page in self._pages.values():
-            page.disk = page.soon or b""
+            page.disk = page.after_commit or b""
         self._held = sum(len(page.disk) for page in self._pages.values())
 
     def synced(self) -> None:
@@ -138,25 +143,28 @@ class DirtyFile:
         self.sending()
         self.committed()
 
-    def cut(self, read: Reader, how: CutShare, random: Random) -> Restored:
+    def cut(self, read: Reader, how: CutShare, random: Random) -> RestoredFile:
         """Return what a power cut leaves of the file. The record itself is not changed."""
-        found = Restored(size=self.size)
+        restored = RestoredFile(size=self.size)
         for number, page in sorted(self._pages.items()):
             start = number * PAGE_BYTES
-            held = read(start, PAGE_BYTES)
-            old = page.disk.ljust(min(PAGE_BYTES, self.size - start), b"\0")
-            kept = held[: self._kept(how, random)] if page.dirty or page.soon is None else b""
-            content = kept + old[len(kept) :]
+            current = read(start, PAGE_BYTES)
+            durable = page.disk.ljust(min(PAGE_BYTES, self.size - start), b"\0")
+            surviving = (
+                current[: self._draw_surviving_bytes(how, random)] if page.dirty or page.after_commit is None else b""
+            )
+            content = surviving + durable[len(surviving) :]
             if content:
-                found.writes.append((start, content))
-            if kept:
-                found.size = max(found.size, start + len(kept))
-            lost = sum(a != b for a, b in zip(held[len(kept) :], old[len(kept) :], strict=False))
-            found.lost_bytes += lost + max(0, len(held) - max(len(content), len(kept)))
-        return found
+                restored.writes.append((start, content))
+            if surviving:
+                restored.size = max(restored.size, start + len(surviving))
+
+            lost = sum(a != b for a, b in zip(current[len(surviving) :], durable[len(surviving) :], strict=False))
+            restored.lost_bytes += lost + max(0, len(current) - max(len(content), len(surviving)))
+        return restored
 
     @staticmethod
-    def _kept(how: CutShare, random: Random) -> int:
+    def _draw_surviving_bytes(how: CutShare, random: Random) -> int:
         """How many bytes of a dirty page reached the disk."""
         if how.keep <= 0 or random.random() >= how.keep:
             return 0
@@ -223,15 +231,16 @@ class EntryJournal:
 
     def removing(self, path: Path) -> None:
         """Record the removal of the file at ``path``. Call it before the removal."""
-        inode, grave = _inode(path), self._bury(path)
+        inode = _inode(path)
+        grave = self._bury(path)
         undo = partial(os.link, grave, path, follow_symlinks=False)
         self._changes.append(TreeChange(f"{path.name} removed", undo, inode, _inode(path.parent), grave))
 
     def removed_folder(self, path: Path, was: os.stat_result) -> None:
         """Record that the empty folder at ``path``, with the attributes ``was``, was removed."""
-        self._changes = [replace(one, inode=0) if one.inode == was.st_ino else one for one in self._changes]
-        again = partial(path.mkdir, was.st_mode & 0o7777)
-        self._changes.append(TreeChange(f"{path.name}/ removed", again, 0, _inode(path.parent)))
+        self._changes = [replace(change, inode=0) if change.inode == was.st_ino else change for change in self._changes]
+        undo = partial(path.mkdir, was.st_mode & 0o7777)
+        self._changes.append(TreeChange(f"{path.name}/ removed", undo, 0, _inode(path.parent)))
 
     def renaming(self, old: Path, new: Path) -> None:
         """Record a rename, which may replace a file or an empty folder. Call it before the rename."""
@@ -257,7 +266,7 @@ class EntryJournal:
 
     def cancel_last(self) -> None:
         """Forget the last recorded change, because the backing file system refused it."""
-        self._drop(self._changes.pop())
+        self._discard_grave(self._changes.pop())
 
     def concern(self, inode: int, *, new: bool = False) -> bool:
         """Whether an uncommitted change affects this file or folder. ``new``: count only its creation."""
@@ -266,19 +275,22 @@ class EntryJournal:
     def commit(self) -> None:
         """Record a commit: all changes so far are durable."""
         for change in self._changes:
-            self._drop(change)
+            self._discard_grave(change)
         self._changes.clear()
 
     def commit_names(self, inode: int) -> None:
         """Make the names of one file durable, and those of the folders above it. Other changes stay uncommitted."""
-        wanted, found = {inode}, 0
-        while len(wanted) > found:
-            found = len(wanted)
-            wanted |= {change.folder for change in self._changes if change.inode in wanted} - {0}
+        inodes = {inode}
+        previous_count = 0
+        # Add parent folders until no new one appears.
+        while len(inodes) > previous_count:
+            previous_count = len(inodes)
+            inodes |= {change.folder for change in self._changes if change.inode in inodes} - {0}
+
         for change in self._changes:
-            if change.inode in wanted:
-                self._drop(change)
-        self._changes = [change for change in self._changes if change.inode not in wanted]
+            if change.inode in inodes:
+                self._discard_grave(change)
+        self._changes = [change for change in self._changes if change.inode not in inodes]
 
     def cut(self) -> list[str]:
         """Undo all uncommitted changes, newest first. Return their descriptions, oldest first."""
@@ -287,7 +299,7 @@ class EntryJournal:
             change = self._changes.pop()
             with contextlib.suppress(FileNotFoundError, FileExistsError, NotADirectoryError):
                 change.undo()
-            self._drop(change)
+            self._discard_grave(change)
             undone.append(change.sentence)
         return undone[::-1]
 
@@ -298,7 +310,7 @@ class EntryJournal:
         return grave
 
     @staticmethod
-    def _drop(change: TreeChange) -> None:
+    def _discard_grave(change: TreeChange) -> None:
         if change.grave is not None:
             change.grave.unlink(missing_ok=True)
 

@@ -49,25 +49,25 @@ def _quick_libraries() -> Iterator[None]:
     It asks ctypes for a dozen names, and for each ctypes runs ldconfig, gcc and ld: half a second of a run's start.
     Where the extensions lie it asks ldconfig too.
     """
-    thorough = ctypes.util.find_library
+    original_find = ctypes.util.find_library
 
-    def quick(name: str) -> str | None:
+    def find_quickly(name: str) -> str | None:
         if "xtwrapper" in name:
             return None  # python-iptables' own, which it then looks for beside itself
         for folder in _LIBRARY_FOLDERS:
-            if found := sorted(folder.glob(f"lib{name}.so.*")):
-                return found[0].name
-        return thorough(name)
+            if libraries := sorted(folder.glob(f"lib{name}.so.*")):
+                return libraries[0].name
+        return original_find(name)
 
     extensions = next((folder / "xtables" for folder in _LIBRARY_FOLDERS if (folder / "xtables").is_dir()), None)
-    if given := extensions is not None and _EXTENSIONS_VARIABLE not in os.environ:
+    if sets_variable := extensions is not None and _EXTENSIONS_VARIABLE not in os.environ:
         os.environ[_EXTENSIONS_VARIABLE] = str(extensions)
-    ctypes.util.find_library = quick
+    ctypes.util.find_library = find_quickly
     try:
         yield
     finally:
-        ctypes.util.find_library = thorough
-        if given:
+        ctypes.util.find_library = original_find
+        if sets_variable:
             del os.environ[_EXTENSIONS_VARIABLE]
 
 
@@ -190,9 +190,9 @@ def _install_iptc(family: int, rules: tuple[FirewallRule, ...], queue_num: int) 
     try:
         table = _mangle(iptc, family)
         for hook, chain in CHAINS.items():
-            own = table.create_chain(chain)
+            our_chain = table.create_chain(chain)
             for rule in reversed([rule for rule in rules if rule.hook == hook]):  # insert_rule puts each in front
-                own.insert_rule(_iptc_rule(iptc, table, rule, queue_num))
+                our_chain.insert_rule(_iptc_rule(iptc, table, rule, queue_num))
             iptc.Chain(table, hook).insert_rule(_iptc_jump(iptc, table, chain))
     except Exception as error:  # libiptc's IPTCError, and xtables' own errors, are bare Exceptions
         raise RaftmonError(f"python-iptables: {error}") from error
@@ -204,9 +204,9 @@ def _remove_iptc(family: int) -> None:
         table = _mangle(iptc, family)
         for hook, chain in CHAINS.items():
             iptc.Chain(table, hook).delete_rule(_iptc_jump(iptc, table, chain))
-            own = iptc.Chain(table, chain)
-            own.flush()
-            table.delete_chain(own)
+            our_chain = iptc.Chain(table, chain)
+            our_chain.flush()
+            table.delete_chain(our_chain)
     except Exception as error:
         raise RaftmonError(f"python-iptables could not remove the chains: {error}") from error
 
@@ -228,17 +228,17 @@ def _empty_rule(iptc: Any, table: Any) -> Any:
 
 
 def _iptc_rule(iptc: Any, table: Any, rule: FirewallRule, queue_num: int) -> Any:
-    made = _empty_rule(iptc, table)
+    iptc_rule = _empty_rule(iptc, table)
     if rule.source:
-        made.src = rule.source
+        iptc_rule.src = rule.source
     if rule.target:
-        made.dst = rule.target
+        iptc_rule.dst = rule.target
     if rule.mark is not None:
-        made.create_match("mark").mark = hex(rule.mark)
-    target = made.create_target(rule.verdict)
+        iptc_rule.create_match("mark").mark = hex(rule.mark)
+    target = iptc_rule.create_target(rule.verdict)
     if rule.verdict == "NFQUEUE":
         target.queue_num = str(queue_num)
-    return made
+    return iptc_rule
 
 
 def _iptc_jump(iptc: Any, table: Any, chain: str) -> Any:
@@ -270,10 +270,10 @@ def _restore(family: int, lines: list[str]) -> None:
         command = shutil.which(name.replace("iptables", "ip6tables") if family == 6 else name, path=path)
         if command is None:
             continue
-        done = subprocess.run([command, "--noflush"], input=text, capture_output=True, text=True, check=False)
-        if done.returncode == 0:
+        process = subprocess.run([command, "--noflush"], input=text, capture_output=True, text=True, check=False)
+        if process.returncode == 0:
             return
-        reasons.append(f"{name}: {' '.join(done.stderr.split())}")
+        reasons.append(f"{name}: {' '.join(process.stderr.split())}")
     raise RaftmonError("; ".join(reasons) or "iptables-restore is not installed")
 
 

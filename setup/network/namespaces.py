@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import os
+import socket
 import subprocess
 import threading
 import time
@@ -49,22 +50,22 @@ def in_namespace(name: str) -> Iterator[None]:
     Sockets and processes that are created inside the block belong to that namespace permanently. Other threads are not
     affected. Raises RaftmonError if there is no such namespace.
     """
-    own = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    original_fd = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
         try:
-            other = os.open(_NETNS_FOLDER / name, os.O_RDONLY | os.O_CLOEXEC)
+            target_fd = os.open(_NETNS_FOLDER / name, os.O_RDONLY | os.O_CLOEXEC)
         except OSError as error:
             raise RaftmonError(f"there is no network namespace {name!r} in this sandbox: {error.strerror}") from error
         try:
-            _setns(other, name)
+            _setns(target_fd, name)
         finally:
-            os.close(other)
+            os.close(target_fd)
         try:
             yield
         finally:
-            _setns(own, "of the router")
+            _setns(original_fd, "of the router")
     finally:
-        os.close(own)
+        os.close(original_fd)
 
 
 def _create_namespace(name: str) -> None:
@@ -74,22 +75,23 @@ def _create_namespace(name: str) -> None:
     own namespace afterwards.
     """
     _NETNS_FOLDER.mkdir(exist_ok=True)
-    place = _NETNS_FOLDER / name
-    place.touch(mode=0, exist_ok=False)
-    own = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    mount_point = _NETNS_FOLDER / name
+    mount_point.touch(mode=0, exist_ok=False)
+
+    original_fd = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
         if _libc.unshare(_CLONE_NEWNET) != 0:
             raise OSError(ctypes.get_errno(), "a network namespace is refused", name)
         try:
-            if _libc.mount(b"/proc/thread-self/ns/net", bytes(place), b"none", _MS_BIND, None) != 0:
+            if _libc.mount(b"/proc/thread-self/ns/net", bytes(mount_point), b"none", _MS_BIND, None) != 0:
                 raise OSError(ctypes.get_errno(), "a network namespace cannot be named", name)
         finally:
-            _setns(own, "of the router")
+            _setns(original_fd, "of the router")
     except OSError:
-        place.unlink()
+        mount_point.unlink()
         raise
     finally:
-        os.close(own)
+        os.close(original_fd)
 
 
 def _sysctl(**values: int) -> None:
@@ -121,7 +123,7 @@ class Network:
     def __init__(self, topology: Topology) -> None:
         self.topology = topology
         self.has_ipv6 = (_SYSCTL / "ipv6").is_dir()
-        self._made: list[Host] = []
+        self._hosts: list[Host] = []
 
     def __enter__(self) -> Network:
         if not sandbox.inside():
@@ -152,13 +154,14 @@ class Network:
 
     def _add(self, host: Host) -> None:
         _create_namespace(host.namespace)
-        self._made.append(host)
+        self._hosts.append(host)
         with IPRoute() as router:
             peer = {"ifname": "eth0", "net_ns_fd": host.namespace, "mtu": MTU}
-            index = _FIRST_INDEX + len(self._made)
+            index = _FIRST_INDEX + len(self._hosts)
             router.link("add", index=index, ifname=host.router_interface, kind="veth", mtu=MTU, peer=peer)
             router.link("set", index=router.link_lookup(ifname=host.router_interface)[0], IFLA_GROUP=_GROUP)
             self._bring_up(router, host.router_interface, host.gateway, host.gateway6)
+
         with in_namespace(host.namespace):
             _sysctl(ipv4__conf__all__rp_filter=0, ipv4__conf__default__rp_filter=0)
             with IPRoute() as inner:
@@ -166,7 +169,7 @@ class Network:
                 index = self._bring_up(inner, "eth0", host.address, host.address6)
                 inner.route("add", dst="default", gateway=host.gateway)
                 if self.has_ipv6:
-                    inner.route("add", family=10, dst="default", gateway=host.gateway6, oif=index)
+                    inner.route("add", family=socket.AF_INET6, dst="default", gateway=host.gateway6, oif=index)
 
     def _bring_up(self, netlink: Any, interface: str, address: str, address6: str) -> int:
         index = int(netlink.link_lookup(ifname=interface)[0])
@@ -176,7 +179,7 @@ class Network:
             _sysctl(**{f"ipv6__conf__{interface}__{name}": 0 for name in ("accept_ra", "accept_dad", "disable_ipv6")})
         netlink.addr("add", index=index, address=address, prefixlen=24)
         if self.has_ipv6:
-            netlink.addr("add", index=index, address=address6, prefixlen=64, family=10, flags=_IFA_F_NODAD)
+            netlink.addr("add", index=index, address=address6, prefixlen=64, family=socket.AF_INET6, flags=_IFA_F_NODAD)
         netlink.link("set", index=index, state="up")
         return index
 
@@ -187,8 +190,8 @@ class Network:
         """
         deadline = time.monotonic() + _LONGEST_CARRIER_S
         with IPRoute() as router:
-            _wait_until_up(router, {host.router_interface for host in self._made}, deadline)
-        for host in self._made:
+            _wait_until_up(router, {host.router_interface for host in self._hosts}, deadline)
+        for host in self._hosts:
             with in_namespace(host.namespace), IPRoute() as inner:
                 _wait_until_up(inner, {"eth0"}, deadline)
 
@@ -198,24 +201,25 @@ class Network:
             # All at once, by their group, because the kernel waits tens of milliseconds after each removal.
             with contextlib.suppress(NetlinkError):  # there are none
                 router.link("del", index=0, IFLA_GROUP=_GROUP)
-            while self._made:
+            while self._hosts:
                 with contextlib.suppress(OSError):
-                    netns.remove(self._made.pop().namespace, _libc)  # without _libc it would run ldconfig to find it
+                    netns.remove(self._hosts.pop().namespace, _libc)  # without _libc it would run ldconfig to find it
 
     def cut(self, links: Iterable[Link]) -> None:
         """Let the router discard these links' packets, unnoticed by their ends, which must use real addresses."""
-        self._discard("add", links)
+        self._change_blackhole_rules("add", links)
 
     def join(self, links: Iterable[Link]) -> None:
         """Undo ``cut`` for these links."""
-        self._discard("del", links)
+        self._change_blackhole_rules("del", links)
 
-    def _discard(self, order: str, links: Iterable[Link]) -> None:
+    def _change_blackhole_rules(self, operation: str, links: Iterable[Link]) -> None:
         with IPRoute() as router:
             for link in links:
-                source, target = self.topology.host(link.source), self.topology.host(link.target)
+                source = self.topology.host(link.source)
+                target = self.topology.host(link.target)
                 router.rule(
-                    order,
+                    operation,
                     src=source.address,
                     src_len=32,
                     dst=target.address,

@@ -20,8 +20,10 @@ from typing import Any, Protocol
 COPY_PACKET = 2
 _NETFILTER = 12  # NETLINK_NETFILTER
 _PACKET, _VERDICT, _CONFIG = 3 << 8, 3 << 8 | 1, 3 << 8 | 2  # NFNL_SUBSYS_QUEUE, NFQNL_MSG_*
-_ERROR, REQUEST, ACK = 2, 0x001, 0x004
-_COMMAND, _PARAMETERS, _MOST = 1, 2, 3  # NFQA_CFG_*
+_ERROR = 2
+REQUEST = 0x001
+ACK = 0x004
+_COMMAND, _PARAMETERS, _MAX_LENGTH = 1, 2, 3  # NFQA_CFG_*
 _BIND = 1
 _HEAD_OF_PACKET, _HEAD_OF_VERDICT, _PAYLOAD = 1, 2, 10  # NFQA_*
 _DROP, _ACCEPT = 0, 1  # NF_*
@@ -61,25 +63,26 @@ def message(kind: int, flags: int, number: int, attributes: bytes) -> bytes:
 class _Packet:
     """One packet (``raftmon.setup.network.nfqueue.QueuedPacket``)."""
 
-    __slots__ = ("_changed", "_data", "_give", "id")
+    __slots__ = ("_changed", "_data", "_send_verdict", "id")
 
     def __init__(self, number: int, data: bytes, give: Callable[[int, int, bytes | None], None]) -> None:
         self.id = number
         self._data = data
-        self._give = give
+        self._send_verdict = give
         self._changed = False
 
     def get_payload(self) -> bytes:
         return self._data
 
     def set_payload(self, payload: bytes) -> None:
-        self._data, self._changed = payload, True
+        self._data = payload
+        self._changed = True
 
     def accept(self) -> None:
-        self._give(_ACCEPT, self.id, self._data if self._changed else None)
+        self._send_verdict(_ACCEPT, self.id, self._data if self._changed else None)
 
     def drop(self) -> None:
-        self._give(_DROP, self.id, None)
+        self._send_verdict(_DROP, self.id, None)
 
 
 class QueueInPython:
@@ -89,7 +92,7 @@ class QueueInPython:
         self._socket = netfilter()
         self._number = 0
         self._callback: Callable[[Any], object] | None = None
-        self._early: list[bytes] = []  # packets that arrived before the kernel confirmed the queue
+        self._early_packets: list[bytes] = []  # packets that arrived before the kernel confirmed the queue
 
     def bind(
         self,
@@ -105,22 +108,25 @@ class QueueInPython:
         settings = (
             attribute(_COMMAND, struct.pack(">BxH", _BIND, socket.AF_INET))
             + attribute(_PARAMETERS, struct.pack(">IB", min(range, MOST_BYTES), mode))
-            + attribute(_MOST, struct.pack(">I", max_len))
+            + attribute(_MAX_LENGTH, struct.pack(">I", max_len))
         )
-        self._number, self._callback = queue, callback
+        self._number = queue
+        self._callback = callback
         self._socket.send(message(_CONFIG, REQUEST | ACK, queue, settings))
+
+        # The kernel acknowledges with an error message whose code is 0.
         while True:
             answer = self._socket.recv(_RECEIVE_BYTES)
             if _MESSAGE.unpack_from(answer)[1] != _ERROR:
-                self._early.append(answer)
+                self._early_packets.append(answer)
                 continue
             code = -struct.unpack_from("=i", answer, _MESSAGE.size)[0]
             if code:
                 raise OSError(code, f"queue {queue}: {os.strerror(code)}")
             return
 
-    def _give(self, verdict: int, number: int, data: bytes | None) -> None:
-        attributes = attribute(_HEAD_OF_VERDICT, _VERDICT_HEAD.pack(verdict, number))
+    def _send_verdict(self, verdict: int, packet_id: int, data: bytes | None) -> None:
+        attributes = attribute(_HEAD_OF_VERDICT, _VERDICT_HEAD.pack(verdict, packet_id))
         attributes = attributes if data is None else attributes + attribute(_PAYLOAD, data)
         self._socket.send(message(_VERDICT, REQUEST, self._number, attributes))
 
@@ -130,9 +136,11 @@ class QueueInPython:
 
     def run(self, block: bool = True) -> None:
         """Pass packets to the callback until there are none, or with ``block`` until the socket's timeout."""
-        while self._early:
-            self._take(self._early.pop(0))
-        receive, flags, take = self._socket.recv, 0 if block else socket.MSG_DONTWAIT, self._take
+        while self._early_packets:
+            self._dispatch(self._early_packets.pop(0))
+        receive = self._socket.recv
+        flags = 0 if block else socket.MSG_DONTWAIT
+        dispatch = self._dispatch
         while True:
             try:
                 received = receive(_RECEIVE_BYTES, flags)
@@ -142,21 +150,26 @@ class QueueInPython:
                 if error.errno != errno.ENOBUFS:  # packets were dropped; the kernel counts them
                     raise
                 continue
-            take(received)
+            dispatch(received)
 
-    def _take(self, received: bytes) -> None:
+    def _dispatch(self, received: bytes) -> None:
+        """Parse a netlink message, and pass its packet to the callback."""
         size, kind, _, _, _ = _MESSAGE.unpack_from(received)
         if kind != _PACKET or self._callback is None:
             return
-        at, number, data = _BODY, 0, b""
-        while at < size:
-            length, what = _ATTRIBUTE.unpack_from(received, at)
-            if what == _HEAD_OF_PACKET:
-                number = int.from_bytes(received[at + 4 : at + 8], "big")
-            elif what == _PAYLOAD:
-                data = received[at + 4 : at + length]
-            at += (length + 3) & ~3
-        self._callback(_Packet(number, data, self._give))
+
+        offset = _BODY
+        packet_id = 0
+        data = b""
+        while offset < size:
+            length, attribute_type = _ATTRIBUTE.unpack_from(received, offset)
+            if attribute_type == _HEAD_OF_PACKET:
+                packet_id = int.from_bytes(received[offset + 4 : offset + 8], "big")
+            elif attribute_type == _PAYLOAD:
+                data = received[offset + 4 : offset + length]
+            # Attributes are aligned to four bytes.
+            offset += (length + 3) & ~3
+        self._callback(_Packet(packet_id, data, self._send_verdict))
 
     def unbind(self) -> None:
         """Close the queue. The kernel drops the packets that it still contains."""
@@ -164,7 +177,7 @@ class QueueInPython:
         self._socket.close()
 
 
-def _best() -> Any:
+def _choose_queue_class() -> Any:
     try:
         from netfilterqueue import NetfilterQueue as Built
     except ImportError:
@@ -172,7 +185,7 @@ def _best() -> Any:
     return Built
 
 
-NetfilterQueue = _best()
+NetfilterQueue = _choose_queue_class()
 
 
 def open_queue(mtu: int) -> Any:

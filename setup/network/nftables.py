@@ -20,13 +20,22 @@ from collections.abc import Iterable, Iterator
 from raftmon.setup.network.firewall import PASSED_MARK
 from raftmon.setup.network.nfqueue import ACK, REQUEST, attribute, netfilter
 
-PREROUTING, FORWARD, OUTPUT = 0, 2, 3
-SOURCE, DESTINATION = 12, 16
+PREROUTING = 0
+FORWARD = 2
+OUTPUT = 3
+SOURCE = 12
+DESTINATION = 16
 """The offsets of a packet's addresses in its IPv4 header."""
 _SUBSYSTEM = 10  # NFNL_SUBSYS_NFTABLES
 _BEGIN, _END = 0x10, 0x11  # NFNL_MSG_BATCH_*
-_NEWTABLE, _NEWCHAIN, _NEWRULE, _NEWSET, _NEWSETELEM, _DELSETELEM = 0, 3, 6, 9, 12, 14
-_ERROR, _CREATE = 2, 0x400
+_NEWTABLE = 0
+_NEWCHAIN = 3
+_NEWRULE = 6
+_NEWSET = 9
+_NEWSETELEM = 12
+_DELSETELEM = 14
+_ERROR = 2
+_CREATE = 0x400
 _APPEND = 0x800  # else a new rule precedes the others
 _NESTED = 0x8000
 _SO_SNDBUFFORCE = 32
@@ -108,20 +117,23 @@ class LinkTable:
         self._socket = netfilter()
         with contextlib.suppress(OSError):  # else the system's default, enough for some 70 nodes
             self._socket.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, _ASKED_BYTES)
-        self._number = 0
+        self._serial = 0
         self._links: frozenset[bytes] = frozenset()
+
+        # The first argument of each attribute is its NFTA_* number in nf_tables.h.
         table = text(1, name)
         layout = number(3, self._SET_FLAGS) + number(4, 0) + number(5, self._KEY_BYTES)
-        made = [
+        steps = [
             (_NEWTABLE, table + number(2, _OWNER)),
             (_NEWSET, table + text(2, _SET) + layout + number(10, 1)),
         ]
         for chain, hook, rules in chains:
-            place = nested(4, number(1, hook), number(2, _BEFORE_MANGLE))
-            made.append((_NEWCHAIN, table + text(3, chain) + place + text(7, "filter")))
-            made += [(_NEWRULE, table + text(2, chain) + nested(4, *rule)) for rule in rules]
+            hook_attribute = nested(4, number(1, hook), number(2, _BEFORE_MANGLE))
+            steps.append((_NEWCHAIN, table + text(3, chain) + hook_attribute + text(7, "filter")))
+            steps += [(_NEWRULE, table + text(2, chain) + nested(4, *rule)) for rule in rules]
+
         try:
-            self._do(*made)
+            self._transact(*steps)
         except OSError:
             self.close()
             raise
@@ -130,7 +142,7 @@ class LinkTable:
         """Replace the links in the set. Raises OSError if the kernel refuses that."""
         wanted = frozenset(links)
         steps = [(_DELSETELEM, self._links - wanted), (_NEWSETELEM, wanted - self._links)]
-        self._do(*((kind, self._elements(part)) for kind, keys in steps for part in _parts(sorted(keys))))
+        self._transact(*((kind, self._elements(part)) for kind, keys in steps for part in _split_keys(sorted(keys))))
         self._links = wanted
 
     def close(self) -> None:
@@ -141,40 +153,44 @@ class LinkTable:
         listed = (nested(1, nested(1, attribute(1, key))) for key in keys)
         return text(1, self._name) + text(2, _SET) + nested(3, *listed)
 
-    def _do(self, *steps: tuple[int, bytes]) -> None:
+    def _transact(self, *steps: tuple[int, bytes]) -> None:
         """Carry out all of these steps or none. Raises OSError with the kernel's reason."""
         if not steps:
             return
-        first = self._number + 1
-        sent = [self._message(_BEGIN, 0, b"", of=_SUBSYSTEM)]
-        sent += [self._message(_SUBSYSTEM << 8 | kind, ACK | _CREATE | _APPEND, body) for kind, body in steps]
-        sent.append(self._message(_END, 0, b"", of=_SUBSYSTEM))
-        self._socket.send(b"".join(sent))
-        waiting = {first + 1 + place for place in range(len(steps))}
-        failed = 0
-        while waiting and not failed:
-            answer = self._socket.recv(_ANSWER_BYTES)
-            at = 0
-            while at + 20 <= len(answer):
-                size, kind, _flags, serial, _port, code = struct.unpack_from("=IHHIIi", answer, at)
+
+        begin_serial = self._serial + 1
+        batch = [self._message(_BEGIN, 0, b"", of=_SUBSYSTEM)]
+        batch += [self._message(_SUBSYSTEM << 8 | kind, ACK | _CREATE | _APPEND, body) for kind, body in steps]
+        batch.append(self._message(_END, 0, b"", of=_SUBSYSTEM))
+        self._socket.send(b"".join(batch))
+
+        # The kernel acknowledges each step with an error message, whose code is 0 on success.
+        unacknowledged = {begin_serial + 1 + index for index in range(len(steps))}
+        error_code = 0
+        while unacknowledged and not error_code:
+            response = self._socket.recv(_ANSWER_BYTES)
+            offset = 0
+            # A message has a header of 16 bytes and a code of 4, and is aligned to four bytes.
+            while offset + 20 <= len(response):
+                size, kind, _flags, serial, _port, code = struct.unpack_from("=IHHIIi", response, offset)
                 if kind == _ERROR:
-                    waiting.discard(serial)
-                    failed = failed or -code
-                at += max(size + 3 & ~3, 16)
-        if failed:
-            raise OSError(failed, f"nftables: {os.strerror(failed)}")
+                    unacknowledged.discard(serial)
+                    error_code = error_code or -code
+                offset += max(size + 3 & ~3, 16)
+        if error_code:
+            raise OSError(error_code, f"nftables: {os.strerror(error_code)}")
 
     def _message(self, kind: int, flags: int, body: bytes, of: int = 0) -> bytes:
-        self._number += 1
+        self._serial += 1
         family = 0 if of else _IPV4
         content = struct.pack(">BBH", family, 0, of) + body
-        return struct.pack("=IHHII", len(content) + 16, kind, REQUEST | flags, self._number, 0) + content
+        return struct.pack("=IHHII", len(content) + 16, kind, REQUEST | flags, self._serial, 0) + content
 
 
-def _parts(keys: list[bytes]) -> Iterator[list[bytes]]:
+def _split_keys(keys: list[bytes]) -> Iterator[list[bytes]]:
     """Yield as many keys at once as fit into an attribute: its size has 16 bits, and an element takes 20 bytes."""
-    for place in range(0, len(keys), _AT_ONCE):
-        yield keys[place : place + _AT_ONCE]
+    for start in range(0, len(keys), _AT_ONCE):
+        yield keys[start : start + _AT_ONCE]
 
 
 _OLDEST = (5, 18)  # copies bear the time at which the packet came (5.18); a table belongs to its maker (5.12)
@@ -182,8 +198,8 @@ _OLDEST = (5, 18)  # copies bear the time at which the packet came (5.18); a tab
 
 def kernel_can() -> bool:
     """Whether this Linux version supports everything that ``PassingLinks`` needs."""
-    found = re.match(r"(\d+)\.(\d+)", os.uname().release)
-    return found is not None and (int(found[1]), int(found[2])) >= _OLDEST
+    version = re.match(r"(\d+)\.(\d+)", os.uname().release)
+    return version is not None and (int(version[1]), int(version[2])) >= _OLDEST
 
 
 def _log(group: int, at_once: int) -> bytes:
@@ -285,10 +301,10 @@ class PassingFlows(LinkTable):
     def add(self, addresses: bytes, ports: bytes | None) -> None:
         """Forward a connection's direction, or without ``ports`` a link's acknowledgements. Raises OSError."""
         self._is_empty = False
-        self._do((_NEWSETELEM, self._elements([addresses + (ports or _NO_PORTS)])))
+        self._transact((_NEWSETELEM, self._elements([addresses + (ports or _NO_PORTS)])))
 
     def clear(self) -> None:
         """Queue everything again. Raises OSError."""
         if not self._is_empty:
-            self._do((_DELSETELEM, text(1, self._name) + text(2, _SET)))
+            self._transact((_DELSETELEM, text(1, self._name) + text(2, _SET)))
             self._is_empty = True

@@ -36,6 +36,7 @@ def unknown(noun: str, name: str, known: Iterable[str], also: str = "", where: s
     message = f"unknown {noun} {name!r}{': ' + close if close else ''}"
     if len(listed) <= _FEW or not where:
         return InputError(f"{message} (available: {', '.join(listed)}{also})")
+
     others = also.removeprefix(", ").removeprefix("or ")
     near = "" if close else f"the nearest are {', '.join(nearest(name, listed))}; "
     return InputError(f"{message} ({near}`{where}` has all of them{'; or give ' + others if others else ''})")
@@ -54,16 +55,17 @@ def whole_path(name: str, folder: Path | None = None) -> str:
     if not is_file(name):
         return name
     file, colon, attribute = (name, "", "") if name.endswith(FILE_SUFFIXES) else name.rpartition(":")
-    there = folder is not None and (folder / file).is_file()
-    return os.path.abspath(folder / file if there and folder is not None else file) + colon + attribute
+    if folder is not None and (folder / file).is_file():
+        file = str(folder / file)
+    return os.path.abspath(file) + colon + attribute
 
 
 def seen_from(folder: Path, name: str) -> str:
     """Return ``FILE.py`` with its path relative to ``folder``, such as ``./FILE.py``, and other names unchanged."""
     if not is_file(name):
         return name
-    found = os.path.relpath(name, folder)
-    return found if found.startswith("..") else f"./{found}"
+    relative = os.path.relpath(name, folder)
+    return relative if relative.startswith("..") else f"./{relative}"
 
 
 def first_line(thing: Any) -> str:
@@ -104,14 +106,14 @@ class Kinds(Generic[Row]):
 
     def installed(self, builtin: Mapping[str, Row]) -> dict[str, Row]:
         """Return the rows of entry points by name. Those that cannot be loaded are left out, and reported on stderr."""
-        found = {}
+        rows = {}
         for name in self.names(builtin):
             if name not in builtin:
                 try:
-                    found[name] = self.find(name, builtin)
+                    rows[name] = self.find(name, builtin)
                 except InputError as error:
                     notify_once(f"left out: {error}")
-        return found
+        return rows
 
     def find(self, name: str, builtin: Mapping[str, Row], also: str = ", or FILE.py") -> Row:
         """Return the row with this name. Raises InputError if it is unknown or cannot be loaded."""
@@ -120,10 +122,10 @@ class Kinds(Generic[Row]):
         if is_file(name):
             return self.adopt(name, self._from_file(name))
         for point in added(self.group).select(name=name):
-            return self._loaded(point)
+            return self._load_entry_point(point)
         raise unknown(self.noun, name, self.names(builtin), also, self.listed_by)
 
-    def _loaded(self, point: importlib.metadata.EntryPoint) -> Row:
+    def _load_entry_point(self, point: importlib.metadata.EntryPoint) -> Row:
         try:
             return self.adopt(point.name, point.load())
         except (Exception, SystemExit) as error:
@@ -138,28 +140,29 @@ class Kinds(Generic[Row]):
         path = Path(text)
         if not path.is_file():
             raise InputError(f"the {self.noun} {name!r} cannot be loaded: there is no file {path}")
+
         module = load_module(path, self.noun)
         attribute = attribute or (self.chosen if hasattr(module, self.chosen) else "")
         if attribute:
             if not hasattr(module, attribute):
                 raise InputError(f"{path} has nothing named {attribute!r}")
             return getattr(module, attribute)
-        return self._only_one(path, module)
+        return self._find_only_candidate(path, module)
 
-    def _only_one(self, path: Path, module: Any) -> Any:
-        found = {
+    def _find_only_candidate(self, path: Path, module: Any) -> Any:
+        candidates = {
             name: thing
             for name, thing in vars(module).items()
             if not name.startswith("_")
             and (getattr(thing, "__module__", None) == module.__name__ or not isinstance(thing, type))
             and self.fits(thing)
         }
-        if len(found) != 1:
+        if len(candidates) != 1:
             raise InputError(
-                f"{path} must define one {self.shape} (found: {', '.join(found) or 'none'}); with several, set "
+                f"{path} must define one {self.shape} (found: {', '.join(candidates) or 'none'}); with several, set "
                 f"{self.chosen} = one, or give {path}:NAME"
             )
-        return next(iter(found.values()))
+        return next(iter(candidates.values()))
 
 
 def kinds_of(
@@ -186,8 +189,10 @@ def kinds_of(
         return row(thing, first_line(thing)) if made is None else made(name, thing)  # type: ignore[call-arg]
 
     def fits(thing: Any) -> bool:
-        has = bool(verbs) and isinstance(thing, type) and all(callable(getattr(thing, verb, None)) for verb in verbs)
-        return has or isinstance(thing, row)
+        has_methods = (
+            bool(verbs) and isinstance(thing, type) and all(callable(getattr(thing, verb, None)) for verb in verbs)
+        )
+        return has_methods or isinstance(thing, row)
 
     shape = f"class with {', '.join(verbs)}" if verbs else row.__name__
     return Kinds(noun, group, adopt, fits, chosen or noun.upper(), shape)

@@ -44,7 +44,7 @@ def _everything(_places: _Places) -> Any:
 
 
 def _changed_ns(place: str) -> int:
-    """When something came to or left a folder of modules; 0 for what is none."""
+    """Return when a folder of modules was last changed, or 0 if it does not exist."""
     try:
         return os.stat(place or ".").st_mtime_ns
     except OSError:
@@ -85,9 +85,9 @@ def _is_users(filename: str) -> bool:
     path = Path(filename)
     if not path.is_absolute() or path.is_relative_to(_OWN):  # a relative one is compiled, or no file at all
         return False
-    for place, part in enumerate(path.parts):
+    for index, part in enumerate(path.parts):
         if part in _LIBRARIES:
-            return path.parts[place + 1].removesuffix(".py") in _extensions()
+            return path.parts[index + 1].removesuffix(".py") in _extensions()
     return not any(path.is_relative_to(folder) for folder in _PYTHON)
 
 
@@ -115,10 +115,17 @@ def compatible_call(method: Callable[..., Answer], *always: Any, **added: Any) -
         parameters = list(inspect.signature(method).parameters.values())
     except (TypeError, ValueError):  # compiled, without a signature
         return method(*always)
-    places = [one for one in parameters if one.kind in (one.POSITIONAL_ONLY, one.POSITIONAL_OR_KEYWORD)][len(always) :]
-    names = {one.name for one in parameters if one.kind is one.KEYWORD_ONLY}
-    names |= {one.name for one in places if one.kind is one.POSITIONAL_OR_KEYWORD}
+
+    positional_kinds = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
+    open_positions = [parameter for parameter in parameters if parameter.kind in positional_kinds][len(always) :]
+    names = {parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY}
+    names |= {parameter.name for parameter in open_positions if parameter.kind is parameter.POSITIONAL_OR_KEYWORD}
+
     by_name = {name: value for name, value in added.items() if name in names}
     others = [value for name, value in added.items() if name not in names]
-    unfilled = [one for one in places if one.default is one.empty and one.name not in by_name]
+    unfilled = [
+        parameter
+        for parameter in open_positions
+        if parameter.default is parameter.empty and parameter.name not in by_name
+    ]
     return method(*always, *others[: len(unfilled)], **by_name)

@@ -109,23 +109,27 @@ class ShiftedClocks:
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
-        where = mapping(pid, _is_vdso)
-        if where is None:
+        vdso = mapping(pid, _is_vdso)
+        if vdso is None:
             raise ClockError(f"process {pid} has no vDSO (it ended, or is no ordinary program)")
-        self._base, length = where[0], where[1] - where[0]
+        self._base = vdso[0]
+        length = vdso[1] - vdso[0]
         self._memory = ProcessMemory(pid)
         image = self._read(0, length)
         if not image.startswith(_ELF_64):
             raise ClockError(f"the vDSO of process {pid} has no clock_gettime for 64-bit programs")
+
         try:
             self._functions = _functions()
         except (OSError, AttributeError) as error:
             raise ClockError(f"the vDSO of this machine cannot be read: {error}") from error
+
+        # The stub goes into the zeros after the vDSO's code, aligned to 16 bytes.
         used = len(image.rstrip(b"\0"))
         self._stub = (used + 15) // 16 * 16
         if self._stub + len(_STUB) > length:
             raise ClockError(f"the vDSO of process {pid} leaves {length - used} bytes, too few for {len(_STUB)}")
-        self._own = {name: image[at : at + _JUMP_BYTES] for name, at in self._functions.items()}
+        self._original_code = {name: image[offset : offset + _JUMP_BYTES] for name, offset in self._functions.items()}
         self._patched = False
 
     def shift(self, wall_ns: int, monotonic_ns: int = 0) -> None:
@@ -135,9 +139,11 @@ class ShiftedClocks:
             self._write(self._stub, offsets[:8])  # eight aligned bytes each: no reader sees half a number
             self._write(self._stub + 8, offsets[8:])
             return
+
+        # The first shift installs the stub, and begins each clock function with a relative jump (e9) to it.
         jumps = {}
-        for name, at in self._functions.items():
-            jumps[at] = b"\xe9" + struct.pack("<i", self._stub + _ENTRIES[name] - (at + _JUMP_BYTES))
+        for name, offset in self._functions.items():
+            jumps[offset] = b"\xe9" + struct.pack("<i", self._stub + _ENTRIES[name] - (offset + _JUMP_BYTES))
         self._write(self._stub, offsets + _STUB[16:])
         self._rewrite(jumps)
         self._patched = True
@@ -147,7 +153,7 @@ class ShiftedClocks:
         if self._patched:
             with contextlib.suppress(ClockError):
                 self._write(self._stub, bytes(16))
-                self._rewrite({at: self._own[name] for name, at in self._functions.items()})
+                self._rewrite({at: self._original_code[name] for name, at in self._functions.items()})
             self._patched = False
 
     @property
@@ -175,10 +181,10 @@ class ShiftedClocks:
             try:
                 if not was_stopped:
                     os.kill(self.pid, signal.SIGSTOP)
-                still = until(lambda: stands_still(self.pid), deadline - time.monotonic(), 0.0002)
-                if still and not self._inside(list(changes)):
-                    for at, code in changes.items():
-                        self._write(at, code)
+                is_stopped = until(lambda: stands_still(self.pid), deadline - time.monotonic(), 0.0002)
+                if is_stopped and not self._has_thread_at(list(changes)):
+                    for offset, code in changes.items():
+                        self._write(offset, code)
                     return
             except OSError as error:
                 raise ClockError(f"process {self.pid} ended") from error
@@ -190,14 +196,14 @@ class ShiftedClocks:
                 raise ClockError(f"process {self.pid} could not be stopped outside of its clock functions")
             time.sleep(0.001)
 
-    def _inside(self, places: list[int]) -> bool:
+    def _has_thread_at(self, starts: list[int]) -> bool:
         """Whether a thread would go on in the middle of the bytes to be replaced (proc(5), ``syscall``)."""
         for line in of_threads(self.pid, "syscall"):
-            words = line.split()
-            if words[0] == b"running":
+            fields = line.split()
+            if fields[0] == b"running":
                 return True
-            at = int(words[-1], 16) - self._base
-            if any(place < at < place + _JUMP_BYTES for place in places):
+            program_counter = int(fields[-1], 16) - self._base
+            if any(start < program_counter < start + _JUMP_BYTES for start in starts):
                 return True
         return False
 

@@ -28,13 +28,13 @@ def step(
     longest_s: float = _LONGEST_S,
 ) -> str:
     """Run a command, and return its standard output. Raises RaftmonError ("cannot WHAT: …") if it fails."""
-    done = tried(command, what, folder, environment, longest_s)
-    if done.returncode != 0:
-        raise RaftmonError(f"cannot {what}: {last_words(done)}")
-    return done.stdout
+    process = try_command(command, what, folder, environment, longest_s)
+    if process.returncode != 0:
+        raise RaftmonError(f"cannot {what}: {last_words(process)}")
+    return process.stdout
 
 
-def tried(
+def try_command(
     command: Sequence[str | Path],
     what: str,
     folder: Path | None = None,
@@ -59,7 +59,7 @@ def tried(
         raise RaftmonError(f"cannot {what}: {error}") from error
 
 
-def watched(
+def run_with_progress(
     command: Sequence[str | Path],
     what: str,
     folder: Path,
@@ -75,14 +75,14 @@ def watched(
     began_s = time.monotonic()
     try:
         with (
-            tempfile.TemporaryFile("a+", errors="replace") as printed,
+            tempfile.TemporaryFile("a+", errors="replace") as stderr_file,
             subprocess.Popen(
                 command,
                 cwd=folder,
                 env=dict(environment),
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
-                stderr=printed,
+                stderr=stderr_file,
                 preexec_fn=end_with_parent,
             ) as process,
         ):
@@ -98,17 +98,17 @@ def watched(
                             f"cannot {what}: the disk of the cache is full: make room, or set RAFTMON_CACHE to a "
                             "folder on another disk"
                         )
-                    printed.seek(0)
-                    say(sum(1 for _ in printed), took_s)
+                    stderr_file.seek(0)
+                    say(sum(1 for _ in stderr_file), took_s)
             except BaseException:  # a signal, too: else its compilers would write on into folders that are removed
                 _kill_all(process.pid)
                 raise
-            printed.seek(0)
-            done = subprocess.CompletedProcess(command, process.returncode, "", printed.read())
+            stderr_file.seek(0)
+            result = subprocess.CompletedProcess(command, process.returncode, "", stderr_file.read())
     except OSError as error:
         raise RaftmonError(f"cannot {what}: {error}") from error
-    if done.returncode != 0:
-        raise RaftmonError(f"cannot {what}: {last_words(done)}")
+    if result.returncode != 0:
+        raise RaftmonError(f"cannot {what}: {last_words(result)}")
 
 
 def _kill_all(pid: int) -> None:
@@ -117,9 +117,9 @@ def _kill_all(pid: int) -> None:
 
     with contextlib.suppress(psutil.NoSuchProcess):
         process = psutil.Process(pid)
-        for one in (*process.children(recursive=True), process):
+        for member in (*process.children(recursive=True), process):
             with contextlib.suppress(psutil.NoSuchProcess):
-                one.kill()
+                member.kill()
 
 
 def last_words(done: subprocess.CompletedProcess[str]) -> str:

@@ -33,8 +33,12 @@ _MOST_LOAD = 4.0
 
 def start_limit_s(asked_s: float, load: float | None = None) -> float:
     """Return how long nodes may take to start, in seconds. The default grows with the load per CPU, up to fourfold."""
+    if asked_s != START_S:
+        return asked_s
+
     load = os.getloadavg()[0] if load is None else load
-    return asked_s * min(_MOST_LOAD, max(1.0, load / (os.cpu_count() or 1))) if asked_s == START_S else asked_s
+    load_per_cpu = load / (os.cpu_count() or 1)
+    return asked_s * min(_MOST_LOAD, max(1.0, load_per_cpu))
 
 
 def check_start_timeout(seconds: float) -> None:
@@ -87,7 +91,7 @@ def taken_bytes(*, resident: bool = True) -> int:
 
 def limit_memory(more_bytes: int) -> None:
     """Limit this process's address space to its current size plus ``more_bytes``. A lower existing limit stays."""
-    there = taken_bytes(resident=False)
+    current_bytes = taken_bytes(resident=False)
     _, hard = resource.getrlimit(resource.RLIMIT_AS)
-    if hard == resource.RLIM_INFINITY or there + more_bytes < hard:
-        resource.setrlimit(resource.RLIMIT_AS, (there + more_bytes, hard))
+    if hard == resource.RLIM_INFINITY or current_bytes + more_bytes < hard:
+        resource.setrlimit(resource.RLIMIT_AS, (current_bytes + more_bytes, hard))

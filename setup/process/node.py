@@ -28,8 +28,8 @@ Popen = Callable[..., "subprocess.Popen[Any]"]
 _TAIL_LINES = 15
 _LINE_BYTES = 270
 _START = "--- start "  # precedes the output of each start
-_GO_SAYS_WHY = ("panic: ", "fatal error: ", "SIG")
-_JAVASCRIPT_SAYS_WHY = ("Error: ", "TypeError: ", "RangeError: ", "ReferenceError: ", "AssertionError")
+_GO_CRASH_PREFIXES = ("panic: ", "fatal error: ", "SIG")
+_JAVASCRIPT_CRASH_PREFIXES = ("Error: ", "TypeError: ", "RangeError: ", "ReferenceError: ", "AssertionError")
 _FATAL = re.compile(r"\bFATAL\b|\bERROR .*\bfatal\b")
 _AFTER_FATAL = 100  # lines of its stack trace, and of other threads that go on logging
 _TRACE_LINES = 3000  # of all goroutines
@@ -90,26 +90,30 @@ class NodeProcess:
         self._beside: dict[str, subprocess.Popen[Any]] = {}
         self._group = 0
         self._starts = 0
-        self._order = threading.RLock()
+        self._lock = threading.RLock()
 
     def start(self) -> None:
         """Start the node, unless it is running. Raises RaftmonError if the command or its log cannot be opened."""
-        with self._order:
+        with self._lock:
             if self.alive:
                 return
             self._end(signal.SIGKILL, grace_s=0.0)  # survivors would be in the way of their successors
+
             # Programs can share a process group only within one session.
-            own = {"start_new_session": False, "process_group": 0} if self._beside_argv else {"start_new_session": True}
-            self._process = self._launched(self._argv, self.log, **own)
+            new_group = (
+                {"start_new_session": False, "process_group": 0} if self._beside_argv else {"start_new_session": True}
+            )
+            self._process = self._launch(self._argv, self.log, **new_group)
             self._group = self._process.pid
             for name, argv in self._beside_argv.items():
                 group = {"start_new_session": False, "process_group": self._group}
-                self._beside[name] = self._launched(argv, self.log_of(name), **group)
+                self._beside[name] = self._launch(argv, self.log_of(name), **group)
+
             self.restarts = self._starts
             self._starts += 1
             self.paused = False
 
-    def _launched(self, argv: list[str], log: Path, **how: Any) -> subprocess.Popen[Any]:
+    def _launch(self, argv: list[str], log: Path, **how: Any) -> subprocess.Popen[Any]:
         try:
             log.parent.mkdir(parents=True, exist_ok=True)
             with log.open("ab") as output:
@@ -128,13 +132,14 @@ class NodeProcess:
         self, argv: Sequence[str], env: Mapping[str, str], beside: Mapping[str, Sequence[str]] | None = None
     ) -> None:
         """Set what the next start runs, such as another version of the server."""
-        with self._order:
-            self._argv, self._env = list(argv), dict(env)
+        with self._lock:
+            self._argv = list(argv)
+            self._env = dict(env)
             self._beside_argv = {name: list(argv) for name, argv in (beside or {}).items()}
 
     def fallen(self) -> dict[str, int]:
         """Return the further programs that ended by themselves since the last call, with their exit codes."""
-        with self._order:
+        with self._lock:
             codes = {name: process.poll() for name, process in self._beside.items()}
             ended = {name: code for name, code in codes.items() if code is not None}
             for name in ended:
@@ -149,13 +154,13 @@ class NodeProcess:
     @property
     def pids(self) -> list[int]:
         """The process ids of the node and all its descendants. Empty if it is not running."""
-        with self._order:
-            return [process.pid for process in self._tree()] if self.alive else []
+        with self._lock:
+            return [process.pid for process in self._process_tree()] if self.alive else []
 
     @property
     def alive(self) -> bool:
         """Whether the process exists, even if it is paused. Records the exit code if it has just ended."""
-        with self._order:
+        with self._lock:
             if self._process is None:
                 return False
             code = self._process.poll()
@@ -167,21 +172,21 @@ class NodeProcess:
 
     def kill(self) -> None:
         """Send SIGKILL, like a power cut for the process. Returns when the node and its descendants are dead."""
-        with self._order:
+        with self._lock:
             self._end(signal.SIGKILL, grace_s=0.0)
 
     def stop(self, grace_s: float = 5.0) -> None:
         """Send SIGTERM, then SIGKILL after ``grace_s``. Returns when the node and its descendants are dead."""
-        with self._order:
+        with self._lock:
             if self.paused:
                 self.resume()  # a stopped process would not react to SIGTERM
             self._end(signal.SIGTERM, grace_s)
 
     def pause(self) -> None:
         """Send SIGSTOP to the whole group. The node stops answering, its kernel does not (as in a long GC pause)."""
-        with self._order:
+        with self._lock:
             if self.alive:
-                tree = self._tree()
+                tree = self._process_tree()
                 self._signal(tree, signal.SIGSTOP)
                 # SIGSTOP reaches a thread in a system call late.
                 until(lambda: all(stands_still(process.pid) for process in tree), _LONGEST_STOP_S, 0.001)
@@ -189,16 +194,16 @@ class NodeProcess:
 
     def freeze(self) -> None:
         """Send SIGSTOP to the group without waiting for it, so that a node uses no CPU time before it is killed."""
-        with self._order:
+        with self._lock:
             if self.alive and self._process is not None:
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(self._process.pid, signal.SIGSTOP)
 
     def resume(self) -> None:
         """Send SIGCONT to the whole group."""
-        with self._order:
+        with self._lock:
             if self.alive:
-                self._signal(self._tree(), signal.SIGCONT)
+                self._signal(self._process_tree(), signal.SIGCONT)
             self.paused = False
 
     def wait_ready(
@@ -223,6 +228,7 @@ class NodeProcess:
                         f"{name} of {self.name} ended with exit code {code} before the node was ready; {log} ends:\n"
                         f"{self.tail(name)}"
                     )
+
             if ask():
                 return
             if self._clock() >= deadline:
@@ -250,26 +256,28 @@ class NodeProcess:
     def last_word(self, beside: str | None = None) -> str:
         """Return the last line that was logged since the last start, or the one with the reason for the end."""
         _, started, text = self.tail(beside, _TRACE_LINES).rpartition(_START)
+        # The first line after the marker is raftmon's own, with the command.
         lines = text.strip().splitlines()[1 if started else 0 :] or ["nothing"]
-        reasons = _JAVASCRIPT_SAYS_WHY if lines[-1].startswith("Node.js v") else _GO_SAYS_WHY
-        last = next(filter(_FATAL.search, reversed(lines[-_AFTER_FATAL:])), lines[-1])
-        return next((line for line in lines if line.startswith(reasons)), last)
+        crash_prefixes = _JAVASCRIPT_CRASH_PREFIXES if lines[-1].startswith("Node.js v") else _GO_CRASH_PREFIXES
+        fallback = next(filter(_FATAL.search, reversed(lines[-_AFTER_FATAL:])), lines[-1])
+        return next((line for line in lines if line.startswith(crash_prefixes)), fallback)
 
-    def _tree(self) -> list[psutil.Process]:
+    def _process_tree(self) -> list[psutil.Process]:
         """Return the node's programs and all their descendants, parents first, and other members of their group.
 
         The group may still have members after its leader has ended.
         """
-        found: dict[int, psutil.Process] = {}
-        for top in (self._process, *self._beside.values()):
-            if top is not None:
+        by_pid: dict[int, psutil.Process] = {}
+        for program in (self._process, *self._beside.values()):
+            if program is not None:
                 with contextlib.suppress(psutil.NoSuchProcess):
-                    process = psutil.Process(top.pid)
-                    found |= {one.pid: one for one in (process, *process.children(recursive=True))}
+                    process = psutil.Process(program.pid)
+                    by_pid |= {member.pid: member for member in (process, *process.children(recursive=True))}
+
         for pid in self._group_members():
             with contextlib.suppress(psutil.NoSuchProcess):
-                found.setdefault(pid, psutil.Process(pid))
-        return list(found.values())
+                by_pid.setdefault(pid, psutil.Process(pid))
+        return list(by_pid.values())
 
     def _group_members(self) -> list[int]:
         """Return the members of the process group. Its number is not reused while it has a member."""
@@ -278,6 +286,7 @@ class NodeProcess:
             with contextlib.suppress(OSError):
                 if os.getpgid(pid) == self._group:
                     members.append(pid)
+        # If the group's leader is not our process, the number was reused by another group.
         ours = self._process is not None and self._process.pid == self._group
         return members if ours or self._group not in members else []
 
@@ -290,25 +299,29 @@ class NodeProcess:
                 process.send_signal(number)
 
     def _end(self, number: signal.Signals, grace_s: float) -> None:
-        tree = self._tree()
+        """Send a signal to all processes of the node, then SIGKILL after ``grace_s``, and wait until they are dead."""
+        tree = self._process_tree()
         if not self.alive and not tree:
             return
+
         self._signal(tree, number)
-        process, started = self._process, [*self._beside.values()]
+        programs = [program for program in (self._process, *self._beside.values()) if program is not None]
         if number != signal.SIGKILL:
             deadline = time.monotonic() + grace_s
-            for one in (*([process] if process is not None else ()), *started):
+            for program in programs:
                 with contextlib.suppress(subprocess.TimeoutExpired):
-                    one.wait(max(0.0, deadline - time.monotonic()))
-            self._signal([*tree, *self._tree()], signal.SIGKILL)
-        for one in (*([process] if process is not None else ()), *started):
+                    program.wait(max(0.0, deadline - time.monotonic()))
+            self._signal([*tree, *self._process_tree()], signal.SIGKILL)
+
+        for program in programs:
             try:
-                one.wait(_LONGEST_KILL_S)
+                program.wait(_LONGEST_KILL_S)
             except subprocess.TimeoutExpired as error:
-                raise RaftmonError(f"{self.name} (pid {one.pid}) did not die of SIGKILL") from error
+                raise RaftmonError(f"{self.name} (pid {program.pid}) did not die of SIGKILL") from error
+
         # Pid 1 reaps the descendants. None of them may still write to the data when this returns.
-        own = {one.pid for one in (process, *started) if one is not None}
-        psutil.wait_procs([entry for entry in tree if entry.pid not in own], timeout=_LONGEST_KILL_S)
+        reaped = {program.pid for program in programs}
+        psutil.wait_procs([process for process in tree if process.pid not in reaped], timeout=_LONGEST_KILL_S)
         self._beside.clear()
         _ = self.alive  # notes the exit code
         self.paused = False

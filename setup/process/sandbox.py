@@ -44,6 +44,8 @@ def enter(argv: Sequence[str] | None = None) -> None:
     """
     if inside():
         return
+
+    # Only a process with a single thread can create the namespaces.
     if argv is None and len(os.listdir("/proc/self/task")) == 1:
         sys.stdout.flush()
         sys.stderr.flush()
@@ -51,6 +53,7 @@ def enter(argv: Sequence[str] | None = None) -> None:
         if status is not None:
             os._exit(status)  # the process inside has done all the work
         return
+
     command = sandboxed([sys.executable, *sys.orig_argv[1:]] if argv is None else argv)
     sys.stdout.flush()
     sys.stderr.flush()
@@ -71,21 +74,24 @@ def own_to_caller(path: Path, *, alone: bool = False) -> None:
         return
     if Path("/proc/self/uid_map").read_text().split() != ["0", "0", "4294967295"]:  # the root of a user namespace
         return
-    uid, gid = int(os.environ["SUDO_UID"]), int(os.environ.get("SUDO_GID", "-1"))
+
+    uid = int(os.environ["SUDO_UID"])
+    gid = int(os.environ.get("SUDO_GID", "-1"))
     try:
         parent = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
     except OSError as error:
         raise RaftmonError(f"cannot give {path} to user {uid}, who called sudo: {error.strerror}") from error
+
     try:
         if not alone and stat.S_ISDIR(os.stat(path.name, dir_fd=parent, follow_symlinks=False).st_mode):
             top = os.open(path.name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
             try:
                 for _, folders, files, here in os.fwalk(".", dir_fd=top, follow_symlinks=False):
                     for name in (*folders, *files):
-                        _give(name, here, uid, gid)
+                        _change_owner(name, here, uid, gid)
             finally:
                 os.close(top)
-        _give(path.name, parent, uid, gid)
+        _change_owner(path.name, parent, uid, gid)
     except FileNotFoundError:
         return  # removed meanwhile
     except OSError as error:
@@ -94,8 +100,8 @@ def own_to_caller(path: Path, *, alone: bool = False) -> None:
         os.close(parent)
 
 
-def _give(name: str, folder: int, uid: int, gid: int) -> None:
-    found = os.stat(name, dir_fd=folder, follow_symlinks=False)
-    shared = found.st_nlink > 1 and not stat.S_ISDIR(found.st_mode)
-    if found.st_uid == 0 and not shared:
+def _change_owner(name: str, folder: int, uid: int, gid: int) -> None:
+    status = os.stat(name, dir_fd=folder, follow_symlinks=False)
+    has_other_names = status.st_nlink > 1 and not stat.S_ISDIR(status.st_mode)
+    if status.st_uid == 0 and not has_other_names:
         os.chown(name, uid, gid, dir_fd=folder, follow_symlinks=False)

@@ -32,10 +32,19 @@ MARKER_FILE = "/run/raftmon-sandbox"
 EXIT_INTERNAL = 70  # the same as raftmon.setup.errors.EXIT_INTERNAL, which this file must not import
 EXIT_INTERRUPTED = 128 + signal.SIGINT
 
-CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x20000, 0x10000000, 0x20000000, 0x40000000
-_MS_NOSUID, _MS_NODEV, _MS_NOEXEC, _MS_REC, _MS_PRIVATE = 2, 4, 8, 0x4000, 0x40000
+CLONE_NEWNS = 0x20000
+CLONE_NEWUSER = 0x10000000
+CLONE_NEWPID = 0x20000000
+CLONE_NEWNET = 0x40000000
+_MS_NOSUID = 2
+_MS_NODEV = 4
+_MS_NOEXEC = 8
+_MS_REC = 0x4000
+_MS_PRIVATE = 0x40000
 _PR_SET_PDEATHSIG = 1
-_SIOCGIFFLAGS, _SIOCSIFFLAGS, _IFF_UP = 0x8913, 0x8914, 1
+_SIOCGIFFLAGS = 0x8913
+_SIOCSIFFLAGS = 0x8914
+_IFF_UP = 1
 _FORWARDED = (
     signal.SIGINT,
     signal.SIGTERM,
@@ -65,7 +74,8 @@ def make_namespaces(flags: int) -> None:
 
     Raises OSError with the step that failed. The process must have a single thread (unshare(2)).
     """
-    uid, gid = os.geteuid(), os.getegid()
+    uid = os.geteuid()
+    gid = os.getegid()
     _check(_libc.unshare(flags), "unshare")
     if flags & CLONE_NEWUSER:
         _write("/proc/self/setgroups", "deny")  # required for mapping a group without privileges
@@ -87,6 +97,7 @@ def mount_private() -> None:
     _mount("proc", "/proc", "proc", _MS_NOSUID | _MS_NODEV | _MS_NOEXEC)
     _mount("raftmon", "/run", "tmpfs", _MS_NOSUID | _MS_NODEV, "mode=755")
     os.mkdir("/run/netns")
+
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         request = struct.pack("16sh14x", b"lo", 0)
         (flags,) = struct.unpack_from("h", fcntl.ioctl(any_socket, _SIOCGIFFLAGS, request), 16)
@@ -96,12 +107,13 @@ def mount_private() -> None:
 def _pass_signals_to(child: int, forwarded: set[signal.Signals]) -> int:
     """Wait for ``child``, pass on signals, and reap all others. Return its exit status (128 + signal)."""
     while True:
-        got = signal.sigwait(forwarded | {signal.SIGCHLD})
-        if got != signal.SIGCHLD:
-            os.kill(child, got)
-            if got in _ENDING:
+        received = signal.sigwait(forwarded | {signal.SIGCHLD})
+        if received != signal.SIGCHLD:
+            os.kill(child, received)
+            if received in _ENDING:
                 os.kill(child, signal.SIGCONT)  # a stopped process would not react otherwise
             continue
+
         while True:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
@@ -132,10 +144,12 @@ def _pid_one(outer_lives: int, forwarded: set[signal.Signals], mask: set[signal.
         if select.select([outer_lives], [], [], 0)[0]:  # the outer process died first, so nothing would end this one
             os._exit(EXIT_INTERNAL)
         os.setsid()  # out of the terminal's group: a Ctrl-C reaches the command once, through the outer process
+
         mount_private()
         token = secrets.token_hex(8)
         _write(MARKER_FILE, token)
         os.environ[MARKER_VARIABLE] = token
+
         child = os.fork()
         if child == 0:
             os.close(outer_lives)
@@ -195,25 +209,28 @@ def fork_inside() -> int | None:
     """
     _name_home()
     forwarded = {number for number in _FORWARDED if signal.getsignal(number) != signal.SIG_IGN}  # nohup stays nohup
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, forwarded | {signal.SIGCHLD})
-    mask = {signal.Signals(number) for number in before}
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, forwarded | {signal.SIGCHLD})
+    mask = {signal.Signals(number) for number in previous_mask}
     signal.signal(signal.SIGTSTP, signal.SIG_IGN)  # stopping a test run makes no sense, because its timeouts continue
-    rest = CLONE_NEWNET | CLONE_NEWNS | CLONE_NEWPID
+
+    namespaces = CLONE_NEWNET | CLONE_NEWNS | CLONE_NEWPID
     try:
         if os.geteuid() == 0:
             try:
-                make_namespaces(rest)
+                make_namespaces(namespaces)
             except OSError as error:
                 if error.errno != errno.EPERM:
                     raise
-                make_namespaces(rest | CLONE_NEWUSER)  # root without CAP_SYS_ADMIN: root in a container
+                make_namespaces(namespaces | CLONE_NEWUSER)  # root without CAP_SYS_ADMIN: root in a container
         else:
-            make_namespaces(rest | CLONE_NEWUSER)
+            make_namespaces(namespaces | CLONE_NEWUSER)
+        # Pid 1 reads the end of this pipe when the outer process has died.
         outer_lives, held_open = os.pipe()
         child = os.fork()
     except OSError as error:
         _complain(error)
         return EXIT_INTERNAL
+
     if child == 0:
         os.close(held_open)
         _pid_one(outer_lives, forwarded, mask)

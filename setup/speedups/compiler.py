@@ -31,7 +31,7 @@ from raftmon.setup.process.commands import step
 from raftmon.setup.process.python_child import module_command
 from raftmon.setup.speedups import loader
 from raftmon.setup.util import syscalls
-from raftmon.setup.util.cache import CHECKOUT, cache_home, file_lock, filled
+from raftmon.setup.util.cache import CHECKOUT, cache_home, ensure_entry, file_lock
 from raftmon.setup.util.notices import announce
 from raftmon.setup.util.temporary_folder import temporary_folder
 
@@ -71,10 +71,10 @@ def compile_missing(say: Callable[[str], None] = announce) -> None:
     try:
         with file_lock(folder / ".lock", "compiling modules"):
             names = loader.missing()
-            search = _cython() if names else ""
+            cython_path = _cython() if names else ""
             for number, name in enumerate(names, 1):
                 say(f"compiling {name} ({number} of {len(names)})")
-                _compile(name, folder, compiler, search)
+                _compile(name, folder, compiler, cython_path)
             (folder / "failure").unlink(missing_ok=True)
     except OSError as error:
         raise RaftmonError(f"cannot write {folder}: {error.strerror}") from error
@@ -91,40 +91,54 @@ def last_failure() -> str:
 
 def _compiler() -> list[str]:
     """The C compiler. Raises RaftmonError where it, or Python's headers, are missing."""
-    given = shlex.split(os.environ.get("CC") or str(sysconfig.get_config_var("CC") or "cc"))
-    found = next((words for words in (given, ["cc"], ["gcc"]) if shutil.which(words[0])), None)
-    if found is None:
+    configured = shlex.split(os.environ.get("CC") or str(sysconfig.get_config_var("CC") or "cc"))
+    compiler = next((words for words in (configured, ["cc"], ["gcc"]) if shutil.which(words[0])), None)
+    if compiler is None:
         raise RaftmonError("there is no C compiler (apt install gcc libc6-dev)")
     if not Path(sysconfig.get_path("include"), "Python.h").is_file():
         raise RaftmonError("Python's headers are missing (apt install python3-dev)")
-    return found
+    return compiler
 
 
 def _cython() -> str:
-    """Where Cython is imported from beside what this Python has: a folder of the cache, filled first if need be."""
+    """Return the folder to add to PYTHONPATH for Cython, which is fetched if necessary. Empty if it is installed."""
     if importlib.util.find_spec("Cython") is not None:
         return ""
     tools = cache_home() / "toolchains"
-    return str(filled(tools, "cython", "Cython/__init__.py", lambda new: library(new, "Cython>=3.1")).parents[1])
+    return str(ensure_entry(tools, "cython", "Cython/__init__.py", lambda new: library(new, "Cython>=3.1")).parents[1])
 
 
-def _compile(name: str, folder: Path, compiler: Sequence[str], search: str) -> None:
-    """One twin: from its source to C, to a module under another name, then to its place. Older ones of it go."""
+def _compile(name: str, folder: Path, compiler: Sequence[str], cython_path: str) -> None:
+    """Translate a module to C, compile it in a temporary folder, and replace its older versions in ``folder``."""
     top = Path(sys.modules["raftmon"].__path__[0]).parent
-    with temporary_folder(".new-", folder) as made:
-        c, module = made / "twin.c", made / "twin.so"
+    with temporary_folder(".new-", folder) as scratch:
+        c_file = scratch / "twin.c"
+        module = scratch / "twin.so"
         for module_name, names in loader.cimports(name).items():
-            declared = Path(made, *module_name.split(".")).with_suffix(".pxd")
-            declared.parent.mkdir(parents=True, exist_ok=True)
-            classes = [by_name(f"{module_name}:{one}") for one in names if not one.startswith("new_")]
-            declared.write_text("".join(map(_slots, classes)))
+            declarations = Path(scratch, *module_name.split(".")).with_suffix(".pxd")
+            declarations.parent.mkdir(parents=True, exist_ok=True)
+            classes = [by_name(f"{module_name}:{imported}") for imported in names if not imported.startswith("new_")]
+            declarations.write_text("".join(map(_declare_struct, classes)))
+
         # C types are declared, in the source or the .pxd beside it: annotations are for readers and mypy.
-        options = ("-3", "-X", "annotation_typing=False", "--module-name", name, f"-I{made}", f"-I{top}", "-o", str(c))
-        environment = os.environ | ({"PYTHONPATH": search} if search else {})
+        options = (
+            "-3",
+            "-X",
+            "annotation_typing=False",
+            "--module-name",
+            name,
+            f"-I{scratch}",
+            f"-I{top}",
+            "-o",
+            str(c_file),
+        )
+        environment = os.environ | ({"PYTHONPATH": cython_path} if cython_path else {})
         cython = [sys.executable, "-m", "cython", *options, str(loader.source(name))]
-        step(cython, f"translate {name} to C", made, environment)
+        step(cython, f"translate {name} to C", scratch, environment)
+
         include = f"-I{sysconfig.get_path('include')}"
-        step([*compiler, *_FLAGS, include, str(c), "-o", str(module)], f"compile {name}", made)
+        step([*compiler, *_FLAGS, include, str(c_file), "-o", str(module)], f"compile {name}", scratch)
+
         target = folder / loader.file_name(name)
         for old in folder.glob(f"{name.rpartition('.')[2]}-*{target.suffixes[0]}{target.suffix}"):
             if old != target:
@@ -132,12 +146,13 @@ def _compile(name: str, folder: Path, compiler: Sequence[str], search: str) -> N
         module.replace(target)
 
 
-def _slots(cls: type) -> str:
+def _declare_struct(cls: type) -> str:
     """Declare a Python class with slots as the C struct that it is in memory, which makes its attributes cheap.
 
     ``new_X(X, ...)`` makes an object of a dataclass from all its fields.
     """
-    name, fields = cls.__name__, getattr(cls, "__match_args__", ())
+    name = cls.__name__
+    fields = getattr(cls, "__match_args__", ())
     slots = [slot for base in reversed(cls.__mro__) for slot in sorted(getattr(base, "__slots__", ()))]
     return f"""
 cdef extern from *:
@@ -164,7 +179,7 @@ def _wait_for(pid: int) -> None:
     os.close(descriptor)
 
 
-def _step_back() -> None:
+def _lower_priority() -> None:
     """Run only when no other process needs the CPU."""
     os.nice(19)
     with contextlib.suppress(OSError):
@@ -172,12 +187,13 @@ def _step_back() -> None:
 
 
 def _behind(pid: int) -> None:
-    """The life of the process that waits for a command to end."""
-    _step_back()
+    """Wait for the end of process ``pid``, then compile if it ran long enough. A failure is recorded in a file."""
+    _lower_priority()
     began = time.monotonic()
     _wait_for(pid)
     if time.monotonic() - began < _LASTED_S:
         return
+
     try:
         if loader.sources_left() and CHECKOUT is not None:
             step([sys.executable, str(CHECKOUT / "setup" / "install.py"), "--rest"], "install the rest", Path("/"))

@@ -26,14 +26,14 @@ def temporary_folder(prefix: str, parent: Path | None = None) -> Iterator[Path]:
     parent.mkdir(parents=True, exist_ok=True)
     remove_abandoned(parent, prefix, time.time())
     with tempfile.TemporaryDirectory(prefix=prefix, dir=parent, ignore_cleanup_errors=True) as folder:
-        held = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        lock_fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            fcntl.flock(held, fcntl.LOCK_EX)  # released by the kernel, however the process ends
+            fcntl.flock(lock_fd, fcntl.LOCK_EX)  # released by the kernel, however the process ends
             _own.add(folder)
             yield Path(folder)
         finally:
             _own.discard(folder)
-            os.close(held)
+            os.close(lock_fd)
 
 
 def remove_own() -> None:
@@ -50,18 +50,18 @@ def remove_abandoned(parent: Path, prefix: str, now_s: float) -> list[Path]:
     removed = []
     for folder in sorted(parent.glob(f"{prefix}*")):
         try:
-            held = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
+            lock_fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
         except OSError:  # not a folder, a link, another user's, or gone
             continue
         try:
-            status = os.fstat(held)
+            status = os.fstat(lock_fd)
             if status.st_uid != os.geteuid() or now_s - status.st_mtime < _YOUNGEST_S:
                 continue
-            fcntl.flock(held, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
             shutil.rmtree(folder)
             removed.append(folder)
         except OSError:  # locked: its process runs
             continue
         finally:
-            os.close(held)
+            os.close(lock_fd)
     return removed

@@ -51,14 +51,14 @@ def eventually(
 
     The exceptions ``not_yet`` count as a false result. The message has the last one.
     """
-    last: Exception | None = None
+    last_error: Exception | None = None
 
-    def asked() -> T | None:
-        nonlocal last
-        answer, last = attempt(ask, (), not_yet)
+    def poll() -> T | None:
+        nonlocal last_error
+        answer, last_error = attempt(ask, (), not_yet)
         return answer
 
-    if answer := until(asked, timeout_s, poll_s):
+    if answer := until(poll, timeout_s, poll_s):
         return answer
-    why = "" if last is None else f" ({type(last).__name__}: {last})"
+    why = "" if last_error is None else f" ({type(last_error).__name__}: {last_error})"
     raise NotInTime(f"{what} did not come true within {timeout_s:g} s{why}")

@@ -8,7 +8,7 @@ import shutil
 from pathlib import Path
 
 from raftmon.setup.binaries.toolchains import Go
-from raftmon.setup.util.cache import cache_home, filled
+from raftmon.setup.util.cache import cache_home, ensure_entry
 from raftmon.setup.util.temporary_folder import temporary_folder
 from tests.mutants.edits import apply_edits
 from tests.mutants.etcd_edits import ADDED_FILES, EDITS, VERSION
@@ -30,7 +30,7 @@ def list_switches() -> list[str]:
 def build_etcd() -> Path:
     """Return the path of the seeded etcd. It is built unless the cache has it. Raises RaftmonError."""
     digest = hashlib.sha256(_read_seeds().encode()).hexdigest()[:12]
-    return filled(cache_home() / "mutants", f"etcd-{VERSION}-{digest}", "etcd", _build_into)
+    return ensure_entry(cache_home() / "mutants", f"etcd-{VERSION}-{digest}", "etcd", _build_into)
 
 
 def _build_into(folder: Path) -> None:

@@ -3,7 +3,7 @@ import os
 import pytest
 
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.cache import make_room, most_bytes, used
+from raftmon.setup.util.cache import make_room, mark_used, most_bytes
 
 DAY = 86400.0
 
@@ -42,7 +42,7 @@ def test_nothing_goes_while_there_is_room(folders):
 
 
 def test_using_a_release_makes_it_the_newest(folders):
-    used(folders[0][1])
+    mark_used(folders[0][1])
     make_room(folders, 1, 100 * DAY)
     assert left(folders) == ["etcd@3.5.0", "etcd@3.7.0"]
 

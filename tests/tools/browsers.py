@@ -15,8 +15,8 @@ from pathlib import Path
 from raftmon.setup.binaries.servers import cache_folder
 from raftmon.setup.binaries.unpack import Suite, debian
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.process.commands import step, tried
-from raftmon.setup.util.cache import filled
+from raftmon.setup.process.commands import step, try_command
+from raftmon.setup.util.cache import ensure_entry
 
 _NAMES = ("chromium", "chromium-browser", "google-chrome")
 _STATUS = Path("/var/lib/dpkg/status")
@@ -47,7 +47,7 @@ def fetch_browser(status: Path = _STATUS) -> str:
         launcher(new, folder)
 
     try:
-        program = filled(folder.parent, folder.name, "chromium", fill)
+        program = ensure_entry(folder.parent, folder.name, "chromium", fill)
     except OSError as error:
         raise RaftmonError(f"cannot write Chromium into {folder}: {error}") from error
     try:
@@ -62,7 +62,7 @@ def would_install(suite: Suite, status: Path) -> list[str]:
     """Return the packages that apt would install for Chromium if dpkg's file ``status`` lists the installed ones."""
     options = [*suite.options, f"-oDir::State::status={status}"]
     command = ["apt-get", "-q", *options, "-s", "--no-install-recommends", "install", *_WANTED]
-    done = tried(command, "ask apt what Chromium needs")
+    done = try_command(command, "ask apt what Chromium needs")
     found = _INST.findall(done.stdout)
     if done.returncode != 0 or not found:
         why = " ".join(done.stderr.split())[-300:] or "apt names no package"

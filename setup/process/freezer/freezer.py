@@ -44,14 +44,19 @@ from raftmon.setup.process.node import of_threads, stands_still
 from raftmon.setup.util import syscalls
 from raftmon.setup.util.waiting import until
 
-_SEIZE, _INTERRUPT, _GET_REGISTERS, _SET_REGISTERS, _DETACH = 0x4206, 0x4207, 12, 13, 17
+_SEIZE = 0x4206
+_INTERRUPT = 0x4207
+_GET_REGISTERS = 12
+_SET_REGISTERS = 13
+_DETACH = 17
 _RAX, _ORIGINAL_RAX, _REGISTERS = 10, 15, 27  # places in user_regs_struct
 _ANY_CHILD = 0x40000000  # __WALL: threads of others too
 _INTERRUPTED = -4  # EINTR
 _RESTARTS = -516  # ERESTART_RESTARTBLOCK: begun again with the old end
 _RESTARTS_ALIKE = -514  # ERESTARTNOHAND: begun again as it was, until the same time
 _SECOND_NS = 10**9
-_CLOCK_NANOSLEEP, _PIDFD_GETFD = 230, 438
+_CLOCK_NANOSLEEP = 230
+_PIDFD_GETFD = 438
 
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 _libc.ptrace.argtypes = [ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c_void_p]
@@ -85,21 +90,23 @@ def end_waits(pid: int) -> int:
 
 
 def _end_wait(thread: int) -> bool:
+    """If a stopped thread is in a timed wait, let that system call return EINTR. Return whether it was."""
     if _libc.ptrace(_SEIZE, thread, None, None) != 0:
         return False
     try:
         _libc.ptrace(_INTERRUPT, thread, None, None)
         with contextlib.suppress(ChildProcessError):
             os.waitpid(thread, _ANY_CHILD)
+
         registers = (ctypes.c_ulonglong * _REGISTERS)()
         if _libc.ptrace(_GET_REGISTERS, thread, None, ctypes.addressof(registers)) != 0:
             return False
-        result, call = (ctypes.c_longlong(registers[place]).value for place in (_RAX, _ORIGINAL_RAX))
-        timed = (result == _RESTARTS and call >= 0) or (result == _RESTARTS_ALIKE and call == _CLOCK_NANOSLEEP)
-        if timed:
+        result, call = (ctypes.c_longlong(registers[index]).value for index in (_RAX, _ORIGINAL_RAX))
+        is_timed_wait = (result == _RESTARTS and call >= 0) or (result == _RESTARTS_ALIKE and call == _CLOCK_NANOSLEEP)
+        if is_timed_wait:
             registers[_RAX] = ctypes.c_ulonglong(_INTERRUPTED).value
             _libc.ptrace(_SET_REGISTERS, thread, None, ctypes.addressof(registers))
-        return timed
+        return is_timed_wait
     finally:
         _libc.ptrace(_DETACH, thread, None, None)
 
@@ -108,39 +115,43 @@ def hold_timers(pid: int) -> list[HeldTimer]:
     """Disarm the timers of a stopped process, and return them with the time left."""
     held = []
     with contextlib.suppress(OSError):  # it has ended
-        process = syscalls.pidfd_open(pid)
+        pidfd = syscalls.pidfd_open(pid)
         try:
             for name in os.listdir(f"/proc/{pid}/fd"):
                 if os.readlink(f"/proc/{pid}/fd/{name}") != "anon_inode:[timerfd]":
                     continue
-                ours = _libc.syscall(_PIDFD_GETFD, process, int(name), 0)
-                if ours >= 0:
-                    held.append(_held(ours))
+                descriptor = _libc.syscall(_PIDFD_GETFD, pidfd, int(name), 0)
+                if descriptor >= 0:
+                    held.append(_disarm(descriptor))
         finally:
-            os.close(process)
+            os.close(pidfd)
     return held
 
 
-def _held(descriptor: int) -> HeldTimer:
+def _disarm(descriptor: int) -> HeldTimer:
+    """Disarm a timerfd, and return it with the time that was left."""
     left = _Timer()
     _libc.timerfd_gettime(descriptor, ctypes.byref(left))
-    rang = bool(select.select([descriptor], [], [], 0)[0])  # unread expirations, which setting the timer discards
-    if rang and not (left.every_s or left.every_ns):
+    expired = bool(select.select([descriptor], [], [], 0)[0])  # unread expirations, which setting the timer discards
+    if expired and not (left.every_s or left.every_ns):
+        # A one-shot timer that has expired needs no rearming.
         return HeldTimer(descriptor, _Timer(), time.monotonic_ns())
     _libc.timerfd_settime(descriptor, 0, ctypes.byref(_Timer()), ctypes.byref(left))
-    if rang:
-        left.left_s, left.left_ns = 0, 1
+    if expired:
+        # The discarded expiration is repeated as soon as the timer is armed again.
+        left.left_s = 0
+        left.left_ns = 1
     return HeldTimer(descriptor, left, time.monotonic_ns())
 
 
 def release_timers(held: Iterable[HeldTimer], since_ns: int) -> None:
     """Arm the timers again with the time that was left at ``since_ns``, when the process's clock stopped."""
-    for one in held:
-        if one.left.left_s or one.left.left_ns:
-            left_ns = one.left.left_s * _SECOND_NS + one.left.left_ns - (since_ns - one.at_ns)
-            one.left.left_s, one.left.left_ns = divmod(max(1, left_ns), _SECOND_NS)
-            _libc.timerfd_settime(one.descriptor, 0, ctypes.byref(one.left), None)
-        os.close(one.descriptor)
+    for timer in held:
+        if timer.left.left_s or timer.left.left_ns:
+            left_ns = timer.left.left_s * _SECOND_NS + timer.left.left_ns - (since_ns - timer.at_ns)
+            timer.left.left_s, timer.left.left_ns = divmod(max(1, left_ns), _SECOND_NS)
+            _libc.timerfd_settime(timer.descriptor, 0, ctypes.byref(timer.left), None)
+        os.close(timer.descriptor)
 
 
 # Assembled from tests/setup/deadline_stub.s, with which a test compares it.
@@ -185,8 +196,8 @@ class CodeRange(NamedTuple):
 
 
 def _glibc(pid: int) -> CodeRange | None:
-    found = mapping(pid, lambda words: "x" in words[1] and _LIBC.match("".join(words[5:6])) is not None)
-    return None if found is None else CodeRange(*found)
+    addresses = mapping(pid, lambda words: "x" in words[1] and _LIBC.match("".join(words[5:6])) is not None)
+    return None if addresses is None else CodeRange(*addresses)
 
 
 def has_glibc(pid: int) -> bool:
@@ -199,58 +210,66 @@ def keep_deadlines(pid: int, offsets_at: int) -> CodeRange:
 
     Return the address range of the new code. Raises ClockError for an unknown build of glibc.
     """
-    where = _glibc(pid)
-    if where is None:
+    library = _glibc(pid)
+    if library is None:
         raise ClockError(f"process {pid} has no glibc")
+
     memory = ProcessMemory(pid)
-    text = memory.read(where.first, where.last - where.first)
+    text = memory.read(library.first, library.last - library.first)
+    # The new code goes into the zeros after the library's code, aligned to 16 bytes, with a gap.
     free = (len(text.rstrip(b"\0")) + 31) // 16 * 16
-    code, jumps = rewritten(text, free, offsets_at)
-    memory.write(where.first + free, code)
-    for at, jump in jumps.items():
-        memory.write(where.first + at, jump)
-    return CodeRange(where.first + free, where.first + free + len(code))
+    code, jumps = assemble_patch(text, free, offsets_at)
+    memory.write(library.first + free, code)
+    for offset, jump in jumps.items():
+        memory.write(library.first + offset, jump)
+    return CodeRange(library.first + free, library.first + free + len(code))
 
 
-def rewritten(text: bytes, free: int, offsets_at: int) -> tuple[bytes, dict[int, bytes]]:
+def assemble_patch(text: bytes, free: int, offsets_at: int) -> tuple[bytes, dict[int, bytes]]:
     """Return the code to write at offset ``free`` of a C library's ``text``, and the jumps to it by offset.
 
     Raises ClockError if a call with a deadline is not found, or if the code does not fit.
     """
-    places = {load: _found(text, load + _SYSCALL) for load in _CALLS}
-    missing = [name for load, name in _CALLS.items() if not places[load] and load not in (_NANOSLEEP, _CANCELLED)]
-    if not places[_NANOSLEEP] and not places[_CANCELLED]:
+    call_sites = {prefix: _find_all(text, prefix + _SYSCALL) for prefix in _CALLS}
+    missing = [
+        name for prefix, name in _CALLS.items() if not call_sites[prefix] and prefix not in (_NANOSLEEP, _CANCELLED)
+    ]
+    if not call_sites[_NANOSLEEP] and not call_sites[_CANCELLED]:
         missing.append(_CALLS[_NANOSLEEP])
     if missing:
         raise ClockError(f"its C library makes the calls of {', '.join(missing)} in a way that is not known here")
+
     code = bytearray(_STUB.replace(_OFFSETS, struct.pack("<Q", offsets_at)))
     jumps = {}
     # No thread can be in the middle of a place: it has two instructions, and the second stays where it is.
-    for at in sorted(at for found in places.values() for at in found):
-        begin = free + len(code)
-        jumps[at] = b"\xe9" + struct.pack("<i", begin - (at + 5))
-        code += text[at : at + 5]
-        if at in places[_CANCELLED]:
-            code += b"\xe8" + struct.pack("<i", free + _ADJUST_AT - (begin + 10))
-            code += b"\xe9" + struct.pack("<i", at + 5 - (begin + 15))
+    for site in sorted(site for sites in call_sites.values() for site in sites):
+        trampoline = free + len(code)
+        # e9 is jmp and e8 is call. Both are relative to the end of their five bytes.
+        jumps[site] = b"\xe9" + struct.pack("<i", trampoline - (site + 5))
+        code += text[site : site + 5]
+        if site in call_sites[_CANCELLED]:
+            code += b"\xe8" + struct.pack("<i", free + _ADJUST_AT - (trampoline + 10))
+            code += b"\xe9" + struct.pack("<i", site + 5 - (trampoline + 15))
         else:
-            code += _BELOW + b"\xe8" + struct.pack("<i", free - (begin + 15))
-            code += _ABOVE + b"\xe9" + struct.pack("<i", at + 7 - (begin + 28))
+            code += _BELOW + b"\xe8" + struct.pack("<i", free - (trampoline + 15))
+            code += _ABOVE + b"\xe9" + struct.pack("<i", site + 7 - (trampoline + 28))
+
     if free + len(code) > len(text):
         raise ClockError(f"its C library leaves {len(text) - free} bytes free, too few for {len(code)}")
     return bytes(code), jumps
 
 
-def _found(text: bytes, pattern: bytes) -> list[int]:
-    found, at = [], text.find(pattern)
-    while at >= 0:
-        found.append(at)
-        at = text.find(pattern, at + len(pattern))
-    return found
+def _find_all(text: bytes, pattern: bytes) -> list[int]:
+    offsets = []
+    offset = text.find(pattern)
+    while offset >= 0:
+        offsets.append(offset)
+        offset = text.find(pattern, offset + len(pattern))
+    return offsets
 
 
 _LONGEST_STOP_S = 10.0
-_LOOK_S = 0.0001
+_POLL_S = 0.0001
 _GO_NOTE = b"\4\0\0\0Go\0\0"  # the note's type, and whose it is
 _GO_LOOKS_BYTES = 32 << 10
 _IN_NO_CALL = b"-1"
@@ -263,7 +282,8 @@ class Freezer:
     """
 
     def __init__(self, pids: Callable[[], Collection[int]], paused: Callable[[], Collection[int]] = tuple) -> None:
-        self._pids, self._paused = pids, paused
+        self._pids = pids
+        self._paused = paused
         self._held: dict[int, _HeldProcess] = {}
         self._stopped: list[_HeldProcess] = []
         self._since_ns = 0
@@ -286,7 +306,7 @@ class Freezer:
         for gone in set(self._held) - set(pids):
             del self._held[gone]
         for pid in pids:
-            if (pid not in self._held or not self._held[pid].is_ours()) and _lives(pid):
+            if (pid not in self._held or not self._held[pid].is_ours()) and _is_alive(pid):
                 self._held[pid] = _HeldProcess(pid, self._total_ns)
 
     def freeze(self) -> None:
@@ -307,7 +327,7 @@ class Freezer:
             for process in self._stopped:
                 if not stands_still(process.pid):
                     _signal(process.pid, signal.SIGSTOP)
-                    _wait_still(process.pid)
+                    _wait_until_stopped(process.pid)
                     process.leave_clocks()
 
     def thaw(self) -> None:
@@ -320,6 +340,7 @@ class Freezer:
         since_ns, until_ns = self.pauses[-1]
         self._total_ns += until_ns - since_ns
         self._since_ns = 0
+
         for process in self._stopped:
             process.take_off(since_ns, until_ns, self._total_ns)
         paused = self._paused()
@@ -342,17 +363,18 @@ class _HeldProcess:
         self._with_libc = has_glibc(pid)
         if not self._with_libc and not _is_go(pid):
             raise _refusal(pid, "it is neither a Go program nor on glibc, so the kernel would end its waits too early")
+
         was_stopped = stands_still(pid)
         try:
             self._clocks = ShiftedClocks(pid)
             self._clocks.shift(-total_ns, 0)
-            self._ours = [self._clocks.code_range()]
+            self._code_ranges = [self._clocks.code_range()]
             if self._with_libc:
                 _signal(pid, signal.SIGSTOP)
-                _wait_still(pid)
-                self._ours.append(keep_deadlines(pid, self._clocks.offsets_at))
+                _wait_until_stopped(pid)
+                self._code_ranges.append(keep_deadlines(pid, self._clocks.offsets_at))
         except ClockError as error:
-            if not _lives(pid):
+            if not _is_alive(pid):
                 raise
             raise _refusal(pid, str(error)) from error
         finally:
@@ -367,29 +389,32 @@ class _HeldProcess:
             return False
 
     def leave_clocks(self) -> bool:
-        """Have no stopped thread be between a clock and what is added to it; whether one had to go on for that."""
-        went_on = False
-        while self._is_reading():
-            went_on = True
+        """Let the process run until no thread is in the middle of reading a clock. Return whether it had to run."""
+        was_resumed = False
+        while self._is_reading_clock():
+            was_resumed = True
             _signal(self.pid, signal.SIGCONT)
             _signal(self.pid, signal.SIGSTOP)
-            _wait_still(self.pid)
-        return went_on
+            _wait_until_stopped(self.pid)
+        return was_resumed
 
     def hold_timers(self) -> None:
         """Keep what is left of its timers. Go's programs have none."""
         if self._with_libc:
             self._timers = hold_timers(self.pid)
 
-    def _is_reading(self) -> bool:
-        clocks = self._ours[0]
+    def _is_reading_clock(self) -> bool:
+        """Whether a thread is stopped in our code, except in a system call of the code for deadlines."""
+        clock_stub = self._code_ranges[0]
         for line in of_threads(self.pid, "syscall"):
-            words = line.split()
-            if len(words) > 1:
-                at = int(words[-1], 16)
-                if clocks[0] <= at < clocks[1]:
+            fields = line.split()
+            if len(fields) > 1:
+                program_counter = int(fields[-1], 16)
+                if clock_stub[0] <= program_counter < clock_stub[1]:
                     return True
-                if words[0] == _IN_NO_CALL and any(first <= at < last for first, last in self._ours):
+                if fields[0] == _IN_NO_CALL and any(
+                    first <= program_counter < last for first, last in self._code_ranges
+                ):
                     return True
         return False
 
@@ -399,7 +424,7 @@ class _HeldProcess:
             end_waits(self.pid)
 
     def take_off(self, since_ns: int, until_ns: int, total_ns: int) -> None:
-        """Its clocks and timers lose a pause."""
+        """Subtract the pause from ``since_ns`` to ``until_ns`` from the clocks, and arm the timers again."""
         self._behind_ns += until_ns - since_ns
         with contextlib.suppress(ClockError):  # it was killed while it stood still
             self._clocks.shift(-total_ns, -self._behind_ns)
@@ -408,12 +433,12 @@ class _HeldProcess:
 
 
 def _stop(processes: Collection[_HeldProcess]) -> int:
-    """Stop them; the time (CLOCK_MONOTONIC) from which on all stand still, their timers too."""
+    """Stop processes and their timers, and return the time from which all are stopped (CLOCK_MONOTONIC)."""
     for process in processes:
         _signal(process.pid, signal.SIGSTOP)
     for process in processes:
-        _wait_still(process.pid)
-    since_ns = time.monotonic_ns()  # what follows takes longer, and is no time of theirs
+        _wait_until_stopped(process.pid)
+    since_ns = time.monotonic_ns()  # the following steps are part of the pause
     for process in processes:
         if process.leave_clocks():
             since_ns = time.monotonic_ns()
@@ -426,12 +451,12 @@ def _signal(pid: int, number: signal.Signals) -> None:
         os.kill(pid, number)
 
 
-def _wait_still(pid: int) -> None:
-    if not until(lambda: stands_still(pid), _LONGEST_STOP_S, _LOOK_S):
+def _wait_until_stopped(pid: int) -> None:
+    if not until(lambda: stands_still(pid), _LONGEST_STOP_S, _POLL_S):
         raise RaftmonError(f"process {pid} ({_name(pid)}) did not stop within {_LONGEST_STOP_S:g} s")
 
 
-def _lives(pid: int) -> bool:
+def _is_alive(pid: int) -> bool:
     """Whether it has memory of its own: one that has ended has none."""
     try:
         return bool(Path(f"/proc/{pid}/maps").read_text())

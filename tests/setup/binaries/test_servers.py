@@ -270,7 +270,7 @@ def test_wrong_arguments_are_one_sentence_and_64(words, sentence, capsys):
 def test_every_known_server_is_there_and_says_its_version(spec):
     binary = resolve(spec)
     assert binary.spec == spec
-    assert servers._asked_version(binary.path) == binary.version
+    assert servers._query_version(binary.path) == binary.version
     assert all(os.access(tool, os.X_OK) for tool in binary.tools.values())
 
 

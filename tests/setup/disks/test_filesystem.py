@@ -275,7 +275,7 @@ def test_a_slow_disk_waits_before_each_call(tmp_path):
 
 def _written(disk, path, data, *, sync=None):
     """Written at the beginning; ``sync`` is None, or whether by fdatasync."""
-    handle = disk.open(path, os.O_RDWR) if (disk._real(path)).exists() else disk.create(path, 0o600, os.O_RDWR)
+    handle = disk.open(path, os.O_RDWR) if (disk._backing_path(path)).exists() else disk.create(path, 0o600, os.O_RDWR)
     disk.write(path, data, 0, handle)
     if sync is not None:
         disk.fsync(path, int(sync), handle)

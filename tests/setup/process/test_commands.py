@@ -10,12 +10,14 @@ import pytest
 
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process import commands
-from raftmon.setup.process.commands import watched
+from raftmon.setup.process.commands import run_with_progress
 from raftmon.setup.util.waiting import eventually
 
 
 def run(script, tmp_path, said=None, **options):
-    watched(["sh", "-c", script], "build it", tmp_path, os.environ, lambda *far: (said or []).append(far), **options)
+    run_with_progress(
+        ["sh", "-c", script], "build it", tmp_path, os.environ, lambda *far: (said or []).append(far), **options
+    )
 
 
 def test_its_lines_are_counted_while_it_runs(monkeypatch, tmp_path):

@@ -89,7 +89,7 @@ def test_without_a_compiler_that_is_said(small, monkeypatch):
 
 @pytest.mark.slow
 def test_behind_a_command_that_lasted_it_is_done_and_a_failure_is_kept(small, monkeypatch):
-    monkeypatch.setattr(compiler, "_step_back", lambda: None)
+    monkeypatch.setattr(compiler, "_lower_priority", lambda: None)
     monkeypatch.setattr(loader, "sources_left", bool)
     quick = subprocess.Popen([sys.executable, "-c", ""])
     quick.wait()

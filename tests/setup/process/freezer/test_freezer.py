@@ -194,11 +194,11 @@ def test_a_c_library_that_waits_in_an_unknown_way_is_refused_by_name(
     child = launched(sys.executable, "-uc", "print('begun', flush=True); input()")
     assert child.stdout
     assert child.stdout.readline() == "begun\n"
-    there = deadlines._found
+    there = deadlines._find_all
     # Newer releases of glibc sleep through their function for calls that can be cancelled.
     names = (lost, "__syscall_cancel_arch") if lost == "clock_nanosleep" else (lost,)
     gone = [load + deadlines._SYSCALL for load, name in deadlines._CALLS.items() if name in names]
-    monkeypatch.setattr(deadlines, "_found", lambda text, call: [] if call in gone else there(text, call))
+    monkeypatch.setattr(deadlines, "_find_all", lambda text, call: [] if call in gone else there(text, call))
     with pytest.raises(InputError, match=rf"python.*{named}in a way that is not known here; use a build on glibc"):
         Freezer(lambda: [child.pid]).prepare()
     eventually(lambda: not stands_still(child.pid), "the program going on")
