@@ -25,7 +25,6 @@ from raftmon.driver.scenarios.runner import Reproduced, Side, recorded, to_repro
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.scenarios.templates import KINDS, new_scenario
-from raftmon.driver.scenarios.worker import played
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.cluster_fixture import RecordedClient
 from raftmon.monitor.rules.language import parse_rule
