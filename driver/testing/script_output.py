@@ -44,6 +44,7 @@ def format_test(test: pytest.Item, summary: Summary, title_width: int) -> Iterat
     observations = [lines[0] for lines in notes]
     messages = [line for message in summary.messages for line in message.splitlines()]
     if is_rule and summary.fails_by_verdict:
+        word = summary.ending.value  # another rule is broken, and the verdict names it
         details = [*observations, *details]
         observations = ["the run is invalid, although the check of this rule found no violation"]
     if messages and (summary.ending is Ending.NOT_APPLICABLE or not observations):
