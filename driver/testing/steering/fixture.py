@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.capabilities import Inspect, Leader
@@ -22,6 +23,8 @@ from raftmon.setup.errors import RaftmonError
 
 _REQUEST_S = 3.0
 _MOST_KEYS = 10_000
+_STATE_COLUMN = 3  # of /proc/net/tcp
+_LISTEN = "0A"
 
 
 class TestRaft(SteeredNetwork):
@@ -41,6 +44,7 @@ class TestRaft(SteeredNetwork):
         self._numbers = itertools.count(1)
         self._keys_are_decoded = False
         self._paused: set[str] = set()
+        self._listeners_at_crash: dict[str, int] = {}
 
     @property
     def leader(self) -> str:
@@ -289,6 +293,7 @@ class TestRaft(SteeredNetwork):
         if CRASH not in hooks(inner.adapter).survives:
             not_applicable(f"the system does not promise to survive {CRASH}")
 
+        self._listeners_at_crash[node] = self._count_listeners(node)
         # The host stays, so its peers see their connections close, and dial again at once.
         FaultInjector(inner).inject("kill", node, host=False)
         if self.cuts_power:
@@ -297,7 +302,7 @@ class TestRaft(SteeredNetwork):
         return "power cut" if self.cuts_power else "crash"
 
     def wait_started(self, node: str) -> None:
-        """Wait until a restarted node reports its role. Without the capability Leader, this does not wait."""
+        """Wait until a restarted node reports its role. Without the capability Leader, wait until it listens."""
         inner = self.cluster.inner
         system = inner.capability(Leader)
 
@@ -306,5 +311,16 @@ class TestRaft(SteeredNetwork):
                 return system.leadership(inner.topology.host(node), self.traits.election_timeout_s[0] / 2) is not None
             return False
 
-        if system is not None:
-            self.within(reports, self.patience_s)
+        def listens() -> bool:
+            return self._count_listeners(node) >= self._listeners_at_crash.get(node, 0)
+
+        self.within(listens if system is None else reports, self.patience_s)
+
+    def _count_listeners(self, node: str) -> int:
+        """Return the number of listening TCP sockets in the network namespace of a running node."""
+        rows = []
+        for pid in self.cluster.inner.processes(node)[:1]:
+            for table in ("tcp", "tcp6"):
+                with contextlib.suppress(OSError):
+                    rows += Path(f"/proc/{pid}/net/{table}").read_text().splitlines()
+        return sum(row.split()[_STATE_COLUMN] == _LISTEN for row in rows)

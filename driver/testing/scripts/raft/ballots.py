@@ -5,6 +5,7 @@ Pre-vote, a known leader and the voter's own candidacy all make a node refuse, w
 
 from __future__ import annotations
 
+import time
 from dataclasses import dataclass
 
 from raftmon.driver.testing.steering.conditions import (
@@ -185,6 +186,8 @@ class Rivals:
             raft.crash(candidate)
             raft.wait_started(candidate)
             raft.cluster.pause(candidate)
+            # Its timer expires meanwhile, so it asks as soon as it resumes.
+            time.sleep(raft.traits.election_timeout_s[1])
 
     def need_same_term(self, ballot: Ballot) -> None:
         """Raise NotSetUp if the voter refused because it had gone on to a later term."""

@@ -132,6 +132,8 @@ def _check_vote(raft: TestRaft, rivals: Rivals) -> None:
     fault = _crash(raft, voter)
     if raft.has_pre_vote:
         _first_request(raft, voter, fault)
+    elif raft.has_calls:  # the candidate dials for its request
+        raft.wait_started(voter)
     else:  # the request must arrive after the voter has its connections, and before its timer starts the next term
         raft.wait_started(voter)
         started_ns = raft.now()
