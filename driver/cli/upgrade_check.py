@@ -17,12 +17,10 @@ from typing import Any
 
 from rich.table import Table
 
-from raftmon.driver.cli import search
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say, show
 from raftmon.driver.cli.disk_full import StoreRoom
 from raftmon.driver.cli.run_options import check_cells
-from raftmon.driver.cli.search_programs import search_programs
 from raftmon.driver.cli.two_servers import add_servers, fetch_servers
 from raftmon.driver.releases.upgrade import (
     StageResult,
@@ -32,6 +30,8 @@ from raftmon.driver.releases.upgrade import (
     combine_verdicts,
     summarize_stages,
 )
+from raftmon.driver.search.api.config import ApiSearchConfig
+from raftmon.driver.search.api.runner import SearchListener, search_api
 from raftmon.driver.search.api.spec_loader import plays_programs
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
 
@@ -41,36 +41,28 @@ _MOST_MINUTES = 24 * 60
 
 def played_programs(system: str, arguments: argparse.Namespace) -> dict[str, Any]:
     """Search for a program that shows a fault, but only if a node has the new version."""
-    words = [
-        "--system",
-        system,
-        "--server",
-        arguments.old,
-        "--upgrade-to",
-        arguments.new,
-        "--only",
-        "api",
-        "--json",
-        "--minutes",
-        f"{arguments.programs}",
-        "--shrink",
-        "1",
-        "--seed",
-        f"{arguments.seed}",
-        "--store",
-        f"{arguments.store}",
-        "--output",
-        f"{arguments.store / 'upgrade-check.py'}",
-    ]
-    result = search_programs(search.parser().parse_args(words)).value
-    for one in result["found"]:
-        if any("upgrade" in step.get("fault", "") for step in one["program"]["steps"]):  # else one version has it alone
-            return {"answer": UpgradeVerdict.UNSAFE, "why": f"{one['kind']}: {one['text']}", "run": one.get("file")}
-    missing = [*result["vanished"], *result["unconfirmed"], *result["failed"]]
-    if result["interrupted"] or missing:
-        why = "interrupted" if result["interrupted"] else f"not confirmed: {missing[0]}"
+    config = ApiSearchConfig(
+        system=system,
+        server=arguments.old,
+        upgrade_to=arguments.new,
+        minutes=arguments.programs,
+        shrink_minutes=1,
+        seed=arguments.seed,
+        store=arguments.store,
+        output=arguments.store / "upgrade-check.py",
+    )
+    result = search_api(config, SearchListener(say))
+
+    for finding in result.findings:
+        # A finding that needs no upgrade is a bug of the old version alone.
+        if any(fault.kind in ("upgrade", "upgrade-all") for fault in finding.program.faults):
+            return {"answer": UpgradeVerdict.UNSAFE, "why": f"{finding.kind}: {finding.text}", "run": finding.file}
+
+    if result.interrupted or result.open_failures:
+        why = "interrupted" if result.interrupted else f"not confirmed: {result.open_failures[0].description}"
         return {"answer": UpgradeVerdict.OPEN, "why": why, "run": None}
-    why = f"no bug of the new version in {result['programs']} programs"
+
+    why = f"no bug of the new version in {result.programs} programs"
     return {"answer": UpgradeVerdict.SAFE, "why": why, "run": None}
 
 

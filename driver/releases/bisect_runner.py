@@ -20,8 +20,9 @@ from raftmon.driver.releases.builds import (
     open_builder,
 )
 from raftmon.driver.releases.git import Repository
-from raftmon.driver.releases.tables import between, known_releases, line_of, named_by, rows
+from raftmon.driver.releases.tables import between, known_releases, named_by, rows
 from raftmon.driver.scenarios.loader import Loaded
+from raftmon.setup.binaries.release_numbers import line_of
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.registry import is_file
 

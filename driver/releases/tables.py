@@ -12,16 +12,12 @@ from typing import Any
 
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.setup.binaries.recipes import NEWEST
+from raftmon.setup.binaries.release_numbers import has_fix, line_of
 from raftmon.setup.binaries.releases import RELEASES, ordered
 from raftmon.setup.binaries.servers import available, own_versions, releases
 from raftmon.setup.errors import InputError, RaftmonError
 
 _FINAL = re.compile(r"\d+(\.\d+)+")
-
-
-def line_of(version: str) -> str:
-    """``2.12`` of ``2.12.6``: the branch that a release was made from."""
-    return ".".join(version.split(".")[:2])
 
 
 def known_releases(system: str, named: Sequence[str] = ()) -> tuple[list[str], bool]:
@@ -140,38 +136,18 @@ def since(has: Mapping[str, bool], fixed_in: Sequence[str] = ()) -> Since:
     return Since(tuple(changes[True]), tuple(changes[False]), oldest in changes[True], _disagrees(has, fixed_in))
 
 
-def _number(version: str) -> tuple[int, ...]:
-    return tuple(int(part) for part in re.findall(r"\d+", version))
-
-
-def said_mended(version: str, mends: Sequence[str]) -> bool | None:
-    """Whether a release comes after a fix. None if that is unknown.
-
-    A fix in a line's first release is in all later lines. One that came to an older line does not say which releases
-    of the newer ones have it.
-    """
-    own = [mend for mend in mends if line_of(mend) == line_of(version)]
-    if own:
-        return _number(version) >= _number(own[0])
-    line, lines = _number(line_of(version)), {_number(line_of(mend)): _number(mend) for mend in mends}
-    newest = max(lines)
-    if line > newest and not any(lines[newest][len(newest) :]):
-        return True
-    return False if line < min(lines) else None
-
-
 def _disagrees(has: Mapping[str, bool], mends: Sequence[str]) -> str:
     """Return where what was measured is not what the project says; empty where it promised nothing."""
     if not mends:
         return ""
-    still = [version for version, shown in has.items() if shown and said_mended(version, mends)]
+    still = [version for version, shown in has.items() if shown and has_fix(version, mends)]
     if still:
         return f"{', '.join(still)} should be free of it, and showed it."
     versions = list(has)
     early = [
         version
         for place, version in enumerate(versions)
-        if not has[version] and said_mended(version, mends) is False and any(has[one] for one in versions[:place])
+        if not has[version] and has_fix(version, mends) is False and any(has[one] for one in versions[:place])
     ]
     return f"{', '.join(early)} should still have it, and did not show it." if early else ""
 

@@ -101,13 +101,14 @@ class WorkerPool(Generic[Request, Response]):
             if worker is not None:
                 worker.kill()
 
-    def close(self) -> None:
-        """Close the idle workers. The others are closed after their current request."""
+    def close(self, wait_s: float = 0.0) -> None:
+        """Close the idle workers. The others are closed after their current request, awaited for ``wait_s``."""
         with self._released:
             self._closed = True
             for slot in self._slots:
                 if not slot.busy:
                     slot.close_worker()
+            self._released.wait_for(lambda: not any(slot.busy for slot in self._slots), wait_s)
 
     def _execute_in(self, slot: _Slot[Request, Response], request: Request, say: Say) -> Response:
         try:

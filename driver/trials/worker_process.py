@@ -131,8 +131,6 @@ class WorkerProcess(contextlib.AbstractContextManager["WorkerProcess"]):
             self._open.close()
 
 
-Apart = WorkerProcess
-
 _idle: defaultdict[str, list[WorkerProcess]] = defaultdict(list)
 _starter = ThreadPoolExecutor(1)
 

@@ -5,17 +5,17 @@ from __future__ import annotations
 from pathlib import Path
 
 from raftmon.adapters.registry import with_server
-from raftmon.driver.search.api.executor import PlayedProgram
+from raftmon.driver.search.api.executor import ProgramResult
 from raftmon.driver.search.api.program import program_of
 from raftmon.driver.search.api.spec_loader import declared_api
-from raftmon.driver.search.api.worker import Bench
+from raftmon.driver.search.api.worker import ApiWorker
 
 
-def played(folder: Path, system: str, server: str | None, *steps: dict, **more: object) -> PlayedProgram:
+def played(folder: Path, system: str, server: str | None, *steps: dict, **more: object) -> ProgramResult:
     """Return the result of these steps on three nodes."""
     api = declared_api(system)
     program = program_of({"steps": steps, **more}, api.requests)
-    bench = Bench(system, with_server(system, server, {}), api, folder)
+    bench = ApiWorker(system, with_server(system, server, {}), api, folder)
     try:
         return bench.play(program)
     finally:

@@ -14,7 +14,7 @@ from random import Random
 
 from raftmon.adapters.api_spec import Api
 from raftmon.driver.search.api.causes import KnownFault, known_faults, simplest
-from raftmon.driver.search.api.generator import ProgramDrawer
+from raftmon.driver.search.api.generator import ProgramGenerator
 from raftmon.driver.search.api.program import PAUSES, FaultStep, Program, Step
 from raftmon.driver.search.api.spec_loader import declared_api
 
@@ -82,7 +82,7 @@ def chances(system: str, programs: int, enough: int | None = None) -> list[tuple
     api, known = declared_api(system), list(known_faults(system))
     found = []
     for other in dict.fromkeys(fault.program.other for fault in known):
-        drawer = ProgramDrawer(api, Random(1), other=other)
+        drawer = ProgramGenerator(api, Random(1), other=other)
         faults = [one for one in known if one.program.other == other]
         counts, drawn = [0] * len(faults), 0
         while drawn < programs and (enough is None or min(counts) < enough):

@@ -19,6 +19,7 @@ from typing import Any
 import orjson
 
 from raftmon.adapters.api_spec import RECREATE, Api
+from raftmon.driver.analysis.diagnosis.known_bugs import Signature
 from raftmon.driver.scenarios.loader import scenarios
 from raftmon.driver.search.api.faults import RENEWING
 from raftmon.driver.search.api.findings import FindingKind
@@ -29,8 +30,10 @@ _UNUSUAL = RENEWING | {"restart-rest"}
 """Faults after which a node copies the data of others. A cause also counts them as operations, which it avoids."""
 _TOLERATED = 0.02
 """The share of programs in which an earlier cause may show again. Each of them is run once more without it."""
-_REMEMBERED, _AT_FIRST = 500, 5
-"""Numbers of programs: by the last so many a cause is judged, and at first it is assumed to show in one of so many."""
+_REMEMBERED = 500
+"""The number of recent programs from which the rate of a cause is estimated."""
+_PRIOR_PROGRAMS = 5
+"""Initially, a cause is assumed to show in one of so many programs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,16 +51,25 @@ class Cause:
     settings: frozenset[str] = frozenset()
 
     def covers(self, other: Cause) -> bool:
-        """Whether a program that shows ``other`` may show it because of this cause. An alarm says that nodes differ."""
-        alarm = self.kind is FindingKind.DIFFER and other.kind is FindingKind.ALARM
-        return (
-            (alarm or self.kind.same(other.kind))
-            and self.requests <= other.requests
-            and self.own_shape <= other.shape
-            and (bool(other.faults) or not self.faults)
-            and (self.avoidable or not other.avoidable)
-            and (bool(self.requests) or self.odd <= other.odd)  # the most common request matters by its arguments
-        )
+        """Whether a program that shows ``other`` may show it because of this cause."""
+        # A system raises an alarm if it notices that its nodes differ.
+        explains_alarm = self.kind is FindingKind.DIFFER and other.kind is FindingKind.ALARM
+        if not (explains_alarm or self.kind.same(other.kind)):
+            return False
+
+        if not (self.requests <= other.requests and self.own_shape <= other.shape):
+            return False
+        if self.faults and not other.faults:
+            return False
+        if other.avoidable and not self.avoidable:  # otherwise a cause that needs nothing would cover everything
+            return False
+
+        # A cause with only the most common request is identified by that request's arguments.
+        return bool(self.requests) or self.odd <= other.odd
+
+    def identifies(self, other: Cause) -> bool:
+        """Whether a finding may be named after this cause. Damage to some data does not explain a missing object."""
+        return self.covers(other) and (self.kind is other.kind or other.kind is not FindingKind.GONE)
 
     @property
     def own_shape(self) -> frozenset[str]:
@@ -80,20 +92,30 @@ class Cause:
         return self.avoidable and self.kind.may_show_as(other.kind) and self.covers(other) and not needs_more
 
     def avoided(self, api: Api, program: Program, random: Random) -> Program:
-        """Return the program, in which each object lacks one random thing that this cause needs.
-
-        No such reads, or other arguments, leave most of what other findings need. But few of the arguments matter.
-        """
-        reads = [name for name in sorted(self.requests) if name in api.requests and api.requests[name].reads]
-        needed = [*sorted(self.requests), *sorted(self.own_shape)]
-        traits = sorted(self.requests & api.traits.keys()) if self.kind.harmless else []
-        groups = [traits] if traits else [one for one in (reads, reads, needed, needed, sorted(self.odd)) if one]
+        """Return the program, in which each object lacks one random thing that this cause needs."""
+        groups = self._avoidance_groups(api)
         for index in range(len(program.objects)):
-            if self.shows_in(cause_of(api, program.alone(index, 1), self.kind)):
-                one: Any = random.choice(random.choice(groups))
-                change = _without if isinstance(one, str) else _with_simplest
-                program = change(api, program, index, one)
+            if not self.shows_in(cause_of(api, program.alone(index, copies=1), self.kind)):
+                continue
+
+            name_or_argument = random.choice(random.choice(groups))
+            if isinstance(name_or_argument, str):
+                program = _without(api, program, index, name_or_argument)
+            else:
+                program = _with_simplest(api, program, index, name_or_argument)
         return program
+
+    def _avoidance_groups(self, api: Api) -> list[Sequence[str | tuple[str, str]]]:
+        """Return equally likely groups of what a program may lack: requests, settings, or (request, argument)."""
+        traits = sorted(self.requests & api.traits.keys())
+        if traits and self.kind.harmless:
+            return [traits]
+
+        # Without reads, or with other arguments, most of what other bugs need is left. But few arguments matter, so
+        # their group has half the weight.
+        reads = [name for name in sorted(self.requests) if name in api.requests and api.requests[name].reads]
+        names = [*sorted(self.requests), *sorted(self.own_shape)]
+        return [group for group in (reads, reads, names, names, sorted(self.odd)) if group]
 
 
 def avoiding(api: Api, program: Program, causes: Iterable[Cause], random: Random, plain: float) -> Program:
@@ -110,23 +132,29 @@ class Recurrence:
         self._api = api
         self._played: deque[tuple[Cause, set[FindingKind]]] = deque(maxlen=_REMEMBERED)
 
-    def add(self, program: Program, found: Iterable[FindingKind]) -> None:
+    def add(self, program: Program, kinds: Iterable[FindingKind]) -> None:
         """Record a program, and the kinds of its findings."""
-        self._played.append((cause_of(self._api, program, FindingKind.FAILED), set(found)))
+        self._played.append((cause_of(self._api, program, FindingKind.FAILED), set(kinds)))
 
     def tolerated(self, cause: Cause) -> float:
         """Return the share of programs that need not avoid a cause of damage."""
         plain = cause.plain
-        able = [(one, kinds) for one, kinds in self._played.copy() if plain.covers(replace(one, kind=cause.kind))]
-        shown = sum(
-            any(not kind.harmless and plain.covers(replace(one, kind=kind)) for kind in kinds) for one, kinds in able
-        )
-        return min(1.0, _TOLERATED * (len(able) + _AT_FIRST) / (shown + 1))
+        opportunities = 0
+        recurrences = 0
+        for ingredients, failure_kinds in self._played.copy():
+            if plain.covers(replace(ingredients, kind=cause.kind)):
+                opportunities += 1
+                damage = [kind for kind in failure_kinds if not kind.harmless]
+                recurrences += any(plain.covers(replace(ingredients, kind=kind)) for kind in damage)
+
+        recurrence_rate = (recurrences + 1) / (opportunities + _PRIOR_PROGRAMS)
+        return min(1.0, _TOLERATED / recurrence_rate)
 
 
 def _with_simplest(api: Api, program: Program, index: int, argument: tuple[str, str]) -> Program:
     """Return the program, in which an argument of one object's requests has its simplest value."""
-    (request, name), program = argument, deepcopy(program)
+    request, name = argument
+    program = deepcopy(program)
     for step in program.steps:
         if isinstance(step, RequestStep) and step.object == index:
             for kind, arguments in parts_of(step):
@@ -141,22 +169,26 @@ def _without(api: Api, program: Program, index: int, name: str) -> Program:
     if name in objects[index]:
         objects[index] = {**objects[index], name: simplest(api, name)}
 
-    def kept(step: Step) -> bool:
+    def is_kept(step: Step) -> bool:
         if not isinstance(step, RequestStep):
             return step.kind != name
         if step.object != index:
             return True
         return name not in _names(api, parts_of(step)) and not _sets(api, step, name)
 
-    return replace(program, objects=tuple(objects), steps=tuple(filter(kept, program.steps)))
+    return replace(program, objects=tuple(objects), steps=tuple(filter(is_kept, program.steps)))
 
 
 def _sets(api: Api, step: Step, name: str) -> bool:
     """Whether a step sets ``name`` to another than the simplest value."""
     if not isinstance(step, RequestStep) or name not in api.shape:
         return False
-    created = step.request == RECREATE and step.arguments.get(name, simplest(api, name)) != simplest(api, name)
-    return created or name in [value for value in step.arguments.values() if isinstance(value, str)]
+
+    default = simplest(api, name)
+    if step.request == RECREATE and step.arguments.get(name, default) != default:
+        return True
+    # An update names its setting in an argument, as in ``limit=max_msgs``.
+    return name in step.arguments.values()
 
 
 def parts_of(step: RequestStep) -> Iterator[tuple[str, Any]]:
@@ -174,32 +206,48 @@ def parts_of(step: RequestStep) -> Iterator[tuple[str, Any]]:
 
 def _names(api: Api, parts: Iterable[tuple[str, Any]]) -> set[str]:
     """Return the names of requests, and of their traits."""
-    return {name for part in parts for name in (part[0], *(name for name, has in api.traits.items() if has(*part)))}
+    names = set()
+    for request, arguments in parts:
+        names.add(request)
+        names.update(trait for trait, applies in api.traits.items() if applies(request, arguments))
+    return names
 
 
 def cause_of(api: Api, program: Program, kind: FindingKind) -> Cause:
     """Return the requests, settings and faults of a program as a ``Cause``. It is exact only for a short program."""
-    shape = {name for one in program.objects for name, value in one.items() if value != simplest(api, name)}
-    shape |= {name for name in api.shape for step in program.steps if _sets(api, step, name)}
-    asked = [part for step in program.steps if isinstance(step, RequestStep) for part in parts_of(step)]
-    odd = frozenset(
-        (request, name)
-        for request, arguments in asked
-        for name, value in arguments.items()
-        if (values := _values(api, name, request)) and value != values[0]
-    )
-    requests = _names(api, asked) - {api.usual}
-    faults = {one.kind for one in program.faults} - PAUSES
+    set_initially = {name for shape in program.objects for name, value in shape.items() if value != simplest(api, name)}
+    set_later = {name for name in api.shape for step in program.steps if _sets(api, step, name)}
+
+    calls = [call for step in program.steps if isinstance(step, RequestStep) for call in parts_of(step)]
+    requests = _names(api, calls) - {api.usual}
+    faults = {fault.kind for fault in program.faults} - PAUSES
     operations = faults & {*api.operations, *_UNUSUAL}
-    own, of_nodes = frozenset(program.settings), frozenset(faults - {*api.operations})
-    return Cause(kind, frozenset(requests | operations), frozenset(shape), of_nodes, odd, own)
+
+    return Cause(
+        kind,
+        requests=frozenset(requests | operations),
+        shape=frozenset(set_initially | set_later),
+        faults=frozenset(faults - set(api.operations)),
+        odd=frozenset(_unusual_arguments(api, calls)),
+        settings=frozenset(program.settings),
+    )
+
+
+def _unusual_arguments(api: Api, calls: Iterable[tuple[str, Any]]) -> Iterator[tuple[str, str]]:
+    """Yield (request, argument) for each value that is not the simplest one, which is declared first."""
+    for request, arguments in calls:
+        for name, value in arguments.items():
+            declared = _values(api, name, request)
+            if declared and value != declared[0]:
+                yield request, name
 
 
 def is_private(api: Api, kind: FindingKind, program: Program) -> bool:
     """Whether a finding may be a security problem: nodes fail or raise an alarm, or a request is ``private``."""
-    asked = {step.request for step in program.steps if isinstance(step, RequestStep)}
-    ends = kind in (FindingKind.ENDED, FindingKind.SILENT, FindingKind.ALARM)
-    return ends or any(one.private for name, one in api.requests.items() if name in asked)
+    if kind in (FindingKind.ENDED, FindingKind.SILENT, FindingKind.ALARM):
+        return True
+    sent = {step.request for step in program.steps if isinstance(step, RequestStep)}
+    return any(request.private for name, request in api.requests.items() if name in sent)
 
 
 def simplest(api: Api, name: str, request: str = "") -> object:
@@ -232,23 +280,29 @@ def known_faults(system: str) -> Iterator[KnownFault]:
     """Yield the known bugs of a system whose scenarios have a program, with their ``VARIANTS``."""
     for name, loaded in scenarios().items():
         module = loaded.data
-        if loaded.scenario.system == system and "PROGRAM" in module:
-            for program, control in [(module["PROGRAM"], module.get("CONTROL")), *module.get("VARIANTS", ())]:
-                against = None if control is None else program_of(control)
-                whole = program_of(program)
-                lacking = [str(step) for step in whole.steps if against is not None and step not in against.steps]
-                without = next(iter(lacking), loaded.scenario.control_without or "")
-                yield KnownFault(name, FindingKind(program["finding"]), whole, against, without)
+        if loaded.scenario.system != system or "PROGRAM" not in module:
+            continue
+
+        main_variant = (module["PROGRAM"], module.get("CONTROL"))
+        for program_json, control_json in [main_variant, *module.get("VARIANTS", ())]:
+            program = program_of(program_json)
+            control = None if control_json is None else program_of(control_json)
+            omitted = [step for step in program.steps if control is not None and step not in control.steps]
+            without = str(omitted[0]) if omitted else loaded.scenario.control_without
+            yield KnownFault(name, FindingKind(program_json["finding"]), program, control, without or "")
 
 
 def earlier_faults(path: Path, requests: Mapping[str, Any]) -> Iterator[KnownFault]:
     """Yield the findings of earlier searches, as written by ``remember``. Invalid lines are skipped."""
-    for line in path.read_bytes().splitlines() if path.exists() else ():
+    if not path.exists():
+        return
+
+    for line in path.read_bytes().splitlines():
         with contextlib.suppress(orjson.JSONDecodeError, InputError):  # a search may have been killed while writing
-            one = orjson.loads(line)
-            control = program_of(one["control"], requests) if one["control"] else None
-            program = program_of(one["program"], requests)
-            yield KnownFault(one["name"], FindingKind(one["kind"]), program, control, one["without"])
+            record = orjson.loads(line)
+            control = program_of(record["control"], requests) if record["control"] else None
+            program = program_of(record["program"], requests)
+            yield KnownFault(record["name"], FindingKind(record["kind"]), program, control, record["without"])
 
 
 def remember(path: Path, fault: KnownFault) -> None:
@@ -265,18 +319,14 @@ def remember(path: Path, fault: KnownFault) -> None:
         file.write(orjson.dumps(value) + b"\n")
 
 
-def known_as(cause: Cause, known: Iterable[tuple[str, Cause]]) -> str | None:
-    """Return the name of the known cause that covers ``cause``: of the same kind, if possible, and most specific.
+def rank_signatures(system: str, cause: Cause, known: Iterable[tuple[str, Cause]]) -> list[Signature]:
+    """Return (name, cause) of known bugs as signatures. The most specific one with the kind of ``cause`` is first."""
 
-    A fault that damages some data does not explain an object that is gone.
-    """
+    def rank(bug: tuple[str, Cause]) -> tuple[bool, int, str]:
+        name, needs = bug
+        matching_arguments = len(needs.odd & cause.odd)
+        missing_arguments = len(needs.odd - cause.odd)
+        specificity = len(needs.requests | needs.shape) + matching_arguments - missing_arguments
+        return needs.kind is cause.kind, specificity, name
 
-    def special(one: Cause) -> int:
-        return len(one.requests | one.shape) + len(one.odd & cause.odd) - len(one.odd - cause.odd)
-
-    fitting = [
-        (one.kind is cause.kind, special(one), name)
-        for name, one in known
-        if one.covers(cause) and (one.kind is cause.kind or cause.kind is not FindingKind.GONE)
-    ]
-    return max(fitting, default=(False, 0, None))[2]
+    return [Signature(name, system, needs=needs.identifies) for name, needs in sorted(known, key=rank, reverse=True)]

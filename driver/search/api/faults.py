@@ -321,6 +321,4 @@ def _choose_node(fault: FaultStep, nodes: Nodes, ranked: Sequence[str]) -> str:
 
     wants_sound = fault.kind != "start"
     fitting = [name for name in ranked if nodes.sound(name) == wants_sound] or ranked
-    role, _, number = fault.node.partition(" ")
-    rank = 0 if role == "leader" else int(number or 1)
-    return fitting[rank % len(fitting)]
+    return fitting[fault.rank % len(fitting)]

@@ -12,27 +12,27 @@ from raftmon.adapters.api_spec import ANY
 from raftmon.driver.scenarios.scenario import in_short
 
 
-def fits(expected: Any, found: Any) -> bool:
-    """Whether ``found`` equals ``expected``, in which ``ANY`` matches every value."""
-    if expected in (ANY, found):
+def fits(expected: Any, actual: Any) -> bool:
+    """Whether ``actual`` equals ``expected``, in which ``ANY`` matches every value."""
+    if expected in (ANY, actual):
         return True
-    if isinstance(expected, dict) and isinstance(found, dict):
-        return expected.keys() == found.keys() and all(fits(expected[key], found[key]) for key in expected)
-    if isinstance(expected, list | tuple) and isinstance(found, list | tuple):
-        return len(expected) == len(found) and all(map(fits, expected, found))
+    if isinstance(expected, dict) and isinstance(actual, dict):
+        return expected.keys() == actual.keys() and all(fits(expected[key], actual[key]) for key in expected)
+    if isinstance(expected, list | tuple) and isinstance(actual, list | tuple):
+        return len(expected) == len(actual) and all(map(fits, expected, actual))
     return False
 
 
-def differences(one: Any, other: Any, where: str) -> Iterator[str]:
-    """Yield a description of each difference between two JSON values. ``where`` is the path to them."""
-    if isinstance(one, dict) and isinstance(other, dict):
-        for key in {**one, **other}:
-            yield from differences(one.get(key), other.get(key), f"{where}.{key}")
-    elif isinstance(one, list | tuple) and isinstance(other, list | tuple) and len(one) == len(other):
-        for index, (left, right) in enumerate(zip(one, other, strict=True)):
-            yield from differences(left, right, f"{where}.{index}")
-    elif one != other:
-        yield f"{where} is {short(one, 80)} and {short(other, 80)}"
+def differences(left: Any, right: Any, path: str) -> Iterator[str]:
+    """Yield a description of each difference between the two JSON values at ``path``."""
+    if isinstance(left, dict) and isinstance(right, dict):
+        for key in left | right:
+            yield from differences(left.get(key), right.get(key), f"{path}.{key}")
+    elif isinstance(left, list | tuple) and isinstance(right, list | tuple) and len(left) == len(right):
+        for index in range(len(left)):
+            yield from differences(left[index], right[index], f"{path}.{index}")
+    elif left != right:
+        yield f"{path} is {short(left, 80)} and {short(right, 80)}"
 
 
 def short(value: Any, most: int = 260) -> str:
@@ -68,14 +68,15 @@ class FindingKind(enum.StrEnum):
         return self in (FindingKind.RESPONSE, FindingKind.HISTORY)
 
     def may_show_as(self, other: FindingKind) -> bool:
-        """Whether the cause of this may be why ``other`` was found. Damaged data shows as anything but an end.
-
-        An end or an alarm does not explain wrong data, because data is compared only if all nodes serve.
-        """
+        """Whether a bug that was found as this kind may also cause a failure of the kind ``other``."""
+        if self is other:
+            return True
         if other.harmless:
             return self.harmless or self.of_object
-        of_nodes = not other.of_object
-        return self is other or (not self.harmless and other is not FindingKind.ENDED and (self.of_object or of_nodes))
+        if self.harmless or other is FindingKind.ENDED:
+            return False
+        # A node's end or an alarm does not explain wrong data, because data is compared only if all nodes serve.
+        return self.of_object or not other.of_object
 
     def same(self, other: FindingKind) -> bool:
         """Whether two findings may have the same cause. Lost data, for example, may also show in a response."""
@@ -83,48 +84,67 @@ class FindingKind(enum.StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Wrong:
-    """A finding. ``object`` is the number of the object, or None if the finding concerns the whole cluster."""
+class Failure:
+    """What is wrong after a program. ``object`` is the number of the object, or None for the whole cluster.
+
+    ``detail`` distinguishes failures of one kind that probably have different causes.
+    """
 
     kind: FindingKind
     text: str
     object: int | None = None
+    detail: str = ""
 
     @property
-    def sign(self) -> Sign:
-        """Return the kind, and which request had what response, without numbers, or whether a single cell differs."""
-        if self.kind is FindingKind.DIFFER and self.text.startswith("1 "):
-            return Sign(self.kind, "one cell")
-        if not self.kind.harmless:
-            return Sign(self.kind)
-        asked, _, response = self.text.partition(" returned ")
-        return Sign(self.kind, _NUMBERS.sub("", f"{asked.partition(' ')[0]} {response.partition(' ')[0]}"))
+    def signature(self) -> FailureSignature:
+        """Return what a repeat must show to count as this failure."""
+        return FailureSignature(self.kind, self.detail)
+
+    @classmethod
+    def from_text(cls, kind: FindingKind, text: str) -> Failure:
+        """Return a failure of which only the description is known, as from a scenario file or a system's observer."""
+        if kind is FindingKind.DIFFER and text.startswith("1 "):
+            return cls(kind, text, detail=SINGLE_CELL)
+        if kind.harmless:
+            request, _, response = text.partition(" returned ")
+            return cls(kind, text, detail=response_detail(request, response))
+        return cls(kind, text)
 
     def __str__(self) -> str:
         return f"{self.kind}: {self.text}"
 
 
+SINGLE_CELL = "one cell"
+"""The detail of nodes that have the same cells, and differ in exactly one."""
 _NUMBERS = re.compile(r"[\d.']+")
 
 
-class Sign(NamedTuple):
-    """What findings with the same cause mostly have in common. An empty ``about`` fits everything."""
+def response_detail(request: str, response: str) -> str:
+    """Return the first words of a request and of its wrong response, without numbers, which vary between runs."""
+    first_words = (text.partition(" ")[0].rstrip(";") for text in (request, response))
+    return _NUMBERS.sub("", " ".join(first_words))
+
+
+class FailureSignature(NamedTuple):
+    """What failures with the same cause mostly have in common. An empty ``detail`` fits everything."""
 
     kind: FindingKind
-    about: str = ""
+    detail: str = ""
 
-    def fits(self, one: Wrong) -> bool:
-        """Whether another run showed this. Lost data, for example, may also show as nodes that differ."""
-        if self.kind.harmless or one.kind.harmless or self.about:
-            return self.kind is one.kind and self.about in ("", one.sign.about)
-        return self.kind.same(one.kind)
-
-
-def severity(one: Wrong) -> int:
-    """Return the rank of a finding by its kind. 0 is the most severe one."""
-    return list(FindingKind).index(one.kind)
+    def fits(self, failure: Failure) -> bool:
+        """Whether a failure of another run is the same. Lost data, for example, may also show as nodes that differ."""
+        if self.detail:
+            return self == failure.signature
+        if self.kind.harmless or failure.kind.harmless:
+            return self.kind is failure.kind
+        return self.kind.same(failure.kind)
 
 
-def worst(found: Iterable[Wrong]) -> Wrong:
-    """Return the most severe finding."""
-    return min(found, key=severity)
+def severity(failure: Failure) -> int:
+    """Return the rank of a failure by its kind. 0 is the most severe one."""
+    return list(FindingKind).index(failure.kind)
+
+
+def worst(failures: Iterable[Failure]) -> Failure:
+    """Return the most severe failure."""
+    return min(failures, key=severity)

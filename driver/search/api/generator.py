@@ -25,23 +25,34 @@ FAULT_WEIGHTS: Mapping[str, float] = {
     "wait": 1,
 }
 _WITH_ONE_AWAY: Mapping[str, float] = {"heal": 2, "swap": 2, "restart-all": 1, "restart-rest": 1.5}
-_KEPT = 0.8
-"""Probability that a program has a certain kind of request."""
-_TASTE = 0.4
-"""Probability that an object uses only one or two values of an argument."""
-_TOGETHER = 0.3
-_BY_SNAPSHOT = 0.7
+# Probabilities
+_P_KEEP_REQUEST_KIND = 0.8
+_P_KEEP_FAULT_KIND = 0.6
+_P_CHANGE_SETTING = 0.6
+_P_FAVOURITE_VALUES = 0.4
+_P_REQUESTS_BEFORE_FAULT = 0.7
+_P_DECLARED_SEQUENCE = 0.3
+_P_CATCH_UP_BY_SNAPSHOT = 0.7
+_P_RECREATE = 0.15
+_P_OPERATION = 0.5
+_P_SETTLE = 0.3
+
+_SEPARATE_OBJECTS = 8
+_STEP_LIMITS = (4, 8, 16)  # per object between two faults
+_FAULT_COUNTS = (1, 2, 4, 6)
 _SOON_S = 0.02
-_RECREATE = 0.15
-_OPERATION = 0.5
+_FAULT_DELAYS_S = (None, None, _SOON_S, 0.1, 0.3)  # None is before the next requests
+
+Favourites = Mapping[tuple[str, str], Values]
+"""For (request, argument), the one or two values to which an object restricts itself."""
 
 
-def drawn(random: Random, values: Values) -> Any:
+def draw_value(random: Random, values: Values) -> Any:
     """Draw one of the values of an argument."""
     return values(random) if callable(values) else random.choice(values)
 
 
-class ProgramDrawer:
+class ProgramGenerator:
     """Draws programs on ``nodes`` nodes. ``other`` is a release for the fault ``upgrade``.
 
     Objects that are separate are many, as they share the faults. Others are one or two, because any of them may be the
@@ -49,7 +60,9 @@ class ProgramDrawer:
     """
 
     def __init__(self, api: Api, random: Random, nodes: int = 3, other: str | None = None) -> None:
-        self._api, self._random, self._other = api, random, other
+        self._api = api
+        self._random = random
+        self._other = other
         self._nodes = nodes
         self._creates = type(api).create is not Api.create
         self._weights = {**(api.faults or FAULT_WEIGHTS), **api.more_faults}
@@ -58,111 +71,135 @@ class ProgramDrawer:
     def settings(self) -> dict[str, Any]:
         """Draw settings of the servers. New settings need a new cluster, so several programs should share them."""
         random = self._random
-        return {name: random.choice(values) for name, values in self._api.thresholds.items() if random.random() < 0.6}
+        thresholds = self._api.thresholds
+        return {name: random.choice(values) for name, values in thresholds.items() if self._chance(_P_CHANGE_SETTING)}
 
     def program(self, settings: Mapping[str, Any]) -> Program:
         """Draw a program for servers with these settings."""
         random = self._random
-        shapes = tuple(self._shape() for _ in range(8 if self._api.separate else random.choice([1, 2])))
-        most = random.choice([4, 8, 16])
-        requests = self._requests()
-        tastes = [self._taste(requests) for _ in shapes]
+        object_count = _SEPARATE_OBJECTS if self._api.separate else random.choice([1, 2])
+        shapes = tuple(self._draw_shape() for _ in range(object_count))
+        step_limit = random.choice(_STEP_LIMITS)
+        requests = self._draw_request_kinds()
+        favourites = [self._draw_favourites(requests) for _ in shapes]
+
+        def draw_steps_of_all_objects() -> Iterator[RequestStep]:
+            for index in range(object_count):
+                yield from self._draw_steps(index, requests, favourites[index], random.randrange(1, step_limit))
+
         steps: list[Step] = []
-
-        def ask() -> None:
-            for index, taste in enumerate(tastes):
-                steps.extend(self._asks(index, requests, taste, random.randrange(1, most)))
-
-        for fault in self._faults():
-            if random.random() < 0.7:  # otherwise this fault directly follows the last one
-                ask()
-            steps += self._with_requests(fault, requests, tastes)
-        ask()
+        for fault in self._draw_faults():
+            if self._chance(_P_REQUESTS_BEFORE_FAULT):
+                steps += draw_steps_of_all_objects()
+            steps += self._accompany_fault(fault, requests, favourites)
+        steps += draw_steps_of_all_objects()
         return Program(tuple(steps), shapes, settings=settings, nodes=self._nodes, other=self._other)
 
-    def _with_requests(
-        self, fault: FaultStep, requests: Sequence[str], tastes: Sequence[Mapping[tuple[str, str], Values]]
-    ) -> Iterator[Step]:
-        """Yield a fault, and sometimes the requests that find more during it (``Api.meanwhile``).
+    def _chance(self, probability: float) -> bool:
+        return self._random.random() < probability
 
-        They are sent by the last object. Its client avoids nodes that are away if the objects are even in number. Such
-        a node is then far behind, and often comes back to others that were restarted: it needs a snapshot.
-        """
-        random, wanted = self._random, self._api.meanwhile.get(fault.kind, ())
-        if not {name for name, _, _ in wanted} <= set(requests) or random.random() >= _TOGETHER:
-            wanted = ()
-        during = fault.kind in self._api.operations
-        yield replace(fault, during_s=_SOON_S) if wanted and during else fault
-        if wanted and not during:
+    def _accompany_fault(
+        self, fault: FaultStep, requests: Sequence[str], favourites: Sequence[Favourites]
+    ) -> Iterator[Step]:
+        """Yield a fault, and sometimes the requests that the system declares for it (``Api.meanwhile``)."""
+        sequence = self._api.meanwhile.get(fault.kind, ())
+        is_allowed = all(request in requests for request, _arguments, _times in sequence)
+        if not (is_allowed and self._chance(_P_DECLARED_SEQUENCE) and sequence):
+            yield fault
+            return
+
+        if fault.kind in self._api.operations:
+            yield replace(fault, during_s=_SOON_S)
+        else:
+            yield fault
             yield FaultStep("settle")  # the others may have to elect a leader first
-        yield from self._follow(len(tastes) - 1, wanted, tastes[-1])
-        if wanted and fault.kind in AWAY and self._restarts_all and random.random() < _BY_SNAPSHOT:
+
+        # With an even number of objects, the last one's client avoids a node that is away, so its requests succeed.
+        last_object = len(favourites) - 1
+        yield from self._draw_sequence(last_object, sequence, favourites[last_object])
+
+        # That node is then far behind. If the others restart before it returns, it needs a snapshot.
+        if fault.kind in AWAY and self._restarts_all and self._chance(_P_CATCH_UP_BY_SNAPSHOT):
             yield FaultStep("restart-rest")
 
-    def _shape(self) -> dict[str, Any]:
-        return {name: drawn(self._random, values) for name, values in self._api.shape.items()}
+    def _draw_shape(self) -> dict[str, Any]:
+        return {name: draw_value(self._random, values) for name, values in self._api.shape.items()}
 
-    def _requests(self) -> list[str]:
+    def _draw_request_kinds(self) -> list[str]:
         """Draw the kinds of requests of a program. The most common kind is always included."""
-        names = [name for name, one in self._api.requests.items() if one.weight]
+        names = [name for name, kind in self._api.requests.items() if kind.weight]
         usual = self._api.usual
-        return [name for name in names if name == usual or self._random.random() < _KEPT]
+        return [name for name in names if name == usual or self._chance(_P_KEEP_REQUEST_KIND)]
 
-    def _taste(self, requests: Sequence[str]) -> dict[tuple[str, str], Values]:
-        found: dict[tuple[str, str], Values] = {}
+    def _draw_favourites(self, requests: Sequence[str]) -> Favourites:
+        """Restrict some arguments to two of their values, so that an object's requests often collide."""
+        favourites: dict[tuple[str, str], Values] = {}
         for request in requests:
-            for name, values in self._api.requests[request].arguments.items():
-                if not callable(values) and self._random.random() < _TASTE:
-                    found[request, name] = self._random.sample(list(values), min(len(values), 2))
-        return found
+            for argument, values in self._api.requests[request].arguments.items():
+                if not callable(values) and self._chance(_P_FAVOURITE_VALUES):
+                    favourites[request, argument] = self._random.sample(list(values), min(len(values), 2))
+        return favourites
 
-    def _asks(
-        self, index: int, requests: Sequence[str], taste: Mapping[tuple[str, str], Values], count: int
+    def _draw_steps(
+        self, object_index: int, requests: Sequence[str], favourites: Favourites, count: int
     ) -> Iterator[RequestStep]:
-        random, api = self._random, self._api
+        """Yield ``count`` random requests of an object. Sometimes a declared sequence or a re-creation follows."""
+        api = self._api
         weights = [api.requests[name].weight for name in requests]
         for _ in range(count):
-            (request,) = random.choices(requests, weights)
-            yield self._ask(index, request, taste, {}, random.choice(api.requests[request].times))
-        if api.together and random.random() < _TOGETHER:
-            yield from self._follow(index, random.choice(api.together), taste)
-        if self._creates and random.random() < _RECREATE:
-            yield RequestStep(RECREATE, self._shape(), 1, index)
+            (request,) = self._random.choices(requests, weights)
+            times = self._random.choice(api.requests[request].times)
+            yield RequestStep(request, self._draw_arguments(request, favourites), times, object_index)
 
-    def _follow(
-        self, index: int, wanted: Sequence[tuple[str, Arguments, int]], taste: Mapping[tuple[str, str], Values]
+        if api.together and self._chance(_P_DECLARED_SEQUENCE):
+            yield from self._draw_sequence(object_index, self._random.choice(api.together), favourites)
+        if self._creates and self._chance(_P_RECREATE):
+            yield RequestStep(RECREATE, self._draw_shape(), object=object_index)
+
+    def _draw_sequence(
+        self, object_index: int, sequence: Sequence[tuple[str, Arguments, int]], favourites: Favourites
     ) -> Iterator[RequestStep]:
-        """Yield the requests that a system declares together."""
-        for request, given, times in wanted:
-            yield self._ask(index, request, taste, given, times)
+        """Yield the requests that a system declares together. Arguments that it leaves open are drawn."""
+        for request, fixed_arguments, times in sequence:
+            arguments = {**self._draw_arguments(request, favourites), **fixed_arguments}
+            yield RequestStep(request, arguments, times, object_index)
 
-    def _ask(
-        self, index: int, request: str, taste: Mapping[tuple[str, str], Values], given: Mapping[str, Any], times: int
-    ) -> RequestStep:
-        values = self._api.requests[request].arguments
-        drawn_ones = {name: drawn(self._random, taste.get((request, name), one)) for name, one in values.items()}
-        return RequestStep(request, {**drawn_ones, **given}, times, index)
+    def _draw_arguments(self, request: str, favourites: Favourites) -> dict[str, Any]:
+        declared = self._api.requests[request].arguments
+        return {
+            name: draw_value(self._random, favourites.get((request, name), values)) for name, values in declared.items()
+        }
 
-    def _faults(self) -> Iterator[FaultStep]:
+    def _draw_faults(self) -> Iterator[FaultStep]:
         """Yield faults that leave a majority running, except those that briefly end all nodes."""
-        random, weights = self._random, dict(self._weights)
-        if self._other is not None:
-            total = sum(weights.values())
-            weights |= {"upgrade": total / 2, **({"upgrade-all": total / 2} if "stop-all" in weights else {})}
-        chosen = {name: weight for name, weight in weights.items() if random.random() < 0.6} or weights
+        with_all_nodes = self._draw_fault_weights()
         with_one_away = _WITH_ONE_AWAY if self._restarts_all else {"heal": 1}
-        away = 0
-        for _ in range(random.choice([1, 2, 4, 6])):
-            if self._api.operations and random.random() < _OPERATION:
-                yield self._fault(self._api.operations)
-            fault = self._fault(with_one_away if away else chosen)
-            away = int(fault.kind in AWAY or fault.kind == "swap")
+
+        node_is_away = False
+        for _ in range(self._random.choice(_FAULT_COUNTS)):
+            if self._api.operations and self._chance(_P_OPERATION):
+                yield self._draw_fault(self._api.operations)
+
+            fault = self._draw_fault(with_one_away if node_is_away else with_all_nodes)
+            node_is_away = fault.kind in AWAY or fault.kind == "swap"
             yield fault
-            if random.random() < 0.3:  # let the node join the others before the next fault
+
+            if self._chance(_P_SETTLE):  # let the node join the others before the next fault
                 yield FaultStep("settle")
 
-    def _fault(self, weights: Mapping[str, float]) -> FaultStep:
-        random = self._random
-        (kind,) = random.choices(list(weights), list(weights.values()))
-        node = random.choice(["leader", "leader", *(f"follower {rank}" for rank in range(1, self._nodes))])
-        return FaultStep(kind, node, random.choice([None, None, 0.02, 0.1, 0.3]))
+    def _draw_fault_weights(self) -> dict[str, float]:
+        """Draw the kinds of faults of a program, with their weights. Upgrades need another release."""
+        weights = dict(self._weights)
+        if self._other is not None:
+            weights["upgrade"] = sum(self._weights.values()) / 2
+            if "stop-all" in weights:
+                weights["upgrade-all"] = weights["upgrade"]
+
+        kept = {kind: weight for kind, weight in weights.items() if self._chance(_P_KEEP_FAULT_KIND)}
+        return kept or weights
+
+    def _draw_fault(self, weights: Mapping[str, float]) -> FaultStep:
+        (kind,) = self._random.choices(list(weights), list(weights.values()))
+        followers = [f"follower {rank}" for rank in range(1, self._nodes)]
+        node = self._random.choice(["leader", "leader", *followers])
+        return FaultStep(kind, node, during_s=self._random.choice(_FAULT_DELAYS_S))

@@ -6,25 +6,35 @@ import contextlib
 import select
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftmon.adapters.api_spec import RECREATE, ApiClient, ApiObject, Call, NotDone, Overtaken
 from raftmon.adapters.base import Definite
 from raftmon.driver.search.api.faults import Nodes
-from raftmon.driver.search.api.findings import FindingKind, short
+from raftmon.driver.search.api.findings import Failure, FindingKind, response_detail, short
 from raftmon.driver.search.api.model import PossibleStates
 from raftmon.driver.search.api.program import RequestStep
 
 _TRIES = 6
 _CREATE_TRIES = 20
 _CREATE_PAUSE_S = 0.3
-_LOOK_AGAIN_S = 0.05
+_RETRY_PAUSE_S = 0.05
 _SETTLED_S = 12.0
 """How long after the last fault a request without a response may still take effect, because servers retry it."""
-_PART_S, _STEP_S = 6.0, 0.4
+_PART_S = 6.0
+_STEP_S = 0.4
 """Maximum time for an object's requests between two faults, and per step if these are many."""
-_MOST_UNKNOWN = 3
+_MAX_UNANSWERED = 3
 """After this many requests without a response, an object waits for the next fault. Each takes its full timeout."""
+
+
+class _Exchange(NamedTuple):
+    """The result of sending a step's requests. ``unanswered`` are those with an unknown outcome, if there are any."""
+
+    responses: list[Any]
+    summary: str
+    unanswered: Sequence[Call] | None = None
+    overtaken: bool = False
 
 
 class ProgramObject:
@@ -38,51 +48,71 @@ class ProgramObject:
         nodes: Nodes,
         target: ApiObject,
         number: int,
-        found: Callable[[FindingKind, str], None],
+        report_failure: Callable[[Failure], None],
         note: Callable[[str], None],
         *,
         wary: bool,
     ) -> None:
-        self.target, self.name, self.number, self.shape = target, target.name, number, target.shape
+        self.target = target
+        self.name = target.name
+        self.number = number
+        self.shape = target.shape
         self.states = PossibleStates(nodes.api, nodes.api.begin(target.shape))
         self.made = False
-        self._api, self._nodes, self._found, self._note, self._wary = nodes.api, nodes, found, note, wary
+
+        self._api = nodes.api
+        self._nodes = nodes
+        self._report_failure = report_failure
+        self._note = note
+        self._wary = wary
+
         self._client: ApiClient | None = None
         self._node = nodes.names[number % len(nodes.names)]
-        self._life = 0  # ``Nodes.stops`` of the client's node when it connected
+        self._stops_at_connect = 0  # ``Nodes.stops`` of the client's node when it connected
         self._sent = 0
-        self._unknown = 0
-        self._tired = False
-        self._until = float("inf")
+        self._unanswered = 0
+        self._gave_up = False
+        self._deadline = float("inf")
         self._healed_s: float | None = None
 
     def connected(self) -> ApiClient:
         """Return a client of a node that serves. Raises NotDone if there is none within ``Api.finds_s``."""
-        nodes = self._nodes
         if self._client is not None:
-            ended = self._life != nodes.stops[self._node] or _hung_up(self._client)
-            if ended or (self._wary and not nodes.sound(self._node)):
+            node_has_stopped = self._stops_at_connect != self._nodes.stops[self._node]
+            avoids_node = self._wary and not self._nodes.sound(self._node)
+            if node_has_stopped or _hung_up(self._client) or avoids_node:
                 self.leave()
-        deadline = time.monotonic() + self._api.finds_s
-        why: Exception | None = None
-        while self._client is None:
-            first = self.number % len(nodes.names)
-            turn = [*nodes.names[first:], *nodes.names[:first]]
-            for name in [name for name in turn if nodes.sound(name)] or turn:
-                try:
-                    self._life = nodes.stops[name]
-                    self._client, self._node = self._api.connect(nodes.host(name), self.target), name
-                    break
-                except Exception as error:
-                    why = error
-            else:
-                if time.monotonic() > deadline:
-                    raise NotDone(f"no node serves: {type(why).__name__}: {why}")
-                time.sleep(_LOOK_AGAIN_S)
-        self._learn()
+
+        if self._client is None:
+            self._client = self._connect()
+        self._apply_client_events()
         return self._client
 
-    def _learn(self) -> None:
+    def _connect(self) -> ApiClient:
+        """Connect to the first node that accepts. Each object begins at another node, and prefers sound ones."""
+        nodes = self._nodes
+        first = self.number % len(nodes.names)
+        in_order = [*nodes.names[first:], *nodes.names[:first]]
+        deadline = time.monotonic() + self._api.finds_s
+        last_error: Exception | None = None
+
+        while True:
+            sound_nodes = [node for node in in_order if nodes.sound(node)]
+            for node in sound_nodes or in_order:
+                self._stops_at_connect = nodes.stops[node]
+                try:
+                    client: ApiClient = self._api.connect(nodes.host(node), self.target)
+                except Exception as error:
+                    last_error = error
+                else:
+                    self._node = node
+                    return client
+
+            if time.monotonic() > deadline:
+                raise NotDone(f"no node serves: {type(last_error).__name__}: {last_error}")
+            time.sleep(_RETRY_PAUSE_S)
+
+    def _apply_client_events(self) -> None:
         """Update the model with events that the client has noticed, such as the end of its session."""
         for request in self.target.kept.pop("happened", ()):
             now_s = time.time()
@@ -90,26 +120,28 @@ class ProgramObject:
 
     def leave(self) -> None:
         """Close the client."""
-        client, self._client = self._client, None
+        client = self._client
+        self._client = None
         if client is not None:
             with contextlib.suppress(Exception):
                 client.close()
 
     def create(self) -> None:
         """Create the object on the servers. If that fails, ``made`` stays false."""
-        why: Exception | None = None
+        last_error: Exception | None = None
         for _ in range(_CREATE_TRIES):
             try:
                 self._api.create(self.connected(), self.target)
             except Exception as error:
-                why = error
+                last_error = error
                 self.leave()
                 time.sleep(_CREATE_PAUSE_S)
             else:
                 self.made = True
                 self._rest()
                 return
-        self._note(f"{self.name} could not be created: {type(why).__name__}: {why}")
+
+        self._note(f"{self.name} could not be created: {type(last_error).__name__}: {last_error}")
 
     def remove(self) -> None:
         """Delete the object if possible, and close the client."""
@@ -124,12 +156,15 @@ class ProgramObject:
 
     def play(self, steps: Sequence[RequestStep]) -> Sequence[RequestStep]:
         """Send the requests of steps, until too many have no response or the time is over. Return the begun steps."""
-        self._tired, self._unknown = False, 0
-        self._until = time.monotonic() + max(_PART_S, _STEP_S * len(steps))
+        self._gave_up = False
+        self._unanswered = 0
+        self._deadline = time.monotonic() + max(_PART_S, _STEP_S * len(steps))
+
         begun = 0
-        while begun < len(steps) and self.made and not self._tired and time.monotonic() <= self._until:
+        while begun < len(steps) and self.made and not self._gave_up and time.monotonic() <= self._deadline:
             self.step(steps[begun])
             begun += 1
+
         self._rest()
         return steps[:begun]
 
@@ -150,6 +185,7 @@ class ProgramObject:
             self.leave()
             self._note(f"{self.name} {RECREATE} -> unknown: {type(error).__name__}: {short(error)}")
             return
+
         self.states = PossibleStates(self._api, self._api.begin(self.target.shape))
         self._note(f"{self.name} {step} -> done ({time.time() - began_s:.2f} s, {self._node})")
 
@@ -158,39 +194,53 @@ class ProgramObject:
         if step.request == RECREATE:
             self.recreate(step)
             return
-        began_s, calls = time.time(), self._calls(step)
+
+        began_s = time.time()
+        calls = self._build_calls(step)
+        exchange = self._send_with_retries(calls)
+
+        self._check_responses(step, calls, exchange.responses, began_s)
+        if exchange.overtaken:
+            self.states.judged = False
+        if exchange.unanswered is not None:
+            self._record_unanswered(step, exchange.unanswered)
+
+        request, arguments = calls[0]
+        repetitions = f" x {step.times}" if step.times > 1 else ""
+        sent = f"{request} {short(dict(arguments))}{repetitions}"
+        self._note(f"{self.name} {sent} -> {exchange.summary} ({time.time() - began_s:.2f} s, {self._node})")
+
+    def _send_with_retries(self, calls: Sequence[Call]) -> _Exchange:
+        """Send requests in order. After an error, continue with a new client only if the request had no effect."""
         responses: list[Any] = []
-        result, sent, overtaken = "not done", 0, False
+        refusal: Exception | None = None
         for attempt in range(_TRIES):
             try:
                 client = self.connected()
             except NotDone as error:
-                self._tired, result = True, f"not done: {error}"
-                break
-            try:
-                for response in _responses(client, calls[len(responses) :], self._until):
-                    responses.append(response)
-                result = short(responses[-1])
-                break
-            except (NotDone, Definite) as error:
-                result = f"not done: {error}"
-                self.leave()
-                time.sleep(_LOOK_AGAIN_S * 2**attempt)
-            except Exception as error:
-                result = f"unknown after {len(responses)}: {type(error).__name__}: {short(error)}"
-                sent = len(calls) if _asks_many(client) else len(responses) + 1
-                overtaken = isinstance(error, Overtaken)
-                self.leave()
-                break
-        self._judge(step, calls, responses, began_s)
-        if overtaken:
-            self.states.judged = False
-        if result.startswith("unknown"):
-            self._without_response(step, calls[len(responses) : sent])
-        asked = f"{step.request} {short(dict(calls[0][1]))}{f' x {step.times}' if step.times > 1 else ''}"
-        self._note(f"{self.name} {asked} -> {result} ({time.time() - began_s:.2f} s, {self._node})")
+                self._gave_up = True
+                return _Exchange(responses, f"not done: {error}")
 
-    def _calls(self, step: RequestStep) -> list[Call]:
+            try:
+                for response in _send(client, calls[len(responses) :], self._deadline):
+                    responses.append(response)
+                return _Exchange(responses, short(responses[-1]))
+            except (NotDone, Definite) as error:
+                refusal = error
+                self.leave()
+                time.sleep(_RETRY_PAUSE_S * 2**attempt)
+            except Exception as error:
+                self.leave()
+                remaining = calls[len(responses) :]
+                return _Exchange(
+                    responses,
+                    summary=f"unknown after {len(responses)}: {type(error).__name__}: {short(error)}",
+                    unanswered=remaining if _asks_many(client) else remaining[:1],
+                    overtaken=isinstance(error, Overtaken),
+                )
+        return _Exchange(responses, f"not done: {refusal}")
+
+    def _build_calls(self, step: RequestStep) -> list[Call]:
         """Return the requests of a step with their values, which fit the state expected at that time."""
         state = self.states.one if step.times == 1 else self._api.copied(self.states.one)
         calls: list[Call] = []
@@ -201,34 +251,41 @@ class ProgramObject:
                 self._api.model(state, *calls[-1], None)
         return calls
 
-    def _judge(self, step: RequestStep, calls: Sequence[Call], responses: Sequence[Any], began_s: float) -> None:
+    def _check_responses(
+        self, step: RequestStep, calls: Sequence[Call], responses: Sequence[Any], began_s: float
+    ) -> None:
         """Check responses with the model. Reads through an isolated node are skipped, as they may be old."""
         if self._api.requests[step.request].reads and self._node in self._nodes.away:
             return
+
         now_s = time.time()
         if responses and self._healed_s is not None and began_s - self._healed_s > _SETTLED_S:
             self.states.settle()
             self._healed_s = None
+
         for call, response in zip(calls, responses, strict=False):
             if (text := self.states.after(call, response, began_s, now_s)) is not None:
-                self._found(FindingKind.RESPONSE, text)
+                detail = response_detail(step.request, short(response))
+                self._report_failure(Failure(FindingKind.RESPONSE, text, self.number, detail))
                 return
 
-    def _without_response(self, step: RequestStep, calls: Sequence[Call]) -> None:
+    def _record_unanswered(self, step: RequestStep, calls: Sequence[Call]) -> None:
+        """Record requests with an unknown outcome. After a risky one, the object may no longer exist."""
         kind = self._api.requests[step.request]
         if kind.risky:
             self.made = False
         elif not kind.reads:
             self.states.lost(calls)
-        self._unknown += 1
-        self._tired = self._unknown >= _MOST_UNKNOWN
+
+        self._unanswered += 1
+        self._gave_up = self._unanswered >= _MAX_UNANSWERED
 
 
 def _asks_many(client: ApiClient) -> bool:
     return hasattr(client, "ask_many")
 
 
-def _responses(client: ApiClient, calls: Sequence[Call], until: float) -> Iterator[Any]:
+def _send(client: ApiClient, calls: Sequence[Call], until: float) -> Iterator[Any]:
     """Yield the responses to requests. They are sent together if the client has ``ask_many``, else until a deadline."""
     if len(calls) > 1 and _asks_many(client):
         yield from client.ask_many(calls)  # type: ignore[attr-defined]

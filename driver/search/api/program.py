@@ -22,20 +22,19 @@ class RequestStep:
 
     def to_json(self) -> dict[str, Any]:
         """Return the step as JSON, without default values."""
-        found: dict[str, Any] = {"request": self.request}
+        record: dict[str, Any] = {"request": self.request}
         if self.arguments:
-            found["arguments"] = dict(self.arguments)
-        return (
-            found
-            | ({"times": self.times} if self.times != 1 else {})
-            | ({"object": self.object} if self.object else {})
-        )
+            record["arguments"] = dict(self.arguments)
+        if self.times != 1:
+            record["times"] = self.times
+        if self.object:
+            record["object"] = self.object
+        return record
 
     def __str__(self) -> str:
-        given = " ".join(
-            f"{name}={short(value, 80)}" for name, value in self.arguments.items() if value not in (None, "")
-        )
-        return f"{f'{self.times} x ' if self.times > 1 else ''}{self.request} {given}".rstrip()
+        repetitions = f"{self.times} x " if self.times > 1 else ""
+        arguments = [f"{name}={short(value, 80)}" for name, value in self.arguments.items() if value not in (None, "")]
+        return repetitions + " ".join([self.request, *arguments])
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +48,12 @@ class FaultStep:
     kind: str
     node: str = "leader"
     during_s: float | None = None
+
+    @property
+    def rank(self) -> int:
+        """Return 0 for the leader, and for a follower its number."""
+        role, _, number = self.node.partition(" ")
+        return 0 if role == "leader" else int(number or 1)
 
     def to_json(self) -> dict[str, Any]:
         """Return the step as JSON, without default values."""
@@ -90,11 +95,13 @@ class Program:
 
     def only(self, indexes: Sequence[int]) -> Program:
         """Return the program with only these objects and all faults."""
-        steps = [step for step in self.steps if isinstance(step, FaultStep) or step.object in indexes]
-        theirs = (
-            one if isinstance(one, FaultStep) else replace(one, object=indexes.index(one.object)) for one in steps
-        )
-        return replace(self, steps=tuple(theirs), objects=tuple(self.objects[index] for index in indexes))
+        steps: list[Step] = []
+        for step in self.steps:
+            if isinstance(step, FaultStep):
+                steps.append(step)
+            elif step.object in indexes:
+                steps.append(replace(step, object=indexes.index(step.object)))
+        return replace(self, steps=tuple(steps), objects=tuple(self.objects[index] for index in indexes))
 
     def alone(self, index: int, copies: int) -> Program:
         """Return the program with only the object ``index`` and all faults. ``copies`` equal objects execute it."""
@@ -108,7 +115,7 @@ class Program:
     def to_json(self) -> dict[str, Any]:
         """Return the program as JSON, which ``program_of`` can parse."""
         return {
-            "objects": [dict(one) for one in self.objects],
+            "objects": [dict(settings) for settings in self.objects],
             "copies": self.copies,
             "settings": dict(self.settings),
             "nodes": self.nodes,
@@ -122,8 +129,9 @@ def program_of(value: Any, known: Mapping[str, Any] | None = None) -> Program:
     """Parse a program from JSON. Raises InputError if it is invalid, or if a request is not in ``known``."""
     if not isinstance(value, Mapping) or not isinstance(value.get("steps"), Sequence):
         raise InputError(f'a program is an object with "steps", not {short(value, 80)}: see docs/search.md')
+
     objects: tuple[Mapping[str, Any], ...] = tuple(value.get("objects") or ({},))
-    steps = tuple(_step(one, number, len(objects), known) for number, one in enumerate(value["steps"], 1))
+    steps = tuple(_parse_step(step, number, len(objects), known) for number, step in enumerate(value["steps"], 1))
     return Program(
         steps,
         objects,
@@ -135,12 +143,14 @@ def program_of(value: Any, known: Mapping[str, Any] | None = None) -> Program:
     )
 
 
-def _step(value: Any, number: int, objects: int, known: Mapping[str, Any] | None) -> Step:
+def _parse_step(value: Any, number: int, objects: int, known: Mapping[str, Any] | None) -> Step:
+    """Parse a step of a program with so many ``objects``. ``known`` are the allowed requests, or None for all."""
     where = f"step {number} of the program"
     if isinstance(value, Mapping) and "fault" in value:
         return FaultStep(str(value["fault"]), str(value.get("node", "leader")), value.get("during_s"))
     if not isinstance(value, Mapping) or "request" not in value:
         raise InputError(f'{where} is {short(value, 80)}: give it a "request" or a "fault"')
+
     step = RequestStep(
         value["request"], value.get("arguments") or {}, int(value.get("times", 1)), int(value.get("object", 0))
     )

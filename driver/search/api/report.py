@@ -1,6 +1,6 @@
-"""Writes a finding as a scenario file, and as a report for the issue tracker of the system.
+"""Writes a finding as a report for the system's issue tracker.
 
-Writes a program as a script for an issue tracker. It needs the server and its official client, but not raftmon.
+The report's script needs the server and its official client, but not raftmon.
 """
 
 from __future__ import annotations
@@ -19,13 +19,11 @@ from typing import Any, NamedTuple
 from raftmon.adapters.api_spec import RECREATE, Api, ApiScript
 from raftmon.driver.scenarios.loader import Loaded
 from raftmon.driver.scenarios.runner import Reproduced
-from raftmon.driver.scenarios.scenario import as_name, in_short, scenario_source
 from raftmon.driver.search.api import markdown
 from raftmon.driver.search.api.causes import is_private
 from raftmon.driver.search.api.findings import FindingKind
 from raftmon.driver.search.api.program import FaultStep, Program, RequestStep, Step, program_of
 from raftmon.driver.search.api.spec_loader import declared_api
-from raftmon.driver.search.api.triage import FoundProgram
 from raftmon.driver.storage.atomic_write import written_whole
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
@@ -76,7 +74,7 @@ _FAULTS: Mapping[str, tuple[str, ...]] = {
 """The lines of the faults that only need signals and processes."""
 
 
-class RanScript(NamedTuple):
+class ScriptRun(NamedTuple):
     """A script and its output. ``shows`` is whether it found something wrong, ``finished`` whether it ended."""
 
     text: str
@@ -97,40 +95,59 @@ def script_of(api: Api, program: Program, first: int = 1, options: Mapping[str, 
 
     ``options`` are the adapter's. Raises InputError if the system declares no scripts, or if a step has no line.
     """
-    parts = api.script
-    if parts is None:
+    script = api.script
+    if script is None:
         raise InputError("this system declares no scripts (Api.script), so there is no report")
+
     nodes = tuple(range(1, program.nodes + 1))
-    lines, expected = _script_lines(api, parts, program, [*nodes[first - 1 :], *nodes[: first - 1]])
-    wrong, report = "any(one[s] != found[0][s] for one in found)", ""
-    if expected is not None:
-        wrong = f"any(one[s] != {expected!r} for one in found)"
-        report = f": by the documentation, each has {expected!r}"
-    client = parts.client or Path(inspect.getfile(type(api))).with_name("script.txt").read_text()
-    flags = list(parts.flags({**api.options(program.settings), **(options or {})}))
-    head = _HEAD.format(needs=parts.needs, client=client.strip(), nodes=nodes, objects="ABCDEFGH"[: program.copies])
+    client = script.client or Path(inspect.getfile(type(api))).with_name("script.txt").read_text()
+    head = _HEAD.format(needs=script.needs, client=client.strip(), nodes=nodes, objects="ABCDEFGH"[: program.copies])
     if "FLAGS" in client:
-        head += f"FLAGS = {flags!r}\n"
-    return "\n".join([head + "start(*NODES)", *lines, _TAIL.format(wrong=wrong, expected=report)])
+        flags = script.flags({**api.options(program.settings), **(options or {})})
+        head += f"FLAGS = {list(flags)!r}\n"
+
+    leader_first = [*nodes[first - 1 :], *nodes[: first - 1]]
+    steps, expected = _script_lines(api, script, program, leader_first)
+    return "\n".join([head + "start(*NODES)", *steps, _final_check(expected)])
 
 
-def _script_lines(api: Api, parts: ApiScript, program: Program, order: list[int]) -> tuple[list[str], Any]:
+def _final_check(expected: Any) -> str:
+    """Return the end of a script. It compares the servers with ``expected``, or with each other if that is None."""
+    if expected is None:
+        return _TAIL.format(wrong="any(one[s] != found[0][s] for one in found)", expected="")
+    return _TAIL.format(
+        wrong=f"any(one[s] != {expected!r} for one in found)",
+        expected=f": by the documentation, each has {expected!r}",
+    )
+
+
+def _script_lines(api: Api, script: ApiScript, program: Program, leader_first: list[int]) -> tuple[list[str], Any]:
     """Return the lines of the steps, and the expected contents of each server. They are None without a model."""
     shape = dict(program.objects[0])
-    state, create = api.begin(shape), parts.create(shape)
-    found = [f"for s in OBJECTS: sure(lambda: ({create}, made.append(s)))"] if create else []
-    paused = any(step.kind == "pause" for step in program.faults)
+    state = api.begin(shape)
+    has_pause = any(fault.kind == "pause" for fault in program.faults)
+
+    create = script.create(shape)
+    lines = [f"for s in OBJECTS: sure(lambda: ({create}, made.append(s)))"] if create else []
     for is_fault, steps in groupby(program.steps, lambda step: isinstance(step, FaultStep)):
         if is_fault:
-            found += [line for step in steps for line in _fault(parts, step, order, paused)]
-            continue
-        lines = [_request(api, parts, state, shape, step) for step in steps if isinstance(step, RequestStep)]
-        one = len(lines) == 1 and not lines[0].startswith("for ")
-        found += [f"for s in OBJECTS: {lines[0]}"] if one else ["for s in OBJECTS:", *(f"    {line}" for line in lines)]
-    return found, parts.expected(state)
+            for fault in steps:
+                lines += _fault_lines(script, fault, leader_first, has_pause)
+        else:
+            requests = [step for step in steps if isinstance(step, RequestStep)]
+            lines += _for_each_object([_request_line(api, script, state, shape, step) for step in requests])
+    return lines, script.expected(state)
 
 
-def _request(api: Api, parts: ApiScript, state: dict[str, Any], shape: dict[str, Any], step: RequestStep) -> str:
+def _for_each_object(body: list[str]) -> list[str]:
+    """Return a loop over the objects, in one line if Python allows that."""
+    if len(body) == 1 and not body[0].startswith("for "):
+        return [f"for s in OBJECTS: {body[0]}"]
+    return ["for s in OBJECTS:", *(f"    {line}" for line in body)]
+
+
+def _request_line(api: Api, script: ApiScript, state: dict[str, Any], shape: dict[str, Any], step: RequestStep) -> str:
+    """Return the line that sends a step's requests. Also apply them to the model's ``state`` and to ``shape``."""
     arguments: Mapping[str, Any] = {}
     if step.request == RECREATE:
         shape.update(step.arguments)
@@ -138,42 +155,44 @@ def _request(api: Api, parts: ApiScript, state: dict[str, Any], shape: dict[str,
         state.update(api.begin(shape))
         arguments = shape
     else:
-        for number in range(step.times):
-            arguments = api.copied(dict(api.fill(state, step.request, dict(step.arguments), number + 1)))
+        for number in range(1, step.times + 1):
+            arguments = api.copied(dict(api.fill(state, step.request, dict(step.arguments), number)))
             if api.model is not None:
-                api.model(state, step.request, arguments, parts.response(state, step.request, arguments))
-    line = parts.line(step.request, arguments, step.times)
+                api.model(state, step.request, arguments, script.response(state, step.request, arguments))
+
+    line = script.line(step.request, arguments, step.times)
     if line is None:
         raise InputError(f"the official client has no line for {step}, so there is no report")
     return f"for number in range(1, {step.times + 1}): {line}" if step.times > 1 else line
 
 
-def _fault(parts: ApiScript, step: Step, order: list[int], paused: bool) -> Iterator[str]:
-    assert isinstance(step, FaultStep)
-    lines = {**_FAULTS, **{name: (line,) for name, line in parts.operations.items()}}
-    if paused:
-        lines["heal"] = ("for one in RUN.values(): one.send_signal(signal.SIGCONT)", *lines["heal"])
-    if step.kind not in lines:
-        raise InputError(f"a script without raftmon cannot do {step}, so there is no report")
-    role, _, number = step.node.partition(" ")
-    node = order[(0 if role == "leader" else int(number or 1)) % len(order)]
-    yield from (line.replace("{node}", str(node)) for line in lines[step.kind])
+def _fault_lines(script: ApiScript, fault: Step, leader_first: list[int], has_pause: bool) -> list[str]:
+    """Return the lines of a fault or an operation. If the program ``has_pause``, healing also resumes the servers."""
+    assert isinstance(fault, FaultStep)
+    templates = {**_FAULTS, **{name: (line,) for name, line in script.operations.items()}}
+    if has_pause:
+        templates["heal"] = ("for one in RUN.values(): one.send_signal(signal.SIGCONT)", *templates["heal"])
+    if fault.kind not in templates:
+        raise InputError(f"a script without raftmon cannot do {fault}, so there is no report")
+
+    node = leader_first[fault.rank % len(leader_first)]
+    return [template.replace("{node}", str(node)) for template in templates[fault.kind]]
 
 
-def run_script(text: str, server: Path) -> RanScript:
+def run_script(text: str, server: Path) -> ScriptRun:
     """Run a script in a sandbox with ``server`` on the PATH. Return its output."""
     with tempfile.TemporaryDirectory() as folder:
         script = Path(folder) / "script.py"
         script.write_text(text)
-        own = server.parent
+        install = server.parent
         environment = {
-            "PATH": f"{own}:{own}/java/bin:{own}/usr/bin:/usr/local/bin:/usr/bin:/bin",
-            "PYTHONPATH": str(own / CLIENTS),
+            "PATH": f"{install}:{install}/java/bin:{install}/usr/bin:/usr/local/bin:/usr/bin:/bin",
+            "PYTHONPATH": str(install / CLIENTS),
             "TMPDIR": folder,
             "HOME": folder,
         }
         try:
-            done = subprocess.run(
+            process = subprocess.run(
                 sandboxed([sys.executable, "-P", str(script)]),
                 cwd=folder,
                 env=environment,
@@ -183,60 +202,25 @@ def run_script(text: str, server: Path) -> RanScript:
                 check=False,
             )
         except subprocess.TimeoutExpired:
-            return RanScript(text, f"It did not end within {_LONGEST_S:.0f} s.", False, False)
-    finished = " are wrong" in done.stdout
-    printed = done.stdout if finished else f"{done.stdout}{done.stderr[-_TAIL_OF_ERROR:]}"
-    return RanScript(text, printed.strip(), finished and done.returncode == 1, finished)
+            return ScriptRun(text, f"It did not end within {_LONGEST_S:.0f} s.", shows=False, finished=False)
+
+    finished = " are wrong" in process.stdout
+    printed = process.stdout if finished else f"{process.stdout}{process.stderr[-_TAIL_OF_ERROR:]}"
+    return ScriptRun(text, printed.strip(), shows=finished and process.returncode == 1, finished=finished)
 
 
-def tried_scripts(
+def try_scripts(
     api: Api, program: Program, server: Path, options: Mapping[str, Any] | None = None, *, once: bool = False
-) -> RanScript:
-    """Run the script with each server as the leader until the finding shows. Return the last run."""
+) -> ScriptRun:
+    """Run the script with each server as the leader until the finding shows. Return the last run.
+
+    With ``once``, the first run that finishes is enough.
+    """
     for first in range(1, program.nodes + 1):
-        ran = run_script(script_of(api, program, first, options), server)
-        if ran.shows or (once and ran.finished):
+        script_run = run_script(script_of(api, program, first, options), server)
+        if script_run.shows or (once and script_run.finished):
             break
-    return ran
-
-
-def write_scenario(found: FoundProgram, of: str, fields: Mapping[str, Any], target: Path) -> None:
-    """Write a finding as a scenario file. ``of`` is its origin, and ``fields`` are more fields of ``Scenario``."""
-    all_fields = {
-        "name": as_name(target.stem),
-        "title": str(found.kind),
-        "seen": in_short(found.text),
-        "needs": "; ".join(map(str, found.program.steps)),
-        "nodes": found.program.nodes,
-        **fields,
-    }
-    data, play = [f"PROGRAM = {program_source(found.program, found.kind)}"], "return play_program(stage, PROGRAM)"
-    if found.control is not None:
-        all_fields["control_without"] = found.without
-        data += ["", f"CONTROL = {program_source(found.control, found.kind)}"]
-        play = "return play_program(stage, PROGRAM, CONTROL)"
-    else:
-        all_fields["why_no_control"] = "the finding is a race, and no single step was found that it needs"
-    text = scenario_source(of, all_fields.items(), [play], "play_program", data)
-    with written_whole(target) as partial:
-        partial.write_text(text)
-
-
-def program_source(program: Program, finding: str) -> str:
-    """Return a program as Python source, with one line per step. ``finding`` is the kind that it shows."""
-    return "\n".join(_program_lines({"finding": str(finding), **program.to_json()}))
-
-
-def _program_lines(value: Mapping[str, Any]) -> Iterator[str]:
-    yield "{"
-    for name, one in value.items():
-        if name == "steps":
-            yield f"    {name!r}: ["
-            yield from (f"        {step!r}," for step in one)
-            yield "    ],"
-        elif one or name == "nodes":
-            yield f"    {name!r}: {one!r},"
-    yield "}"
+    return script_run
 
 
 PRIVATE = (
@@ -245,17 +229,17 @@ PRIVATE = (
 )
 
 
-def write_report(target: Path, loaded: Loaded, version: str, rates: Mapping[str, str], seen: str) -> RanScript:
+def write_report(target: Path, loaded: Loaded, version: str, rates: Mapping[str, str], seen: str) -> ScriptRun:
     """Run the scripts of a scenario and of its control, and write the report. Return the scenario's script.
 
     ``version`` is ``SYSTEM@RELEASE``. ``rates`` maps versions to results, such as ``8 of 8``.
     """
     scenario = loaded.scenario
-    data = _data(loaded)
+    data = _module_variables(loaded)
     api = declared_api(scenario.system)
     server = resolve(version)
     program = program_of(data["PROGRAM"], api.requests)
-    script_run = tried_scripts(api, program, server.path, scenario.options)
+    script_run = try_scripts(api, program, server.path, scenario.options)
 
     blocks = [f"# {scenario.title[0].upper()}{scenario.title[1:]} ({server.system} {server.version})"]
     kind = FindingKind(data["PROGRAM"].get("finding", FindingKind.OTHER))
@@ -283,7 +267,7 @@ def write_report(target: Path, loaded: Loaded, version: str, rates: Mapping[str,
 
     if "CONTROL" in data:
         control = program_of(data["CONTROL"], api.requests)
-        control_run = tried_scripts(api, control, server.path, scenario.options, once=True)
+        control_run = try_scripts(api, control, server.path, scenario.options, once=True)
         omitted = scenario.control_without
         subject = f"The same without {markdown.code_span(omitted)}" if omitted else "The control"
         blocks += [f"{subject} prints:", markdown.code_block(control_run.printed, "text")]
@@ -315,7 +299,7 @@ def _describe_client(api: Api, server: Path) -> str:
     return f"{package} of the same release"
 
 
-def _data(loaded: Loaded) -> Mapping[str, Any]:
+def _module_variables(loaded: Loaded) -> Mapping[str, Any]:
     """Return the variables of a scenario's module. Raises InputError if it has no ``PROGRAM``."""
     if "PROGRAM" not in loaded.data:
         raise InputError(
@@ -327,18 +311,17 @@ def _data(loaded: Loaded) -> Mapping[str, Any]:
 
 def check_scenario_report(loaded: Loaded) -> None:
     """Raise InputError if no report can be written about a scenario."""
-    api, data = declared_api(loaded.scenario.system), _data(loaded)
+    api, data = declared_api(loaded.scenario.system), _module_variables(loaded)
     script_of(api, program_of(data["PROGRAM"], api.requests))
 
 
-def report_scenario(target: Path, loaded: Loaded, result: Reproduced) -> RanScript:
+def report_scenario(target: Path, loaded: Loaded, result: Reproduced) -> ScriptRun:
     """Write the report of a scenario that was reproduced. Return its script."""
-    sides = [result.affected, *([result.control] if result.control else [])]
-    rates = {
-        side.label + ", control" * bool(number): f"{side.shown} of {side.of}"
-        for number, side in enumerate(sides)
-        if side.of
-    }
+    rates = {}
+    for version, suffix in ((result.affected, ""), (result.control, ", control")):
+        if version is not None and version.of:
+            rates[version.label + suffix] = f"{version.shown} of {version.of}"
+
     shown = result.affected.said["shown"] or "not shown this time"
     seen = f"After these steps {loaded.scenario.seen} ({shown})."
     return write_report(target, loaded, result.affected.version, rates, seen)

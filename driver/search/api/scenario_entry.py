@@ -28,22 +28,26 @@ def play_program(stage: Stage, program: Mapping[str, Any], control: Mapping[str,
     """
     api = declared_api(stage.inner.system)
     chosen = control if control is not None and stage.on_control else program
-    steps = program_of(chosen, api.requests)
-    for fault in steps.faults:
+    parsed = program_of(chosen, api.requests)
+    for fault in parsed.faults:
         check_fault(fault, api.operations)
-    if steps.other is not None:
-        resolve(steps.other)  # raises ServerMissing, after which the attempt is repeated with this release installed
-    run = ProgramRun(steps, Nodes(stage.inner, api), "p1")
-    played = run.play()
+    if parsed.other is not None:
+        resolve(parsed.other)  # raises ServerMissing, after which the attempt is repeated with this release installed
+
+    run = ProgramRun(parsed, Nodes(stage.inner, api), "p1")
+    result = run.play()
     run.leave()
-    (stage.inner.folder.path / "trace.txt").write_text("\n".join(played.trace))
-    if not played.made and not played.wrong:
-        why = next((line for line in played.trace if "created" in line or "-> unknown" in line), "nothing happened")
-        raise CouldNotSetUp(f"no object is certainly there: {why.strip()}")
-    wanted = FindingKind(program["finding"]) if "finding" in program else None
-    fitting = [one for one in played.wrong if wanted is None or one.kind.same(wanted)]
-    if not fitting:
+    (stage.inner.folder.path / "trace.txt").write_text("\n".join(result.trace))
+
+    if not result.made and not result.failures:
+        reason = next((line for line in result.trace if "created" in line or "-> unknown" in line), "nothing happened")
+        raise CouldNotSetUp(f"no object is certainly there: {reason.strip()}")
+
+    wanted_kind = FindingKind(program["finding"]) if "finding" in program else None
+    failures = [failure for failure in result.failures if wanted_kind is None or failure.kind.same(wanted_kind)]
+    if not failures:
         return None
-    shown = {one.object for one in fitting}
-    count = "" if None in shown else f"{len(shown)} of {played.objects}: "
-    return f"{count}{fitting[0]}"
+
+    failed_objects = {failure.object for failure in failures}
+    count = "" if None in failed_objects else f"{len(failed_objects)} of {result.objects}: "
+    return f"{count}{failures[0]}"

@@ -10,6 +10,7 @@ from typing import Any
 
 from raftmon.adapters.api_spec import Api
 from raftmon.driver.search.api.causes import parts_of
+from raftmon.driver.search.api.findings import short
 from raftmon.driver.search.api.generator import FAULT_WEIGHTS
 from raftmon.driver.search.api.program import FaultStep, Program, RequestStep, Step, program_of
 
@@ -25,35 +26,40 @@ PLAINER = {
 }
 """For a fault, the simpler one that often has the same effect."""
 _ABSENT = object()
+_MAX_LABEL = 50  # characters of the step that a control lacks
 
 
 def change(program: Program, variant: Program) -> frozenset[str]:
     """Return the parts in which a variant differs. They are the same after a change of another part."""
+    return frozenset(_list_parts(program) ^ _list_parts(variant))
 
-    def parts(one: Program) -> set[str]:
-        steps = [repr(step) for step in one.steps]
-        numbered = (f"{step} {steps[:number].count(step)}" for number, step in enumerate(steps))
-        return {*numbered, *map(repr, one.settings.items()), *map(repr, one.objects[0].items())}
 
-    return frozenset(parts(program) ^ parts(variant))
+def _list_parts(program: Program) -> set[str]:
+    """Return a text for each step and setting. Equal steps are distinguished by the number of their occurrence."""
+    steps = [repr(step) for step in program.steps]
+    numbered = [f"{step} {steps[:index].count(step)}" for index, step in enumerate(steps)]
+    return {*numbered, *map(repr, program.settings.items()), *map(repr, program.objects[0].items())}
 
 
 def combined(program: Program, variants: Sequence[Program]) -> Program:
     """Return the program with the changes of all variants. If two changes conflict, the earlier one is kept."""
-    return program_of(reduce(partial(_both, program.to_json()), (one.to_json() for one in variants)))
+    return program_of(reduce(partial(_merge, program.to_json()), (variant.to_json() for variant in variants)))
 
 
-def _both(base: Any, one: Any, other: Any) -> Any:
-    """Return a JSON value with the changes that ``one`` and ``other`` made to ``base``."""
-    three = (base, one, other)
-    if one == base:
-        return other
-    if all(isinstance(each, list) and len(each) == len(base) for each in three):
-        return list(map(_both, *three))
-    if all(isinstance(each, dict) and each.get("request") == base.get("request") for each in three):
-        parts = {key: _both(*(each.get(key, _ABSENT) for each in three)) for key in one | other}
-        return {key: part for key, part in parts.items() if part is not _ABSENT}
-    return one
+def _merge(base: Any, ours: Any, theirs: Any) -> Any:
+    """Return the three-way merge of JSON values. In a conflict, ``ours`` wins."""
+    if ours == base:
+        return theirs
+
+    versions = (base, ours, theirs)
+    if all(isinstance(version, list) and len(version) == len(base) for version in versions):
+        return list(map(_merge, base, ours, theirs))
+
+    # The arguments of different requests must not be mixed.
+    if all(isinstance(version, dict) and version.get("request") == base.get("request") for version in versions):
+        merged = {key: _merge(*(version.get(key, _ABSENT) for version in versions)) for key in ours | theirs}
+        return {key: value for key, value in merged.items() if value is not _ABSENT}
+    return ours
 
 
 def with_plain_faults(api: Api, program: Program, *, once: bool = False) -> Program:
@@ -61,14 +67,18 @@ def with_plain_faults(api: Api, program: Program, *, once: bool = False) -> Prog
 
     With ``once``, a single restart follows all requests and operations. That is fast, and often enough.
     """
-    ends = {*PLAINER, *PLAINER.values()} if "restart-all" in (api.faults or FAULT_WEIGHTS) else set()
+    survives_restart = "restart-all" in (api.faults or FAULT_WEIGHTS)
+    replaceable = {*PLAINER, *PLAINER.values()} if survives_restart else set()
+
     if once:
-        restart = [FaultStep("restart-all")] if any(one.kind in ends for one in program.faults) else []
-        return replace(program, steps=(*without_faults(api, program).steps, *restart))
-    steps = [
-        replace(step, kind="restart-all") if isinstance(step, FaultStep) and step.kind in ends else step
-        for step in program.steps
-    ]
+        steps = list(without_faults(api, program).steps)
+        if any(fault.kind in replaceable for fault in program.faults):
+            steps.append(FaultStep("restart-all"))
+    else:
+        steps = [
+            replace(step, kind="restart-all") if isinstance(step, FaultStep) and step.kind in replaceable else step
+            for step in program.steps
+        ]
     return replace(program, steps=tuple(steps))
 
 
@@ -78,10 +88,16 @@ def without_faults(api: Api, program: Program) -> Program:
     return replace(program, steps=tuple(kept))
 
 
-def shorter(program: Program) -> Iterator[Program]:
-    """Yield the program without each of its steps."""
-    for number in range(len(program.steps)) if len(program.steps) > 1 else ():
-        yield replace(program, steps=(*program.steps[:number], *program.steps[number + 1 :]))
+def shorter_or_simpler(api: Api, program: Program) -> Iterator[Program]:
+    """Yield the program without each of its steps, and then with each simplification."""
+    if len(program.steps) > 1:
+        for index in range(len(program.steps)):
+            yield _replace_step(program, index, [])
+    yield from simpler(api, program)
+
+
+def _replace_step(program: Program, index: int, new_steps: Sequence[Step]) -> Program:
+    return replace(program, steps=(*program.steps[:index], *new_steps, *program.steps[index + 1 :]))
 
 
 def simpler(api: Api, program: Program) -> Iterator[Program]:
@@ -89,81 +105,137 @@ def simpler(api: Api, program: Program) -> Iterator[Program]:
 
     The first one has the simplest value of every argument.
     """
-    first = tuple(_with_plain_arguments(api, step) for step in program.steps)
-    if first != program.steps:
-        yield replace(program, steps=first)
+    plain_steps = tuple(_with_plain_arguments(api, step) for step in program.steps)
+    if plain_steps != program.steps:
+        yield replace(program, steps=plain_steps)
+
     if program.settings:
         yield replace(program, settings={})
-    for name in program.settings if len(program.settings) > 1 else ():
-        yield replace(program, settings={key: value for key, value in program.settings.items() if key != name})
+    if len(program.settings) > 1:
+        for omitted in program.settings:
+            yield replace(program, settings={key: value for key, value in program.settings.items() if key != omitted})
+
     (shape,) = program.objects
-    for settings in _simpler_arguments(api, "", shape):
-        yield replace(program, objects=(settings,))
-    for number, step in enumerate(program.steps):
-        if isinstance(step, FaultStep) and step.during_s is not None:  # the fault after the next requests
-            end = next(
-                (n for n in range(number + 1, len(program.steps)) if isinstance(program.steps[n], FaultStep)), None
-            )
-            after, late = program.steps[number + 1 : end], replace(step, during_s=None)
-            rest = () if end is None else program.steps[end:]
-            yield replace(program, steps=(*program.steps[:number], *after, late, *rest))
-        for plain in _simpler_step(api, step):
-            yield replace(program, steps=(*program.steps[:number], plain, *program.steps[number + 1 :]))
+    for simpler_shape in _simpler_arguments(api, "", shape):
+        yield replace(program, objects=(simpler_shape,))
+
+    for index, step in enumerate(program.steps):
+        if isinstance(step, FaultStep) and step.during_s is not None:
+            yield _move_behind_requests(program, index, step)
+        simpler_steps = _simpler_faults(step) if isinstance(step, FaultStep) else _simpler_requests(api, step)
+        for simpler_step in simpler_steps:
+            yield _replace_step(program, index, [simpler_step])
+
+
+def _move_behind_requests(program: Program, index: int, fault: FaultStep) -> Program:
+    """Return the program in which the fault at ``index`` happens after the next requests, instead of during them."""
+    later_steps = program.steps[index + 1 :]
+    requests = list(itertools.takewhile(lambda step: isinstance(step, RequestStep), later_steps))
+    rest = later_steps[len(requests) :]
+    return replace(program, steps=(*program.steps[:index], *requests, replace(fault, during_s=None), *rest))
 
 
 def _with_plain_arguments(api: Api, step: Step) -> Step:
+    """Return a step with the simplest value of each argument. That is the first declared one."""
     if isinstance(step, FaultStep) or step.request not in api.requests:
         return step
-    values = api.requests[step.request].arguments
-    first = {name: one[0] for name, one in values.items() if not callable(one) and name in step.arguments}
-    return replace(step, arguments={**step.arguments, **first})
+
+    declared = api.requests[step.request].arguments
+    simplest = {name: values[0] for name, values in declared.items() if not callable(values) and name in step.arguments}
+    return replace(step, arguments={**step.arguments, **simplest})
 
 
-def _simpler_step(api: Api, step: Step) -> Iterator[Step]:
-    if isinstance(step, FaultStep):
-        if step.during_s is not None:
-            yield replace(step, during_s=None)
-        if step.kind in PLAINER:
-            yield replace(step, kind=PLAINER[step.kind])
-        return
-    known = api.requests.get(step.request)
-    times = [one for one in (1, *(known.times if known else ())) if one < step.times]
-    for fewer in dict.fromkeys(times):
-        yield replace(step, times=fewer)
-    for request, arguments in itertools.islice(parts_of(step), 1, None):  # one request of a transaction
+def _simpler_faults(fault: FaultStep) -> Iterator[Step]:
+    if fault.during_s is not None:
+        yield replace(fault, during_s=None)
+    if fault.kind in PLAINER:
+        yield replace(fault, kind=PLAINER[fault.kind])
+
+
+def _simpler_requests(api: Api, step: RequestStep) -> Iterator[Step]:
+    """Yield the step with fewer repetitions, as a simpler request, and with simpler arguments."""
+    declared_times = api.requests[step.request].times if step.request in api.requests else ()
+    for times in dict.fromkeys((1, *declared_times)):
+        if times < step.times:
+            yield replace(step, times=times)
+
+    _whole, *inside_transaction = parts_of(step)
+    for request, arguments in inside_transaction:
         yield replace(step, request=request, arguments=arguments)
     yield from _as_plain_write(api, step)
+
     for arguments in _simpler_arguments(api, step.request, step.arguments):
         yield replace(step, arguments=arguments)
 
 
 def _as_plain_write(api: Api, step: RequestStep) -> Iterator[RequestStep]:
-    """Yield a plain write in place of another change of the same key, such as a write with a condition.
-
-    The plain one is the most common request, or else the first declared one that changes this kind of key.
-    """
-    changes = [name for name in (api.usual, *api.requests) if not api.requests[name].reads]
-    plain = next((name for name in changes if next(iter(api.requests[name].arguments), None) in step.arguments), None)
-    if plain is None or plain == step.request or step.request not in changes:
+    """Yield a plain write in place of another change of the same key, such as a write with a condition."""
+    is_write = step.request in api.requests and not api.requests[step.request].reads
+    plain_write = _find_plain_write(api, step)
+    if not is_write or plain_write is None or plain_write == step.request:
         return
-    wanted = api.requests[plain].arguments
-    listed = {name: values for name, values in wanted.items() if not callable(values)}
-    arguments = {name: step.arguments.get(name, values[0]) for name, values in listed.items()}
-    if len(listed) == len(wanted) and all(arguments[name] in values for name, values in listed.items()):
-        yield replace(step, request=plain, arguments=arguments)
+
+    arguments = {}
+    for name, allowed_values in api.requests[plain_write].arguments.items():
+        if callable(allowed_values):  # it has no simplest value
+            return
+        arguments[name] = step.arguments.get(name, allowed_values[0])
+        if arguments[name] not in allowed_values:
+            return
+    yield replace(step, request=plain_write, arguments=arguments)
 
 
-def _simpler_arguments(api: Api, request: str, given: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yield the arguments with one simpler value each. A drawn list lacks an item, or has a simpler one."""
-    known = api.requests.get(request)
-    for name, values in (known.arguments if known else api.shape).items():
-        value = given.get(name)
-        if name in given and not callable(values) and value != values[0]:
-            yield {**given, name: values[0]}
+def _find_plain_write(api: Api, step: RequestStep) -> str | None:
+    """Return the most common write, or else the first declared one, that takes the same kind of key as ``step``."""
+    for name in (api.usual, *api.requests):
+        request = api.requests[name]
+        key_argument = next(iter(request.arguments), None)
+        if not request.reads and key_argument in step.arguments:
+            return name
+    return None
+
+
+def _simpler_arguments(api: Api, request: str, arguments: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    """Yield the arguments with one simpler value each. Without a declared request, they are an object's settings."""
+    declared = api.requests[request].arguments if request in api.requests else api.shape
+    for name, values in declared.items():
+        value = arguments.get(name)
+        if name in arguments and not callable(values) and value != values[0]:
+            yield {**arguments, name: values[0]}
         elif callable(values) and isinstance(value, list):
-            for index in range(len(value)):
-                yield {**given, name: value[:index] + value[index + 1 :]}
-            for index, part in enumerate(value):
-                if isinstance(part, list) and part[0] in api.requests:  # a request of a transaction
-                    for plain in _simpler_arguments(api, *part):
-                        yield {**given, name: [*value[:index], [part[0], plain], *value[index + 1 :]]}
+            for simpler_list in _simpler_lists(api, value):
+                yield {**arguments, name: simpler_list}
+
+
+def _simpler_lists(api: Api, items: list[Any]) -> Iterator[list[Any]]:
+    """Yield a list without each item. If items are the requests of a transaction, also simplify each of them."""
+    for index in range(len(items)):
+        yield items[:index] + items[index + 1 :]
+
+    for index, item in enumerate(items):
+        if isinstance(item, list) and item[0] in api.requests:
+            request, arguments = item
+            for simpler_arguments in _simpler_arguments(api, request, arguments):
+                yield [*items[:index], [request, simpler_arguments], *items[index + 1 :]]
+
+
+def controls_of(api: Api, program: Program) -> Iterator[tuple[Program, str]]:
+    """Yield (variant, missing part) for each part of a short program. The most unusual parts are omitted first."""
+
+    def omit(omitted: Step) -> tuple[Program, str]:
+        steps = tuple(step for step in program.steps if step is not omitted)
+        return replace(program, steps=steps), short(omitted, _MAX_LABEL)
+
+    weights = {name: kind.weight for name, kind in api.requests.items()}
+    requests = [step for step in program.steps if isinstance(step, RequestStep)]
+    unusual = [step for step in requests if step.request != api.usual]
+    yield from map(omit, sorted(unusual, key=lambda step: weights.get(step.request, 0.0)))
+
+    (shape,) = program.objects
+    for name, value in shape.items():
+        values = api.shape.get(name)
+        if values is not None and not callable(values) and value != values[0]:
+            yield replace(program, objects=({**shape, name: values[0]},)), f"{name}={value}"
+
+    yield from map(omit, reversed(program.faults))
+    yield from map(omit, [step for step in requests if step.request == api.usual])

@@ -1,311 +1,406 @@
-"""Shortens a program that shows a finding, with many attempts in parallel.
+"""Tells the shrinker how programs are shortened, with many attempts in each run.
 
 The objects of a cluster share its faults and do not disturb each other. So each object executes another part of the
-steps, and one run tries as many programs as there are objects. Each cluster tries other faults. The steps to remove are
-drawn by their probability of being needed, as in probabilistic delta debugging. Many findings are races, so one attempt
-without the finding proves little. If objects are not separate, a run tries one program with one object.
+requests, and one run tries as many programs as there are objects. Each cluster tries other faults. If objects are not
+separate, or if the failure names no object, a run tries a single program.
 """
 
 from __future__ import annotations
 
-import itertools
 import math
-import threading
 import time
-from collections import Counter
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence, Set
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
+from functools import partial
+from itertools import compress
 from random import Random
+from typing import TypeVar
 
 from raftmon.adapters.api_spec import Api
-from raftmon.driver.search.api.executor import PlayedProgram
-from raftmon.driver.search.api.findings import FindingKind, Sign
+from raftmon.driver.search.api.executor import ProgramResult
+from raftmon.driver.search.api.findings import FailureSignature, FindingKind
 from raftmon.driver.search.api.program import FaultStep, Program, RequestStep, Step
-from raftmon.driver.search.api.shrink_passes import PLAINER, change, combined, shorter, simpler
+from raftmon.driver.search.api.shrink_passes import PLAINER, change, combined, shorter_or_simpler
+from raftmon.driver.trials.removal import TYPICALLY_NEEDED, Removal, StepOdds, initial_probability
+from raftmon.driver.trials.shrinker import Shrinker, Simplification
 
 SHORT = 5
 """A program with more steps probably has some that its finding does not need."""
-_SURE = 0.9
-_REQUEST, _FAULT = 0.1, 0.25  # maximum initial probability that a step is needed
-_NEEDED = 3  # steps that a finding mostly needs
-_TRIES, _COPIES = 12, 6
-"""Number of programs per run, and number of objects with the same program if the finding names no object."""
-_MOST_DRY, _MANY = 3, 12
-_PLAIN, _LESS_PLAIN = 0.6, 0.7
-"""The share of runs with simpler faults, and its factor after each of them that does not show the finding."""
-_PLAINER_TRIES, _RACE_TRIES = 2, 8
-"""Number of runs without the finding after which a simplification is given up, and the shortest program."""
-_HOPELESS, _LEAST_PLAYS = 0.25, 24
-"""If no shorter program has shown the finding after this share of the time and so many runs, it is a rare race: other
-findings wait."""
 
-Play = Callable[[Program], PlayedProgram]
+_PROGRAMS_PER_RUN = 12
+_COMPLETE_PER_RUN = 2  # programs with all requests, which show that the faults suffice
+_COPIES = 6  # objects of a run with a single program
+_MANY_STEPS = 12
 
+_FAULT_IS_NEEDED = 0.25  # initial probability
+_READ_FACTOR = 0.1  # a read is less likely to be needed than a write
+_UNNEEDED_FAULT_FACTOR = 0.3
 
-@dataclass(slots=True)
-class Needed:
-    """The probability that each step is needed. ``shown`` of ``tried`` complete programs showed the finding."""
+# Probabilities for drawing an attempt
+_P_TRUNCATE = 0.5
+_P_OMIT_STEPS = 0.9
+_P_SINGLE_FAULT = 0.6
+_P_OMIT_FAULTS = 0.7
+_P_OMIT_ONLY_FAULT = 0.25
+_P_PLAIN_FAULTS = 0.6
+_PLAIN_FAULTS_DECAY = 0.7  # after each miss with them
 
-    random: Random
-    chances: dict[int, float]
-    shown: float = 0.0
-    tried: float = 0.0
+# Runs without the failure, after which something is given up
+_MAX_MISSES_WITH_ALL_FAULTS = 3
+_MAX_MISSES_IF_SHORT = 2
+_MAX_MISSES_IF_LONG = 4
+_MAX_MISSES_OF_SHORTEST = 8
 
-    def whole(self, hits: Sequence[bool]) -> None:
-        """Count runs of the complete program."""
-        self.shown += sum(hits)
-        self.tried += len(hits)
-
-    def omitted(self, numbers: Set[int]) -> frozenset[int]:
-        """Draw the steps to remove, preferably those that are probably not needed."""
-        order = sorted(numbers, key=lambda number: self.chances[number] * self.random.lognormvariate(0, 0.7))
-        best, most, chance = 0, 0.0, 1.0
-        for count, number in enumerate(order, 1):
-            chance *= 1 - self.chances[number]
-            if chance * count > most:
-                best, most = count, chance * count
-        return frozenset(order[:best])
-
-    def missed(self, omitted: Set[int]) -> None:
-        """Record that the finding did not show without these steps. One of them is needed, or it was chance."""
-        rate = (self.shown + 1.4) / (self.tried + 2)
-        chance = 1.0
-        for number in omitted:
-            chance *= 1 - self.chances[number]
-        for number in omitted:
-            self.chances[number] = min(0.97, self.chances[number] / (1 - rate * chance))
-
-    def unneeded(self, omitted: Set[int], factor: float = 0.4) -> None:
-        """Record that the finding showed without these steps."""
-        for number in omitted:
-            self.chances[number] *= factor
+_REMOVAL_SHARE = 0.75  # of the time
+# If no shorter program has failed after this share of the time and so many runs, the failure is a rare race.
+_HOPELESS_SHARE = 0.25
+_HOPELESS_RUNS = 24
 
 
 @dataclass(frozen=True, slots=True)
-class _Short:
-    """A short program: the requests and the faults that are left, by their numbers."""
+class _Oracle:
+    """Decides whether programs of one object show a failure."""
 
-    asks: Mapping[int, RequestStep]
+    api: Api
+    play: Callable[[Program], ProgramResult]
+    signature: FailureSignature
+
+    @property
+    def shares_runs(self) -> bool:
+        """Whether different programs can share a run, because the failure names an independent object."""
+        return self.api.separate and self.signature.kind.of_object
+
+    def fails_alone(self, program: Program) -> bool:
+        copies = _COPIES if self.api.separate else 1
+        return bool(self.play(replace(program, copies=copies)).hit(self.signature))
+
+    def run_batch(self, programs: Sequence[Program]) -> list[bool]:
+        """Return for each program whether it fails. All have the same faults."""
+        if not self.shares_runs:
+            return [self.fails_alone(program) for program in programs]
+        failed_objects = self.play(merged(programs)).hit(self.signature)
+        return [index in failed_objects for index in range(len(programs))]
+
+
+@dataclass(frozen=True, slots=True)
+class _Subprogram:
+    """The requests and the faults that are left of a program, by their original positions."""
+
+    requests: Mapping[int, RequestStep]
     faults: Mapping[int, FaultStep]
 
     @property
-    def cost(self) -> tuple[int, int]:
-        return len(self.asks) + len(self.faults), sum(one.kind in PLAINER for one in self.faults.values())
+    def positions(self) -> set[int]:
+        return {*self.requests, *self.faults}
 
     @property
-    def numbers(self) -> set[int]:
-        return {*self.asks, *self.faults}
+    def cost(self) -> tuple[int, int]:
+        """Return the number of steps, and the number of faults that could be simpler."""
+        return len(self.positions), sum(fault.kind in PLAINER for fault in self.faults.values())
+
+
+@dataclass(frozen=True, slots=True)
+class _Batch:
+    """One run with ``faults``. Each object has the requests of ``base`` without one of the ``omissions``."""
+
+    base: _Subprogram
+    faults: Mapping[int, FaultStep]
+    omissions: Sequence[frozenset[int]]
+
+    @property
+    def subprograms(self) -> list[_Subprogram]:
+        return [_Subprogram(_omit(self.base.requests, omitted), self.faults) for omitted in self.omissions]
+
+    @property
+    def omitted_faults(self) -> frozenset[int]:
+        return frozenset(self.base.faults.keys() - self.faults.keys())
+
+    @property
+    def has_simpler_faults(self) -> bool:
+        return any(fault != self.base.faults[position] for position, fault in self.faults.items())
+
+
+_Step = TypeVar("_Step")
+
+
+def _omit(steps: Mapping[int, _Step], omitted: Set[int]) -> dict[int, _Step]:
+    return {position: step for position, step in steps.items() if position not in omitted}
+
+
+class _ProgramRemoval(Removal[_Batch, list[bool]]):
+    """Removes requests and faults from a program."""
+
+    def __init__(self, program: Program, oracle: _Oracle, random: Random) -> None:
+        self._program = program
+        self._oracle = oracle
+        self._random = random
+
+        steps = dict(enumerate(program.steps))
+        self._shortest = _Subprogram(
+            requests={position: step for position, step in steps.items() if isinstance(step, RequestStep)},
+            faults={position: step for position, step in steps.items() if isinstance(step, FaultStep)},
+        )
+        self._predecessors: list[_Subprogram] = []
+        self._odds = StepOdds({position: self._estimate_need(step) for position, step in steps.items()}, random)
+        self._misses_with_all_faults = 0
+        self._p_plain_faults = _P_PLAIN_FAULTS
+
+    @property
+    def has_progressed(self) -> bool:
+        return bool(self._predecessors)
+
+    @property
+    def history(self) -> list[Program]:
+        """Return all programs that were the shortest one at some time, from the shortest to the original."""
+        return [self._assemble(subprogram) for subprogram in (self._shortest, *reversed(self._predecessors))]
+
+    def propose(self) -> _Batch | None:
+        positions = self._shortest.positions
+        # Of so few steps, the later simplification omits each one anyway.
+        is_short_enough = self.has_progressed and len(positions) <= TYPICALLY_NEEDED
+        if is_short_enough or self._odds.are_settled(positions):
+            return None
+
+        if self._oracle.shares_runs:
+            omissions = self._draw_request_omissions()
+            faults = self._draw_faults()
+        else:
+            omissions = [self._draw_step_omission()]
+            faults = _omit(self._shortest.faults, omissions[0])
+
+        if self._random.random() < self._p_plain_faults:
+            for position, fault in faults.items():
+                faults[position] = replace(fault, kind=PLAINER.get(fault.kind, fault.kind))
+        return _Batch(self._shortest, faults, omissions)
+
+    def execute(self, attempt: _Batch) -> list[bool]:
+        return self._oracle.run_batch([self._assemble(subprogram) for subprogram in attempt.subprograms])
+
+    def learn(self, attempt: _Batch, outcome: list[bool]) -> None:
+        """Learn from a run. ``outcome`` has for each of its programs whether it failed."""
+        if attempt.has_simpler_faults:
+            self._p_plain_faults = _P_PLAIN_FAULTS if any(outcome) else self._p_plain_faults * _PLAIN_FAULTS_DECAY
+        elif not attempt.omitted_faults:
+            results = zip(attempt.omissions, outcome, strict=True)
+            self._odds.record_complete_runs([failed for omitted, failed in results if not omitted])
+
+        # One failure among many objects may be chance, and does not prove that a fault is unneeded.
+        required_failures = 2 if attempt.omitted_faults and self._oracle.shares_runs else 1
+        if sum(outcome) >= required_failures:
+            self._learn_from_failures(attempt, outcome)
+        else:
+            self._learn_from_miss(attempt)
+
+    def _learn_from_failures(self, batch: _Batch, outcome: Sequence[bool]) -> None:
+        """Update the odds of the omitted steps, and continue with the cheapest program that failed."""
+        self._misses_with_all_faults = 0
+        self._odds.record_hit(batch.omitted_faults, _UNNEEDED_FAULT_FACTOR)
+        for omitted, failed in zip(batch.omissions, outcome, strict=True):
+            if failed:
+                self._odds.record_hit(omitted)
+            else:
+                self._odds.record_miss(omitted)
+
+        cheapest = min(compress(batch.subprograms, outcome), key=lambda subprogram: subprogram.cost)
+        if cheapest.cost < self._shortest.cost:
+            self._predecessors.append(self._shortest)
+            self._shortest = cheapest
+
+    def _learn_from_miss(self, batch: _Batch) -> None:
+        """Blame a run without the failure on what all of its programs omitted."""
+        if not self._oracle.shares_runs:
+            self._odds.record_miss(batch.omissions[0])
+        elif batch.omitted_faults:
+            self._odds.record_miss(batch.omitted_faults)
+            self._misses_with_all_faults = 0
+        else:
+            self._misses_with_all_faults += 1
+
+        # If even the complete shortest program keeps passing, it had failed by chance.
+        if self._misses_with_all_faults >= _MAX_MISSES_WITH_ALL_FAULTS and self._predecessors:
+            self._shortest = self._predecessors.pop()
+            self._misses_with_all_faults = 0
+
+    def _estimate_need(self, step: Step) -> float:
+        """Return the initial probability that a step is needed. Reads rarely are, unless a response is wrong."""
+        probability = initial_probability(len(self._program.steps))
+        if isinstance(step, FaultStep):
+            return _FAULT_IS_NEEDED if self._oracle.shares_runs else probability
+
+        request = self._oracle.api.requests.get(step.request)
+        if request is not None and request.reads and self._oracle.signature.kind is not FindingKind.RESPONSE:
+            return probability * _READ_FACTOR
+        return probability
+
+    def _draw_request_omissions(self) -> list[frozenset[int]]:
+        """Draw the requests that each object omits. If there are few requests, each is also omitted alone."""
+        requests = self._shortest.requests
+        omissions = [frozenset[int]()] * _COMPLETE_PER_RUN
+        if len(omissions) + len(requests) <= _PROGRAMS_PER_RUN:
+            omissions += [frozenset({position}) for position in requests]
+        omissions += [self._odds.choose_omission(requests) for _ in range(_PROGRAMS_PER_RUN)]
+        return omissions[:_PROGRAMS_PER_RUN]
+
+    def _draw_faults(self) -> dict[int, FaultStep]:
+        """Draw the faults that all objects of a run share. Few faults are preferred, because they are fast."""
+        faults = dict(self._shortest.faults)
+        if len(faults) > 1 and self._random.random() < _P_SINGLE_FAULT:
+            weights = [self._odds.needed[position] for position in faults]
+            (position,) = self._random.choices(list(faults), weights)
+            return {position: faults[position]}
+
+        p_omit = _P_OMIT_FAULTS if len(faults) > 1 else _P_OMIT_ONLY_FAULT
+        if faults and self._random.random() < p_omit:
+            return _omit(faults, self._odds.choose_omission(faults))
+        return faults
+
+    def _draw_step_omission(self) -> frozenset[int]:
+        """Draw the requests and faults that a run with a single program omits."""
+        positions = self._shortest.positions
+        if len(positions) > _MANY_STEPS and self._random.random() < _P_TRUNCATE:
+            # Steps after the failure are unneeded. Keep at least the first quarter.
+            cut = self._random.randrange(len(positions) // 4, len(positions))
+            return frozenset(sorted(positions)[cut:])
+        if self._random.random() < _P_OMIT_STEPS:
+            return self._odds.choose_omission(positions)
+        return frozenset()  # measures the rate of the failure
+
+    def _assemble(self, subprogram: _Subprogram) -> Program:
+        steps: dict[int, Step] = {**subprogram.requests, **subprogram.faults}
+        return replace(self._program, steps=tuple(steps[position] for position in sorted(steps)))
+
+
+@dataclass(frozen=True)
+class _ProgramSimplification(Simplification[Program]):
+    """Simplifies the arguments, settings and faults of a program."""
+
+    oracle: _Oracle
+    list_variants: Callable[[Program], Iterable[Program]]
+
+    def variants(self, case: Program) -> Iterable[Program]:
+        return self.list_variants(case)
+
+    def execute(self, batch: Sequence[Program]) -> list[Program | None]:
+        outcome = self.oracle.run_batch(batch)
+        return [program if failed else None for program, failed in zip(batch, outcome, strict=True)]
+
+    def identify_change(self, case: Program, variant: Program) -> Hashable:
+        return change(case, variant)
+
+    def max_misses(self, case: Program) -> int:
+        return _MAX_MISSES_IF_SHORT if len(case.steps) <= SHORT else _MAX_MISSES_IF_LONG
+
+    def batches(self, case: Program, variants: Mapping[Hashable, Program]) -> list[list[Hashable]]:
+        """Let the variants with unchanged faults and server settings share a run. A spare cluster repeats that run."""
+        shared: list[Hashable] = []
+        single_runs: list[list[Hashable]] = []
+        for key, variant in variants.items():
+            if self.oracle.shares_runs and variant.faults == case.faults and variant.settings == case.settings:
+                shared.append(key)
+            else:
+                single_runs.append([key])
+
+        shared_run = shared[:_PROGRAMS_PER_RUN]
+        return [shared_run, *single_runs, shared_run] if shared_run else single_runs
+
+    def combine(self, case: Program, variants: Sequence[Program]) -> list[Program]:
+        return [combined(case, variants)]
 
 
 @dataclass(slots=True)
-class Shrinker:
-    """Shortens programs of one object. ``plays`` counts the runs.
+class ProgramShrinker:
+    """Shortens a program of one object on ``clusters`` clusters, and divides the time between removing and simplifying.
 
-    ``clusters`` threads call ``play`` in parallel. Each leaves out other faults. All go on with the shortest program.
+    ``variants`` yields the simpler variants of a program. ``plays`` counts the runs. ``fallbacks`` are the intermediate
+    results, the shortest first.
     """
 
     api: Api
     random: Random
-    play: Play
+    play: Callable[[Program], ProgramResult]
     clusters: int = 1
     clock: Callable[[], float] = time.monotonic
+    variants: Callable[[Program], Iterable[Program]] | None = None
     plays: int = 0
-    _program: Program = field(init=False)
-    _sign: Sign = field(init=False)
-    _best: _Short = field(init=False)
-    _needed: Needed = field(init=False)
-    _before: list[_Short] = field(default_factory=list)
-    _dry: int = 0
-    _plain: float = _PLAIN
-    _lock: threading.Lock = field(default_factory=threading.Lock)
+    fallbacks: list[Program] = field(default_factory=list)
 
-    def shrink(self, program: Program, sign: Sign, seconds: float, most_plays: float = math.inf) -> Program:
-        """Return the shortest program of one object that still shows the finding, after at most ``seconds``.
+    def shrink(
+        self, program: Program, signature: FailureSignature, seconds: float, max_runs: float = math.inf
+    ) -> Program:
+        """Return the simplest program that still fails, after about ``seconds``.
 
-        A program that is still long after ``most_plays`` runs is returned as it is.
+        A program that is still long after ``max_runs`` runs is not simplified.
         """
         began = self.clock()
-        self._program, self._sign = program, sign
-        steps = dict(enumerate(program.steps))
-        self._best = _Short(
-            {number: step for number, step in steps.items() if isinstance(step, RequestStep)},
-            {number: step for number, step in steps.items() if isinstance(step, FaultStep)},
-        )
-        likely = min(_REQUEST, _NEEDED / max(len(steps), 1))
-        chances = {n: _FAULT if n in self._best.faults and not self.together else likely for n in steps}
-        reads = {name for name, one in self.api.requests.items() if one.reads and sign.kind is not FindingKind.RESPONSE}
-        chances |= {number: likely / 10 for number, one in self._best.asks.items() if one.request in reads}
-        self._needed = Needed(self.random, chances)
-        ends = began + seconds * _HOPELESS, began + seconds * 0.75
-        with ThreadPoolExecutor(self.clusters) as pool:
-            for work in [pool.submit(self._leave_out, *ends, most_plays) for _ in range(self.clusters)]:
-                work.result()
-        hopeless = not self._before and self.clock() >= ends[0]
-        self._program = self._shown_again()
-        hopeless = hopeless or (self.plays >= most_plays and len(self._program.steps) > SHORT)
-        # Later programs lack something of this one. An unneeded part costs more than the time to leave it out.
-        return self._program if hopeless else self._plainer(max(began, self.clock() - seconds / 2) + seconds)
+        oracle = _Oracle(self.api, self.play, signature)
+        removal = _ProgramRemoval(program, oracle, self.random)
 
-    @property
-    def longer(self) -> list[Program]:
-        """Return the result before it was made plain, and the longer programs that were the shortest one earlier."""
-        return [self._program, *(one for one in self._earlier() if len(one.steps) > len(self._program.steps))]
+        def must_stop() -> bool:
+            looks_hopeless = not removal.has_progressed and shrinker.runs >= _HOPELESS_RUNS
+            share = _HOPELESS_SHARE if looks_hopeless else _REMOVAL_SHARE
+            return shrinker.runs >= max_runs or self.clock() >= began + seconds * share
 
-    def _earlier(self) -> list[Program]:
-        """Return all programs that became the shortest one at some time, the shortest first."""
-        return [self._of(one) for one in (self._best, *reversed(self._before))]
+        shrinker = Shrinker(self.clusters, must_stop)
+        shrinker.run_removal(removal)
+        self.plays += shrinker.runs
+        is_hopeless = not removal.has_progressed and self.clock() >= began + seconds * _HOPELESS_SHARE
 
-    def _shown_again(self) -> Program:
-        """Return the shortest program that shows the finding once more. Others may have shown it by chance."""
-        *tries, whole = self._earlier()
-        if self.together:  # a race hardly shows in one run, and the shortest program is worth more of them
-            tries = tries[:1] * _RACE_TRIES + tries[1:]
-        copies = 1 if not self.api.separate else _COPIES
-        with ThreadPoolExecutor(self.clusters) as pool:
-            for first in range(0, len(tries), self.clusters):
-                some = tries[first : first + self.clusters]
-                played = pool.map(lambda one: self.play(replace(one, copies=copies)), some)
-                for one, result in zip(some, played, strict=True):
-                    if result.hit(self._sign):
-                        return one
-        return whole
+        shortest = self._select_failing(removal.history, oracle)
+        self.fallbacks = [shortest, *(longer for longer in removal.history if len(longer.steps) > len(shortest.steps))]
+        if is_hopeless or (self.plays >= max_runs and len(shortest.steps) > SHORT):
+            return shortest
 
-    def hits(self, programs: Sequence[Program]) -> list[bool]:
-        """Return for each program with one object whether it shows the finding. All get the faults of the first."""
-        self.plays += 1
-        if self.together:
-            (one,) = programs
-            return [bool(self.play(replace(one, copies=_COPIES if self.api.separate else 1)).hit(self._sign))]
-        hit = self.play(merged(programs)).hit(self._sign)
-        return [number in hit for number in range(len(programs))]
+        # Later programs avoid the parts of this one, so an unneeded part is costly. Grant at least half of the time.
+        return self.simplify(shortest, signature, deadline=max(began + seconds, self.clock() + seconds / 2))
 
-    @property
-    def together(self) -> bool:
-        """Whether all objects must try the same program, because the finding does not name its object."""
-        return not self.api.separate or not self._sign.kind.of_object
+    def simplify(self, program: Program, signature: FailureSignature, deadline: float) -> Program:
+        """Return the program with the simplest arguments, settings and faults with which it still fails."""
+        variants = self.variants or partial(shorter_or_simpler, self.api)
+        simplification = _ProgramSimplification(_Oracle(self.api, self.play, signature), variants)
 
-    def _leave_out(self, first: float, until: float, most_plays: float) -> None:
-        """Try shorter programs until each remaining step is probably needed, or none has shown it until ``first``."""
-        while self.plays < most_plays and self.clock() < (
-            until if self._before or self.plays < _LEAST_PLAYS else first
-        ):
-            with self._lock:
-                sure = min((self._needed.chances[one] for one in self._best.numbers), default=1.0) >= _SURE
-                if sure or (self._before and len(self._best.numbers) <= _NEEDED):  # ``_plainer`` tries without each
-                    return
-                base, omissions = self._best, self._omissions()
-                faults = self._some_faults(omissions)
-            tries = [_Short({n: one for n, one in base.asks.items() if n not in out}, faults) for out in omissions]
-            hits = self.hits([self._of(one) for one in tries])
-            with self._lock:
-                self._learn(base, tries, omissions, hits)
+        shrinker = Shrinker(self.clusters, stop=lambda: self.clock() >= deadline)
+        simplest = shrinker.run_simplification(program, simplification)
+        self.plays += shrinker.runs
+        return simplest
 
-    def _learn(
-        self, base: _Short, tries: Sequence[_Short], omissions: Sequence[frozenset[int]], hits: Sequence[bool]
-    ) -> None:
-        needed, gone = self._needed, frozenset(base.faults) - frozenset(tries[0].faults)
-        if not tries[0].faults.items() <= base.faults.items():
-            self._plain = _PLAIN if any(hits) else self._plain * _LESS_PLAIN
-        elif not gone:
-            needed.whole([hit for out, hit in zip(omissions, hits, strict=True) if not out])
-        if sum(hits) < 1 + (bool(gone) and len(tries) > 1):  # one of many may be chance
-            needed.missed(gone | omissions[0] if len(tries) == 1 else gone)
-            self._dry = 0 if gone or len(tries) == 1 else self._dry + 1
-            if self._dry >= _MOST_DRY and self._before:  # the shortest program showed the finding by chance
-                self._best, self._dry = self._before.pop(), 0
-            return
-        self._dry = 0
-        needed.unneeded(gone, 0.3)
-        for out, hit in zip(omissions, hits, strict=True):
-            (needed.unneeded if hit else needed.missed)(out)
-        shortest = min((one for one, hit in zip(tries, hits, strict=True) if hit), key=lambda one: one.cost)
-        if shortest.cost < self._best.cost:
-            self._before.append(self._best)
-            self._best = shortest
+    def _select_failing(self, shortest_first: Sequence[Program], oracle: _Oracle) -> Program:
+        """Return the first program that fails once more, or else the last. The others may have failed by chance."""
+        *attempts, original = shortest_first
+        if not oracle.shares_runs:  # a race hardly shows in one run, and the shortest program is worth more of them
+            attempts = attempts[:1] * _MAX_MISSES_OF_SHORTEST + attempts[1:]
 
-    def _some_faults(self, omissions: Sequence[frozenset[int]]) -> dict[int, FaultStep]:
-        """Draw the faults of the next run. Few and simple faults are preferred, because they are fast."""
-        random, kept = self.random, dict(self._best.faults)
-        if self.together:
-            kept = {number: step for number, step in kept.items() if number not in omissions[0]}
-        elif len(kept) > 1 and random.random() < 0.6:
-            (one,) = random.choices(list(kept), [self._needed.chances[number] for number in kept])
-            kept = {one: kept[one]}
-        elif kept and random.random() < (0.7 if len(kept) > 1 else 0.25):  # the only one is probably needed
-            omitted = self._needed.omitted(kept.keys())
-            kept = {number: step for number, step in kept.items() if number not in omitted}
-        if random.random() < self._plain:
-            kept = {number: replace(one, kind=PLAINER.get(one.kind, one.kind)) for number, one in kept.items()}
-        return kept
-
-    def _omissions(self) -> list[frozenset[int]]:
-        """Draw the steps that each object leaves out. Two leave out none, to show that the faults suffice.
-
-        If all objects try the same program, the cheapest way is to leave out faults with the requests.
-        """
-        asks = self._best.asks
-        if self.together:
-            order = sorted(self._best.numbers)
-            if len(order) > _MANY and self.random.random() < 0.5:  # cut off what comes after the finding
-                return [frozenset(order[self.random.randrange(len(order) // 4, len(order)) :])]
-            return [self._needed.omitted(self._best.numbers) if self.random.random() < 0.9 else frozenset()]
-        single = [frozenset({number}) for number in asks] if len(asks) <= _TRIES - 2 else []
-        drawn = [self._needed.omitted(asks.keys()) for _ in range(_TRIES)]
-        return [frozenset(), frozenset(), *single, *drawn][:_TRIES]
-
-    def _of(self, short: _Short) -> Program:
-        steps: dict[int, Step] = {**short.asks, **short.faults}
-        return replace(self._program, steps=tuple(steps[number] for number in sorted(steps)))
-
-    def _plainer(self, until: float) -> Program:
-        """Return the program with simpler arguments, settings and faults that still shows the finding.
-
-        Steps that turn out to be unneeded are removed, too. A change that failed waits for all others, and is then
-        tried again. Changes that succeeded in the same round are tried in combination in the next one.
-        """
-        found, tried, both = self._program, Counter[frozenset[str]](), list[Program]()
-        while self.clock() < until:
-            variants = (*both, *shorter(found), *simpler(self.api, found))
-            changes = {change(found, one): one for one in variants if one != found}
-            most = _PLAINER_TRIES if len(found.steps) <= SHORT else _RACE_TRIES // 2
-            order = sorted((one for one in changes if tried[one] < most), key=tried.__getitem__)
-            if not order:
-                break
-            cluster = None if self.together else (found.faults, found.settings)
-            shared = [one for one in order if (changes[one].faults, changes[one].settings) == cluster]
-            runs = [shared[:_TRIES], *([one] for one in order if one not in shared), shared[:_TRIES]]
-            runs = [run for run in runs if run][: self.clusters]
-            with ThreadPoolExecutor(len(runs)) as pool:
-                results = pool.map(self.hits, [[changes[one] for one in run] for run in runs])
-                hits = list(zip(itertools.chain(*runs), itertools.chain(*results), strict=True))
-            shown, missed = {one for one, hit in hits if hit}, [one for one, hit in hits if not hit]
-            tried.update(missed)
-            best = shown.difference(missed) or shown  # a change that never missed is less likely to be chance
-            if better := [changes[one] for one in order if one in best]:
-                found, both = better[0], [combined(found, better)]
-        return found
+        with ThreadPoolExecutor(self.clusters) as threads:
+            for start in range(0, len(attempts), self.clusters):
+                programs = attempts[start : start + self.clusters]
+                for program, failed in zip(programs, threads.map(oracle.fails_alone, programs), strict=True):
+                    if failed:
+                        return program
+        return original
 
 
 def merged(programs: Sequence[Program]) -> Program:
     """Return one program in which each object executes one of ``programs``, with the faults of the first."""
-    first = programs[0]
-    sections = [_sections(one) for one in programs]
+    faults = programs[0].faults
+    sections_by_object = [_split_at_faults(program) for program in programs]
+
     steps: list[Step] = []
-    for index, fault in enumerate([*first.faults, None]):
-        for number, of_one in enumerate(sections):
-            steps += [replace(step, object=number) for step in of_one[index]]
-        if fault is not None:
-            steps.append(fault)
-    return replace(first, steps=tuple(steps), objects=tuple(one.objects[0] for one in programs), copies=1)
+    for section in range(len(faults) + 1):
+        for object_index, sections in enumerate(sections_by_object):
+            steps += [replace(request, object=object_index) for request in sections[section]]
+        if section < len(faults):
+            steps.append(faults[section])
+
+    objects = tuple(program.objects[0] for program in programs)
+    return replace(programs[0], steps=tuple(steps), objects=objects, copies=1)
 
 
-def _sections(program: Program) -> list[list[RequestStep]]:
+def _split_at_faults(program: Program) -> list[list[RequestStep]]:
     """Return the requests before each fault, and those after the last one."""
-    found: list[list[RequestStep]] = [[]]
+    sections: list[list[RequestStep]] = [[]]
     for step in program.steps:
         if isinstance(step, RequestStep):
-            found[-1].append(step)
+            sections[-1].append(step)
         else:
-            found.append([])
-    return found
+            sections.append([])
+    return sections

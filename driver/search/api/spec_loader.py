@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import importlib
 import importlib.util
 from collections.abc import Mapping, Sequence
@@ -20,8 +21,9 @@ from raftmon.setup.plugins.registry import is_file
 from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Host, Topology
 
-_ASK_S, _MOST_KEYS = 3.0, 10_000
-_OF_MOST = ("restart-all", "stop-all", "restart-others")
+_ASK_S = 3.0
+_MOST_KEYS = 10_000
+_FAULTS_OF_MAJORITY = ("restart-all", "stop-all", "restart-others")
 _KEYS = ["a", "a", "b", "c"]
 
 
@@ -36,7 +38,8 @@ class _RegisterClient:
     """The adapter's client, restricted to the keys of one object."""
 
     def __init__(self, client: Client, name: str) -> None:
-        self._client, self._name = client, name
+        self._client = client
+        self._name = name
 
     def close(self) -> None:
         self._client.close()
@@ -69,14 +72,18 @@ class RegistersApi(Api):
     separate = False
 
     def __init__(self, adapter: Adapter) -> None:
-        of_adapter = hooks(adapter)
-        few = CRASH_OF_MOST not in of_adapter.survives
-        self.faults = {name: weight for name, weight in FAULT_WEIGHTS.items() if not (few and name in _OF_MOST)}
-        self._exact = "register" not in of_adapter.promises  # else reads may be older than the last write
+        adapter_hooks = hooks(adapter)
+        needs_majority = CRASH_OF_MOST not in adapter_hooks.survives
+        self.faults = {
+            name: weight
+            for name, weight in FAULT_WEIGHTS.items()
+            if not (needs_majority and name in _FAULTS_OF_MAJORITY)
+        }
+        self._reads_are_fresh = "register" not in adapter_hooks.promises  # else reads may be older than the last write
         self._topology: Topology | None = None
 
-        client_class = of_adapter.client_class()
-        if not of_adapter.cas_creates or (client_class is not None and not hasattr(client_class, "cas")):
+        client_class = adapter_hooks.client_class()
+        if not adapter_hooks.cas_creates or (client_class is not None and not hasattr(client_class, "cas")):
             self.requests = {name: kind for name, kind in self.requests.items() if name != "cas"}
 
     def options(self, settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -89,8 +96,8 @@ class RegistersApi(Api):
         return adapter.ready(host, topology, timeout_s)
 
     def _client(self, host: Host) -> Client:
-        made: Client = compatible_call(self.adapter.connect, host, _ASK_S, topology=self._topology)
-        return made
+        client: Client = compatible_call(self.adapter.connect, host, _ASK_S, topology=self._topology)
+        return client
 
     def connect(self, host: Host, target: ApiObject) -> _RegisterClient:
         """Return a client of the adapter for the keys of ``target``."""
@@ -99,46 +106,48 @@ class RegistersApi(Api):
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
         """Return the keys in the node's store. If the store cannot be inspected, read them through the node."""
         if isinstance(self.adapter, Inspect):
-            held = self.adapter.contents(host, _MOST_KEYS, _ASK_S)
-            found: dict[str, dict[str, tuple[Any, Any]]] = {name: {} for name in names}
-            for name, cells in found.items():
-                for key in dict.fromkeys(_KEYS):
-                    if (one := held.get(f"{name}{key}")) is not None:
-                        cells[key] = (one[1], one[0])
-            return found
-        client = self._client(host)
-        try:
-            read = {name: {key: client.read(f"{name}{key}") for key in dict.fromkeys(_KEYS)} for name in names}
-        finally:
-            client.close()
-        return {
-            name: {key: (value, None) for key, value in cells.items() if value is not None}
-            for name, cells in read.items()
-        }
+            stored = self.adapter.contents(host, _MOST_KEYS, _ASK_S)
+            return {name: _select_registers(stored, name) for name in names}
+
+        with contextlib.closing(self._client(host)) as client:
+            return {name: _read_registers(client, name) for name in names}
 
     def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
         """Return the arguments with a value, and with the expected value of a cas."""
-        a = {**arguments, "value": number}
-        if "expect" in a:
-            a["expect"] = state.get(a["key"]) if a["expect"] == "right" else -1
-        return a
+        filled = {**arguments, "value": number}
+        if "expect" in filled:
+            filled["expect"] = state.get(filled["key"]) if filled["expect"] == "right" else -1
+        return filled
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
         """Apply a request to the state, and return the documented response."""
-        held = state.get(arguments["key"])
+        current = state.get(arguments["key"])
         if request == "read":
-            return held if self._exact else ANY
-        if request == "cas" and arguments["expect"] != held:
+            return current if self._reads_are_fresh else ANY
+        if request == "cas" and arguments["expect"] != current:
             return ["no"]
         state[arguments["key"]] = arguments["value"]
         return "done"
 
 
+def _select_registers(stored: Mapping[str, Any], prefix: str) -> dict[str, tuple[Any, Any]]:
+    """Return an object's cells as (value, version), from a node's store of (version, value)."""
+    entries = {key: stored.get(prefix + key) for key in _KEYS}
+    return {key: (entry[1], entry[0]) for key, entry in entries.items() if entry is not None}
+
+
+def _read_registers(client: Client, prefix: str) -> dict[str, tuple[Any, Any]]:
+    """Return an object's cells as (value, None), by reading each key."""
+    values = {key: client.read(prefix + key) for key in dict.fromkeys(_KEYS)}
+    return {key: (value, None) for key, value in values.items() if value is not None}
+
+
 def declared_api(name: str) -> Api:
     """Return the API of a system: its declaration, or its adapter's registers. Raises InputError if it has neither."""
-    found = find_api(name)
-    if found is not None:
-        return found
+    declaration = find_api(name)
+    if declaration is not None:
+        return declaration
+
     adapter = system(name)
     if not has_registers(adapter):
         raise InputError(
@@ -159,14 +168,16 @@ def find_api(name: str) -> Api | None:
     """Return the declaration of a system or adapter file (``API``), or None. Raises InputError if its type is wrong."""
     if name.endswith(".toml"):
         return None
+
     if is_file(name):
         file = name if name.endswith(".py") else name.rpartition(":")[0]
-        found = getattr(load_module(Path(file), "system"), "API", None)
+        declaration = getattr(load_module(Path(file), "system"), "API", None)
     else:
-        adapter = system_kind(name).load().__module__
-        requests = f"{adapter.rpartition('.')[0]}.requests"
-        there = importlib.util.find_spec(requests) is not None
-        found = getattr(importlib.import_module(requests), "API", None) if there else None
-    if found is not None and not isinstance(found, Api):
-        raise InputError(f"the API of {name} is a {type(found).__name__}: make it of a class with the base Api")
-    return found
+        adapter_module = system_kind(name).load().__module__
+        requests_module = f"{adapter_module.rpartition('.')[0]}.requests"
+        exists = importlib.util.find_spec(requests_module) is not None
+        declaration = getattr(importlib.import_module(requests_module), "API", None) if exists else None
+
+    if declaration is not None and not isinstance(declaration, Api):
+        raise InputError(f"the API of {name} is a {type(declaration).__name__}: make it of a class with the base Api")
+    return declaration

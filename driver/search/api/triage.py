@@ -1,430 +1,355 @@
-"""Confirms a program's finding: repeats it, recognizes known faults, shortens the program, and finds a control."""
+"""The steps of the engine's triage for a program: isolate the failing object, shrink its steps, and find a control."""
 
 from __future__ import annotations
 
-import enum
 import math
-import threading
-import time
-from collections import Counter
-from collections.abc import Callable, Iterator, Sequence, Set
-from concurrent.futures import ThreadPoolExecutor, as_completed
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import islice, product
-from pathlib import Path
 from random import Random
-from typing import Any, Protocol
+from typing import NoReturn
 
-from raftmon.adapters.api_spec import Api
-from raftmon.driver.search.api.causes import Cause, KnownFault, avoiding, cause_of, is_private, known_as
-from raftmon.driver.search.api.executor import PlayedProgram
-from raftmon.driver.search.api.findings import FindingKind, Sign, Wrong, worst
-from raftmon.driver.search.api.findings import short as in_short
-from raftmon.driver.search.api.program import Program, RequestStep, Step
-from raftmon.driver.search.api.shrink_passes import with_plain_faults, without_faults
-from raftmon.driver.search.api.shrinker import SHORT, Shrinker
+from raftmon.driver.analysis.diagnosis.known_bugs import Signature, Symptoms
+from raftmon.driver.search.api.causes import Cause, avoiding, cause_of, rank_signatures
+from raftmon.driver.search.api.executor import ProgramResult
+from raftmon.driver.search.api.findings import FindingKind, worst
+from raftmon.driver.search.api.known_bugs import Detection, KnownBugs
+from raftmon.driver.search.api.program import Program
+from raftmon.driver.search.api.rates import RateMeter, Tally, is_clearly_rarer
+from raftmon.driver.search.api.records import Control, OpenFailure, ProgramCandidate, ProgramCase, ProgramFinding
+from raftmon.driver.search.api.search import ApiSearch
+from raftmon.driver.search.api.shrink_passes import controls_of, with_plain_faults, without_faults
+from raftmon.driver.search.api.shrinker import SHORT, ProgramShrinker
+from raftmon.driver.search.engine.budget import Turn
+from raftmon.driver.search.engine.records import Dismissal, Finding
+from raftmon.driver.search.engine.triage import Dismissed, Postponed, Triage
+from raftmon.driver.trials.repeats import Repeats, confirm
 
-_COPIES = 8
-_PLAYS = 4
-"""Runs of a program and of its control per attempt, if they have one object."""
-_ATTEMPTS = 3  # a finding is confirmed if one of them shows it
-_CHANCE = 0.05  # maximum probability that a control shows nothing by chance
-_LEAN = 4  # maximum number of unneeded parts that are removed while a control is searched
-_AGAIN, _AGAIN_EACH, _PATIENCE = 8, 4, 3
-"""Number of repeats of the affected object's steps, half of them with simpler faults, and how many times as many there
-are for a rare race."""
-_LEAST_AGAIN = 2  # repeats after which a finding lets waiting ones go first
-_RARE = 4  # a finding that needs more repeats than this to show again waits for the others
-_FIRST_TURN = 70  # runs after which a program that is still long waits for the others
-_LONGER = 2  # longer programs that are tried if the shortest one no longer shows the finding
-_OF_BUSY_MACHINES = (FindingKind.SILENT, FindingKind.FAILED)  # these must show more than once again
-
-
-class PlaysPrograms(Protocol):
-    """The interface of ``Players``. ``clusters`` is the number of programs that can run in parallel."""
-
-    clusters: int
-
-    def play(self, program: Program, patience_s: float | None = None, keep: Path | None = None) -> PlayedProgram:
-        """Run a program, and check the nodes."""
+_REPEATS_OF_ONLY_SUSPECT = 8
+_REPEATS_PER_SUSPECT = 4
+_PATIENCE_FACTOR = 3  # a patient turn has so many times the repeats, if a run has a single object
+_REPEATS_BEFORE_YIELDING = 2  # after these, waiting candidates go first
+_RARE_AFTER_RUNS = 5  # a failure that needs more runs to show again waits for the others
+_FIRST_TURN_RUNS = 70  # a program that is still long after these waits for the others
+_FALLBACKS = 2  # longer programs that are tried if the shortest one no longer fails
+_CONTROL_ROUNDS = 4
+_KINDS_OF_OVERLOAD = (FindingKind.SILENT, FindingKind.FAILED)  # a busy machine causes them too
 
 
 @dataclass(frozen=True, slots=True)
-class FoundProgram:
-    """A short program, and how many of its equal objects showed the finding.
+class TriageContext:
+    """What all triages of a search share. ``report`` takes the known bugs that are detected on the way."""
 
-    ``control`` is the program without one thing that it needs, and ``without`` is this thing. ``known`` is the name of
-    a known fault with the same cause, or None. The search saw the finding in program ``number`` after ``after_s``. It
-    was confirmed after ``confirmed_s``, before the program was shortened.
-    """
-
-    program: Program
-    kind: FindingKind
-    text: str
-    shown: int
-    of: int
-    control: Program | None
-    without: str
-    control_shown: int
-    control_of: int
-    known: str | None
-    number: int
-    after_s: float
-    steps_before: int
-    report_privately: bool = False
-    confirmed_s: float = 0.0
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the finding for ``--json``."""
-        values = {name: getattr(self, name) for name in self.__slots__}
-        control = None if self.control is None else self.control.to_json()
-        return {**values, "program": self.program.to_json(), "control": control}
-
-
-class Confirmation(enum.Enum):
-    """The result of confirming a finding."""
-
-    REPORTED = "it was reported"
-    BEFORE = "it has the cause of an earlier one"
-    VANISHED = "it did not show again"
-    LATE = "no time was left to repeat it"
-
-
-@dataclass(frozen=True, slots=True)
-class Postponed:
-    """A finding that waits for the others, because it hardly showed again, or because its program is still long."""
-
-    program: Program
-    confirmed_s: float = math.inf  # when it first showed again
-
-
-@dataclass(slots=True)
-class ObjectCount:
-    """Counts the objects that showed a finding in several runs of a program. ``of`` counts all created objects."""
-
-    sign: Sign
-    shown: int = 0
-    of: int = 0
-    wrong: list[Wrong] = field(default_factory=list)
-
-    def add(self, played: PlayedProgram) -> None:
-        """Count the objects of a run."""
-        hit = played.hit(self.sign)
-        # All objects count if the finding concerns the whole cluster.
-        count = played.objects if None in hit else len(hit)
-        self.shown += count
-        self.of += max(played.made, count)
-        self.wrong += [one for one in played.wrong if self.sign.fits(one)]
-
-    def rarer(self, other: ObjectCount) -> bool:
-        """Whether a control shows the finding at most half as often as ``other``, and hardly by chance."""
-        rate = other.shown / max(other.of, 1)
-        return self.shown <= rate * self.of / 2 and (1 - rate) ** self.of < _CHANCE
-
-
-@dataclass(slots=True)
-class Confirmer:
-    """Confirms the findings of one search. ``known`` are the faults of the library and of earlier searches.
-
-    ``tell`` is called with each confirmed finding. ``aside`` has the causes that later programs avoid. If not
-    ``patient``, a rare race is postponed. So is a finding that has not shown again while ``others_wait``. After
-    ``until``, nothing is repeated any more.
-    """
-
-    api: Api
-    players: PlaysPrograms
+    search: ApiSearch
+    known_bugs: KnownBugs
     random: Random
     say: Callable[[str], None]
-    tell: Callable[[FoundProgram], None]
-    shrink_s: float
-    known: Sequence[KnownFault] = ()
-    clock: Callable[[], float] = time.monotonic
-    patient: bool = True
-    later_until: float = math.inf  # after this, a confirmed finding is reported as long as it is
-    until: float = math.inf
-    aside: list[Cause] = field(default_factory=list)
-    others_wait: Callable[[], bool] = bool
-    _tried: Counter[int] = field(default_factory=Counter)
-    _here: set[int] = field(default_factory=set)  # known faults that this server has
-    _recognized: set[str] = field(default_factory=set)
-    _recognizing: threading.Lock = field(default_factory=threading.Lock)
-    _first: tuple[int, float, int] = (0, 0.0, 0)  # ``number``, ``after_s`` and ``steps_before`` of ``FoundProgram``
+    report: Callable[[ProgramFinding], None]
 
-    def confirm(
-        self, number: int, program: Program, wrong: Wrong, after_s: float, keep: Path, confirmed_s: float = math.inf
-    ) -> Confirmation | Postponed:
-        """Repeat a program's finding, shorten it, and report it. Known faults that may explain it are tried first.
 
-        ``confirmed_s`` is that of an earlier turn.
-        """
-        self._first = (number, after_s, len(program.steps))
-        parts = self._parts(program, wrong)
-        with self._recognizing:
-            recognized = self._recognize(wrong.kind)
-        # An earlier cause may show as another kind. Without it, this finding may be gone.
-        before = any(self._before(cause_of(self.api, part, one.kind)) for part in parts for one in self.aside)
-        part, tally = self._again(parts, wrong.sign)
-        if part is None:
-            if not recognized and (not self.patient or self.others_wait()) and not (before and wrong.kind.harmless):
-                return Postponed(program, confirmed_s)
-            late = Confirmation.LATE if self.clock() > self.until else Confirmation.VANISHED
-            return Confirmation.REPORTED if recognized else Confirmation.BEFORE if before else late
-        confirmed_s = min(confirmed_s, self.clock())
-        if not self.patient and tally.of > (_RARE + 1) * self._copies:
-            return Postponed(part, confirmed_s)
-        self.say(f"confirmed: program {number} shows it again ({tally.shown} of {tally.of} objects); making it short")
-        short, shown = self._shortest(part, tally)
-        if not self.patient and len(short.steps) > SHORT and self.clock() < self.later_until:
-            return Postponed(short, confirmed_s)
-        cause = cause_of(self.api, short, worst(shown.wrong).kind)
-        if self._before(cause):
-            self._learn(cause)
-            other, shown = self._again([short], wrong.sign)
-            if other is None:
-                return Confirmation.BEFORE
-            short = other
-        if shown is tally and wrong.kind in _OF_BUSY_MACHINES:
-            return Confirmation.VANISHED
-        leaner, control, without = self._with_control(short, wrong.sign)
-        leaner_shown, against = self._tallied(leaner, control, wrong.sign, keep)
-        if leaner_shown.shown:
-            short, shown = leaner, leaner_shown
-        if control is None or not leaner_shown.shown or not against.rarer(shown):  # a race, without a certain cause
-            control, without, against = None, "", ObjectCount(wrong.sign)
-        cause = cause_of(self.api, short, worst(shown.wrong).kind)
-        lacking = frozenset[str]()
-        if control is not None:
-            lacking = cause.requests - cause_of(self.api, control, cause.kind).requests
-        long = len(short.steps) > SHORT
-        known = self._name(cause, lacking, long=long)
-        needed = [cause]
-        if long:  # further programs avoid what the known fault needs, or only what the control lacks
-            needed = [need for one, need in zip(self.known, self._needs(), strict=True) if one.name == known]
-        self.aside += needed or [replace(cause, requests=lacking or cause.requests, settings=frozenset())]
-        self._found(short, shown, control, without, against, known, confirmed_s)
-        return Confirmation.REPORTED
+class ProgramTriage(Triage[ProgramCase, ProgramResult]):
+    """The triage of a failed program. The finding's program has a single object, with copies if possible."""
 
-    def _parts(self, program: Program, wrong: Wrong) -> list[Program]:
-        """Return programs of one object that may show the finding. If objects are not separate, one has all steps."""
-        own = range(len(program.objects)) if wrong.object is None else [wrong.object % len(program.objects)]
-        if not self.api.separate and len(program.objects) > 1:
-            return [program.joined(), *(program.alone(index, 1) for index in own if wrong.object is not None)]
-        suspects = self._suspects(program, wrong.sign) if len(own) > 2 * self.players.clusters else own
-        return [program.alone(index, self._copies) for index in dict.fromkeys([*suspects, *own])]
+    search: ApiSearch
 
-    def _suspects(self, program: Program, sign: Sign) -> Sequence[int]:
-        """Return the objects that probably caused a finding of the whole cluster. They are found by bisection."""
+    def __init__(self, context: TriageContext, candidate: ProgramCandidate, turn: Turn) -> None:
+        super().__init__(context.search, candidate, turn)
+        self._context = context
+        self._api = context.search.api
+        self._failure = worst(candidate.result.failures)
+        self._signature = self._failure.signature
+        self._meter = RateMeter(self._api, context.search.runner, turn.jobs, turn.is_over)
 
-        def shows(one: Program) -> bool:
-            return self.clock() <= self.until and bool(self.players.play(one).hit(sign))
+    def run(self) -> ProgramFinding:
+        """Run all steps, and let later programs avoid the finding's cause."""
+        self._context.say(OpenFailure.from_candidate(self.candidate).description)
+        finding = super().run()
+        self.search.found_causes += self._causes_to_avoid()
+        return finding
 
-        indexes = range(len(program.objects))
-        whole = next(filter(shows, [with_plain_faults(self.api, program, once=True), program]), None)
-        while whole is not None and (half := len(indexes) // 2):
-            indexes = indexes[:half] if shows(whole.only(indexes[:half])) else indexes[half:]
-        return indexes
+    def confirm(self) -> None:
+        """Find one object whose steps fail again. Known bugs that may explain the failure are run first."""
+        suspects = self._isolate_objects()
+        detected_known_bug = self._context.known_bugs.detect(self._failure.kind, self._meter, self._report_known_bug)
 
-    def _needs(self) -> list[Cause]:
-        return [cause_of(self.api, one.program, one.kind) for one in self.known]
-
-    def _name(self, cause: Cause, lacking: Set[str], *, long: bool) -> str | None:
-        """Return the name of a known fault that this server has. It needs something that the control is ``lacking``.
-
-        The control of a long program may lack what hardly matters. Then the fault's unusual arguments decide.
-        """
-        needs = self._needs()
-        fitting = [
-            n
-            for n, one in enumerate(needs)
-            if one.covers(cause) and (not lacking or lacking & one.requests or (long and set() < one.odd <= cause.odd))
-        ]
-
-        def shows(number: int) -> bool:
-            fault = self.known[number]
-            return number in self._here or bool(self._tallied(fault.program, None, Sign(fault.kind), None)[0].shown)
-
-        with ThreadPoolExecutor(max(1, len(fitting))) as pool:
-            self._here.update(number for number, here in zip(fitting, pool.map(shows, fitting), strict=True) if here)
-        return known_as(cause, ((self.known[number].name, needs[number]) for number in self._here & {*fitting}))
-
-    @property
-    def _copies(self) -> int:
-        """Return the number of equal objects per program. It is 1 if objects could disturb each other."""
-        return _COPIES if self.api.separate else 1
-
-    def _many(self, program: Program) -> Program:
-        return replace(program, copies=self._copies)
-
-    def _before(self, cause: Cause) -> bool:
-        return any(one.kind.may_show_as(cause.kind) and one.covers(cause) for one in self.aside)
-
-    def _learn(self, again: Cause) -> None:
-        """Drop from the earlier causes the arguments and settings without which the same finding came again."""
-        self.aside[:] = [
-            replace(one, odd=one.odd & again.odd, settings=one.settings & again.settings) if one.covers(again) else one
-            for one in self.aside
-        ]
-
-    def _found(
-        self,
-        program: Program,
-        shown: ObjectCount,
-        control: Program | None,
-        without: str,
-        against: ObjectCount,
-        known: str | None,
-        confirmed_s: float,
-    ) -> None:
-        least = worst(shown.wrong)
-        self.tell(
-            FoundProgram(
-                self._many(program),
-                least.kind,
-                least.text,
-                shown.shown,
-                shown.of,
-                control and self._many(control),
-                without,
-                against.shown,
-                against.of,
-                known,
-                *self._first,
-                is_private(self.api, least.kind, program),
-                confirmed_s,
-            )
+        # An earlier cause may show as another kind. The repeats avoid it, so the failure may be gone.
+        earlier_kinds = {cause.kind for cause in self.search.found_causes}
+        may_be_duplicate = any(
+            self._has_earlier_cause(cause_of(self._api, suspect, kind))
+            for suspect, kind in product(suspects, earlier_kinds)
         )
 
-    def _play_all(self, programs: Sequence[Program], keep: Path | None = None) -> list[PlayedProgram]:
-        with ThreadPoolExecutor(self.players.clusters) as pool:
-            return list(pool.map(lambda one: self.players.play(self._many(one), None, keep), programs))
+        if self._reproduce(suspects):
+            return
+        if detected_known_bug:
+            raise Dismissed(Dismissal.KNOWN_BUG)
 
-    def _recognize(self, kind: FindingKind) -> bool:
-        """Run the known faults of this kind, and report those that this server has. Each may come in several ways."""
-        needs = self._needs()
-        numbers = [
-            at
-            for at, one in enumerate(self.known)
-            if not one.hidden and self._tried[at] < _ATTEMPTS and one.kind.same(kind)
-        ]
-        self._tried.update(numbers)
-        faults = [self.known[number] for number in numbers]
-        with ThreadPoolExecutor(max(1, len(faults))) as pool:
-            tallies = list(pool.map(self._known_tallied, faults))
-        known = [
-            (number, shown, against)
-            for number, (shown, against) in zip(numbers, tallies, strict=True)
-            if any(one.kind is shown.sign.kind for one in shown.wrong) and (not against.of or against.rarer(shown))
-        ]
-        for number, shown, against in known:
-            fault, self._tried[number] = self.known[number], _ATTEMPTS
-            self.aside.append(needs[number])
-            if fault.name not in self._recognized:  # else it is a variant of a fault that was reported
-                self._recognized.add(fault.name)
-                self._found(fault.program, shown, fault.control, fault.without, against, fault.name, self.clock())
-        return bool(known)
+        was_cut_short = not self.turn.patient or self.turn.others_wait()
+        if was_cut_short and not (may_be_duplicate and self._failure.kind.harmless):
+            raise Postponed(self.candidate.case)
+        if may_be_duplicate:
+            self._dismiss_as_duplicate()
+        if self.turn.is_over():
+            raise Dismissed(Dismissal.TIMED_OUT)
+        self._dismiss_as_not_reproduced()
 
-    def _known_tallied(self, fault: KnownFault) -> tuple[ObjectCount, ObjectCount]:
-        """Run a known fault once, and its control if it shows."""
-        shown, against = self._tallied(fault.program, None, Sign(fault.kind), None, 1)
-        if shown.shown and fault.control is not None:
-            against, _ = self._tallied(fault.control, None, Sign(fault.kind), None, 1)
-        return shown, against
+    def shrink(self) -> None:
+        """Shorten the program. In an impatient turn, a rare race or a program that stays long is postponed."""
+        repeats = self.finding.repeats
+        if not self.turn.patient and repeats.of > _RARE_AFTER_RUNS * self._meter.copies:
+            self._postpone()
+        self._context.say(
+            f"confirmed: program {self.candidate.number} shows it again ({repeats} objects); making it short"
+        )
 
-    def _repeats(self, parts: Sequence[Program], kind: FindingKind) -> Iterator[Program]:
-        """Yield the variants of the parts that may show a finding again, without the causes in ``aside``.
+        failed_again = self._adopt_first_that_fails(self._find_shorter_programs())
+        if not self.turn.patient and self._is_long and self.turn.clock() < self.turn.search_ends_at:
+            self._postpone()
 
-        Only the last third may lack just an argument, with which an earlier finding could show again. A wrong response
-        is tried without faults first. That is fast, and it keeps the requests of all causes that need a fault.
-        """
-        causes = [one for one in self.aside if one.kind.may_show_as(kind)]
-        if kind.harmless and (quiet := without_faults(self.api, parts[0])) != parts[0]:
-            yield avoiding(self.api, quiet, causes, self.random, 1.0)
-        count = _AGAIN if len(parts) == 1 else _AGAIN_EACH
-        if self.patient and not self.api.separate:  # one object is in one place when a fault comes
-            count *= _PATIENCE
-        for number, whole in product(range(count), parts):
-            part = avoiding(self.api, whole, causes, self.random, float(number < count * 2 // 3))
-            part = replace(part, calm=number % 3 < 2)  # requests without a response would weaken the model
-            if not number:
-                yield with_plain_faults(self.api, part, once=True)
-            yield with_plain_faults(self.api, part) if number % 2 else part
+        if self._has_earlier_cause(self._cause):
+            self._generalize_earlier_causes(self._cause)
+            if not self._reproduce([self._program]):
+                self._dismiss_as_duplicate()
+        elif not failed_again and self._failure.kind in _KINDS_OF_OVERLOAD:
+            self._dismiss_as_not_reproduced()
 
-    def _again(self, parts: Sequence[Program], sign: Sign) -> tuple[Program | None, ObjectCount]:
-        """Return a variant of a part that shows the finding again. None if no variant does."""
-        tally = ObjectCount(sign)
-        pool = ThreadPoolExecutor(self.players.clusters)
-        try:
-            plays = {pool.submit(self.players.play, one): one for one in self._repeats(parts, sign.kind)}
-            for done, play in enumerate(as_completed(plays), 1):
-                tally.add(play.result())
-                if tally.shown:
-                    return replace(plays[play], copies=1), tally
-                if self.clock() > self.until or (done >= _LEAST_AGAIN and self.others_wait()):
-                    break
-        finally:
-            pool.shutdown(wait=False, cancel_futures=True)
-        return None, tally
+    def verify(self) -> None:
+        """Measure the rates of the short program and of a control. A race may have no conclusive control."""
+        program, control, omitted = self._find_control(self._program)
+        log_folder = self.search.folder_of(self.candidate.number)
+        tally, control_repeats = self._meter.compare(program, control, self._signature, log_folder)
+        if not tally.failures:
+            return
 
-    def _shortest(self, part: Program, again: ObjectCount) -> tuple[Program, ObjectCount]:
-        """Return the shortest program that still shows the finding, and its count. Else return the part itself."""
-        play = partial(self.players.play, patience_s=self.api.patience_s / 2)  # the shortest one is run again
-        shrinker = Shrinker(self.api, self.random, play, self.players.clusters, self.clock)
-        found = shrinker.shrink(part, again.sign, self.shrink_s, math.inf if self.patient else _FIRST_TURN)
-        tried = [] if again.sign.kind in _OF_BUSY_MACHINES else [part]
-        self.say(f"{len(part.steps)} steps, of which {len(found.steps)} are enough, after {shrinker.plays} plays")
-        longer = [one for one in shrinker.longer if one != found]
-        for candidate in (found, *longer[:_LONGER], part):
-            if candidate not in tried:
-                tried.append(candidate)
-                shown, _ = self._tallied(candidate, None, again.sign, None)
-                if shown.shown:
-                    return candidate, shown
-        return part, again
+        self._adopt(program, tally)
+        if control is not None and is_clearly_rarer(control_repeats, tally.repeats):
+            conclusive = Control(self._meter.with_copies(control), omitted, control_repeats)
+            self.finding.case = replace(self.finding.case, control=conclusive)
 
-    def _tallied(
-        self, program: Program, control: Program | None, sign: Sign, keep: Path | None, attempts: int = _ATTEMPTS
-    ) -> tuple[ObjectCount, ObjectCount]:
-        """Run a program and its control until the finding has shown and the control is conclusive."""
-        shown, against = ObjectCount(sign), ObjectCount(sign)
-        plays = 1 if self.api.separate else _PLAYS
-        programs = [program] * plays + ([] if control is None else [control] * plays)
-        for _ in range(attempts):
-            for number, played in enumerate(self._play_all(programs, keep)):
-                (shown if number < plays else against).add(played)
-            conclusive = shown.shown and (control is None or against.shown or against.rarer(shown))
-            if conclusive or self.clock() > self.until:
-                break
-        return shown, against
+    def symptoms(self) -> list[Symptoms]:
+        """Return what the finding needs."""
+        return [Symptoms(self.search.config.system, case=self._cause)]
 
-    def _with_control(self, program: Program, sign: Sign) -> tuple[Program, Program | None, str]:
+    def signatures(self) -> list[Signature]:
+        """Return the known bugs that this server has, and that need a request which the control lacks."""
+        cause = self._cause
+        essential = self._essential_requests
+
+        def is_relevant(known: Cause) -> bool:
+            if not known.covers(cause):
+                return False
+            if not essential or essential & known.requests:
+                return True
+            # The control of a long program may lack what hardly matters. Then the bug's unusual arguments decide.
+            return self._is_long and bool(known.odd) and known.odd <= cause.odd
+
+        present = self._context.known_bugs.select_present(is_relevant, self._meter)
+        return rank_signatures(self.search.config.system, cause, present)
+
+    @property
+    def _program(self) -> Program:
+        """Return the simplest failing program so far, without copies."""
+        return replace(self.finding.case.program, copies=1)
+
+    @property
+    def _is_long(self) -> bool:
+        return len(self._program.steps) > SHORT
+
+    @property
+    def _cause(self) -> Cause:
+        return cause_of(self._api, self._program, worst(self.finding.result.failures).kind)
+
+    @property
+    def _essential_requests(self) -> frozenset[str]:
+        """Return the kinds of requests that the program has and its control lacks."""
+        control = self.finding.case.control.program
+        if control is None:
+            return frozenset()
+        return self._cause.requests - cause_of(self._api, control, self._failure.kind).requests
+
+    def _adopt(self, program: Program, tally: Tally) -> None:
+        """Continue with a program that has failed."""
+        self.finding = self._make_finding(program, tally)
+
+    def _make_finding(self, program: Program, tally: Tally) -> ProgramFinding:
+        return Finding(
+            candidate=self.candidate,
+            case=ProgramCase(self._meter.with_copies(program)),
+            result=ProgramResult(tally.failures),
+            sentence=str(worst(tally.failures)),
+            repeats=tally.repeats,
+            repeatable=True,
+        )
+
+    def _postpone(self) -> NoReturn:
+        raise Postponed(replace(self.candidate.case, program=self._program))
+
+    def _dismiss_as_duplicate(self) -> NoReturn:
+        self._context.say(f"program {self.candidate.number} shows a finding of before")
+        raise Dismissed(Dismissal.DUPLICATE)
+
+    def _dismiss_as_not_reproduced(self) -> NoReturn:
+        self._context.say(f"program {self.candidate.number} does not show it again")
+        raise Dismissed(Dismissal.NOT_REPRODUCED)
+
+    def _isolate_objects(self) -> list[Program]:
+        """Return programs of one object that may show the failure, the most probable one first."""
+        program = self.candidate.case.program
+        object_count = len(program.objects)
+        failed_object = self._failure.object
+        named = [] if failed_object is None else [failed_object % object_count]  # a copy counts as its original
+
+        if not self._api.separate and object_count > 1:
+            # Objects disturb each other, so the failure may need the steps of all.
+            return [program.joined(), *(program.alone(index, copies=1) for index in named)]
+
+        suspects = named or list(range(object_count))
+        if len(suspects) > 2 * self.turn.jobs:
+            probable = self._bisect_objects(program)
+            suspects.sort(key=lambda index: index not in probable)
+        return [program.alone(index, self._meter.copies) for index in suspects]
+
+    def _bisect_objects(self, program: Program) -> Sequence[int]:
+        """Return the object that probably caused a failure of the whole cluster, or all if it does not show again."""
+
+        def fails(variant: Program) -> bool:
+            return not self.turn.is_over() and bool(self.search.execute(ProgramCase(variant)).hit(self._signature))
+
+        suspects = range(len(program.objects))
+        faster = with_plain_faults(self._api, program, once=True)
+        failing = next(filter(fails, [faster, program]), None)
+
+        while failing is not None and len(suspects) > 1:
+            half = len(suspects) // 2
+            suspects = suspects[:half] if fails(failing.only(suspects[:half])) else suspects[half:]
+        return suspects
+
+    def _report_known_bug(self, detection: Detection) -> None:
+        """Let later programs avoid a known bug, and report it unless another variant of it was reported."""
+        self.search.found_causes.append(detection.variant.cause)
+        if not detection.is_first:
+            return
+
+        bug = detection.variant.bug
+        control = None if bug.control is None else self._meter.with_copies(bug.control)
+        finding = self._make_finding(bug.program, detection.tally)
+        finding.case = replace(finding.case, control=Control(control, bug.without, detection.control_repeats))
+        finding.candidate = replace(self.candidate, confirmed_at=self.turn.clock())
+        finding.known_as = bug.name
+        self._context.report(finding)
+
+    def _reproduce(self, suspects: Sequence[Program]) -> bool:
+        """Run variants of the suspects until one fails, and adopt that one. Return whether one failed."""
+        runs: list[tuple[Program, Tally]] = []
+
+        def attempt(program: Program) -> Repeats:
+            tally = Tally(self._signature)
+            tally.add(self.search.execute(ProgramCase(program)))
+            runs.append((program, tally))
+            return tally.repeats
+
+        def must_stop() -> bool:
+            return self.turn.is_over() or (len(runs) >= _REPEATS_BEFORE_YIELDING and self.turn.others_wait())
+
+        policy = self.search.policy
+        repeats = confirm(attempt, self._vary(suspects), policy, jobs=self.turn.jobs, stop=must_stop)
+        if not policy.accepts(repeats):
+            return False
+
+        program, tally = next((program, tally) for program, tally in runs if tally.failures)
+        self._adopt(program, replace(tally, repeats=repeats))
+        return True
+
+    def _vary(self, suspects: Sequence[Program]) -> Iterator[Program]:
+        """Yield variants of the suspects that may show the failure again, without the causes of earlier findings."""
+        api = self._api
+        random = self._context.random
+        causes = [cause for cause in self.search.found_causes if cause.kind.may_show_as(self._failure.kind)]
+
+        # Try a wrong response without faults first. That is fast, and keeps the requests of causes that need a fault.
+        faultless = without_faults(api, suspects[0])
+        if self._failure.kind.harmless and faultless != suspects[0]:
+            yield avoiding(api, faultless, causes, random, plain=1.0)
+
+        rounds = _REPEATS_OF_ONLY_SUSPECT if len(suspects) == 1 else _REPEATS_PER_SUSPECT
+        if self.turn.patient and not api.separate:
+            rounds *= _PATIENCE_FACTOR
+
+        for round_number, suspect in product(range(rounds), suspects):
+            # Only the last third may avoid a cause by just an argument, with which that cause could still show.
+            is_last_third = round_number >= rounds * 2 // 3
+            variant = avoiding(api, suspect, causes, random, plain=0.0 if is_last_third else 1.0)
+            # Two of three rounds wait after faults, because requests without a response weaken the model.
+            variant = replace(variant, calm=round_number % 3 < 2)
+
+            if round_number == 0:
+                yield with_plain_faults(api, variant, once=True)
+            yield with_plain_faults(api, variant) if round_number % 2 else variant
+
+    def _find_shorter_programs(self) -> list[Program]:
+        """Shrink the program. Return the result, and then longer programs in case that it failed only by chance."""
+        original = self._program
+        shrinker = ProgramShrinker(
+            self._api,
+            self._context.random,
+            play=partial(self.search.runner.play, patience_s=self._api.patience_s / 2),  # the result is run again
+            clusters=self.turn.jobs,
+            clock=self.turn.clock,
+            variants=lambda program: [case.program for case in self.search.simplify(ProgramCase(program))],
+        )
+        max_runs = math.inf if self.turn.patient else _FIRST_TURN_RUNS
+        shortest = shrinker.shrink(original, self._signature, self.turn.shrink_s, max_runs)
+        self._context.say(
+            f"{len(original.steps)} steps, of which {len(shortest.steps)} are enough, after {shrinker.plays} plays"
+        )
+
+        fallbacks = [program for program in shrinker.fallbacks if program != shortest]
+        shorter = [program for program in (shortest, *fallbacks[:_FALLBACKS]) if program != original]
+        # The original has already failed again. That is enough, unless a busy machine may have caused it.
+        return [*shorter, original] if self._failure.kind in _KINDS_OF_OVERLOAD else shorter
+
+    def _adopt_first_that_fails(self, programs: Sequence[Program]) -> bool:
+        for program in programs:
+            tally = self._meter.measure(program, self._signature)
+            if tally.failures:
+                self._adopt(program, tally)
+                return True
+        return False
+
+    def _find_control(self, program: Program) -> tuple[Program, Program | None, str]:
         """Return a program, its control, and what the control lacks. Unneeded parts are removed from both."""
-        for _ in range(_LEAN):
-            options = list(islice(controls_of(self.api, program), self.players.clusters))
-            hits = [bool(played.hit(sign)) for played in self._play_all([one for one, _ in options])]
-            if False in hits:
-                return program, *options[hits.index(False)]
-            if not options or self.clock() > self.until:
+        for _ in range(_CONTROL_ROUNDS):
+            options = list(islice(controls_of(self._api, program), self.turn.jobs))
+            results = self._meter.run_all([control for control, _omitted in options])
+            for (control, omitted), result in zip(options, results, strict=True):
+                if not result.hit(self._signature):
+                    return program, control, omitted
+
+            if not options or self.turn.is_over():
                 break
-            program = options[0][0]
+            program, _unneeded = options[0]  # it still fails, so it is a simpler program
         return program, None, ""
 
+    def _has_earlier_cause(self, cause: Cause) -> bool:
+        found_causes = self.search.found_causes
+        return any(earlier.kind.may_show_as(cause.kind) and earlier.covers(cause) for earlier in found_causes)
 
-def controls_of(api: Api, program: Program) -> Iterator[tuple[Program, str]]:
-    """Yield (variant, missing part) for each part of a short program. Rare requests are left out first."""
-    weights, usual = {name: kind.weight for name, kind in api.requests.items()}, api.usual
-    asks = [step for step in program.steps if isinstance(step, RequestStep)]
-    rare = sorted((step for step in asks if step.request != usual), key=lambda step: weights.get(step.request, 0.0))
+    def _generalize_earlier_causes(self, recurrence: Cause) -> None:
+        """Drop from the earlier causes the arguments and settings without which the same failure came again."""
+        causes = self.search.found_causes
+        for index, cause in enumerate(causes):
+            if cause.covers(recurrence):
+                common_arguments = cause.odd & recurrence.odd
+                common_settings = cause.settings & recurrence.settings
+                causes[index] = replace(cause, odd=common_arguments, settings=common_settings)
 
-    def without(left_out: Step) -> tuple[Program, str]:
-        steps = tuple(step for step in program.steps if step is not left_out)
-        return replace(program, steps=steps), in_short(left_out, 50)
+    def _causes_to_avoid(self) -> list[Cause]:
+        """Return what later programs avoid. A long program has unneeded requests, which they should still draw."""
+        cause = self._cause
+        if not self._is_long:
+            return [cause]
 
-    yield from map(without, rare)
-    (shape,) = program.objects
-    for name, value in shape.items():
-        values = api.shape.get(name)
-        if values is not None and not callable(values) and value != values[0]:
-            yield replace(program, objects=({**shape, name: values[0]},)), f"{name}={value}"
-    yield from map(without, reversed(program.faults))
-    yield from map(without, [step for step in asks if step.request == usual])
+        of_known_bug = self._context.known_bugs.causes_of(self.finding.known_as)
+        essential = replace(cause, requests=self._essential_requests or cause.requests, settings=frozenset())
+        return of_known_bug or [essential]

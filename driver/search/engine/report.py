@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from raftmon.driver.storage.atomic_write import written_whole
-from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
+from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError, is_full
 
 NOT_REPEATABLE = "not repeatable"
 
@@ -39,6 +41,17 @@ def unused_path(wanted: Path) -> Path:
         path = wanted.with_stem(f"{wanted.stem}-{number}")
         number += 1
     return path
+
+
+@contextlib.contextmanager
+def written_if_room(target: Path, say: Callable[[str], None]) -> Iterator[None]:
+    """Only report it if a full disk keeps ``target`` from being written, so that the finding can still be printed."""
+    try:
+        yield
+    except OSError as error:
+        if not is_full(error):
+            raise
+        say(f"{target} is not written: {error.strerror}")
 
 
 def write_scenario_file(text: str, target: Path) -> None:

@@ -36,6 +36,6 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
     steps = [*every_request("dqlite"), {"request": "put", "arguments": {"row": 1}}, {"request": "select"}]
     faults = [{"fault": "cut", "node": "follower"}, {"fault": "heal"}, {"fault": "roll"}, {"fault": "transfer"}]
     result = played(tmp_path, "dqlite", None, *steps, *faults, *steps, copies=2, calm=True)
-    assert result.wrong == [], result.trace
+    assert result.failures == [], result.trace
     assert (result.made, result.judged) == (2, 2), result.trace
     assert [line for line in result.trace if " select " in line and "'1': ['47.', 0]" in line]

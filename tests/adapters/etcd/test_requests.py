@@ -12,11 +12,11 @@ import pytest
 from raftmon.adapters.registry import with_server
 from raftmon.driver.search.api.causes import known_faults
 from raftmon.driver.search.api.findings import FindingKind
-from raftmon.driver.search.api.generator import drawn
+from raftmon.driver.search.api.generator import draw_value
 from raftmon.driver.search.api.model import PossibleStates
 from raftmon.driver.search.api.program import program_of
 from raftmon.driver.search.api.spec_loader import declared_api
-from raftmon.driver.search.api.worker import Bench
+from raftmon.driver.search.api.worker import ApiWorker
 from tests.adapters.request_programs import played
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
@@ -60,7 +60,7 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         {"request": "delete", "arguments": {"range": ["a", "z"]}},
         copies=2,
     )
-    assert result.wrong == []
+    assert result.failures == []
     assert (result.made, result.judged) == (2, 2)
     assert not [line for line in result.trace if "* " in line and "Error" in line]  # compact and defragment
 
@@ -106,7 +106,7 @@ def test_every_option_of_reads_and_writes_does_what_the_model_expects(tmp_path: 
         ask("delete", range=["b", "\0"]),
         copies=2,
     )
-    assert result.wrong == []
+    assert result.failures == []
     assert (result.made, result.judged) == (2, 2)
     refused = [line for line in result.trace if "'no'" in line or '"no"' in line]
     assert {"key not found" in line or "duplicate key" in line for line in refused} == {True}, result.trace
@@ -123,27 +123,27 @@ def test_every_option_of_reads_and_writes_does_what_the_model_expects(tmp_path: 
 )
 def test_a_program_shows_a_known_bug(tmp_path: Path, name: str, kind: FindingKind) -> None:
     fault = next(one for one in known_faults("etcd") if (one.name, one.kind) == (name, kind))
-    found = played(tmp_path, "etcd", "etcd@3.5.1", **fault.program.to_json()).wrong
+    found = played(tmp_path, "etcd", "etcd@3.5.1", **fault.program.to_json()).failures
     assert [one.kind for one in found][:1] == [kind]
 
 
 def test_a_transaction_that_reads_before_a_compaction_is_a_known_bug(tmp_path: Path) -> None:
     ways = [one for one in known_faults("etcd") if one.name == "etcd-18667"]
     (fault,) = [one for one in ways if one.without.startswith("compact")]
-    found = played(tmp_path / "with", "etcd", "etcd@3.5.1", **fault.program.to_json()).wrong
+    found = played(tmp_path / "with", "etcd", "etcd@3.5.1", **fault.program.to_json()).failures
     assert [one.kind for one in found][:1] == [fault.kind]
-    assert played(tmp_path / "without", "etcd", "etcd@3.5.1", **fault.control.to_json()).wrong == []
+    assert played(tmp_path / "without", "etcd", "etcd@3.5.1", **fault.control.to_json()).failures == []
 
 
 def test_a_cluster_with_other_settings_gets_the_network_of_the_last_one(tmp_path: Path) -> None:
     api = declared_api("etcd")
     put = {"request": "put", "arguments": PUT}
-    bench = Bench("etcd", with_server("etcd", None, {}), api, tmp_path)
+    bench = ApiWorker("etcd", with_server("etcd", None, {}), api, tmp_path)
     try:
         for settings in ({}, {"snapshot-count": 100}):
             program = program_of({"steps": [put, {"fault": "cut"}, put], "settings": settings}, api.requests)
             played_one = bench.play(program)
-            assert (played_one.wrong, played_one.made) == ([], 1)
+            assert (played_one.failures, played_one.made) == ([], 1)
         assert bench.clusters == 2
     finally:
         bench.close()
@@ -188,7 +188,7 @@ def test_the_model_leaves_a_copied_state_as_it_was() -> None:
     state = api.begin({})
     for number in range(400):
         request = random.choice(["put", "put", "delete", "txn", "grant", "revoke", "get"])
-        given = {name: drawn(random, values) for name, values in api.requests[request].arguments.items()}
+        given = {name: draw_value(random, values) for name, values in api.requests[request].arguments.items()}
         arguments = api.fill(state, request, given, number)
         before, after = orjson.dumps(state), api.copied(state)
         api.model(after, request, arguments, [number + 1])

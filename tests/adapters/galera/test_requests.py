@@ -20,7 +20,7 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
     steps = [*asked, put, {"request": "select"}]
     faults = [{"fault": "cut", "node": "follower"}, {"fault": "heal"}, {"fault": "roll"}]
     result = played(tmp_path, "galera", None, *steps, *faults, *steps, copies=2, calm=True)
-    assert result.wrong == [], result.trace
+    assert result.failures == [], result.trace
     assert (result.made, result.judged) == (2, 2), result.trace
 
 
@@ -28,4 +28,4 @@ def test_a_table_with_versions_is_as_the_model_says(tmp_path: Path) -> None:
     put = {"request": "put", "arguments": {"row": 1}}
     steps = [{"request": "add_versions"}, put, put, {"request": "truncate"}, {"request": "add_versions"}, put]
     result = played(tmp_path, "galera", None, *steps)
-    assert (result.wrong, result.judged) == ([], 1), result.trace
+    assert (result.failures, result.judged) == ([], 1), result.trace

@@ -34,7 +34,7 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         objects=[{"retention_ms": None, "segment_ms": 20, "cleanup_policy": "compact,delete"}],
         copies=2,
     )
-    assert result.wrong == []
+    assert result.failures == []
     assert result.made == result.judged
     assert result.made
     for step in ("move {'broker': 2}", "reassign {'brokers': [3, 2]}"):

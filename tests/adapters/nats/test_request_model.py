@@ -10,7 +10,7 @@ import pytest
 
 from raftmon.adapters.nats.requests import API
 from raftmon.driver.search.api.findings import FindingKind
-from raftmon.driver.search.api.generator import drawn
+from raftmon.driver.search.api.generator import draw_value
 from raftmon.driver.search.api.model import PossibleStates
 
 STREAM = {"replicas": 3, "max_msgs": -1, "max_msgs_per_subject": -1, "discard": "old"}
@@ -111,7 +111,7 @@ def test_the_model_leaves_earlier_states_and_backups_as_they_were(copy) -> None:
     state, random, earlier = API.begin({**STREAM, "copy": copy}), Random(1), []
     for number in range(400):
         request = random.choice(list(API.requests))
-        given = {name: drawn(random, values) for name, values in API.requests[request].arguments.items()}
+        given = {name: draw_value(random, values) for name, values in API.requests[request].arguments.items()}
         earlier.append((state, orjson.dumps(state)))
         arguments, state = API.fill(state, request, given, number), API.copied(state)
         API.model(state, request, arguments, {"backup": "done", "consume": [number]}.get(request))

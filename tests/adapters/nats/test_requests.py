@@ -38,7 +38,7 @@ def test_a_copy_has_what_its_origin_had(tmp_path: Path) -> None:
         *every("publish", **{**PUBLISH, "subject": "b"}),
         objects=objects,
     )
-    assert result.wrong == [], result.trace
+    assert result.failures == [], result.trace
     assert (result.made, result.judged) == (3, 3), result.trace
 
 
@@ -57,7 +57,7 @@ def test_an_earlier_backup_brings_back_a_deleted_message(tmp_path: Path) -> None
         objects=[STREAM],
         copies=2,
     )
-    assert result.wrong == [], result.trace
+    assert result.failures == [], result.trace
     assert (result.made, result.judged) == (2, 2), result.trace
     assert [line for line in result.trace if "restore {'earlier': True} -> done" in line], result.trace
 
@@ -71,7 +71,7 @@ def test_the_copy_of_a_restored_stream_has_each_message_once(tmp_path: Path) -> 
         *(part for step in [*steps, steps[0]] for part in (step, {**step, "object": 1}, {"fault": "wait"})),
         objects=[{**STREAM, "copy": "source"}, {**STREAM, "copy": "mirror"}],
     )
-    assert result.wrong == [], result.trace
+    assert result.failures == [], result.trace
     assert (result.made, result.judged) == (2, 2), result.trace
 
 
@@ -111,6 +111,6 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         objects=[STREAM],
         copies=2,
     )
-    assert result.wrong == [], result.trace
+    assert result.failures == [], result.trace
     assert (result.made, result.judged) == (2, 2), result.trace
     assert [line for line in result.trace if " consume " in line and "-> [2, 3, 4, 5, 6]" in line], result.trace

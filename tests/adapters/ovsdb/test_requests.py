@@ -45,6 +45,6 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
     steps = [*every_request("ovsdb"), insert, add, {**insert, "arguments": {"row": "b"}}, move]
     faults = [{"fault": "cut", "node": "follower"}, {"fault": "heal"}, {"fault": "compact"}, {"fault": "roll"}]
     result = played(tmp_path, "ovsdb", None, *steps, *faults, *steps, copies=2, calm=True)
-    assert result.wrong == [], result.trace
+    assert result.failures == [], result.trace
     assert (result.made, result.judged) == (2, 2), result.trace
     assert [line for line in result.trace if " move " in line and "[1, 1]" in line]

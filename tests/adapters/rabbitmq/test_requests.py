@@ -31,6 +31,6 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
         objects=[{"max_length": None}, {"max_length": 10}],
         calm=True,
     )
-    assert result.wrong == [], result.trace
+    assert result.failures == [], result.trace
     assert (result.made, result.judged) == (2, 2), result.trace
     assert [line for line in result.trace if " get " in line and "-> 13." in line], result.trace

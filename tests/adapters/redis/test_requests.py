@@ -25,7 +25,7 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
     half = len(steps) // 2
     faults = [{"fault": "cut", "node": "follower"}, {"fault": "heal"}, {"fault": "restart-all"}]
     result = played(tmp_path, "redis", None, *steps[:half], *faults, *steps[half:], copies=2)
-    assert result.wrong == []
+    assert result.failures == []
     assert (result.made, result.judged) == (2, 2)
     assert not [line for line in result.trace if "unknown after" in line or "ERR" in line]
 

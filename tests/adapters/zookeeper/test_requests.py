@@ -24,7 +24,7 @@ def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
     ]
     faults = [{"fault": "cut", "node": "follower"}, {"fault": "heal"}, {"fault": "restart-all"}]
     result = played(tmp_path, "zookeeper", None, *steps, *faults, *steps, copies=2, calm=True)
-    assert result.wrong == [], result.trace
+    assert result.failures == [], result.trace
     assert (result.made, result.judged) == (2, 2), result.trace
     for done in (" both ", "'ephemeral': True", " end_session "):
         assert [line for line in result.trace if done in line and "-> done" in line], done

@@ -12,6 +12,9 @@ from raftmon.driver.releases import upgrade
 from raftmon.driver.releases.upgrade import judge_stage, stages, stages_with_a_past
 from raftmon.driver.run.faults.registry import fault_kind, random_faults
 from raftmon.driver.run.faults.schedule import plan_faults
+from raftmon.driver.search.api.findings import FindingKind
+from raftmon.driver.search.api.program import program_of
+from raftmon.driver.search.api.records import ApiSearchResult, OpenFailure
 from raftmon.setup.binaries.servers import resolve
 
 NODES = ("n1", "n2", "n3")
@@ -90,34 +93,33 @@ class _Pool:
         pass
 
 
-RESULT = {"found": [], "vanished": [], "unconfirmed": [], "failed": [], "interrupted": False, "programs": 9}
-
-
-def _searched(given, **more):
+def _searched(given, _listener, **more):
     """Instead of a search; it has the releases that the command was given."""
-    assert (given.server, given.minutes, given.only) == ("etcd@3.5.30", 2.0, "api")
+    assert (given.server, given.minutes) == ("etcd@3.5.30", 2.0)
     assert given.upgrade_to == "etcd@3.5.36"
     assert given.output.parent == given.store  # not in the user's folder
-    return SimpleNamespace(value=RESULT | more)
+    return ApiSearchResult(server=given.server, seed=given.seed, programs=9, **more)
 
 
 def _found(*faults):
     steps = [{"request": "put"}, *({"fault": kind, "node": "leader"} for kind in faults)]
-    return {"kind": "nodes differ", "text": "n1 lacks a", "file": "found.py", "program": {"steps": steps}}
+    return SimpleNamespace(
+        kind="nodes differ", text="n1 lacks a", file="found.py", program=program_of({"steps": steps})
+    )
 
 
 @pytest.mark.parametrize(
     ("result", "answer", "why"),
     [
         ({}, "safe", "9 programs"),
-        ({"found": [_found("kill", "upgrade")]}, "not safe", "nodes differ: n1 lacks a"),
-        ({"found": [_found("kill")]}, "safe", "9 programs"),  # the old version has it alone, too
-        ({"vanished": ["program 3: n1 lacks a"]}, "not known", "program 3"),
+        ({"findings": [_found("kill", "upgrade")]}, "not safe", "nodes differ: n1 lacks a"),
+        ({"findings": [_found("kill")]}, "safe", "9 programs"),  # the old version has it alone, too
+        ({"vanished": [OpenFailure(FindingKind.DIFFER, "program 3: n1 lacks a")]}, "not known", "program 3"),
         ({"interrupted": True}, "not known", "interrupted"),
     ],
 )
 def test_a_program_counts_only_if_it_needs_a_node_of_the_new_version(pool, monkeypatch, tmp_path, result, answer, why):
-    monkeypatch.setattr(upgrade_check, "search_programs", lambda given: _searched(given, **result))
+    monkeypatch.setattr(upgrade_check, "search_api", lambda *given: _searched(*given, **result))
     command = ["--from", "etcd@3.5.30", "--to", "etcd@3.5.36", "--store", str(tmp_path)]
     found = upgrade_check.played_programs("etcd", upgrade_check.parser().parse_args(command))
     assert found["answer"] == answer
@@ -130,7 +132,7 @@ def pool(monkeypatch):
     monkeypatch.setattr(_Pool, "faults", {})
     monkeypatch.setattr(upgrade, "LocalWorkers", _Pool)
     monkeypatch.setattr(upgrade_check, "check_cells", list)
-    monkeypatch.setattr(upgrade_check, "search_programs", _searched)
+    monkeypatch.setattr(upgrade_check, "search_api", _searched)
     monkeypatch.setattr(two_servers, "with_server", lambda system, spec, options: {"server": f"/{spec}"})
     versions = {"etcd": "3.4.23"}
     monkeypatch.setattr(

@@ -10,9 +10,9 @@ from types import SimpleNamespace
 from typing import Any
 
 from raftmon.adapters.capabilities import Leadership
-from raftmon.driver.search.api.executor import PlayedProgram, ProgramRun
+from raftmon.driver.search.api.executor import ProgramResult, ProgramRun
 from raftmon.driver.search.api.faults import Nodes
-from raftmon.driver.search.api.findings import FindingKind, Wrong
+from raftmon.driver.search.api.findings import Failure, FindingKind
 from raftmon.driver.search.api.program import Program
 from raftmon.search import Api, ApiObject, NotDone, RequestKind
 from raftmon.setup.topology import Host, Topology
@@ -170,10 +170,13 @@ class LossyPlayers:
         self._numbers: Iterator[int] = itertools.count()
         self.programs: list[Program] = []
 
-    def play(self, program: Program, patience_s: float | None = None, keep: Path | None = None) -> PlayedProgram:
+    def play(self, program: Program, patience_s: float | None = None, keep: Path | None = None) -> ProgramResult:
         self.programs.append(program)
         cluster = LossyCluster(self._folder / str(next(self._numbers)), self._fault, after_delete=self._after_delete)
         return ProgramRun(program, Nodes(cluster, LossyApi(cluster)), "p", 0.05).play()
+
+    def cancel(self) -> None:
+        """Programs in memory end by themselves."""
 
 
 class NeedsMany(LossyPlayers):
@@ -181,7 +184,7 @@ class NeedsMany(LossyPlayers):
 
     def play(self, program, patience_s=None, keep=None):
         shows = sum(getattr(step, "request", "") == "put" for step in program.steps) >= 7
-        return PlayedProgram([Wrong(FindingKind.LOST, "gone", 0)] * shows, objects=1, made=1)
+        return ProgramResult([Failure(FindingKind.LOST, "gone", 0)] * shows, objects=1, made=1)
 
 
 class Ticks:

@@ -8,12 +8,18 @@ from random import Random
 
 import pytest
 
-from raftmon.driver.search.api.causes import Recurrence, cause_of, known_as, known_faults
-from raftmon.driver.search.api.findings import FindingKind, Sign, Wrong
-from raftmon.driver.search.api.generator import ProgramDrawer
+from raftmon.driver.analysis.diagnosis.known_bugs import Symptoms, recognize
+from raftmon.driver.search.api.causes import Recurrence, cause_of, known_faults, rank_signatures
+from raftmon.driver.search.api.findings import Failure, FailureSignature, FindingKind
+from raftmon.driver.search.api.generator import ProgramGenerator
 from raftmon.driver.search.api.program import FaultStep, Program, RequestStep, program_of
 from raftmon.driver.search.api.spec_loader import declared_api
 from tests.driver.search.api.lossy import LossyApi, LossyCluster
+
+
+def known_as(cause, known) -> str | None:
+    matches = recognize(Symptoms("any", case=cause), rank_signatures("any", cause, known))
+    return matches[0].bug if matches else None
 
 
 def test_a_cause_is_avoided_by_the_value_that_it_needs_or_by_its_request(tmp_path: Path) -> None:
@@ -89,7 +95,7 @@ def test_a_cause_is_avoided_inside_transactions_too() -> None:
         return any(cause.covers(one) and cause.odd <= one.odd for one in causes)
 
     for _ in range(100):
-        program = ProgramDrawer(api, random).program({})
+        program = ProgramGenerator(api, random).program({})
         had += has(program)
         assert not has(cause.avoided(api, program, random))
     assert had > 30
@@ -105,18 +111,21 @@ def test_every_known_program_names_what_its_control_lacks() -> None:
 
 
 def test_another_wrong_response_is_another_finding() -> None:
-    def response(text: str) -> Wrong:
-        return Wrong(FindingKind.RESPONSE, f"put {{'key': 'a'}} returned {text}; documented is []", 0)
+    def response(text: str) -> Failure:
+        return Failure.from_text(FindingKind.RESPONSE, f"put {{'key': 'a'}} returned {text}; documented is []")
 
     lease = response("['no', 'requested lease not found']")
     old, older = response("[223, [['a', '3.']]]"), response("[7, []]")
-    assert old.sign.fits(older)
-    assert not old.sign.fits(lease)
-    assert Sign(FindingKind.RESPONSE).fits(lease)
-    one, lost = Wrong(FindingKind.DIFFER, "1 cell differs on n1 and n2"), Wrong(FindingKind.LOST, "1 of 2 cells")
-    several = Wrong(FindingKind.DIFFER, "3 cells differ on n1 and n2")
-    assert (several.sign.fits(lost), several.sign.fits(one)) == (True, True)
-    assert (one.sign.fits(lost), one.sign.fits(several)) == (False, False)
+    assert old.signature.fits(older)
+    assert not old.signature.fits(lease)
+    assert FailureSignature(FindingKind.RESPONSE).fits(lease)
+    one, lost = (
+        Failure.from_text(FindingKind.DIFFER, "1 cell differs on n1 and n2"),
+        Failure(FindingKind.LOST, "1 of 2 cells"),
+    )
+    several = Failure.from_text(FindingKind.DIFFER, "3 cells differ on n1 and n2")
+    assert (several.signature.fits(lost), several.signature.fits(one)) == (True, True)
+    assert (one.signature.fits(lost), one.signature.fits(several)) == (False, False)
 
 
 def test_any_setting_that_a_new_topic_inherits_is_the_known_bug() -> None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from concurrent.futures import CancelledError, ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from raftmon.driver.search.api.dask_pool import FarPlayers
 from raftmon.driver.search.api.program import program_of
+from raftmon.driver.search.api.worker import ProgramRunner
+from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.trials.pools import dask_workers
 from raftmon.setup.util.waiting import until
 
@@ -18,19 +20,19 @@ def _folders(dask_worker: object) -> list[str]:
 
 
 @pytest.mark.sandbox
-def test_a_worker_keeps_several_clusters_until_the_search_ends(tmp_path: Path) -> None:
+def test_a_worker_keeps_several_clusters_until_the_search_ends(tmp_path: Path, monkeypatch, pytestconfig) -> None:
+    monkeypatch.syspath_prepend(pytestconfig.rootpath)  # the worker imports ``_folders``
     write = {"request": "write", "arguments": {"key": "a", "value": 1}}
     program = program_of({"steps": [write, {"fault": "restart"}, write]})
-    first = {"system": "pysyncobj", "server": None, "options": {}}
     with dask_workers("local:1", print) as pool, ThreadPoolExecutor(2) as both:
         assert pool is not None
-        with FarPlayers(first, tmp_path, 2, pool.client) as players:
+        with closing(ProgramRunner(Subject("pysyncobj"), tmp_path, 2, pool.client)) as players:
             for _ in range(2):
                 played = list(both.map(players.play, [program] * 2))
-                assert [(one.wrong, one.made) for one in played] == [([], 1)] * 2
-            assert len({one.process._name for one in players._all}) == 2
+                assert [(one.failures, one.made) for one in played] == [([], 1)] * 2
+            assert players.pool.starts == 2
             running = both.submit(players.play, program)
-            players.end()
+            players.cancel()
             with pytest.raises(CancelledError):  # an interruption is no finding
                 running.result()
         assert until(lambda: not any(pool.client.run(_folders).values()), 20)

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from raftmon.driver.search.api import executor, faults
-from raftmon.driver.search.api.executor import PlayedProgram, ProgramRun
+from raftmon.driver.search.api.executor import ProgramResult, ProgramRun
 from raftmon.driver.search.api.faults import Nodes
-from raftmon.driver.search.api.findings import FindingKind, Sign
+from raftmon.driver.search.api.findings import FailureSignature, FindingKind
 from raftmon.driver.search.api.program import FaultStep, program_of
 from raftmon.search import Overtaken
 from raftmon.setup.errors import InputError
@@ -24,7 +24,7 @@ GET = {"request": "get", "arguments": {"key": "a"}}
 RESTART = {"fault": "restart", "node": "n2"}
 
 
-def played(cluster: LossyCluster, *steps: dict[str, Any], **more: Any) -> PlayedProgram:
+def played(cluster: LossyCluster, *steps: dict[str, Any], **more: Any) -> ProgramResult:
     api = LossyApi(cluster)
     program = program_of({"steps": list(steps), "objects": [{"colour": "red"}], **more}, api.requests)
     return ProgramRun(program, Nodes(cluster, api), "p").play()
@@ -32,7 +32,7 @@ def played(cluster: LossyCluster, *steps: dict[str, Any], **more: Any) -> Played
 
 def test_a_right_cluster_is_silent(tmp_path: Path) -> None:
     found = played(LossyCluster(tmp_path), PUT, GET, RESTART, DELETE, {"fault": "cut"}, PUT, {"fault": "heal"}, GET)
-    assert (found.wrong, found.judged, found.made) == ([], 1, 1)
+    assert (found.failures, found.judged, found.made) == ([], 1, 1)
     assert any("restart n2 (leader: n1)" in line for line in found.trace)
 
 
@@ -49,7 +49,7 @@ def test_an_alarm_ends_the_wait_for_a_node_and_the_program(tmp_path, monkeypatch
     monkeypatch.setattr(faults, "_SETTLE_S", math.inf)
     monkeypatch.setattr(LossyApi, "ready", lambda *_: False)
     found = played(LossyCluster(tmp_path / "slow"), PUT, {"fault": fault}, GET)
-    assert {one.kind for one in found.wrong} == {FindingKind.ALARM}
+    assert {one.kind for one in found.failures} == {FindingKind.ALARM}
     assert not any("get" in line for line in found.trace)
 
 
@@ -63,19 +63,19 @@ def test_an_alarm_ends_the_wait_for_a_node_and_the_program(tmp_path, monkeypatch
 )
 def test_what_a_restart_does_wrong_is_found(tmp_path: Path, fault: str, kind: FindingKind, text: str) -> None:
     found = played(LossyCluster(tmp_path, fault), PUT, RESTART, copies=3)
-    assert {one.kind for one in found.wrong} == {kind}
-    assert text in found.wrong[0].text
-    assert found.hit(Sign(kind)) == ({None} if kind is FindingKind.ENDED else {0, 1, 2})
+    assert {one.kind for one in found.failures} == {kind}
+    assert text in found.failures[0].text
+    assert found.hit(FailureSignature(kind)) == ({None} if kind is FindingKind.ENDED else {0, 1, 2})
 
 
 def test_a_wrong_response_does_not_hide_a_wrong_watch_but_lost_data_explains_it(tmp_path, monkeypatch) -> None:
     observer = SimpleNamespace(wrong=lambda: ["an event came twice"], close=lambda: None)
     monkeypatch.setattr(LossyApi, "observe", lambda *_: observer)
     found = played(LossyCluster(tmp_path / "loses", "forget"), PUT, RESTART)
-    assert [one.kind for one in found.wrong] == [FindingKind.LOST]
+    assert [one.kind for one in found.failures] == [FindingKind.LOST]
     monkeypatch.setattr(LossyClient, "ask", lambda *_: "never written")
     found = played(LossyCluster(tmp_path / "invents"), GET)
-    assert [one.kind for one in found.wrong] == [FindingKind.RESPONSE, FindingKind.HISTORY]
+    assert [one.kind for one in found.failures] == [FindingKind.RESPONSE, FindingKind.HISTORY]
 
 
 def test_no_fault_waits_for_a_node_that_ended_by_itself(tmp_path: Path) -> None:
@@ -95,7 +95,7 @@ def test_no_fault_waits_for_the_others_when_a_node_has_ended_by_itself(tmp_path,
 
 def test_a_program_ends_when_a_node_has_ended_by_itself(tmp_path: Path) -> None:
     found = played(LossyCluster(tmp_path, "end"), PUT, RESTART, GET)
-    assert {one.kind for one in found.wrong} == {FindingKind.ENDED}
+    assert {one.kind for one in found.failures} == {FindingKind.ENDED}
     assert not any("get" in line for line in found.trace)
 
 
@@ -108,7 +108,7 @@ def test_a_node_that_ends_when_its_data_are_read_is_found(tmp_path: Path, monkey
         raise ConnectionError
 
     monkeypatch.setattr(LossyApi, "contents", ends)
-    found = {one.kind for one in played(cluster, PUT).wrong}
+    found = {one.kind for one in played(cluster, PUT).failures}
     assert found == {FindingKind.ENDED, FindingKind.SILENT}
 
 
@@ -125,14 +125,14 @@ def test_a_node_that_runs_has_more_time_to_return_its_data_than_to_agree(tmp_pat
     monkeypatch.setattr(LossyApi, "patience_s", 0.0)
     api = LossyApi(cluster := LossyCluster(tmp_path))
     program = program_of({"steps": [PUT], "objects": [{"colour": "red"}]}, api.requests)
-    assert [one.kind for one in ProgramRun(program, Nodes(cluster, api), "p", hurried_s).play().wrong] == kinds
+    assert [one.kind for one in ProgramRun(program, Nodes(cluster, api), "p", hurried_s).play().failures] == kinds
 
 
 def test_a_node_that_never_returns_its_data_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(LossyApi, "contents", lambda *_: 1 / 0)
     monkeypatch.setattr(LossyApi, "patience_s", 0.0)
     monkeypatch.setattr(executor, "LONGEST_S", 0.2)
-    assert [one.kind for one in played(LossyCluster(tmp_path), PUT).wrong] == [FindingKind.SILENT]
+    assert [one.kind for one in played(LossyCluster(tmp_path), PUT).failures] == [FindingKind.SILENT]
 
 
 @pytest.mark.parametrize("fault", ["wipe", "replace", "upgrade"])
@@ -162,7 +162,7 @@ def test_a_node_comes_back_with_an_empty_disk_or_another_release(
 
     monkeypatch.setattr("raftmon.driver.run.faults.membership.MemberChanges", Changes)
     found = played(Renewing(tmp_path), PUT, {"fault": fault}, GET, other="etcd@3.7.4")
-    assert found.wrong == []
+    assert found.failures == []
     assert (
         did == {"wipe": ["wipe n3 3"], "replace": ["remove n1", "add n1"], "upgrade": ["upgrade n1 etcd@3.7.4"]}[fault]
     )
@@ -183,21 +183,22 @@ def test_requests_of_a_calm_program_wait_until_all_objects_are_served(tmp_path: 
     program = program_of({"steps": [PUT, {"fault": "restart-all"}, GET], "objects": [{"colour": "red"}], "calm": True})
     found = ProgramRun(program, Nodes(cluster, api), "p").play()
     asked = next(index for index, line in enumerate(found.trace) if " get " in line)
-    assert (found.wrong, api.looks > 5, "restart-all" in found.trace[asked - 1]) == ([], True, True)
+    assert (found.failures, api.looks > 5, "restart-all" in found.trace[asked - 1]) == ([], True, True)
     assert program_of(program.to_json()) == program
 
 
 def test_a_response_that_no_state_explains_is_found(tmp_path: Path) -> None:
     found = played(LossyCluster(tmp_path, "forget"), PUT, RESTART, GET)
-    assert found.wrong[0].kind is FindingKind.RESPONSE
-    assert "get {'key': 'a'} returned None; documented is 1" in found.wrong[0].text
+    assert found.failures[0].kind is FindingKind.RESPONSE
+    assert "get {'key': 'a'} returned None; documented is 1" in found.failures[0].text
+    assert found.failures[0].signature == FailureSignature(FindingKind.RESPONSE, "get None")
 
 
 def test_a_request_without_a_response_may_have_taken_effect_or_not(tmp_path: Path) -> None:
     for request in (PUT, DELETE):
         cluster = LossyCluster(tmp_path)
         cluster.silent_s = 1
-        assert played(cluster, request, GET, RESTART, GET).wrong == []
+        assert played(cluster, request, GET, RESTART, GET).failures == []
 
 
 def test_requests_after_one_without_a_response_were_never_sent(tmp_path: Path) -> None:
@@ -208,7 +209,7 @@ def test_requests_after_one_without_a_response_were_never_sent(tmp_path: Path) -
     for held, wrong in (("1", []), ("3", [FindingKind.OTHER])):
         cluster = Invents(tmp_path)
         cluster.held, cluster.silent_s = held, 1
-        assert [one.kind for one in played(cluster, {**PUT, "times": 3}).wrong] == wrong
+        assert [one.kind for one in played(cluster, {**PUT, "times": 3}).failures] == wrong
 
 
 def test_an_object_that_is_created_again_has_nothing_of_the_old_one(tmp_path: Path) -> None:
@@ -218,10 +219,12 @@ def test_an_object_that_is_created_again_has_nothing_of_the_old_one(tmp_path: Pa
     cluster = Remembers(tmp_path)
     api = LossyApi(cluster)
     program = program_of({"steps": [PUT, {"request": "recreate"}, PUT], "objects": [{"colour": "red"}]})
-    assert ProgramRun(program, Nodes(cluster, api), "p").play().wrong == []
+    assert ProgramRun(program, Nodes(cluster, api), "p").play().failures == []
     api.create = lambda _client, target: [keys.setdefault(target.name, {}) for keys in cluster.stores.values()]
     api.remove = lambda _client, _target: None
-    (wrong,) = ProgramRun(program_of({"steps": [PUT, {"request": "recreate"}]}), Nodes(cluster, api), "q").play().wrong
+    (wrong,) = (
+        ProgramRun(program_of({"steps": [PUT, {"request": "recreate"}]}), Nodes(cluster, api), "q").play().failures
+    )
     assert wrong.kind is FindingKind.BACK
 
 
@@ -260,7 +263,7 @@ def test_steps_after_the_end_of_a_node_count_as_skipped(tmp_path: Path) -> None:
 def test_nodes_that_are_not_compared_are_each_checked_with_the_model(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(LossyApi, "compared", ())
     other = {"request": "put", "arguments": {"key": "b", "size": 0}}
-    (wrong,) = played(LossyCluster(tmp_path, "lag"), PUT, other, RESTART).wrong
+    (wrong,) = played(LossyCluster(tmp_path, "lag"), PUT, other, RESTART).failures
     assert (wrong.kind, wrong.text[:18]) == (FindingKind.LOST, "on n2, 1 of 2 cell")
 
 
@@ -268,7 +271,7 @@ def test_a_program_whose_time_is_over_is_checked_without_its_further_steps(tmp_p
     cluster = LossyCluster(tmp_path)
     program = program_of({"steps": [PUT, RESTART], "objects": [{"colour": "red"}]})
     found = ProgramRun(program, Nodes(cluster, LossyApi(cluster)), "p").play(steps_s=0.0)
-    assert (found.skipped, found.wrong, found.judged) == ([0, 1], [], 1)
+    assert (found.skipped, found.failures, found.judged) == ([0, 1], [], 1)
 
 
 def test_the_rest_is_restarted_without_the_node_that_is_away(tmp_path: Path) -> None:
@@ -292,11 +295,11 @@ def test_requests_may_have_a_gap_only_if_the_client_says_so(tmp_path, monkeypatc
     monkeypatch.setattr(LossyClient, "ask_many", all_but_the_first, raising=False)
     monkeypatch.setattr(LossyApi, "fill", by_turns)
     found = played(LossyCluster(tmp_path), {**PUT, "times": 2})
-    assert ([one.kind for one in found.wrong], found.judged) == (kinds, judged)
+    assert ([one.kind for one in found.failures], found.judged) == (kinds, judged)
 
 
 def test_a_wrong_value_is_compared_with_one_that_the_model_allows(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(LossyApi, "contents", lambda _self, _host, names: {one: {"a": ("x", None)} for one in names})
     cluster = LossyCluster(tmp_path)
     cluster.silent_s = 1
-    assert played(cluster, PUT).wrong[0].text.startswith("a is x, not 1")
+    assert played(cluster, PUT).failures[0].text.startswith("a is x, not 1")

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from raftmon.driver.search.api.generator import ProgramDrawer
+from raftmon.driver.search.api.generator import ProgramGenerator
 from raftmon.driver.search.api.program import FaultStep, program_of
 from raftmon.driver.search.api.spec_loader import declared_api
 from tests.driver.search.api.lossy import LossyApi, LossyCluster
@@ -15,14 +15,14 @@ from tests.driver.search.api.lossy import LossyApi, LossyCluster
 
 def test_the_same_seed_draws_the_same_program(tmp_path: Path) -> None:
     api = LossyApi(LossyCluster(tmp_path))
-    one, same, other = (ProgramDrawer(api, Random(seed)).program({}) for seed in (1, 1, 2))
+    one, same, other = (ProgramGenerator(api, Random(seed)).program({}) for seed in (1, 1, 2))
     assert one == same != other
     assert program_of(one.to_json(), api.requests) == one
 
 
 @pytest.mark.slow
 def test_a_node_that_is_far_behind_often_comes_back_to_restarted_ones() -> None:
-    drawer = ProgramDrawer(declared_api("etcd"), Random(1))
+    drawer = ProgramGenerator(declared_api("etcd"), Random(1))
     triples = [
         one
         for steps in (drawer.program({}).steps for _ in range(300))

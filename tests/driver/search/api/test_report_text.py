@@ -65,7 +65,7 @@ def test_the_rendered_report_shows_the_key_as_it_is(key: str, tmp_path: Path, mo
         f"PROGRAM = CONTROL = {program!r}\n"
     )
     monkeypatch.setattr(report, "resolve", lambda _spec: SimpleNamespace(system="etcd", version="3", path=tmp_path))
-    monkeypatch.setattr(report, "run_script", lambda text, _server: report.RanScript(text, key, True, True))
+    monkeypatch.setattr(report, "run_script", lambda text, _server: report.ScriptRun(text, key, True, True))
     report.write_report(tmp_path / "r.md", load_scenario(str(tmp_path / "keys.py")), "etcd", {}, f"{key} is lost")
 
     blocks = MarkdownIt().enable("strikethrough").parse((tmp_path / "r.md").read_text())

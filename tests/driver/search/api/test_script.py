@@ -16,7 +16,7 @@ from raftmon.driver.search.api import report as script
 from raftmon.driver.search.api.causes import is_private, known_faults
 from raftmon.driver.search.api.findings import FindingKind
 from raftmon.driver.search.api.program import program_of
-from raftmon.driver.search.api.report import MOST_LINES, RanScript, check_scenario_report, run_script, script_of
+from raftmon.driver.search.api.report import MOST_LINES, ScriptRun, check_scenario_report, run_script, script_of
 from raftmon.driver.search.api.spec_loader import declared_api
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
@@ -207,7 +207,7 @@ def test_a_report_says_what_the_script_printed_and_whether_to_publish(
 ) -> None:
     binary = SimpleNamespace(system="nats", version="2.15.3", path=tmp_path)
     monkeypatch.setattr(report, "resolve", lambda _spec: binary)
-    monkeypatch.setattr(script, "run_script", lambda text, _server: RanScript(text, "8 of 8 are wrong", True, True))
+    monkeypatch.setattr(script, "run_script", lambda text, _server: ScriptRun(text, "8 of 8 are wrong", True, True))
     api = declared_api("nats")
     known = next(iter(known_faults("nats")))
     restoring = program_of({"steps": [{"request": "restore"}]})
@@ -223,7 +223,7 @@ def test_a_report_says_what_the_script_printed_and_whether_to_publish(
     assert "| nats@2.15.3 | 8 of 8 |" in text
     assert "The script showed the bug." in text
     for finished, said in ((True, "may be a race"), (False, "The script failed before it had a result.")):
-        monkeypatch.setattr(script, "run_script", lambda text, _server, end=finished: RanScript(text, "", False, end))
+        monkeypatch.setattr(script, "run_script", lambda text, _server, end=finished: ScriptRun(text, "", False, end))
         report.write_report(tmp_path / "r.md", own, "nats@2.15.3", {}, "seen")
         text = (tmp_path / "r.md").read_text()
         assert said in text

@@ -9,11 +9,11 @@ from random import Random
 
 import pytest
 
-from raftmon.driver.search.api.executor import PlayedProgram
-from raftmon.driver.search.api.findings import FindingKind, Sign, Wrong
+from raftmon.driver.search.api.executor import ProgramResult
+from raftmon.driver.search.api.findings import Failure, FailureSignature, FindingKind
 from raftmon.driver.search.api.program import FaultStep, Program, RequestStep
 from raftmon.driver.search.api.shrink_passes import combined, simpler, with_plain_faults
-from raftmon.driver.search.api.shrinker import SHORT, Shrinker, merged
+from raftmon.driver.search.api.shrinker import SHORT, ProgramShrinker, merged
 from raftmon.driver.search.api.spec_loader import declared_api
 from tests.driver.search.api.lossy import LossyApi, LossyCluster, LossyPlayers, Ticks
 
@@ -33,25 +33,24 @@ def test_a_program_gets_plainer(tmp_path: Path) -> None:
     arguments = {"key": "c", "size": 10}
     steps = (RequestStep("put", arguments, 5), FaultStep("flap", "leader", 0.3))
     players = LossyPlayers(tmp_path, "forget")
-    shrinker = Shrinker(LossyApi(LossyCluster(tmp_path)), Random(1), players.play, 2, Ticks())
+    shrinker = ProgramShrinker(LossyApi(LossyCluster(tmp_path)), Random(1), players.play, 2, Ticks())
     program = Program((*steps, RequestStep("get", {"key": "a"})), ({"colour": "blue"},), settings={"fast": "yes"})
-    short = shrinker.shrink(program, Sign(FindingKind.LOST), 400)
+    short = shrinker.shrink(program, FailureSignature(FindingKind.LOST), 400)
     assert (short.objects, short.settings) == (({"colour": "red"},), {})
     assert list(map(str, short.steps)) == ["put key=a size=0", "restart all"]
     assert not list(simpler(LossyApi(LossyCluster(tmp_path)), short))
 
 
 def test_changes_that_succeed_in_one_run_are_combined_in_the_next() -> None:
-    def play(one: Program) -> PlayedProgram:
+    def play(one: Program) -> ProgramResult:
         alone = [one.alone(number, 1) for number in range(len(one.objects))]
         shows = [n for n, its in enumerate(alone) if len(its.steps) == 3 and its.objects[0]["discard"] == "new"]
-        return PlayedProgram([Wrong(FindingKind.LOST, "", number) for number in shows])
+        return ProgramResult([Failure(FindingKind.LOST, "", number) for number in shows])
 
     shape = {"replicas": 1, "max_msgs": 5, "max_msgs_per_subject": 10, "discard": "new", "copy": "mirror"}
     publish = RequestStep("publish", {"subject": "a"}, 5)
-    shrinker = Shrinker(declared_api("nats"), Random(1), play, 1, Ticks())
-    shrinker._program, shrinker._sign = Program((publish,) * 3, (shape,)), Sign(FindingKind.LOST)
-    short = shrinker._plainer(400)
+    shrinker = ProgramShrinker(declared_api("nats"), Random(1), play, 1, Ticks())
+    short = shrinker.simplify(Program((publish,) * 3, (shape,)), FailureSignature(FindingKind.LOST), 400)
     assert [name for name, value in short.objects[0].items() if value == shape[name]] == ["discard"]
     assert [step.times for step in short.steps] == [1, 1, 1]
     assert shrinker.plays < 7  # seven changes succeed
@@ -82,8 +81,8 @@ def test_the_requests_in_a_transaction_get_plainer_too() -> None:
 def test_a_finding_that_no_shorter_program_shows_takes_a_quarter_of_the_time(tmp_path: Path) -> None:
     steps = tuple(RequestStep("put", {"key": "a"}) for _ in range(9))
     clock = Ticks()
-    shrinker = Shrinker(LossyApi(LossyCluster(tmp_path)), Random(1), lambda _one: PlayedProgram(), 1, clock)
-    assert shrinker.shrink(Program(steps, ({"colour": "red"},)), Sign(FindingKind.LOST), 400).steps == steps
+    shrinker = ProgramShrinker(LossyApi(LossyCluster(tmp_path)), Random(1), lambda _one: ProgramResult(), 1, clock)
+    assert shrinker.shrink(Program(steps, ({"colour": "red"},)), FailureSignature(FindingKind.LOST), 400).steps == steps
     assert 100 <= clock() < 110
 
 
@@ -91,13 +90,13 @@ def test_a_finding_that_no_shorter_program_shows_takes_a_quarter_of_the_time(tmp
 def test_reads_are_left_out_first_unless_a_response_is_wrong(tmp_path: Path, kind: FindingKind, first: bool) -> None:
     tried: list[Program] = []
 
-    def play(one: Program) -> PlayedProgram:
+    def play(one: Program) -> ProgramResult:
         tried.append(one)
-        return PlayedProgram()
+        return ProgramResult()
 
     steps = tuple(RequestStep(name, {"key": "a"}) for name in ("get", "put") * 20)
-    shrinker = Shrinker(LossyApi(LossyCluster(tmp_path)), Random(1), play, 1, Ticks())
-    shrinker.shrink(Program(steps, ({"colour": "red"},)), Sign(kind), 100)
+    shrinker = ProgramShrinker(LossyApi(LossyCluster(tmp_path)), Random(1), play, 1, Ticks())
+    shrinker.shrink(Program(steps, ({"colour": "red"},)), FailureSignature(kind), 100)
     left = Counter(step.request for one in tried[:10] for step in one.steps if isinstance(step, RequestStep))
     assert (left["get"] < left["put"] / 2) is first
 
@@ -108,14 +107,14 @@ def shrunk(seed: int, rate: float) -> tuple[Program, int]:
     grant = RequestStep("grant", {"slot": 1, "ttl_s": 2, "negative": True})
     others = [RequestStep("revoke", {"lease": 0})] * 29
 
-    def play(one: Program) -> PlayedProgram:
+    def play(one: Program) -> ProgramResult:
         negative = any(step.arguments.get("negative") for step in one.steps if isinstance(step, RequestStep))
         shows = negative and one.faults and random.random() < rate
-        return PlayedProgram([Wrong(FindingKind.DIFFER, "", 0)] if shows else [])
+        return ProgramResult([Failure(FindingKind.DIFFER, "", 0)] if shows else [])
 
-    shrinker = Shrinker(api, random, play, 1, Ticks())
+    shrinker = ProgramShrinker(api, random, play, 1, Ticks())
     program = Program((*others, grant, *others, FaultStep("flap")))
-    return shrinker.shrink(program, Sign(FindingKind.DIFFER), 400), shrinker.plays
+    return shrinker.shrink(program, FailureSignature(FindingKind.DIFFER), 400), shrinker.plays
 
 
 @pytest.mark.slow
@@ -126,13 +125,15 @@ def test_a_race_gets_short() -> None:
 def test_simpler_faults_that_never_show_a_finding_are_soon_tried_seldom() -> None:
     tried: list[Program] = []
 
-    def play(one: Program) -> PlayedProgram:
+    def play(one: Program) -> ProgramResult:
         tried.append(one)
         shows = len(one.steps) > 50 and FaultStep("restart-rest") in one.faults
-        return PlayedProgram([Wrong(FindingKind.HISTORY, "")] if shows else [])
+        return ProgramResult([Failure(FindingKind.HISTORY, "")] if shows else [])
 
     program = Program((FaultStep("restart-rest"), *[RequestStep("revoke", {"lease": 0})] * 59))
-    Shrinker(declared_api("etcd"), Random(1), play, 1, Ticks()).shrink(program, Sign(FindingKind.HISTORY), 400, 70)
+    ProgramShrinker(declared_api("etcd"), Random(1), play, 1, Ticks()).shrink(
+        program, FailureSignature(FindingKind.HISTORY), 400, 70
+    )
     assert 0 < sum(FaultStep("restart-all") in one.faults for one in tried[:70]) < 15
 
 

@@ -11,11 +11,13 @@ from types import SimpleNamespace
 import pytest
 
 from raftmon.driver.search.api.causes import KnownFault, cause_of
-from raftmon.driver.search.api.executor import PlayedProgram
-from raftmon.driver.search.api.findings import FindingKind, Wrong
+from raftmon.driver.search.api.executor import ProgramResult
+from raftmon.driver.search.api.findings import Failure, FindingKind
 from raftmon.driver.search.api.program import FaultStep, Program, RequestStep, program_of
-from raftmon.driver.search.api.triage import Confirmation, Confirmer, FoundProgram
+from raftmon.driver.search.api.records import FoundProgram
+from raftmon.driver.search.engine.records import Dismissal
 from tests.driver.search.api.lossy import LossyApi, LossyCluster, LossyPlayers, NeedsMany, Ticks
+from tests.driver.search.api.sessions import REPORTED, Triager
 
 
 class FaultyAfterDelete(LossyPlayers):
@@ -36,12 +38,12 @@ def test_where_objects_are_not_separate_any_of_them_may_have_caused_a_finding(tm
     api, keep = LossyApi(LossyCluster(tmp_path)), tmp_path / "findings"
     api.separate = False
     reported: list[FoundProgram] = []
-    confirmer = Confirmer(
+    triager = Triager(
         api, FaultyAfterDelete(tmp_path, "forget"), Random(1), lambda _: None, reported.append, 60, clock=Ticks()
     )
     put, delete = RequestStep("put", {"key": "a", "size": 0}), RequestStep("delete", {"key": "b"}, object=1)
     program = Program((put, delete, FaultStep("restart")), ({"colour": "red"}, {"colour": "red"}))
-    assert confirmer.confirm(1, program, Wrong(FindingKind.LOST, "gone", 0), 1.0, keep) is Confirmation.REPORTED
+    assert triager.confirm(1, program, Failure(FindingKind.LOST, "gone", 0), 1.0, keep) is REPORTED
     assert {step.request for step in reported[0].program.steps if isinstance(step, RequestStep)} == {"put", "delete"}
     assert reported[0].without == "delete key=b"
 
@@ -49,32 +51,32 @@ def test_where_objects_are_not_separate_any_of_them_may_have_caused_a_finding(tm
 def test_a_node_that_ends_is_no_earlier_loss_though_it_needs_the_same_requests(tmp_path: Path) -> None:
     (tmp_path / "findings").mkdir()
     api, found = LossyApi(LossyCluster(tmp_path)), list[FoundProgram]()
-    confirmer = Confirmer(
+    triager = Triager(
         api, FaultyAfterDelete(tmp_path, "end"), Random(1), lambda _: None, found.append, 60, clock=Ticks()
     )
     put, delete = RequestStep("put", {"key": "a", "size": 0}), RequestStep("delete", {"key": "a"})
     program = Program((put, delete, FaultStep("restart")), ({"colour": "red"},))
-    confirmer.aside = [cause_of(api, program, FindingKind.LOST)]
-    wrong = Wrong(FindingKind.ENDED, "n1 ended by itself")
-    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path / "findings") is Confirmation.REPORTED
+    triager.found_causes = [cause_of(api, program, FindingKind.LOST)]
+    wrong = Failure(FindingKind.ENDED, "n1 ended by itself")
+    assert triager.confirm(1, program, wrong, 1.0, tmp_path / "findings") is REPORTED
     assert found[0].kind is FindingKind.ENDED
 
 
 def test_the_object_that_ends_a_node_is_found_by_bisection(tmp_path: Path) -> None:
     players, api = FaultyAfterDelete(tmp_path, "end"), LossyApi(LossyCluster(tmp_path))
     players.clusters, confirmed_after, found = 1, [], []
-    confirmer = Confirmer(
+    triager = Triager(
         api,
         players,
         Random(1),
-        lambda _: confirmed_after.append(len(players.programs)),
+        lambda text: text.startswith("confirmed") and confirmed_after.append(len(players.programs)),
         found.append,
         60,
         clock=Ticks(),
     )
     asks = [RequestStep("delete" if number == 6 else "put", {"key": "a"}, object=number) for number in range(8)]
     program = Program((*asks, FaultStep("restart")), ({"colour": "red"},) * 8)
-    assert confirmer.confirm(1, program, Wrong(FindingKind.ENDED, "n1"), 1.0, tmp_path) is Confirmation.REPORTED
+    assert triager.confirm(1, program, Failure(FindingKind.ENDED, "n1"), 1.0, tmp_path) is REPORTED
     assert confirmed_after[0] <= 6  # one object after another takes 13 runs
     assert found[0].without == "delete key=a"
 
@@ -88,24 +90,24 @@ def test_if_the_plain_program_does_not_show_a_finding_again_the_short_one_is_rep
         def play(self, program, patience_s=None, keep=None):
             sizes = [(one.object, one.arguments["size"]) for one in program.steps if isinstance(one, RequestStep)]
             shown = {number for number, size in sizes if program.faults and (size or len(program.objects) > 1)}
-            return PlayedProgram([Wrong(FindingKind.LOST, "gone", number) for number in shown], objects=8, made=8)
+            return ProgramResult([Failure(FindingKind.LOST, "gone", number) for number in shown], objects=8, made=8)
 
     api, found = LossyApi(LossyCluster(tmp_path)), list[FoundProgram]()
-    confirmer = Confirmer(api, NeedsTime(), Random(1), print, found.append, 600, clock=Ticks())
+    triager = Triager(api, NeedsTime(), Random(1), print, found.append, 600, clock=Ticks())
     put = RequestStep("put", {"key": "a", "size": 10})
     program = Program((*[put] * 20, FaultStep("restart-all")), ({"colour": "blue"},))
-    assert confirmer.confirm(1, program, Wrong(FindingKind.LOST, "", 0), 1, tmp_path) is Confirmation.REPORTED
+    assert triager.confirm(1, program, Failure(FindingKind.LOST, "", 0), 1, tmp_path) is REPORTED
     assert found[0].program.steps == (put, FaultStep("restart-all"))
 
 
 def test_of_a_long_finding_only_what_its_control_lacks_is_avoided(tmp_path: Path) -> None:
     """With no time to make it short, it still has requests that it does not need."""
     players, api = LossyPlayers(tmp_path, "forget", after_delete=True), LossyApi(LossyCluster(tmp_path))
-    confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 0, clock=Ticks())
+    triager = Triager(api, players, Random(1), lambda _: None, lambda _: None, 0, clock=Ticks())
     put, get, delete = (RequestStep(name, {"key": "a"}) for name in ("put", "get", "delete"))
     program = Program((put, get, get, delete, put, get, FaultStep("restart")), ({"colour": "red"},))
-    assert confirmer.confirm(1, program, Wrong(FindingKind.LOST, "", 0), 1, tmp_path) is Confirmation.REPORTED
-    assert [one.requests for one in confirmer.aside] == [{"delete"}]
+    assert triager.confirm(1, program, Failure(FindingKind.LOST, "", 0), 1, tmp_path) is REPORTED
+    assert [one.requests for one in triager.found_causes] == [{"delete"}]
 
 
 @pytest.mark.slow
@@ -117,22 +119,22 @@ def test_a_finding_that_hardly_shows_again_waits_for_the_others(tmp_path: Path) 
 
     players, api = Racing(tmp_path), LossyApi(LossyCluster(tmp_path))
     players.clusters = 1
-    confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks(), patient=False)
+    triager = Triager(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks(), patient=False)
     program = Program((RequestStep("put", {"key": "a", "size": 0}), FaultStep("restart")), ({"colour": "red"},))
-    wrong = Wrong(FindingKind.LOST, "gone", 0)
-    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path).confirmed_s < math.inf
-    assert replace(confirmer, patient=True).confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.REPORTED
+    wrong = Failure(FindingKind.LOST, "gone", 0)
+    assert triager.confirm(1, program, wrong, 1.0, tmp_path).confirmed_at < math.inf
+    assert replace(triager, patient=True).confirm(1, program, wrong, 1.0, tmp_path) is REPORTED
 
 
 def test_after_the_end_nothing_is_repeated(tmp_path: Path) -> None:
     players, api = LossyPlayers(tmp_path), LossyApi(LossyCluster(tmp_path))
     players.clusters = 1
-    confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks(), until=0)
+    triager = Triager(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks(), deadline=0)
     program = Program((RequestStep("put", {"key": "a", "size": 0}), FaultStep("restart")), ({"colour": "red"},))
-    wrong = Wrong(FindingKind.LOST, "gone", 0)
-    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.LATE
+    wrong = Failure(FindingKind.LOST, "gone", 0)
+    assert triager.confirm(1, program, wrong, 1.0, tmp_path) is Dismissal.TIMED_OUT
     assert len(players.programs) <= 2  # the second one may have begun
-    assert replace(confirmer, until=math.inf).confirm(1, program, wrong, 1.0, tmp_path) is Confirmation.VANISHED
+    assert replace(triager, deadline=math.inf).confirm(1, program, wrong, 1.0, tmp_path) is Dismissal.NOT_REPRODUCED
 
 
 def test_a_finding_that_came_another_way_is_known_by_its_kind(tmp_path: Path) -> None:
@@ -143,9 +145,9 @@ def test_a_finding_that_came_another_way_is_known_by_its_kind(tmp_path: Path) ->
     fault = KnownFault("old", FindingKind.LOST, steps("delete", "put"), steps("put"), "delete")
     reported: list[FoundProgram] = []
     api = LossyApi(LossyCluster(tmp_path))
-    confirmer = Confirmer(api, FaultyAfterDelete(tmp_path, "forget"), Random(1), print, reported.append, 60, [fault])
-    found = confirmer.confirm(1, steps("put"), Wrong(FindingKind.LOST, "gone", 0), 1.0, tmp_path)
-    assert (found, [one.known for one in reported]) == (Confirmation.REPORTED, ["old"])
+    triager = Triager(api, FaultyAfterDelete(tmp_path, "forget"), Random(1), print, reported.append, 60, [fault])
+    found = triager.confirm(1, steps("put"), Failure(FindingKind.LOST, "gone", 0), 1.0, tmp_path)
+    assert (found, [one.known for one in reported]) == (Dismissal.KNOWN_BUG, ["old"])
 
 
 def test_a_known_fault_with_variants_of_two_kinds_is_reported_once(tmp_path: Path) -> None:
@@ -153,13 +155,13 @@ def test_a_known_fault_with_variants_of_two_kinds_is_reported_once(tmp_path: Pat
     program = Program((RequestStep("delete", {"key": "a"}),), ({"colour": "red"},))
 
     def play(one, *_):
-        return PlayedProgram([Wrong(kind, "wrong") for kind in kinds if one.steps], objects=1, made=1)
+        return ProgramResult([Failure(kind, "wrong") for kind in kinds if one.steps], objects=1, made=1)
 
     api, found = LossyApi(LossyCluster(tmp_path)), list[FoundProgram]()
     known = [KnownFault("old", kind, program, None, "") for kind in kinds]
-    confirmer = Confirmer(api, SimpleNamespace(clusters=1, play=play), Random(1), print, found.append, 60, known)
+    triager = Triager(api, SimpleNamespace(clusters=1, play=play), Random(1), print, found.append, 60, known)
     for kind in kinds:
-        assert replace(confirmer).confirm(1, program, Wrong(kind, "wrong"), 1.0, tmp_path) is Confirmation.REPORTED
+        assert triager.confirm(1, program, Failure(kind, "wrong"), 1.0, tmp_path) is Dismissal.KNOWN_BUG
     assert [one.known for one in found] == ["old"]
 
 
@@ -169,13 +171,13 @@ def test_an_argument_without_which_a_finding_comes_again_does_not_avoid_it(tmp_p
     api, players = LossyApi(LossyCluster(tmp_path)), LossyPlayers(tmp_path, "forget", after_delete=True)
     put, delete = RequestStep("put", {"key": "c", "size": 0}), RequestStep("delete", {"key": "b"})
     program = Program((put, delete, FaultStep("restart")), ({"colour": "red"},))
-    confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks())
-    confirmer.aside = [cause_of(api, program, FindingKind.LOST)]
-    assert confirmer.aside[0].odd == {("put", "key"), ("delete", "key")}
-    wrong = Wrong(FindingKind.LOST, "gone", 0)
-    assert confirmer.confirm(1, program, wrong, 1.0, tmp_path / "findings") is Confirmation.BEFORE
-    assert confirmer.aside[0].requests == {"delete"}
-    assert len(confirmer.aside[0].odd) == 1  # one of both keys must differ, or the delete leaves nothing to lose
+    triager = Triager(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks())
+    triager.found_causes = [cause_of(api, program, FindingKind.LOST)]
+    assert triager.found_causes[0].odd == {("put", "key"), ("delete", "key")}
+    wrong = Failure(FindingKind.LOST, "gone", 0)
+    assert triager.confirm(1, program, wrong, 1.0, tmp_path / "findings") is Dismissal.DUPLICATE
+    assert triager.found_causes[0].requests == {"delete"}
+    assert len(triager.found_causes[0].odd) == 1  # one of both keys must differ, or the delete leaves nothing to lose
 
 
 @pytest.mark.parametrize(
@@ -193,15 +195,15 @@ def test_an_earlier_cause_does_not_hide_another_fault_with_the_same_requests(tmp
 
         def play(self, program, patience_s=None, keep=None):
             shows = delete in program.steps and bool(program.faults or not needs_fault)
-            return PlayedProgram([Wrong(kind, "other")] * shows, objects=1, made=1)
+            return ProgramResult([Failure(kind, "other")] * shows, objects=1, made=1)
 
     api, found = LossyApi(LossyCluster(tmp_path)), list[FoundProgram]()
     api.separate = False
     put, delete = RequestStep("put", {"key": "a", "size": 0}), RequestStep("delete", {"key": "a"})
     program = Program((put, delete, FaultStep("restart-all")), ({"colour": "red"},))
-    confirmer = Confirmer(api, AfterDelete(), Random(1), print, found.append, 60, clock=Ticks())
-    confirmer.aside = [cause_of(api, program, earlier)]
-    assert confirmer.confirm(1, program, Wrong(kind, "other"), 1.0, tmp_path) is Confirmation.REPORTED
+    triager = Triager(api, AfterDelete(), Random(1), print, found.append, 60, clock=Ticks())
+    triager.found_causes = [cause_of(api, program, earlier)]
+    assert triager.confirm(1, program, Failure(kind, "other"), 1.0, tmp_path) is REPORTED
     assert [(one.kind, bool(one.program.faults)) for one in found] == [(kind, needs_fault)]
 
 
@@ -211,8 +213,8 @@ def test_the_first_repeat_has_a_single_crash_after_all_requests(tmp_path: Path) 
     players.clusters = 1
     put = RequestStep("put", {"key": "a", "size": 0})
     program = Program((FaultStep("roll"), put, FaultStep("cut"), FaultStep("flap"), put), ({"colour": "red"},))
-    confirmer = Confirmer(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks())
-    assert confirmer.confirm(1, program, Wrong(FindingKind.LOST, "", 0), 1, tmp_path) is Confirmation.REPORTED
+    triager = Triager(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks())
+    assert triager.confirm(1, program, Failure(FindingKind.LOST, "", 0), 1, tmp_path) is REPORTED
     assert players.programs[0].steps == (put, put, FaultStep("restart-all"))
 
 
@@ -220,12 +222,12 @@ def test_a_program_that_stays_long_waits_for_the_others_with_what_is_left_of_it(
     api, found = LossyApi(LossyCluster(tmp_path)), list[FoundProgram]()
     api.separate = False
     program = Program(tuple(RequestStep(name, {"key": "a"}) for name in ("put", "get") * 10), ({"colour": "red"},))
-    confirmer = Confirmer(api, NeedsMany(tmp_path), Random(1), print, found.append, 900, clock=Ticks(), patient=False)
-    wrong = Wrong(FindingKind.LOST, "gone", 0)
-    left = confirmer.confirm(1, program, wrong, 1.0, tmp_path)
-    assert 7 <= len(left.program.steps) < 20
-    first_turn_s = confirmer.clock()
-    confirmer.patient = True
-    assert confirmer.confirm(1, left.program, wrong, 1.0, tmp_path, left.confirmed_s) is Confirmation.REPORTED
+    triager = Triager(api, NeedsMany(tmp_path), Random(1), print, found.append, 900, clock=Ticks(), patient=False)
+    wrong = Failure(FindingKind.LOST, "gone", 0)
+    left = triager.confirm(1, program, wrong, 1.0, tmp_path)
+    assert 7 <= len(left.case.program.steps) < 20
+    first_turn_s = triager.clock()
+    triager.patient = True
+    assert triager.confirm(1, left.case.program, wrong, 1.0, tmp_path, left.confirmed_at) is REPORTED
     assert [len(one.program.steps) for one in found] == [7]
     assert found[0].confirmed_s < first_turn_s

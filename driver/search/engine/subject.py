@@ -1,0 +1,30 @@
+"""The system that a search tests."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from raftmon.setup.plugins.registry import is_file
+
+
+@dataclass(frozen=True, slots=True)
+class Subject:
+    """The system to search: its name or file, its server as the user gave it, the adapter's options, and its codecs."""
+
+    system: str
+    server: str | None = None
+    options: Mapping[str, Any] = field(default_factory=dict)
+    codecs: tuple[str, ...] = ()
+
+    @property
+    def name(self) -> str:
+        """Return the server as the user gave it, or the system, for messages and file names."""
+        return Path(self.server or self.system).name.removesuffix(".py").removesuffix(".toml")
+
+    @property
+    def affected(self) -> str:
+        """Return the version for a scenario file. Empty for an adapter file without a server."""
+        return self.server or ("" if is_file(self.system) else self.system)
