@@ -11,11 +11,23 @@ import ipaddress
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from raftmon.monitor.packets.headers import (
+    IPV4_ADDRESSES,
+    IPV4_CHECKSUM,
+    IPV4_PAIR_BYTES,
+    IPV6_ADDRESSES,
+    address_pair,
+    is_later_ipv4_fragment,
+    locate_transport,
+)
+
 from raftmon.monitor.config import MonitorConfig
+from raftmon.monitor.packets.view import ACK, SYN
 from raftmon.setup.topology import Link
 
-_TCP, _UDP = 6, 17
-_MOST_CONNECTIONS = 65_536
+_TCP = 6
+_UDP = 17
+_MAX_CONNECTIONS = 65_536
 _SHORTEST = {_TCP: 20, _UDP: 8}  # headers
 _CHECKSUM_OFFSET = {_TCP: 16, _UDP: 6}
 
@@ -56,7 +68,7 @@ def is_neutral(old: bytes, new: bytes) -> bool:
     return _word_sum(old) == _word_sum(new)
 
 
-def _repaired(checksum: bytes, old_sum: int, new_sum: int) -> bytes:
+def _update_checksum(checksum: bytes, old_sum: int, new_sum: int) -> bytes:
     """Return the updated checksum by RFC 1624, equation 3: HC' = ~(~HC + ~m + m')."""
     total = (0xFFFF - int.from_bytes(checksum, "big")) + (0xFFFF - old_sum) + new_sum
     total = (total & 0xFFFF) + (total >> 16)
@@ -71,32 +83,39 @@ def readdress(data: bytes, addresses: bytes) -> bytes:
     a transport checksum. A header that is too short for one is left unchanged. With IPv6, the transport checksum is
     updated only if the transport header follows directly.
     """
-    start = 12 if len(addresses) == 8 else 8
+    is_ipv4 = len(addresses) == IPV4_PAIR_BYTES
+    start = IPV4_ADDRESSES.start if is_ipv4 else IPV6_ADDRESSES.start
     end = start + len(addresses)
     old = data[start:end]
     if old == addresses:
         return data
     if is_neutral(old, addresses):
         return data[:start] + addresses + data[end:]
-    old_sum, new_sum = _word_sum(old), _word_sum(addresses)
+
+    old_sum = _word_sum(old)
+    new_sum = _word_sum(addresses)
     packet = bytearray(data)
     packet[start:end] = addresses
-    if start == 12:
-        packet[10:12] = _repaired(data[10:12], old_sum, new_sum)
-        header_length, protocol = (data[0] & 15) * 4, data[9]
-        first_fragment = not ((data[6] & 0x1F) | data[7])
+    if is_ipv4:
+        packet[IPV4_CHECKSUM] = _update_checksum(data[IPV4_CHECKSUM], old_sum, new_sum)
+        header_length = (data[0] & 15) * 4
+        protocol = data[9]
+        first_fragment = not is_later_ipv4_fragment(data)
     else:
-        header_length, protocol, first_fragment = 40, data[6], True
+        header_length = 40
+        protocol = data[6]
+        first_fragment = True
+
     offset = _CHECKSUM_OFFSET.get(protocol)
     if offset is not None and first_fragment:
-        at = header_length + offset
-        checksum = data[at : at + 2]
+        checksum_at = header_length + offset
+        checksum = data[checksum_at : checksum_at + 2]
         absent = protocol == _UDP and checksum == b"\0\0"  # RFC 768: a UDP sender may leave it out
         if len(checksum) == 2 and not absent:
-            repaired = _repaired(checksum, old_sum, new_sum)
+            repaired = _update_checksum(checksum, old_sum, new_sum)
             if protocol == _UDP and repaired == b"\0\0":
                 repaired = b"\xff\xff"
-            packet[at : at + 2] = repaired
+            packet[checksum_at : checksum_at + 2] = repaired
     return bytes(packet)
 
 
@@ -121,29 +140,39 @@ class AddressBook:
         self._recorded: dict[tuple[int, int], bytes] = {}  # link and IP version -> addresses in the recording
         hosts = {host.name: host for host in config.hosts}
         self.to_itself = {
-            _pack(real, shown): _pack(shown, real)
+            _pack(real, presented): _pack(presented, real)
             for host in config.hosts
-            for real, shown in ((host.address, host.presented), (host.address6, host.presented6))
-            if real and shown and real != shown
+            for real, presented in ((host.address, host.presented), (host.address6, host.presented6))
+            if real and presented and real != presented
         }
+
         for link_id, link in enumerate(self.links):
-            source, target = hosts[link.source], hosts[link.target]
+            source = hosts[link.source]
+            target = hosts[link.target]
             if source.address in shared and target.address in shared:
                 pair = _pack(source.address, target.address)
                 self._shared.setdefault(pair, {})[link.source, link.target] = Route(link_id, link, pair, pair, pair)
                 continue
-            self._add(link_id, link, source.address, source.presented, target.address, target.presented)
+            self._add_route(link_id, link, source.address, source.presented, target.address, target.presented)
             if source.address6 and target.address6:
-                self._add(link_id, link, source.address6, source.presented6, target.address6, target.presented6)
+                self._add_route(link_id, link, source.address6, source.presented6, target.address6, target.presented6)
 
-    def _add(
-        self, link_id: int, link: Link, source: str, source_shown: str | None, target: str, target_shown: str | None
+    def _add_route(
+        self,
+        link_id: int,
+        link: Link,
+        source: str,
+        source_presented: str | None,
+        target: str,
+        target_presented: str | None,
     ) -> None:
         real = _pack(source, target)
-        if source_shown is None or target_shown is None:  # a client has no presented address, and uses real ones
+        if (
+            source_presented is None or target_presented is None
+        ):  # a client has no presented address, and uses real ones
             route = Route(link_id, link, real, real, real)
         else:
-            route = Route(link_id, link, _pack(source, target_shown), _pack(source_shown, target), real)
+            route = Route(link_id, link, _pack(source, target_presented), _pack(source_presented, target), real)
         self.by_pair[route.arrival] = route
         if route.moves:
             self._recorded[link_id, 4 if len(real) == 8 else 6] = real
@@ -157,9 +186,9 @@ class AddressBook:
         if ports is None:
             return None
         source, target = ports
-        return self._shared[pair].get((self._named(source, target), self._named(target, source)))
+        return self._shared[pair].get((self._find_host(source, target), self._find_host(target, source)))
 
-    def _named(self, port: int, other: int) -> str | None:
+    def _find_host(self, port: int, other: int) -> str | None:
         """Return the host at this port of a connection. None if it is unknown, or if the port belongs to no host."""
         return self._ports.get(port) or self._dialled.get((port, other), (None, None))[1]
 
@@ -170,27 +199,31 @@ class AddressBook:
 
     def undecided(self, data: bytes) -> Dialled | None:
         """Return the packet's connection if it must be settled before ``find`` knows its route."""
-        pair, protocol = (data[12:20], data[9]) if data[0] >> 4 == 4 else (data[8:40], data[6])
-        ports = _ports(data) if pair in self._shared and protocol == _TCP else None
-        if ports is None or (ports[0] in self._ports) == (ports[1] in self._ports):
+        _, protocol = locate_transport(data)
+        ports = _ports(data) if address_pair(data) in self._shared and protocol == _TCP else None
+        if ports is None:
             return None
         source, target = ports
+        if (source in self._ports) == (target in self._ports):  # both ends are known, or no node is involved
+            return None
+
         port, dialled = (source, target) if target in self._ports else (target, source)
         known = self._dialled.get((port, dialled))
-        first = _first_number(data)
-        if known is not None and first in (None, known[0]):
+        syn_seq = _read_syn_seq(data)
+        # A SYN with another sequence number opens a new connection, which may be another node's.
+        if known is not None and syn_seq in (None, known[0]):
             return None
-        return Dialled(port, dialled, first)
+        return Dialled(port, dialled, syn_seq)
 
     def settle(self, connection: Dialled, name: str | None) -> None:
         """Set the host that dialled a connection. None means none of the hosts."""
-        if len(self._dialled) >= _MOST_CONNECTIONS:
+        if len(self._dialled) >= _MAX_CONNECTIONS:
             self._dialled.clear()  # they are settled again when needed
         self._dialled[connection.port, connection.dialled] = connection.first, name
 
     def present(self, data: bytes) -> bytes:
         """Return the packet ``data`` (arrival addresses) with its delivery addresses."""
-        route = self.find(data, data[12:20] if data[0] >> 4 == 4 else data[8:40])
+        route = self.find(data, address_pair(data))
         return data if route is None or not route.moves else readdress(data, route.delivery)
 
     def recorded(self, link_id: int, data: bytes) -> bytes:
@@ -200,16 +233,18 @@ class AddressBook:
 
 
 def _ports(data: bytes) -> tuple[int, int] | None:
-    start, protocol = ((data[0] & 15) * 4, data[9]) if data[0] >> 4 == 4 else (40, data[6])
+    start, protocol = locate_transport(data)
     if len(data) < start + _SHORTEST.get(protocol, len(data)):
         return None
     return data[start] << 8 | data[start + 1], data[start + 2] << 8 | data[start + 3]
 
 
-def _first_number(data: bytes) -> int | None:
+def _read_syn_seq(data: bytes) -> int | None:
     """Return the sequence number of a TCP packet that opens a connection (SYN alone), None for others."""
-    start = (data[0] & 15) * 4 if data[0] >> 4 == 4 else 40
-    return int.from_bytes(data[start + 4 : start + 8], "big") if data[start + 13] & 0x12 == 2 else None
+    start, _ = locate_transport(data)
+    flags = data[start + 13]
+    seq = data[start + 4 : start + 8]
+    return int.from_bytes(seq, "big") if flags & (SYN | ACK) == SYN else None
 
 
 def _pack(source: str, target: str) -> bytes:

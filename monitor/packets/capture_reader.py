@@ -28,8 +28,18 @@ from raftmon.monitor.packets.link_layer import (
 from raftmon.setup.errors import InputError
 from raftmon.setup.speedups.loader import fastest
 
-_records, _plain_blocks = fastest(capture_records.pcap), fastest(capture_records.pcapng)
-_SECTION, _SECRETS, _TLS_KEY_LOG = 0x0A0D0D0A, 10, 0x544C534B
+_read_pcap_records = fastest(capture_records.pcap)
+_read_plain_blocks = fastest(capture_records.pcapng)
+_SECTION = 0x0A0D0D0A
+_SECRETS = 10
+_TLS_KEY_LOG = 0x544C534B
+_SECTION_MAGIC = b"\x0a\x0d\x0d\x0a"
+_LITTLE_ENDIAN_MAGIC = b"\x4d\x3c\x2b\x1a"
+_INTERFACE_BLOCK = 1
+_OPT_END = 0
+_OPT_COMMENT = 1
+_OPT_IF_NAME = 2
+_OPT_IF_TSRESOL = 9
 
 
 class _Interface(NamedTuple):
@@ -42,77 +52,87 @@ class _Interface(NamedTuple):
 def read_pcapng(file: IO[bytes], path: Path, notes: CaptureNotes) -> Iterator[Sequence[CapturedPacket]]:
     """Yield the packets of a file, in batches. Its first four bytes must have been read already."""
     order = "<"
-    kind, pending = _SECTION, True
+    kind = _SECTION
+    is_first_block = True
     interfaces: list[_Interface] = []
     number = 0
-    plain_ones: list[tuple[int, int, str]] = []
-    source = _Source(file)
+    fast_interfaces: list[tuple[int, int, str]] = []
+    source = _BufferedFile(file)
     file = source  # type: ignore[assignment]
     while True:
-        if plain_ones and not pending:
+        # The fast reader takes all ordinary packet blocks. The rest of the loop reads one block of any kind.
+        if fast_interfaces and not is_first_block:
             while True:
-                packets, source.place = _plain_blocks(source.buffer, source.place, order == "<", number, plain_ones)
+                packets, source.place = _read_plain_blocks(
+                    source.buffer, source.place, order == "<", number, fast_interfaces
+                )
                 notes.packets += len(packets)
                 number += len(packets)
                 yield packets
                 if not source.ends_in_a_block(order) or not source.more():
                     break  # another kind of block, or the end of the file
-        if pending:
-            head, pending = b"\x0a\x0d\x0d\x0a" + file.read(4), False
+
+        if is_first_block:
+            header = _SECTION_MAGIC + file.read(4)
+            is_first_block = False
         else:
-            head = file.read(8)
-        if len(head) < 8:
+            header = file.read(8)
+        if len(header) < 8:
             return
-        kind = struct.unpack(order + "I", head[:4])[0]
+
+        kind = struct.unpack(order + "I", header[:4])[0]
         if kind == _SECTION:
             magic = file.read(4)
-            order = "<" if magic == b"\x4d\x3c\x2b\x1a" else ">"
-            interfaces, plain_ones = [], []
-            size = struct.unpack(order + "I", head[4:])[0] - 12
+            order = "<" if magic == _LITTLE_ENDIAN_MAGIC else ">"
+            interfaces = []
+            fast_interfaces = []
+            size = struct.unpack(order + "I", header[4:])[0] - 12
         else:
-            size = struct.unpack(order + "I", head[4:])[0] - 8
+            size = struct.unpack(order + "I", header[4:])[0] - 8
         if not 4 <= size <= MAX_PACKET:
             notes.broken = f"a block of {size + 8:,} bytes behind packet {number}"
             return
+
         block = file.read(size)
         if len(block) < size:
             return
-        if kind == 1:
-            interfaces.append(_interface(block[:-4], order))
-            plain_ones.append(_as_plain(interfaces[-1]))
+        if kind == _INTERFACE_BLOCK:
+            interfaces.append(_parse_interface(block[:-4], order))
+            fast_interfaces.append(_as_plain(interfaces[-1]))
         elif kind in _PACKET_BLOCKS:
             number += 1
             if len(block) - 4 < (4 if kind == _SIMPLE else 20):
                 notes.broken = f"packet {number} is a block too short to hold one"
                 return
-            packet = _packet_block(kind, block[:-4], order, interfaces, number, notes)
+            packet = _parse_packet_block(kind, block[:-4], order, interfaces, number, notes)
             if packet is None:
                 raise InputError(f"{path}: packet {number} names an interface that the file does not describe")
             yield (packet,)
         else:
-            notes.tls_keys += _key_log(kind, block, order)
+            notes.tls_keys += _parse_key_log(kind, block, order)
 
 
-def _key_log(kind: int, block: bytes, order: str) -> bytes:
+def _parse_key_log(kind: int, block: bytes, order: str) -> bytes:
     if kind != _SECRETS or len(block) < 12:
         return b""
     secrets, size = struct.unpack_from(order + "II", block)
     return block[8 : 8 + size] + b"\n" if secrets == _TLS_KEY_LOG else b""
 
 
-class _Source:
+class _BufferedFile:
     """A file that is read in large pieces, so that complete blocks can be parsed in the buffer."""
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
-        self.buffer, self.place = b"", 0
+        self.buffer = b""
+        self.place = 0
 
     def read(self, size: int) -> bytes:
         while len(self.buffer) - self.place < size and self.more():
             pass
-        found = self.buffer[self.place : self.place + size]
-        self.place += len(found)
-        return found
+        data = self.buffer[self.place : self.place + size]
+        self.place += len(data)
+        return data
 
     def ends_in_a_block(self, order: str) -> bool:
         """Whether the next block is not completely in the buffer yet."""
@@ -123,7 +143,8 @@ class _Source:
         """Read another piece into the buffer. Return False at the end of the file."""
         piece = self._file.read(PIECE)
         if piece:
-            self.buffer, self.place = self.buffer[self.place :] + piece, 0
+            self.buffer = self.buffer[self.place :] + piece
+            self.place = 0
         return bool(piece)
 
 
@@ -134,59 +155,64 @@ def _as_plain(interface: _Interface) -> tuple[int, int, str]:
     return skipped, 1_000_000_000 // interface.ticks_per_s, interface.name
 
 
-def _options(raw: bytes, order: str) -> Iterator[tuple[int, bytes]]:
-    place = 0
-    while place + 4 <= len(raw):
-        code, size = struct.unpack_from(order + "HH", raw, place)
-        if code == 0:
+def _parse_options(raw: bytes, order: str) -> Iterator[tuple[int, bytes]]:
+    offset = 0
+    while offset + 4 <= len(raw):
+        code, size = struct.unpack_from(order + "HH", raw, offset)
+        if code == _OPT_END:
             return
-        yield code, raw[place + 4 : place + 4 + size]
-        place += 4 + (size + 3 & ~3)
+        yield code, raw[offset + 4 : offset + 4 + size]
+        offset += 4 + (size + 3 & ~3)
 
 
-def _interface(block: bytes, order: str) -> _Interface:
+def _parse_interface(block: bytes, order: str) -> _Interface:
     link_type = struct.unpack_from(order + "H", block)[0] if len(block) >= 8 else -1
-    ticks, name = 1_000_000, ""
-    for code, value in _options(block[8:], order):
-        if code == 9 and value:
+    ticks = 1_000_000
+    name = ""
+    for code, value in _parse_options(block[8:], order):
+        if code == _OPT_IF_TSRESOL and value:  # the top bit selects the base of the exponent
             ticks = 2 ** (value[0] & 0x7F) if value[0] & 0x80 else 10 ** value[0]
-        elif code == 2:
+        elif code == _OPT_IF_NAME:
             name = value.decode("utf-8", "replace")
     return _Interface(LINK_TYPES.get(link_type), ticks, name, link_type)
 
 
-_SIMPLE, _OBSOLETE, _ENHANCED = 3, 2, 6
+_SIMPLE = 3
+_OBSOLETE = 2
+_ENHANCED = 6
 _PACKET_BLOCKS = (_SIMPLE, _OBSOLETE, _ENHANCED)
 
 
-def _packet_block(
+def _parse_packet_block(
     kind: int, block: bytes, order: str, interfaces: list[_Interface], number: int, notes: CaptureNotes
 ) -> CapturedPacket | None:
     """Return a packet, or None if its interface is missing. Simple blocks have no time."""
     if kind == _SIMPLE:
         if not interfaces:
             return None
-        whole = struct.unpack_from(order + "I", block)[0]
-        size = min(whole, len(block) - 4)
-        return _captured(number, 0, block[4 : 4 + size], whole > size, interfaces[0], "", notes)
+        original_size = struct.unpack_from(order + "I", block)[0]
+        size = min(original_size, len(block) - 4)
+        return _make_packet(number, 0, block[4 : 4 + size], original_size > size, interfaces[0], "", notes)
+
     if kind == _OBSOLETE:
-        index, _drops, high, low, size, whole = struct.unpack_from(order + "HHIIII", block)
+        index, _drops, high, low, size, original_size = struct.unpack_from(order + "HHIIII", block)
     else:
-        index, high, low, size, whole = struct.unpack_from(order + "IIIII", block)
+        index, high, low, size, original_size = struct.unpack_from(order + "IIIII", block)
     if index >= len(interfaces):
         return None
+
     interface = interfaces[index]
     comment = ""
-    options = 20 + (size + 3 & ~3)
-    if options < len(block):
-        for code, value in _options(block[options:], order):
-            if code == 1:
+    options_offset = 20 + (size + 3 & ~3)
+    if options_offset < len(block):
+        for code, value in _parse_options(block[options_offset:], order):
+            if code == _OPT_COMMENT:
                 comment = value.decode("utf-8", "replace")
     time_ns = (high << 32 | low) * 1_000_000_000 // interface.ticks_per_s
-    return _captured(number, time_ns, block[20 : 20 + size], whole > size, interface, comment, notes)
+    return _make_packet(number, time_ns, block[20 : 20 + size], original_size > size, interface, comment, notes)
 
 
-def _captured(
+def _make_packet(
     number: int, time_ns: int, frame: bytes, cut: bool, interface: _Interface, comment: str, notes: CaptureNotes
 ) -> CapturedPacket:
     if interface.strip is None:
@@ -219,7 +245,7 @@ def _unpacker() -> tuple[Any, type[Exception]]:
 
 _GZIP, _GZIP_ERROR = _unpacker()
 # Exceptions of the unpackers; lz4 raises a plain RuntimeError.
-_DAMAGED = (zlib.error, _GZIP_ERROR, zstandard.ZstdError, RuntimeError)
+_DECOMPRESSION_ERRORS = (zlib.error, _GZIP_ERROR, zstandard.ZstdError, RuntimeError)
 
 
 def network_layer(link_type: int) -> Strip:
@@ -233,11 +259,11 @@ def network_layer(link_type: int) -> Strip:
 def is_capture(path: Path) -> bool:
     """Whether the file begins like a pcap or pcapng file, packed or not."""
     try:
-        with _unpacked(path.open("rb")) as file:
+        with _decompress(path.open("rb")) as file:
             magic = file.read(4)
-    except (OSError, EOFError, *_DAMAGED):
+    except (OSError, EOFError, *_DECOMPRESSION_ERRORS):
         return False
-    return magic in _PCAP_MAGIC or magic == b"\x0a\x0d\x0d\x0a"
+    return magic in _PCAP_MAGIC or magic == _SECTION_MAGIC
 
 
 def read_capture(path: Path, notes: CaptureNotes | None = None) -> Iterator[CapturedPacket]:
@@ -247,36 +273,37 @@ def read_capture(path: Path, notes: CaptureNotes | None = None) -> Iterator[Capt
     cannot be opened, is not a capture, or ends within its header.
     """
     # Batches are joined in C: a generator that yields each packet would cost as much as reading it.
-    return itertools.chain.from_iterable(_pieces(path, notes if notes is not None else CaptureNotes()))
+    return itertools.chain.from_iterable(_read_batches(path, notes if notes is not None else CaptureNotes()))
 
 
-def _pieces(path: Path, notes: CaptureNotes) -> Iterator[Sequence[CapturedPacket]]:
+def _read_batches(path: Path, notes: CaptureNotes) -> Iterator[Sequence[CapturedPacket]]:
     try:
         notes.file = path.open("rb")
         notes.size = os.fstat(notes.file.fileno()).st_size
-        file = _unpacked(notes.file)
+        file = _decompress(notes.file)
     except OSError as error:
         raise InputError(f"cannot read {path}: {error.strerror}; give a pcap or pcapng file") from error
+
     with file:
         try:
             magic = file.read(4)
-        except (EOFError, gzip.BadGzipFile, *_DAMAGED) as error:
-            what = f"{path} begins like a packed file and cannot be unpacked ({error})"
-            raise InputError(f"{what}; give a pcap or pcapng file, packed or not") from error
+        except (EOFError, gzip.BadGzipFile, *_DECOMPRESSION_ERRORS) as error:
+            problem = f"{path} begins like a packed file and cannot be unpacked ({error})"
+            raise InputError(f"{problem}; give a pcap or pcapng file, packed or not") from error
         try:
             if magic in _PCAP_MAGIC:
-                yield from _pcap(file, *_PCAP_MAGIC[magic], path, notes)
-            elif magic == b"\x0a\x0d\x0d\x0a":
+                yield from _read_pcap(file, *_PCAP_MAGIC[magic], path, notes)
+            elif magic == _SECTION_MAGIC:
                 yield from read_pcapng(file, path, notes)
             else:
                 raise InputError(
                     f"{path} is not a capture: it begins with {magic.hex() or 'nothing'}; give a pcap or pcapng file"
                 )
-        except (EOFError, gzip.BadGzipFile, *_DAMAGED) as error:
+        except (EOFError, gzip.BadGzipFile, *_DECOMPRESSION_ERRORS) as error:
             notes.broken = f"the packed file is damaged ({error})"  # the packets before the damage have been yielded
 
 
-def _unpacked(file: IO[bytes]) -> IO[bytes]:
+def _decompress(file: IO[bytes]) -> IO[bytes]:
     magic = file.read(4)
     file.seek(0)
     if magic[:2] == b"\x1f\x8b":
@@ -289,36 +316,43 @@ def _unpacked(file: IO[bytes]) -> IO[bytes]:
     return file
 
 
-def _pcap(
-    file: IO[bytes], order: str, tick_ns: int, before: int, path: Path, notes: CaptureNotes
+def _read_pcap(
+    file: IO[bytes], order: str, tick_ns: int, record_header_size: int, path: Path, notes: CaptureNotes
 ) -> Iterator[Sequence[CapturedPacket]]:
-    head = file.read(20)
-    if len(head) < 20:
+    header = file.read(20)
+    if len(header) < 20:
         raise InputError(f"{path} breaks off in its header; record it again")
-    link_type = struct.unpack(order + "HHiIII", head)[5] & 0x0FFFFFFF
+
+    link_type = struct.unpack(order + "HHiIII", header)[5] & 0x0FFFFFFF
     strip = network_layer(link_type)
-    skipped = capture_records.LINK_BYTES.get(link_type, -1)
-    number, buffer, place = 0, b"", 0
+    link_header_size = capture_records.LINK_BYTES.get(link_type, -1)
+
+    number = 0
+    buffer = b""
+    offset = 0
     while True:
-        packets, place, plain = _records(
+        packets, offset, uncounted = _read_pcap_records(
             buffer,
-            place,
-            before,
+            offset,
+            record_header_size,
             order == "<",
             tick_ns,
             number,
-            skipped,
+            link_header_size,
             lambda frame, cut: ip_packet(strip(frame), cut, notes),
         )
-        notes.packets += plain
+        notes.packets += uncounted
         number += len(packets)
         yield packets
-        if len(buffer) - place >= before:
-            size = struct.unpack_from(order + "I", buffer, place + 8)[0]
-            if size + before > MAX_PACKET:
+
+        if len(buffer) - offset >= record_header_size:
+            size = struct.unpack_from(order + "I", buffer, offset + 8)[0]
+            if size + record_header_size > MAX_PACKET:
                 notes.broken = f"packet {number + 1} claims to hold {size:,} bytes"
                 return
-        more = file.read(PIECE)
-        if not more:
+
+        chunk = file.read(PIECE)
+        if not chunk:
             return
-        buffer, place = buffer[place:] + more, 0
+        buffer = buffer[offset:] + chunk
+        offset = 0

@@ -8,6 +8,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import IO, NamedTuple
 
+from raftmon.monitor.packets.headers import is_later_ipv4_fragment, locate_transport
+
 Strip = Callable[[bytes], bytes]
 """Returns the IP packet in a frame, or an empty result if there is none."""
 
@@ -16,13 +18,20 @@ _IP = (b"\x08\x00", b"\x86\xdd")
 _PPPOE = b"\x88\x64"
 _PPP_IP = (b"\x00\x21", b"\x00\x57")
 _NFULA_PAYLOAD = 9
-_VXLAN_PORT, _GENEVE_PORT = 4789, 6081
-_TCP, _UDP, _GRE, _IN_IP = b"\x06", 17, 47, (4, 41)
+_VXLAN_PORT = 4789
+_GENEVE_PORT = 6081
+_TCP = b"\x06"
+_UDP = 17
+_GRE = 47
+_IN_IP = (4, 41)
 _TRANSPARENT_ETHERNET = b"\x65\x58"
-_MOST_TUNNELS = 4  # nested in one another
+_MIN_TUNNEL_BYTES = 28
+_VXLAN_VALID = 0x08
+_GRE_OPTIONAL_FIELDS = 0x80 | 0x20 | 0x10  # the flags for checksum, key and sequence number
+_MAX_TUNNELS = 4  # nested in one another
 
 
-def _typed(ethertype: bytes, rest: bytes) -> bytes:
+def _strip_by_ethertype(ethertype: bytes, rest: bytes) -> bytes:
     """Return the IP packet after an EtherType, or an empty result if there is none."""
     if ethertype in _IP:
         return rest
@@ -31,59 +40,60 @@ def _typed(ethertype: bytes, rest: bytes) -> bytes:
     return b""
 
 
-def _ethernet(frame: bytes) -> bytes:
-    ethertype, place = frame[12:14], 12
+def _strip_ethernet(frame: bytes) -> bytes:
+    ethertype = frame[12:14]
+    offset = 12
     if ethertype in _IP:
         return frame[14:]
     while ethertype in _VLAN:
-        place += 4
-        ethertype = frame[place : place + 2]
-    return _typed(ethertype, frame[place + 2 :])
+        offset += 4
+        ethertype = frame[offset : offset + 2]
+    return _strip_by_ethertype(ethertype, frame[offset + 2 :])
 
 
-def _cooked(frame: bytes) -> bytes:
-    place = 14
-    while frame[place : place + 2] in _VLAN:
-        place += 4
-    return frame[place + 2 :]
+def _strip_linux_cooked(frame: bytes) -> bytes:
+    offset = 14
+    while frame[offset : offset + 2] in _VLAN:
+        offset += 4
+    return frame[offset + 2 :]
 
 
-def _ppp(frame: bytes) -> bytes:
+def _strip_ppp(frame: bytes) -> bytes:
     start = 2 if frame[:2] == b"\xff\x03" else 0  # address and control are optional
     return frame[start + 2 :] if frame[start : start + 2] in _PPP_IP else b""
 
 
-def _nflog(frame: bytes) -> bytes:
+def _strip_nflog(frame: bytes) -> bytes:
     """Return the payload of an NFLOG frame: a header of 4 bytes, then netlink attributes."""
-    place = 4
-    while place + 4 <= len(frame):
-        size, kind = struct.unpack_from("<HH", frame, place)
+    offset = 4
+    while offset + 4 <= len(frame):
+        size, kind = struct.unpack_from("<HH", frame, offset)
         if size < 4:
             return b""
         if kind & 0x7FFF == _NFULA_PAYLOAD:
-            return frame[place + 4 : place + size]
-        place += size + 3 & ~3
+            return frame[offset + 4 : offset + size]
+        offset += size + 3 & ~3
     return b""
 
 
-def _after(size: int) -> Strip:
+def _skip_bytes(size: int) -> Strip:
     return lambda frame: frame[size:]
 
 
 LINK_TYPES: dict[int, Strip] = {
-    0: _after(4),  # NULL: BSD loopback, a family word
-    1: _ethernet,
-    9: _ppp,
-    12: _after(0),
-    14: _after(0),
-    50: _ppp,
-    101: _after(0),
-    108: _after(4),
-    113: _cooked,
-    228: _after(0),
-    229: _after(0),
-    239: _nflog,
-    276: _after(20),
+    0: _skip_bytes(4),  # NULL: BSD loopback, a family word
+    1: _strip_ethernet,
+    9: _strip_ppp,
+    12: _skip_bytes(0),
+    14: _skip_bytes(0),
+    50: _strip_ppp,
+    101: _skip_bytes(0),
+    108: _skip_bytes(4),
+    113: _strip_linux_cooked,
+    228: _skip_bytes(0),
+    229: _skip_bytes(0),
+    239: _strip_nflog,
+    276: _skip_bytes(20),
 }
 """The function that extracts the IP packet from a frame, by link type."""
 
@@ -92,37 +102,53 @@ def inner_packet(packet: bytes) -> bytes | None:
     """Return the IP packet that a tunnel carries inside ``packet``, or None if ``packet`` is not of a known tunnel."""
     if packet[9:10] == _TCP:  # checked first, because nearly all packets are TCP; tunnels in IPv6 are not supported
         return None
-    found: bytes | None = None
-    for _ in range(_MOST_TUNNELS):
-        inside = _one_inside(found if found is not None else packet)
+    innermost: bytes | None = None
+    for _ in range(_MAX_TUNNELS):
+        inside = _unwrap_tunnel(innermost if innermost is not None else packet)
         if inside is None:
             break
-        found = inside
-    return found
+        innermost = inside
+    return innermost
 
 
-def _one_inside(packet: bytes) -> bytes | None:
-    if len(packet) < 28 or packet[0] >> 4 != 4 or packet[6] & 0x1F or packet[7]:  # later fragments have no header
+def _unwrap_tunnel(packet: bytes) -> bytes | None:
+    """Return the packet in one tunnel (IP in IP, VXLAN, GENEVE or GRE), or None if there is no tunnel."""
+    if len(packet) < _MIN_TUNNEL_BYTES or packet[0] >> 4 != 4 or is_later_ipv4_fragment(packet):
         return None
-    protocol = packet[9]
-    if protocol not in (_UDP, _GRE, *_IN_IP):
-        return None
-    body = packet[(packet[0] & 0x0F) * 4 :]
+
+    start, protocol = locate_transport(packet)
     if protocol in _IN_IP:
-        return body
+        return packet[start:]
     if protocol == _UDP:
-        port = int.from_bytes(body[2:4], "big")
-        if port == _VXLAN_PORT and body[8:9] and body[8] & 0x08:
-            return _ethernet(body[16:])
-        if port == _GENEVE_PORT and len(body) > 16:
-            rest = body[16 + (body[8] & 0x3F) * 4 :]
-            return _ethernet(rest) if body[10:12] == _TRANSPARENT_ETHERNET else _typed(body[10:12], rest)
-    if protocol == _GRE and len(body) >= 4:
-        flags = body[0]
-        start = 4 + 4 * (bool(flags & 0x80) + bool(flags & 0x20) + bool(flags & 0x10))
-        rest = body[start:]
-        return _ethernet(rest) if body[2:4] == _TRANSPARENT_ETHERNET else _typed(body[2:4], rest)
+        return _unwrap_udp(packet[start:])
+    if protocol == _GRE:
+        return _unwrap_gre(packet[start:])
     return None
+
+
+def _unwrap_udp(datagram: bytes) -> bytes | None:
+    """Return the packet in VXLAN (RFC 7348) or GENEVE (RFC 8926). Both have a header of 8 bytes after UDP's."""
+    port = int.from_bytes(datagram[2:4], "big")
+    header = datagram[8:16]
+    body = datagram[16:]
+    if port == _VXLAN_PORT and header and header[0] & _VXLAN_VALID:
+        return _strip_ethernet(body)
+    if port == _GENEVE_PORT and body:
+        options_size = (header[0] & 0x3F) * 4
+        return _strip_tunnel_payload(ethertype=header[2:4], payload=body[options_size:])
+    return None
+
+
+def _unwrap_gre(data: bytes) -> bytes | None:
+    """Return the packet in GRE (RFC 2890). The header and each optional field have 4 bytes."""
+    if len(data) < 4:
+        return None
+    optional_fields = (data[0] & _GRE_OPTIONAL_FIELDS).bit_count()
+    return _strip_tunnel_payload(ethertype=data[2:4], payload=data[4 + 4 * optional_fields :])
+
+
+def _strip_tunnel_payload(ethertype: bytes, payload: bytes) -> bytes:
+    return _strip_ethernet(payload) if ethertype == _TRANSPARENT_ETHERNET else _strip_by_ethertype(ethertype, payload)
 
 
 MAX_PACKET = 1 << 24
@@ -174,21 +200,21 @@ class CaptureNotes:
 
     def sentences(self) -> list[str]:
         """Return a message for each note that applies."""
-        found = []
+        messages = []
         if self.cut:
-            found.append(
+            messages.append(
                 f"the capture is cut: of {self.cut:,} of {self.packets:,} packets it holds only the beginning (a snap "
                 "length), so their messages cannot be read; capture again with -s 0"
             )
         if self.tunnelled:
-            found.append(f"{self.tunnelled:,} packets were taken out of a tunnel (VXLAN, GENEVE or GRE)")
+            messages.append(f"{self.tunnelled:,} packets were taken out of a tunnel (VXLAN, GENEVE or GRE)")
         for link_type, count in sorted(self.other_interfaces.items()):
-            found.append(f"{count:,} packets of an interface of link type {link_type}, which cannot be read")
+            messages.append(f"{count:,} packets of an interface of link type {link_type}, which cannot be read")
         if self.no_ip and self.no_ip == self.packets:
-            found.append("no packet of the capture holds IP")
+            messages.append("no packet of the capture holds IP")
         if self.broken:
-            found.append(f"reading ended early: {self.broken}")
-        return found
+            messages.append(f"reading ended early: {self.broken}")
+        return messages
 
 
 def ip_packet(packet: bytes, cut: bool, notes: CaptureNotes) -> bytes:

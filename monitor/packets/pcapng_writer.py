@@ -9,13 +9,19 @@ import struct
 from collections.abc import Iterable
 
 LINKTYPE_RAW = 101  # packets begin with an IPv4 or IPv6 header
-_SECTION, _INTERFACE, _PACKET = 0x0A0D0D0A, 1, 6
+_SECTION = 0x0A0D0D0A
+_INTERFACE = 1
+_PACKET = 6
 _BYTE_ORDER_MAGIC = 0x1A2B3C4D
-_OPT_END, _OPT_COMMENT, _OPT_IF_NAME, _OPT_USERAPPL, _OPT_IF_TSRESOL = 0, 1, 2, 4, 9
+_OPT_END = 0
+_OPT_COMMENT = 1
+_OPT_IF_NAME = 2
+_OPT_USERAPPL = 4
+_OPT_IF_TSRESOL = 9
 _PADDING = (b"", b"\0\0\0", b"\0\0", b"\0")
-_MOST_OPTION_BYTES = 65_535
-_packet_head = struct.Struct("<IIIIIII").pack
-_length = struct.Struct("<I").pack
+_MAX_OPTION_BYTES = 65_535
+_pack_packet_header = struct.Struct("<IIIIIII").pack
+_pack_u32 = struct.Struct("<I").pack
 
 
 def _option(code: int, value: bytes) -> bytes:
@@ -23,8 +29,8 @@ def _option(code: int, value: bytes) -> bytes:
 
 
 def _block(kind: int, body: bytes) -> bytes:
-    length = _length(len(body) + 12)
-    return _length(kind) + length + body + length
+    length = _pack_u32(len(body) + 12)
+    return _pack_u32(kind) + length + body + length
 
 
 class PcapngWriter:
@@ -51,9 +57,10 @@ class PcapngWriter:
         padding = _PADDING[size & 3]
         if not comment:
             total = 32 + size + len(padding)
-            head = _packet_head(_PACKET, total, interface, stamp >> 32, stamp & 0xFFFFFFFF, size, size)
-            return b"".join((head, data, padding, _length(total)))
-        options = _option(_OPT_COMMENT, comment.encode()[:_MOST_OPTION_BYTES]) + _option(_OPT_END, b"")
+            head = _pack_packet_header(_PACKET, total, interface, stamp >> 32, stamp & 0xFFFFFFFF, size, size)
+            return b"".join((head, data, padding, _pack_u32(total)))
+
+        options = _option(_OPT_COMMENT, comment.encode()[:_MAX_OPTION_BYTES]) + _option(_OPT_END, b"")
         total = 32 + size + len(padding) + len(options)
-        head = _packet_head(_PACKET, total, interface, stamp >> 32, stamp & 0xFFFFFFFF, size, size)
-        return b"".join((head, data, padding, options, _length(total)))
+        head = _pack_packet_header(_PACKET, total, interface, stamp >> 32, stamp & 0xFFFFFFFF, size, size)
+        return b"".join((head, data, padding, options, _pack_u32(total)))

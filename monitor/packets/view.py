@@ -7,13 +7,31 @@ other protocol. No input raises an exception: missing fields are None, and ``mal
 from __future__ import annotations
 
 import socket
-from struct import Struct
+from struct import Struct, pack
 from typing import Any
+
+from raftmon.monitor.packets.headers import (
+    IPV4_CHECKSUM,
+    IPV4_HEADER_BYTES,
+    IPV4_PAIR_BYTES,
+    IPV4_TOTAL_LENGTH,
+    IPV6_HEADER_BYTES,
+    is_ipv4_fragment,
+    locate_transport,
+)
 
 from raftmon.setup.topology import Link
 
-ICMP, TCP, UDP, ICMPV6 = 1, 6, 17, 58
-FIN, SYN, RST, PSH, ACK, URG = 0x01, 0x02, 0x04, 0x08, 0x10, 0x20
+ICMP = 1
+TCP = 6
+UDP = 17
+ICMPV6 = 58
+FIN = 0x01
+SYN = 0x02
+RST = 0x04
+PSH = 0x08
+ACK = 0x10
+URG = 0x20
 
 Connection = tuple[tuple[str, int], tuple[str, int]]
 
@@ -23,7 +41,9 @@ _TCP = Struct("!HHIIBBH").unpack_from
 _PORTS = Struct("!HH").unpack_from
 _FRAGMENT6 = Struct("!BxH").unpack_from
 _EXTENSIONS = frozenset({0, 43, 44, 51, 60, 135, 139, 140})  # RFC 8200 section 4, RFC 4302, 6275, 7401, 5533
-_FRAGMENT, _AUTHENTICATION, _NO_NEXT = 44, 51, 59
+_FRAGMENT = 44
+_AUTHENTICATION = 51
+_NO_NEXT = 59
 _MAX_EXTENSIONS = 16
 
 
@@ -81,8 +101,9 @@ class PacketView:
         self.malformed: str | None = None
         self.transport_offset = self.payload_offset = self.end = size
         self._payload: bytes | None = None
+
         # The common case, IPv4 and TCP, is inlined: a call costs more than the parsing.
-        if size >= 20 and 0x45 <= data[0] <= 0x4F:
+        if size >= 20 and 0x45 <= data[0] <= 0x4F:  # version 4, and a header of 5 to 15 words
             first, total, fragment, ttl, protocol = _IPV4(data)
             self.version = 4
             self.ttl = ttl
@@ -91,10 +112,10 @@ class PacketView:
             if total != size and not self._set_end(total, offset):
                 return
             if offset > self.end:
-                self._refuse(f"IPv4 header of {offset} bytes in a packet of {self.end}")
+                self._mark_malformed(f"IPv4 header of {offset} bytes in a packet of {self.end}")
                 return
             self.transport_offset = self.payload_offset = offset
-            if fragment & 0x3FFF:
+            if fragment & 0x3FFF:  # the flag "more fragments", or an offset
                 self.is_fragment = True
                 if fragment & 0x1FFF:  # a later fragment has no transport header
                     return
@@ -104,22 +125,22 @@ class PacketView:
 
     def _set_end(self, total: int, header: int) -> bool:
         if total > self.size:
-            self._refuse(f"total length {total} in a packet of {self.size} bytes")
+            self._mark_malformed(f"total length {total} in a packet of {self.size} bytes")
             return False
         if total < header:
-            self._refuse(f"total length {total} is shorter than the header of {header} bytes")
+            self._mark_malformed(f"total length {total} is shorter than the header of {header} bytes")
             return False
         self.end = total
         return True
 
-    def _refuse(self, reason: str) -> None:
+    def _mark_malformed(self, reason: str) -> None:
         self.malformed = reason
         self.transport_offset = self.payload_offset = self.end
 
     def _parse_other(self) -> None:
         data = self.data
         if not data:
-            self._refuse("empty packet")
+            self._mark_malformed("empty packet")
             return
         version = data[0] >> 4
         if version == 6 and self.size >= 40:
@@ -127,52 +148,56 @@ class PacketView:
         elif version in (4, 6):
             self.version = version
             if version == 4 and self.size >= 20:
-                self._refuse(f"IPv4 header length of {(data[0] & 15) * 4} bytes, at least 20 are needed")
+                self._mark_malformed(f"IPv4 header length of {(data[0] & 15) * 4} bytes, at least 20 are needed")
             else:
-                self._refuse(f"short IPv{version} header: {self.size} bytes")
+                self._mark_malformed(f"short IPv{version} header: {self.size} bytes")
         else:
-            self._refuse(f"IP version {version}")
+            self._mark_malformed(f"IP version {version}")
 
     def _parse_ipv6(self) -> None:
         data = self.data
-        length, following, self.ttl = _IPV6(data)
+        length, next_header, self.ttl = _IPV6(data)
         self.version = 6
-        if not self._set_end(40 + length, 40):
+        if not self._set_end(IPV6_HEADER_BYTES + length, IPV6_HEADER_BYTES):
             return
-        offset = 40
+
+        offset = IPV6_HEADER_BYTES
         for _ in range(_MAX_EXTENSIONS):
-            if following not in _EXTENSIONS:
+            if next_header not in _EXTENSIONS:
                 break
             if offset + 8 > self.end:
-                self._refuse(f"IPv6 extension header {following} cut short at byte {offset}")
+                self._mark_malformed(f"IPv6 extension header {next_header} cut short at byte {offset}")
                 return
-            kind, following = following, data[offset]
+
+            kind = next_header
+            next_header = data[offset]
             if kind == _FRAGMENT:
                 fragment = _FRAGMENT6(data, offset)[1]
-                self.is_fragment = bool(fragment & 0xFFF9)
-                step = 8
+                self.is_fragment = bool(fragment & 0xFFF9)  # an offset, or the flag "more fragments"
+                extension_size = 8
             else:
                 fragment = 0
-                step = (data[offset + 1] + 2) * 4 if kind == _AUTHENTICATION else (data[offset + 1] + 1) * 8
-            offset += step
+                extension_size = (data[offset + 1] + 2) * 4 if kind == _AUTHENTICATION else (data[offset + 1] + 1) * 8
+            offset += extension_size
             if offset > self.end:
-                self._refuse(f"IPv6 extension header {kind} reaches past the packet's end")
+                self._mark_malformed(f"IPv6 extension header {kind} reaches past the packet's end")
                 return
-            if fragment & 0xFFF8:
-                self.protocol = following
+            if fragment & 0xFFF8:  # a later fragment has no transport header
+                self.protocol = next_header
                 self.transport_offset = self.payload_offset = offset
                 return
         else:
-            self._refuse(f"more than {_MAX_EXTENSIONS} IPv6 extension headers")
+            self._mark_malformed(f"more than {_MAX_EXTENSIONS} IPv6 extension headers")
             return
-        self.protocol = following
+
+        self.protocol = next_header
         self.transport_offset = self.payload_offset = offset
-        if following != _NO_NEXT:
-            self._parse_transport(following, offset)
+        if next_header != _NO_NEXT:
+            self._parse_transport(next_header, offset)
 
     def _parse_transport(self, protocol: int, offset: int) -> None:
         end = self.end
-        if protocol == 6:
+        if protocol == TCP:
             if end - offset < 20:
                 self.malformed = f"short TCP header: {end - offset} bytes"
                 self.payload_offset = end
@@ -220,11 +245,11 @@ class PacketView:
         """The name of the host that the packet is sent to, or None if the link is unknown."""
         return self.link.target if self.link is not None else None
 
-    def _address(self, first4: int, first6: int) -> str | None:
+    def _address(self, ipv4_offset: int, ipv6_offset: int) -> str | None:
         if self.version == 4 and self.size >= 20:
-            return socket.inet_ntop(socket.AF_INET, self.data[first4 : first4 + 4])
+            return socket.inet_ntop(socket.AF_INET, self.data[ipv4_offset : ipv4_offset + 4])
         if self.version == 6 and self.size >= 40:
-            return socket.inet_ntop(socket.AF_INET6, self.data[first6 : first6 + 16])
+            return socket.inet_ntop(socket.AF_INET6, self.data[ipv6_offset : ipv6_offset + 16])
         return None
 
     @property
@@ -270,14 +295,17 @@ class PacketView:
         Hosts are names if the link is known, else addresses. With presented addresses, the two directions of a
         connection have different pairs of addresses, so the addresses could not identify it.
         """
-        source, target = self.source_port, self.target_port
+        source = self.source_port
+        target = self.target_port
         if source is None or target is None:
             return None
         if self.link is not None:
-            here, there = (self.link.source, source), (self.link.target, target)
+            sender = (self.link.source, source)
+            receiver = (self.link.target, target)
         else:
-            here, there = (self.source_address or "", source), (self.target_address or "", target)
-        return (here, there) if here <= there else (there, here)
+            sender = (self.source_address or "", source)
+            receiver = (self.target_address or "", target)
+        return (sender, receiver) if sender <= receiver else (receiver, sender)
 
     def scapy(self) -> Any:
         """Return the packet as a scapy ``IP``, ``IPv6`` or ``Raw`` object. This takes about a millisecond."""
@@ -294,6 +322,7 @@ class PacketView:
 
 
 _CHECKSUM_AT = {TCP: 16, UDP: 6, ICMP: 2, ICMPV6: 2}  # offset in the transport header
+_MIN_HEADER_BYTES = {TCP: 20, UDP: 8}
 
 
 def internet_checksum(data: bytes) -> int:
@@ -313,16 +342,17 @@ def _pseudo_header(data: bytes, version: int, protocol: int, length: int) -> byt
     return b"" if protocol == ICMP else data[12:20] + bytes((0, protocol)) + length.to_bytes(2, "big")
 
 
-def _whole_transport(view: PacketView) -> bool:
+def _has_complete_transport(view: PacketView) -> bool:
     return not (view.malformed or view.is_fragment) and view.protocol in _CHECKSUM_AT
 
 
 def transport_sum_is_valid(data: bytes) -> bool | None:
     """Whether the transport checksum is correct. None if there is none to check (fragments, unknown protocols)."""
     view = PacketView(data)
-    if not _whole_transport(view):
+    if not _has_complete_transport(view):
         return None
-    start, protocol = view.transport_offset, view.protocol or 0
+    start = view.transport_offset
+    protocol = view.protocol or 0
     if protocol == UDP and data[start + 6 : start + 8] == b"\0\0":
         return None
     pseudo = _pseudo_header(data, view.version or 4, protocol, view.end - start)
@@ -334,18 +364,24 @@ def completed(data: bytes) -> bytes:
 
     The kernel then stores only the sum of the pseudo header (CHECKSUM_PARTIAL, linux/skbuff.h).
     """
-    if len(data) < 20 or data[0] >> 4 != 4 or data[6] & 0x3F or data[7]:  # or a fragment
+    if len(data) < IPV4_HEADER_BYTES or data[0] >> 4 != 4 or is_ipv4_fragment(data):
         return data
-    start, protocol = (data[0] & 15) * 4, data[9]
+    start, protocol = locate_transport(data)
     length = len(data) - start
-    if start < 20 or length < {TCP: 20, UDP: 8}.get(protocol, 0xFFFF) or int.from_bytes(data[2:4], "big") != len(data):
+    if start < IPV4_HEADER_BYTES or protocol not in _MIN_HEADER_BYTES or length < _MIN_HEADER_BYTES[protocol]:
         return data
-    at = start + _CHECKSUM_AT[protocol]
-    begun = 0xFFFF - internet_checksum(_pseudo_header(data, 4, protocol, length))
-    if int.from_bytes(data[at : at + 2], "big") != begun:
+    if int.from_bytes(data[IPV4_TOTAL_LENGTH], "big") != len(data):
         return data
-    whole = internet_checksum(data[start:])
-    return data[:at] + (whole or (0xFFFF if protocol == UDP else 0)).to_bytes(2, "big") + data[at + 2 :]
+
+    offset = start + _CHECKSUM_AT[protocol]
+    partial_sum = 0xFFFF - internet_checksum(_pseudo_header(data, 4, protocol, length))
+    if int.from_bytes(data[offset : offset + 2], "big") != partial_sum:
+        return data
+
+    checksum = internet_checksum(data[start:])
+    if protocol == UDP and checksum == 0:  # RFC 768: zero would mean "none"
+        checksum = 0xFFFF
+    return data[:offset] + checksum.to_bytes(2, "big") + data[offset + 2 :]
 
 
 def repaired(data: bytes) -> bytes:
@@ -354,22 +390,24 @@ def repaired(data: bytes) -> bytes:
     A UDP checksum of zero (none) stays. The transport checksum of fragments and malformed packets is not changed.
     """
     view = PacketView(data)
-    out = bytearray(data)
-    header = (data[0] & 15) * 4 if data else 0
-    if view.version == 4 and 20 <= header <= view.end:
-        out[10:12] = b"\0\0"
-        out[10:12] = internet_checksum(bytes(out[:header])).to_bytes(2, "big")
-    if _whole_transport(view):
-        start, protocol = view.transport_offset, view.protocol or 0
-        at = start + _CHECKSUM_AT[protocol]
-        if protocol != UDP or out[at : at + 2] != b"\0\0":
-            out[at : at + 2] = b"\0\0"
+    packet = bytearray(data)
+    header_size = (data[0] & 15) * 4 if data else 0
+    if view.version == 4 and IPV4_HEADER_BYTES <= header_size <= view.end:
+        packet[IPV4_CHECKSUM] = b"\0\0"
+        packet[IPV4_CHECKSUM] = internet_checksum(bytes(packet[:header_size])).to_bytes(2, "big")
+
+    if _has_complete_transport(view):
+        start = view.transport_offset
+        protocol = view.protocol or 0
+        offset = start + _CHECKSUM_AT[protocol]
+        if protocol != UDP or packet[offset : offset + 2] != b"\0\0":
+            packet[offset : offset + 2] = b"\0\0"
             pseudo = _pseudo_header(data, view.version or 4, protocol, view.end - start)
-            value = internet_checksum(pseudo + bytes(out[start : view.end]))
-            if protocol == UDP and value == 0:  # RFC 768: zero would mean "none"
-                value = 0xFFFF
-            out[at : at + 2] = value.to_bytes(2, "big")
-    return bytes(out)
+            checksum = internet_checksum(pseudo + bytes(packet[start : view.end]))
+            if protocol == UDP and checksum == 0:  # RFC 768: zero would mean "none"
+                checksum = 0xFFFF
+            packet[offset : offset + 2] = checksum.to_bytes(2, "big")
+    return bytes(packet)
 
 
 def with_payload(data: bytes, payload: bytes) -> bytes:
@@ -380,21 +418,27 @@ def with_payload(data: bytes, payload: bytes) -> bytes:
     view = PacketView(data)
     if view.malformed or view.is_fragment or view.version is None:
         return data
-    out = bytearray(data[: view.payload_offset]) + payload
-    length = len(out) if view.version == 4 else len(out) - 40
+
+    packet = bytearray(data[: view.payload_offset]) + payload
+    length = len(packet) if view.version == 4 else len(packet) - IPV6_HEADER_BYTES
     if length > 0xFFFF:
         raise ValueError(f"a payload of {len(payload)} bytes makes an IP packet of more than 65535 bytes")
-    at = 2 if view.version == 4 else 4
-    out[at : at + 2] = length.to_bytes(2, "big")
+
+    length_offset = 2 if view.version == 4 else 4
+    packet[length_offset : length_offset + 2] = length.to_bytes(2, "big")
     if view.protocol == UDP:
         start = view.transport_offset
-        out[start + 4 : start + 6] = (len(out) - start).to_bytes(2, "big")
-    return repaired(bytes(out))
+        packet[start + 4 : start + 6] = (len(packet) - start).to_bytes(2, "big")
+    return repaired(bytes(packet))
 
 
 def ip_packet(ends: bytes, protocol: int, body: bytes) -> bytes:
     """Return an IP packet with correct checksums. ``ends`` are its source and target address, 8 or 32 bytes."""
-    if len(ends) == 8:
-        total = (20 + len(body)).to_bytes(2, "big")
-        return repaired(b"\x45\0" + total + b"\0\0\x40\0" + bytes((64, protocol, 0, 0)) + ends + body)
-    return repaired(b"\x60\0\0\0" + len(body).to_bytes(2, "big") + bytes((protocol, 64)) + ends + body)
+    ttl = 64
+    if len(ends) == IPV4_PAIR_BYTES:
+        version_and_length = 0x45
+        dont_fragment = 0x4000
+        header = pack("!BxHxxHBBxx", version_and_length, IPV4_HEADER_BYTES + len(body), dont_fragment, ttl, protocol)
+    else:
+        header = pack("!BxxxHBB", 6 << 4, len(body), protocol, ttl)
+    return repaired(header + ends + body)

@@ -24,7 +24,7 @@ from raftmon.setup.errors import RaftmonError
 from raftmon.setup.network.nfqueue import QueuedPacket
 
 _WORKERS = 4
-_MOST_WAITING = 64
+_MAX_WAITING = 64
 
 
 class TaskPool:
@@ -33,7 +33,7 @@ class TaskPool:
     def __init__(self, on_end: Callable[[Task], None], limit_s: float) -> None:
         self._on_end = on_end
         self._limit_s = limit_s
-        self._waiting: queue.Queue[Task | None] = queue.Queue(_MOST_WAITING)
+        self._waiting: queue.Queue[Task | None] = queue.Queue(_MAX_WAITING)
         self._workers: list[threading.Thread] = []
         self._running: set[Task] = set()
         self.finished = 0
@@ -48,10 +48,12 @@ class TaskPool:
             worker = threading.Thread(target=self._work, name=f"task-{len(self._workers)}", daemon=True)
             self._workers.append(worker)
             worker.start()
+
         try:
             self._waiting.put_nowait(task)
         except queue.Full:
-            task.error, task.ended = "too many tasks wait already", True
+            task.error = "too many tasks wait already"
+            task.ended = True
             return False
         self._running.add(task)
         return True
@@ -75,13 +77,13 @@ class TaskPool:
 
     def give_up(self, now_ns: int) -> list[Task]:
         """Return the tasks that have timed out at ``now_ns``, and end them."""
-        over = [task for task in self._running if task.deadline_ns is not None and task.deadline_ns <= now_ns]
-        for task in over:
+        expired = [task for task in self._running if task.deadline_ns is not None and task.deadline_ns <= now_ns]
+        for task in expired:
             self._running.discard(task)
             task.ended = True
             task.error = f"gave no answer within {task.limit_s or self._limit_s:g} s"
             self.timed_out += 1
-        return over
+        return expired
 
     def _work(self) -> None:
         cpu.unpin()  # the loop's thread, which started this one, may have kept to a processor
@@ -106,7 +108,9 @@ class TaskPool:
                 return
 
 
-_Held = tuple[QueuedPacket | None, bytes | None]  # (None, data): a copy for the raw socket; (packet, None): unchanged
+_HeldPacket = tuple[
+    QueuedPacket | None, bytes | None
+]  # (None, data): a copy for the raw socket; (packet, None): unchanged
 
 
 class Delivery:
@@ -116,18 +120,21 @@ class Delivery:
         self, hold_max: int, send: Callable[[bytes], bool], tasks: TaskPool, counters: MonitorCounters
     ) -> None:
         self._hold_max = hold_max
-        self._hold: list[tuple[int, int, _Held]] = []  # a heap; the serial numbers keep the order of equal times
+        self._hold_heap: list[
+            tuple[int, int, _HeldPacket]
+        ] = []  # a heap; the serial numbers keep the order of equal times
         self._serial = 0
         self.most_held = 0  # by delays, at the same time
         self._send = send
         self._tasks = tasks
         self._counters = counters
-        self._behind_task: dict[Task, list[tuple[int, _Held]]] = {}
+        self._waiting_for_task: dict[Task, list[tuple[int, _HeldPacket]]] = {}
 
     @property
     def next_due_ns(self) -> int | None:
         """Return when the next held packet is due or the next task times out. None if there is neither."""
-        due_ns, deadline_ns = self._hold[0][0] if self._hold else None, self._tasks.next_deadline_ns
+        due_ns = self._hold_heap[0][0] if self._hold_heap else None
+        deadline_ns = self._tasks.next_deadline_ns
         if due_ns is None or deadline_ns is None:
             return due_ns if deadline_ns is None else deadline_ns
         return min(due_ns, deadline_ns)
@@ -135,54 +142,58 @@ class Delivery:
     @property
     def held(self) -> int:
         """Return the number of packets that are held."""
-        return len(self._hold) + sum(map(len, self._behind_task.values()))
+        return len(self._hold_heap) + sum(map(len, self._waiting_for_task.values()))
 
     def perform(self, packet: QueuedPacket, data: bytes, route: Route, verdict: Verdict, now_ns: int) -> PipeFrame:
         """Carry out the verdict on a packet that arrived as ``data``, and return the frame for the recorder."""
         counters = self._counters
         copies = verdict.copies
         sent: bytes | None = None
-        waits = verdict.task is not None and self._start(verdict.task, now_ns)
+        waits_for_task = verdict.task is not None and self._start(verdict.task, now_ns)
         if not copies:
             packet.drop()
             counters.dropped += 1
+
+        # The first copy leaves as the queued packet itself. The others are sent through a raw socket.
         for index, copy in enumerate(copies):
-            out = data if copy.data is None else copy.data
-            changed = out != data if copy.data is not None else False
-            payload: bytes | None = readdress(out, route.delivery) if route.moves else out
+            content = data if copy.data is None else copy.data
+            changed = copy.data is not None and content != data
+            payload: bytes | None = readdress(content, route.delivery) if route.moves else content
             if index == 0:
                 if changed:
-                    sent = out
+                    sent = content
                     counters.modified += 1
                 if payload is data:
                     payload = None
             else:
                 counters.copied += 1
-            item: _Held = (packet if index == 0 else None, payload)
-            if waits and verdict.task is not None:
+
+            item: _HeldPacket = (packet if index == 0 else None, payload)
+            if waits_for_task and verdict.task is not None:
                 self._wait_for(verdict.task, copy.due_ns, item)
             elif copy.due_ns <= now_ns:
                 self._release(item)
             else:
                 self._hold_until(copy.due_ns, item)
+
         for forged in verdict.inject:
             counters.injected += self.send(forged)
         return PipeFrame(now_ns, route.link_id, data, verdict.comment, bool(copies), sent)
 
     def send(self, packet: bytes) -> bool:
         """Send an IP packet, with delivery addresses, past the queue. Return whether it was sent."""
-        left = self._send(packet)
-        self._counters.inject_failed += not left
-        return left
+        was_sent = self._send(packet)
+        self._counters.inject_failed += not was_sent
+        return was_sent
 
     def release_due(self, now_ns: int) -> None:
         """Release the packets whose delay is over, and those that wait for a task which timed out."""
-        add = self._counters.hold_lateness_ns.add
-        while self._hold and self._hold[0][0] <= now_ns:
-            due_ns, _, item = heapq.heappop(self._hold)
+        record_lateness = self._counters.hold_lateness_ns.add
+        while self._hold_heap and self._hold_heap[0][0] <= now_ns:
+            due_ns, _, item = heapq.heappop(self._hold_heap)
             self._release(item)
-            add(now_ns - due_ns)
-        if self._behind_task:
+            record_lateness(now_ns - due_ns)
+        if self._waiting_for_task:
             for task in self._tasks.give_up(now_ns):
                 self._release_waiting(task, now_ns)
 
@@ -193,18 +204,18 @@ class Delivery:
 
     def flush(self) -> int:
         """Release all delayed packets in the order in which they are due, and return their number."""
-        count = len(self._hold)
-        while self._hold:
-            self._release(heapq.heappop(self._hold)[2])
+        count = len(self._hold_heap)
+        while self._hold_heap:
+            self._release(heapq.heappop(self._hold_heap)[2])
         return count
 
     def drain(self) -> None:
         """Release all packets, also those that wait for tasks, because the monitor ends."""
         self.flush()
-        for waiting in self._behind_task.values():
+        for waiting in self._waiting_for_task.values():
             for _, item in waiting:
                 self._release(item)
-        self._behind_task.clear()
+        self._waiting_for_task.clear()
 
     def _start(self, task: Task, now_ns: int) -> bool:
         """Start ``task`` unless it was started. Return whether packets must wait for it."""
@@ -214,35 +225,35 @@ class Delivery:
             if not self._tasks.start(task, now_ns):
                 self._counters.task_refused += 1
                 return False
-            self._behind_task[task] = []
+            self._waiting_for_task[task] = []
         return True
 
-    def _wait_for(self, task: Task, due_ns: int, item: _Held) -> None:
+    def _wait_for(self, task: Task, due_ns: int, item: _HeldPacket) -> None:
         if self.held >= self._hold_max:
             self._counters.hold_overflow += 1
             self._release(item)
             return
         self._counters.delayed += 1
-        self._behind_task[task].append((due_ns, item))
+        self._waiting_for_task[task].append((due_ns, item))
 
     def _release_waiting(self, task: Task, now_ns: int) -> None:
-        for due_ns, item in self._behind_task.pop(task, ()):
+        for due_ns, item in self._waiting_for_task.pop(task, ()):
             if due_ns <= now_ns:
                 self._release(item)
             else:
                 self._hold_until(due_ns, item)
 
-    def _hold_until(self, due_ns: int, item: _Held) -> None:
-        if len(self._hold) >= self._hold_max:
+    def _hold_until(self, due_ns: int, item: _HeldPacket) -> None:
+        if len(self._hold_heap) >= self._hold_max:
             self._counters.hold_overflow += 1
             self._release(item)
             return
         self._serial += 1
-        heapq.heappush(self._hold, (due_ns, self._serial, item))
-        self.most_held = max(self.most_held, len(self._hold))
+        heapq.heappush(self._hold_heap, (due_ns, self._serial, item))
+        self.most_held = max(self.most_held, len(self._hold_heap))
         self._counters.delayed += 1
 
-    def _release(self, item: _Held) -> None:
+    def _release(self, item: _HeldPacket) -> None:
         packet, payload = item
         if packet is not None:
             if payload is not None:

@@ -19,7 +19,7 @@ from raftmon.monitor import cpu
 from raftmon.monitor.packets.addresses import AddressBook, Dialled
 from raftmon.setup.network.nfqueue import QueuedPacket
 
-_MOST_WAITING = 4096  # packets; one more is treated as traffic of no node
+_MAX_WAITING = 4096  # packets; one more is treated as traffic of no node
 Held = tuple[QueuedPacket, bytes]
 
 
@@ -34,53 +34,59 @@ class Dialers:
         self._owners = owners
         self._post = post
         self._waiting: dict[Dialled, list[Held]] = {}
-        self._held = 0
-        self._asked: queue.SimpleQueue[Dialled] = queue.SimpleQueue()
+        self._held_count = 0
+        self._lookups: queue.SimpleQueue[Dialled] = queue.SimpleQueue()
         self._thread: threading.Thread | None = None
         self.judge: Callable[[QueuedPacket, bytes], None] = lambda packet, _data: packet.accept()
 
     def holds(self, packet: QueuedPacket, data: bytes) -> bool:
         """Whether the packet must wait until the node that opened its connection is known."""
-        asked = self._book.undecided(data)
-        if asked is None or self._held >= _MOST_WAITING:
+        connection = self._book.undecided(data)
+        if connection is None or self._held_count >= _MAX_WAITING:
             return False
-        if asked not in self._waiting:
-            self._waiting[asked] = []
-            self._asked.put(asked)
+
+        if connection not in self._waiting:
+            self._waiting[connection] = []
+            self._lookups.put(connection)
             if self._thread is None or not self._thread.is_alive():
-                self._thread = threading.Thread(target=self._find, name="dialers", daemon=True)
+                self._thread = threading.Thread(target=self._look_up_owners, name="dialers", daemon=True)
                 self._thread.start()
-        self._waiting[asked].append((packet, data))
-        self._held += 1
+        self._waiting[connection].append((packet, data))
+        self._held_count += 1
         return True
 
     def foresee(self) -> None:
         """Find the nodes of all current connections in advance, so that no packet has to wait. For another thread."""
         names = self._owners.present()
-        self._post(partial(self._answered, [Dialled(*ports, None) for ports in names], names))
+        self._post(partial(self._resume, [Dialled(*ports, None) for ports in names], names))
 
     def let_go(self) -> Iterator[QueuedPacket]:
         """Remove and return all waiting packets, because the monitor ends."""
-        waiting, self._waiting, self._held = self._waiting, {}, 0
+        waiting = self._waiting
+        self._waiting = {}
+        self._held_count = 0
         return (packet for held in waiting.values() for packet, _ in held)
 
-    def _find(self) -> None:
+    def _look_up_owners(self) -> None:
+        """Look up the owners of new connections, in a thread of its own, because reading /proc is slow."""
         cpu.unpin()  # the loop's thread, which started this one, may have kept to a processor
         while True:
-            asked = [self._asked.get()]
-            while not self._asked.empty():
-                asked.append(self._asked.get())
+            connections = [self._lookups.get()]
+            while not self._lookups.empty():
+                connections.append(self._lookups.get())
+
             names: Mapping[tuple[int, int], str | None] = {}
             try:
-                names = self._owners.owners({(one.port, one.dialled) for one in asked})
+                names = self._owners.owners({(connection.port, connection.dialled) for connection in connections})
             finally:  # the packets must not wait forever after an error
-                self._post(partial(self._answered, asked, names))
+                self._post(partial(self._resume, connections, names))
 
-    def _answered(self, asked: Collection[Dialled], names: Mapping[tuple[int, int], str | None]) -> None:
-        for one in asked:
-            self._book.settle(one, names.get((one.port, one.dialled)))
-            for packet, data in self._waiting.pop(one, ()):
-                self._held -= 1
+    def _resume(self, connections: Collection[Dialled], names: Mapping[tuple[int, int], str | None]) -> None:
+        """Store the owners of connections, and evaluate the packets that waited for them."""
+        for connection in connections:
+            self._book.settle(connection, names.get((connection.port, connection.dialled)))
+            for packet, data in self._waiting.pop(connection, ()):
+                self._held_count -= 1
                 self.judge(packet, data)
 
 
@@ -102,7 +108,7 @@ class PortOwners:
         self._nodes = dict(nodes)
         self._proc = proc
         self._pids: dict[str, int] = {}
-        self._nowhere: frozenset[str] = frozenset()  # inodes of nodes' sockets that no process shows
+        self._ownerless: frozenset[str] = frozenset()  # inodes of nodes' sockets that no process shows
 
     def owner(self, local_port: int, remote_port: int) -> str | None:
         """Return the node that has the connection from ``local_port`` to ``remote_port``, or None if no node has it."""
@@ -110,14 +116,17 @@ class PortOwners:
 
     def owners(self, connections: Collection[Connection]) -> dict[Connection, str | None]:
         """Return the node that has each connection, or None if no node has it."""
-        found: dict[Connection, str | None] = {one: self._nodes.get(one[0]) for one in connections}
-        asked, listening = self._inodes({one for one, name in found.items() if name is None})
-        held = self._held()
-        if any(held.get(inode) != name for inode, name in listening.items() if inode not in self._nowhere):
+        owners = {(local, remote): self._nodes.get(local) for local, remote in connections}
+        unknown, listening = self._inodes({connection for connection, node in owners.items() if node is None})
+
+        # Scanning all processes is slow. It is needed only if a listening socket is not in its node's known process.
+        node_by_inode = self._read_socket_owners()
+        if any(node_by_inode.get(inode) != node for inode, node in listening.items() if inode not in self._ownerless):
             self._find_nodes(listening)
-            held = self._held()
-            self._nowhere = frozenset(inode for inode, name in listening.items() if held.get(inode) != name)
-        return found | {one: held.get(inode) for inode, one in asked.items()}
+            node_by_inode = self._read_socket_owners()
+            self._ownerless = frozenset(inode for inode, node in listening.items() if node_by_inode.get(inode) != node)
+
+        return owners | {connection: node_by_inode.get(inode) for inode, connection in unknown.items()}
 
     def present(self) -> dict[Connection, str | None]:
         """Return the node that opened each current connection to a node, or None if no node did."""
@@ -136,33 +145,36 @@ class PortOwners:
 
     def _inodes(self, connections: Collection[Connection]) -> tuple[dict[str, Connection], dict[str, str]]:
         """Return the connections and the listening nodes, each by the inode of its socket."""
-        asked, listening = {}, {}
+        connected = {}
+        listening = {}
         for row in self._rows():
-            local, remote = int(row["local"], 16), int(row["remote"], 16)
+            local = int(row["local"], 16)
+            remote = int(row["remote"], 16)
             if row["state"] == _LISTENING and local in self._nodes:
                 listening[row["inode"]] = self._nodes[local]
             elif (local, remote) in connections:
-                asked[row["inode"]] = (local, remote)
-        return asked, listening
+                connected[row["inode"]] = (local, remote)
+        return connected, listening
 
-    def _held(self) -> dict[str, str]:
-        return {inode: name for name, pid in self._pids.items() for inode in self._sockets(pid)}
+    def _read_socket_owners(self) -> dict[str, str]:
+        return {inode: name for name, pid in self._pids.items() for inode in self._list_socket_inodes(pid)}
 
     def _find_nodes(self, listening: Mapping[str, str]) -> None:
         for entry in self._proc.iterdir():
             if entry.name.isdigit():
-                for inode in self._sockets(int(entry.name)) & listening.keys():
+                for inode in self._list_socket_inodes(int(entry.name)) & listening.keys():
                     self._pids[listening[inode]] = int(entry.name)
 
-    def _sockets(self, pid: int) -> set[str]:
+    def _list_socket_inodes(self, pid: int) -> set[str]:
         folder = self._proc / str(pid) / "fd"
         names: Iterable[str] = ()
         with contextlib.suppress(OSError):  # it ended, or belongs to another user
             names = os.listdir(folder)
-        found = set()
+
+        inodes = set()
         for name in names:
             with contextlib.suppress(OSError):  # closed just now, and others follow
                 target = os.readlink(folder / name)
                 if target.startswith("socket:["):
-                    found.add(target[8:-1])
-        return found
+                    inodes.add(target.removeprefix("socket:[").removesuffix("]"))
+        return inodes

@@ -11,6 +11,14 @@ import traceback
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 
+from raftmon.monitor.packets.headers import (
+    IPV4_ADDRESSES,
+    IPV4_HEADER_BYTES,
+    IPV6_ADDRESSES,
+    IPV6_HEADER_BYTES,
+    address_pair,
+)
+
 from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.fidelity import MonitorCounters
 from raftmon.monitor.packets.addresses import AddressBook, Route, is_neutral, readdress
@@ -77,8 +85,14 @@ class FastPath:
         was posted, and when a held packet is due. It uses only local names, because it runs for every packet. It
         accepts the packet first and counts it afterwards.
         """
-        clock, find, lengths, own_time = self._clock_ns, self._routes.get, _TOTAL_LENGTH, self._own_time
-        keep, frames, full_path, slow = self.frames.append, self.frames, self._full_path, self._slow
+        clock = self._clock_ns
+        find_route = self._routes.get
+        lengths = _TOTAL_LENGTH
+        own_time = self._own_time
+        keep = self.frames.append
+        frames = self.frames
+        full_path = self._full_path
+        slow = self._slow
         last_id = -1
         next_periodic_work_ns = 0
 
@@ -86,7 +100,7 @@ class FastPath:
             nonlocal last_id, next_periodic_work_ns
             now_ns = clock()
             data = packet.get_payload()
-            route = find(data[12:20])
+            route = find_route(data[12:20])  # the source and target address of IPv4
             if route is not None and data[0] == _NO_OPTIONS and data[2:4] == lengths[len(data)]:
                 addresses, link_id = route
                 if addresses is not None:
@@ -98,15 +112,19 @@ class FastPath:
                 due_ns = delivery.next_due_ns
                 if due_ns is not None and due_ns < next_periodic_work_ns:
                     next_periodic_work_ns = 0
-            number = packet.id
-            if number != last_id + 1 and last_id >= 0:
-                self.id_gaps += (number - last_id - 1) & 0xFFFFFFFF
-            last_id = number
-            spent = (clock() - now_ns) >> _OWN_TIME_SHIFT
-            if spent < _OWN_TIME_STEPS:
-                own_time[spent] += 1
+
+            # The kernel numbers the queued packets, so a gap means that it dropped some.
+            packet_id = packet.id
+            if packet_id != last_id + 1 and last_id >= 0:
+                self.id_gaps += (packet_id - last_id - 1) & 0xFFFFFFFF
+            last_id = packet_id
+
+            time_steps = (clock() - now_ns) >> _OWN_TIME_SHIFT
+            if time_steps < _OWN_TIME_STEPS:
+                own_time[time_steps] += 1
             else:
-                slow(spent << _OWN_TIME_SHIFT)
+                slow(time_steps << _OWN_TIME_SHIFT)
+
             if len(frames) >= BATCH_PACKETS:
                 flush()
             if posted or now_ns >= next_periodic_work_ns:  # under load, NetfilterQueue.run does not return
@@ -127,13 +145,13 @@ class FastPath:
 
     def take_own_time(self) -> Iterable[tuple[int, int]]:
         """Return (ns, number of packets that took this time) since the last call, in steps of 256 ns, rounded up."""
-        found = [
+        histogram = [
             ((step << _OWN_TIME_SHIFT) + (1 << _OWN_TIME_SHIFT) - 1, count)
             for step, count in enumerate(self._own_time)
             if count
         ]
         self._own_time[:] = [0] * _OWN_TIME_STEPS
-        return found
+        return histogram
 
 
 class PacketHandler(FastPath):
@@ -160,7 +178,8 @@ class PacketHandler(FastPath):
         self._delivery = delivery
         self._counters = counters
         self._log = log
-        self._neutral = {
+        # The fast path replaces addresses without updating checksums, so it takes only IPv4 pairs that allow this.
+        self._checksum_neutral_pairs = {
             pair for pair, route in book.by_pair.items() if len(pair) == 8 and is_neutral(pair, route.delivery)
         }
         self._drops_malformed = config.malformed == "drop"
@@ -182,19 +201,20 @@ class PacketHandler(FastPath):
         links = range(len(self._book.links))
         chain_of = self._engine.paused_chain if self.paused else self._engine.chain
         self._chains = [chain_of(link_id) for link_id in links]
-        routes = [(pair, self._book.by_pair[pair]) for pair in self._neutral]
-        free = {
+        routes = [(pair, self._book.by_pair[pair]) for pair in self._checksum_neutral_pairs]
+        fast_routes = {
             pair: (route.delivery if route.moves else None, route.link_id)
             for pair, route in routes
             if self._chains[route.link_id] is None
         }
+
         if self.kernel_path is not None:
             try:
-                self.kernel_path.let_pass(free)
+                self.kernel_path.let_pass(fast_routes)
             except OSError as error:
                 self._log.warning("every packet is queued from now on", error=str(error))
                 self.kernel_path.end()
-        self.set_routes(free)
+        self.set_routes(fast_routes)
 
     def settle_links(self, now_ns: int) -> None:
         """Return links to the fast path if they have no rules and no held packets at ``now_ns``."""
@@ -223,22 +243,24 @@ class PacketHandler(FastPath):
 
     def let_go(self) -> None:
         """Accept the packets that wait for the owner of their connection, because the monitor ends."""
-        for packet in self._dialers.let_go() if self._dialers is not None else ():
-            packet.accept()
+        if self._dialers is not None:
+            for packet in self._dialers.let_go():
+                packet.accept()
 
     def stalled(self, span_ns: int, began_ns: int) -> None:
         """Record that the loop stalled for ``span_ns``. Only the longest stall is kept."""
         if span_ns > self._counters.longest_stall_ns:
-            self._counters.longest_stall_ns, self._counters.longest_stall_began_ns = span_ns, began_ns
+            self._counters.longest_stall_ns = span_ns
+            self._counters.longest_stall_began_ns = began_ns
 
     def settle_counts(self) -> None:
         """Update the monitor's counters with those of the fast path and the kernel's path."""
         self._counters.queue_id_gaps = self.id_gaps
-        for name, count in self.kernel_path.counters().items() if self.kernel_path is not None else ():
-            setattr(self._counters, name, count)
-        add = self._counters.own_time_ns.add_many
+        if self.kernel_path is not None:
+            for name, count in self.kernel_path.counters().items():
+                setattr(self._counters, name, count)
         for spent_ns, count in self.take_own_time():
-            add(spent_ns, count)
+            self._counters.own_time_ns.add_many(spent_ns, count)
 
     def _evaluate(self, packet: QueuedPacket, data: bytes, now_ns: int) -> None:
         """Evaluate a packet that the fast path left. Never raises: if this fails, the packet is accepted."""
@@ -246,14 +268,14 @@ class PacketHandler(FastPath):
             self._decide(packet, data, now_ns)
         except UserCodeError as error:
             self.failure = self.failure or error
-            self._pass(packet, data, now_ns, NO_LINK, "user code failed")
+            self._accept_after_error(packet, data, now_ns, NO_LINK, "user code failed")
         except Exception as error:
             self._counters.own_errors += 1
             if self._counters.own_errors == 1:
                 self._log.error("own-error", error=repr(error), traceback=traceback.format_exc())
-            self._pass(packet, data, now_ns, NO_LINK, "not judged: the monitor failed")
+            self._accept_after_error(packet, data, now_ns, NO_LINK, "not judged: the monitor failed")
 
-    def _pass(self, packet: QueuedPacket, data: bytes, now_ns: int, link_id: int, comment: str) -> None:
+    def _accept_after_error(self, packet: QueuedPacket, data: bytes, now_ns: int, link_id: int, comment: str) -> None:
         try:
             packet.set_payload(self._book.present(data))
             packet.accept()
@@ -263,33 +285,36 @@ class PacketHandler(FastPath):
             self._keep(PipeFrame(now_ns, link_id, data, comment))
 
     def _decide(self, packet: QueuedPacket, data: bytes, now_ns: int) -> None:
-        route, fault = self._route(data)
+        route, header_error = self._find_route(data)
         counters = self._counters
-        if fault == "truncated":
+        if header_error == "truncated":
             counters.truncated += 1
             packet.accept()  # its tail is still with the kernel: any change here would cut it off
             self._keep(PipeFrame(now_ns, route.link_id if route else NO_LINK, data, "truncated"))
             return
-        if fault is not None:
+        if header_error is not None:
             counters.malformed += 1
             if self._drops_malformed:
                 packet.drop()
                 counters.dropped += 1
             else:
                 packet.accept()
-            self._keep(PipeFrame(now_ns, NO_LINK, data, f"malformed: {fault}", not self._drops_malformed))
+            self._keep(PipeFrame(now_ns, NO_LINK, data, f"malformed: {header_error}", not self._drops_malformed))
             return
+
         if self._dialers is not None and self._dialers.holds(packet, data):
             return  # it comes here again once it is known which node dialled
         if route is None:
-            if (own := self._book.to_itself.get(data[12:20] if data[0] >> 4 == 4 else data[8:40])) is not None:
-                packet.set_payload(readdress(data, own))  # between no two nodes: neither judged nor recorded
+            own_addresses = self._book.to_itself.get(address_pair(data))
+            if own_addresses is not None:  # a node dialled itself, which is neither evaluated nor recorded
+                packet.set_payload(readdress(data, own_addresses))
                 packet.accept()
                 return
             counters.unknown_link += 1
             packet.accept()
             self._keep((now_ns, NO_LINK, data))
             return
+
         chain = self._chains[route.link_id]
         verdict = ACCEPT
         if chain is not None:
@@ -301,30 +326,31 @@ class PacketHandler(FastPath):
             packet.accept()
             self._keep((now_ns, route.link_id, data))
             return
+
         frame = self._delivery.perform(packet, data, route, verdict, now_ns)
         if verdict.record is not False:
             self._keep(frame)
 
-    def _route(self, data: bytes) -> tuple[Route | None, str | None]:
+    def _find_route(self, data: bytes) -> tuple[Route | None, str | None]:
         """Return the packet's route, None outside of the topology, and the error in its header, if any."""
         size = len(data)
         version = data[0] >> 4 if size else 0
         if version == 4:
-            if size < 20:
+            if size < IPV4_HEADER_BYTES:
                 return None, "shorter than an IPv4 header"
-            header, total = (data[0] & 15) * 4, (data[2] << 8) | data[3]
-            pair = data[12:20]
-            wrong = header < 20 or header > total
+            header_size = (data[0] & 0x0F) * 4
+            total = (data[2] << 8) | data[3]
+            if not IPV4_HEADER_BYTES <= header_size <= total:
+                return None, "a wrong header length"
+            pair = data[IPV4_ADDRESSES]
         elif version == 6:
-            if size < 40:
+            if size < IPV6_HEADER_BYTES:
                 return None, "shorter than an IPv6 header"
-            total = ((data[4] << 8) | data[5]) + 40
-            pair = data[8:40]
-            wrong = False
+            total = ((data[4] << 8) | data[5]) + IPV6_HEADER_BYTES
+            pair = data[IPV6_ADDRESSES]
         else:
             return None, "neither IPv4 nor IPv6"
-        if wrong:
-            return None, "a wrong header length"
+
         route = self._book.find(data, pair)
         if total > size:
             return route, "truncated"

@@ -25,6 +25,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from heapq import merge
 from operator import itemgetter
 
+from raftmon.monitor.packets.headers import IPV4_ADDRESSES, IPV4_PAIR_BYTES, IPV4_TOTAL_LENGTH
+
 from raftmon.monitor.packets.addresses import Route
 from raftmon.monitor.packets.view import completed
 from raftmon.monitor.recorder.pipe import FRAME_HEAD, Batch, PlainFrame
@@ -45,10 +47,13 @@ from raftmon.setup.network.nftables import (
 from raftmon.setup.speedups.loader import twin
 from raftmon.setup.topology import CLIENT_NET, NODE_NET
 
-_MESSAGE, _ATTRIBUTE = struct.Struct("=IHHII"), struct.Struct("=HH")  # nlmsghdr and nlattr
+_MESSAGE = struct.Struct("=IHHII")  # nlmsghdr
+_ATTRIBUTE = struct.Struct("=HH")  # nlattr
 _LOGGED_PACKET = 4 << 8  # NFNL_SUBSYS_ULOG, NFULNL_MSG_PACKET
-_GENERIC = 4  # bytes of nfgenmsg
-_TIME, _PAYLOAD, _NUMBER = 3, 9, 12  # NFULA_* of linux/netfilter/nfnetlink_log.h
+_NFGENMSG_BYTES = 4
+_NFULA_TIMESTAMP = 3
+_NFULA_PAYLOAD = 9
+_NFULA_SEQ = 12
 
 
 class CopiesInPython:
@@ -62,7 +67,7 @@ class CopiesInPython:
     def __init__(self, links: Mapping[bytes, int]) -> None:
         self._links = dict(links)
         self._frames: list[PlainFrame] = []
-        self._next = 0
+        self._next_number = 0
         self.last_ns = 0
         self.lost = 0
         self.cut = 0
@@ -77,38 +82,46 @@ class CopiesInPython:
 
         The wall clock may be set, so times are limited to the range from the previous packet to ``now_ns``.
         """
-        at, end = 0, len(messages)
-        while at + _MESSAGE.size <= end:
-            size, kind, _, _, _ = _MESSAGE.unpack_from(messages, at)
-            if size < _MESSAGE.size or at + size > end:
+        offset = 0
+        end = len(messages)
+        while offset + _MESSAGE.size <= end:
+            size, kind, _, _, _ = _MESSAGE.unpack_from(messages, offset)
+            if size < _MESSAGE.size or offset + size > end:
                 return
             if kind == _LOGGED_PACKET:
-                self._packet(messages[at + _MESSAGE.size + _GENERIC : at + size], offset_ns, now_ns)
-            at += (size + 3) & ~3
+                self._add_packet(messages[offset + _MESSAGE.size + _NFGENMSG_BYTES : offset + size], offset_ns, now_ns)
+            offset += (size + 3) & ~3  # aligned to 4 bytes
 
-    def _packet(self, attributes: memoryview, offset_ns: int, now_ns: int) -> None:
-        at, end = 0, len(attributes)
-        time_ns, data, number = now_ns, b"", None
-        while at + _ATTRIBUTE.size <= end:
-            size, kind = _ATTRIBUTE.unpack_from(attributes, at)
-            if size < _ATTRIBUTE.size or at + size > end:
+    def _add_packet(self, attributes: memoryview, offset_ns: int, now_ns: int) -> None:
+        """Keep the packet that these netlink attributes describe."""
+        offset = 0
+        end = len(attributes)
+        time_ns = now_ns
+        data = b""
+        number = None
+        while offset + _ATTRIBUTE.size <= end:
+            size, kind = _ATTRIBUTE.unpack_from(attributes, offset)
+            if size < _ATTRIBUTE.size or offset + size > end:
                 break
-            value = bytes(attributes[at + _ATTRIBUTE.size : at + size])
-            if kind == _TIME and len(value) == 16:
+            value = bytes(attributes[offset + _ATTRIBUTE.size : offset + size])
+            if kind == _NFULA_TIMESTAMP and len(value) == 16:
                 seconds, microseconds = struct.unpack(">QQ", value)
                 time_ns = seconds * 1_000_000_000 + microseconds * 1000 - offset_ns
-            elif kind == _PAYLOAD:
+            elif kind == _NFULA_PAYLOAD:
                 data = value
-            elif kind == _NUMBER and len(value) == 4:
+            elif kind == _NFULA_SEQ and len(value) == 4:
                 number = int.from_bytes(value, "big")
-            at += (size + 3) & ~3
+            offset += (size + 3) & ~3
+
         if number is not None:
-            self.lost += (number - self._next) & 0xFFFFFFFF
-            self._next = (number + 1) & 0xFFFFFFFF
-        link = self._links.get(data[12:20])
+            self.lost += (number - self._next_number) & 0xFFFFFFFF
+            self._next_number = (number + 1) & 0xFFFFFFFF
+
+        link = self._links.get(data[IPV4_ADDRESSES])
         if link is None:
             return
-        self.cut += int.from_bytes(data[2:4], "big") != len(data)
+        if int.from_bytes(data[IPV4_TOTAL_LENGTH], "big") != len(data):
+            self.cut += 1
         self.last_ns = max(self.last_ns, min(time_ns, now_ns))
         self._frames.append((self.last_ns, link, completed(data)))
 
@@ -121,19 +134,21 @@ class CopiesInPython:
         return batch
 
 
-def _frames(chunk: bytes) -> list[tuple[int, bytes]]:
-    found, at = [], 0
-    while at < len(chunk):
-        time_ns, _, data, sent, comment, _ = FRAME_HEAD.unpack_from(chunk, at)
-        end = at + FRAME_HEAD.size + data + sent + comment
-        found.append((time_ns, chunk[at:end]))
-        at = end
-    return found
+def _split_frames(chunk: bytes) -> list[tuple[int, bytes]]:
+    """Return the time and the bytes of each frame."""
+    frames = []
+    offset = 0
+    while offset < len(chunk):
+        time_ns, _, data_size, sent_size, comment_size, _ = FRAME_HEAD.unpack_from(chunk, offset)
+        end = offset + FRAME_HEAD.size + data_size + sent_size + comment_size
+        frames.append((time_ns, chunk[offset:end]))
+        offset = end
+    return frames
 
 
 def in_order_in_python(copies: bytes, judged: bytes) -> bytes:
     """Merge the frames of two chunks by time. If times are equal, the copy comes first."""
-    frames = merge(_frames(copies), _frames(judged), key=itemgetter(0))
+    frames = merge(_split_frames(copies), _split_frames(judged), key=itemgetter(0))
     return b"".join(frame for _, frame in frames)
 
 
@@ -142,13 +157,20 @@ Copies: type[CopiesInPython] = CopiesInPython
 in_order: Callable[[bytes, bytes], bytes] = in_order_in_python
 """The compiled function if it was built, otherwise the one in Python."""
 if (_compiled := twin("raftmon.monitor.recorder._frames")) is not None:
-    Copies, in_order = _compiled.Copies, _compiled.in_order
+    Copies = _compiled.Copies
+    in_order = _compiled.in_order
 
 
 _CONFIG = 4 << 8 | 1  # NFNL_SUBSYS_ULOG, NFULNL_MSG_CONFIG
-_COMMAND, _MODE, _SIZE, _DELAY, _FLAGS = 1, 2, 3, 4, 6  # NFULA_CFG_*
-_BIND, _PACKET, _NUMBERED = 1, 2, 1
-_MOST_BYTES = 30 << 10  # of what is handed over together, so that the kernel finds room; one packet may be larger
+_CFG_CMD = 1
+_CFG_MODE = 2
+_CFG_NLBUFSIZ = 3
+_CFG_TIMEOUT = 4
+_CFG_FLAGS = 6
+_BIND = 1
+_COPY_PACKET = 2
+_NUMBERED = 1
+_BATCH_BYTES = 30 << 10  # small enough for the kernel to allocate; a single packet may be larger
 _BUFFER_BYTES = 512 << 10  # the kernel may fill its whole buffer, whose size it rounds up
 _SOCKET_BYTES = 64 << 20
 _DELAY_CS = 1
@@ -166,11 +188,11 @@ class PacketLog:
             make_room(self._socket, _SOCKET_BYTES)
             self._configure(
                 group,
-                (_COMMAND, struct.pack("B", _BIND)),
-                (_MODE, struct.pack(">IBx", _RANGE, _PACKET)),
-                (_SIZE, struct.pack(">I", _MOST_BYTES)),
-                (_DELAY, struct.pack(">I", _DELAY_CS)),
-                (_FLAGS, struct.pack(">H", _NUMBERED)),
+                (_CFG_CMD, struct.pack("B", _BIND)),
+                (_CFG_MODE, struct.pack(">IBx", _RANGE, _COPY_PACKET)),
+                (_CFG_NLBUFSIZ, struct.pack(">I", _BATCH_BYTES)),
+                (_CFG_TIMEOUT, struct.pack(">I", _DELAY_CS)),
+                (_CFG_FLAGS, struct.pack(">H", _NUMBERED)),
             )
         except OSError:
             self._socket.close()
@@ -186,13 +208,14 @@ class PacketLog:
         """Send each setting in a separate message, because a group has to be bound before its mode can be set."""
         for kind, value in settings:
             self._socket.send(message(_CONFIG, REQUEST | ACK, group, attribute(kind, value)))
-            code = struct.unpack_from("=i", self._socket.recv(4096), 16)[0]
+            reply = self._socket.recv(4096)
+            (code,) = struct.unpack_from("=i", reply, _MESSAGE.size)  # a negative errno, or 0
             if code:
                 raise OSError(-code, f"packet log: {errno.errorcode.get(-code, -code)}")
 
     def read(self) -> Iterator[memoryview]:
         """Yield the kernel's messages that are available. Each piece is valid until the next one."""
-        whole = memoryview(self._buffer)
+        buffer = memoryview(self._buffer)
         while True:
             try:
                 size = self._socket.recv_into(self._buffer)
@@ -203,15 +226,15 @@ class PacketLog:
                     raise
                 self.overruns += 1  # gaps in the copies' numbers show how many were lost
                 continue
-            yield whole[:size]
+            yield buffer[:size]
 
     def close(self) -> None:
         """Close the socket, which removes the group."""
         self._socket.close()
 
 
-_LOOKS = 20
-_SET_NS = 1_000_000
+_CALIBRATION_SAMPLES = 20
+_CLOCK_JUMP_NS = 1_000_000
 
 
 class WallClock:
@@ -228,8 +251,10 @@ class WallClock:
         self._monotonic_ns = monotonic_ns
         self._wall_ns = wall_ns
         self.sets = 0
-        least, most = min((self._bounds() for _ in range(_LOOKS)), key=lambda bounds: bounds[1] - bounds[0])
-        self._ahead_ns = (least + most) // 2
+        lower, upper = min(
+            (self._bounds() for _ in range(_CALIBRATION_SAMPLES)), key=lambda bounds: bounds[1] - bounds[0]
+        )
+        self._ahead_ns = (lower + upper) // 2
 
     def _bounds(self) -> tuple[int, int]:
         before = self._monotonic_ns()
@@ -238,19 +263,21 @@ class WallClock:
 
     def ahead_ns(self) -> int:
         """Return the difference between the wall clock and the monotonic clock."""
-        least, most = self._bounds()
-        found = min(max(self._ahead_ns, least), most)
-        self.sets += abs(found - self._ahead_ns) > _SET_NS
-        self._ahead_ns = found
-        return found
+        lower, upper = self._bounds()
+        difference_ns = min(max(self._ahead_ns, lower), upper)
+        if abs(difference_ns - self._ahead_ns) > _CLOCK_JUMP_NS:
+            self.sets += 1
+        self._ahead_ns = difference_ns
+        return difference_ns
 
 
 _GROUP = 77
-_AT_ONCE = 100
+_COPIES_PER_BATCH = 100
 _GATHER_NS = 20_000_000
-_MOST_LATER_BYTES = 32 << 20
-_CALL = "127.77.0.1"
-_NODES = bytes(map(int, NODE_NET.split(".")))
+_MAX_DEFERRED_BYTES = 32 << 20
+_FLUSH_ADDRESS = "127.77.0.1"
+_DISCARD_PORT = 9
+_NODE_NETWORK = bytes(map(int, NODE_NET.split(".")))
 
 
 def _networks(route: Route) -> tuple[bytes, bytes]:
@@ -258,18 +285,21 @@ def _networks(route: Route) -> tuple[bytes, bytes]:
     return route.arrival[:2], route.arrival[4:6]
 
 
-def _passable(routes: Mapping[bytes, Route]) -> list[Route]:
+def _find_passable_routes(routes: Mapping[bytes, Route]) -> list[Route]:
     """Return the routes between nodes whose addresses the kernel can translate by swapping the two networks.
 
     Empty if their networks differ, because the kernel's rules know one pair.
     """
-    found = []
+    passable = []
     for pair, route in routes.items():
-        if len(pair) == 8 and pair[:2] == _NODES:
+        if len(pair) == IPV4_PAIR_BYTES and pair.startswith(_NODE_NETWORK):
             real, presented = _networks(route)
-            if (route.moves or real == presented) and route.delivery == presented + pair[2:4] + real + pair[6:8]:
-                found.append(route)
-    return found if len({_networks(route) for route in found}) == 1 else []
+            source_host = pair[2:4]
+            target_host = pair[6:8]
+            swapped = presented + source_host + real + target_host
+            if (route.moves or real == presented) and route.delivery == swapped:
+                passable.append(route)
+    return passable if len({_networks(route) for route in passable}) == 1 else []
 
 
 class KernelPath:
@@ -280,26 +310,28 @@ class KernelPath:
     """
 
     def __init__(self, routes: Mapping[bytes, Route]) -> None:
-        passable = _passable(routes)
+        passable = _find_passable_routes(routes)
         if not passable or not kernel_can():
             raise OSError("the kernel cannot let these links pass")
+
         self._links = {route.arrival: route.link_id for route in passable}
         self._copies = Copies(self._links)
         self._clock = WallClock()
         self._log = PacketLog(_GROUP)
-        self._caller = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        self._flush_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         try:
-            self._table = PassingLinks(*_networks(passable[0]), _GROUP, _AT_ONCE, _CALL)
+            self._table = PassingLinks(*_networks(passable[0]), _GROUP, _COPIES_PER_BATCH, _FLUSH_ADDRESS)
         except OSError:
             self._log.close()
-            self._caller.close()
+            self._flush_socket.close()
             raise
+
         self._flows: PassingFlows | None = None
         with contextlib.suppress(OSError):  # links with rules are then queued completely
-            self._flows = PassingFlows(*_networks(passable[0]), _GROUP, _AT_ONCE)
+            self._flows = PassingFlows(*_networks(passable[0]), _GROUP, _COPIES_PER_BATCH)
         self._passing: frozenset[bytes] = frozenset()
         self._ended = False
-        self._later: Batch | None = None  # judged after the newest copy that is here
+        self._deferred: Batch | None = None  # queued packets that are newer than the last copy read
         self.passed = 0
 
     @property
@@ -310,7 +342,7 @@ class KernelPath:
     @property
     def waiting(self) -> bool:
         """Whether copies are kept that ``with_copies`` would add."""
-        return self._copies.waiting or self._later is not None
+        return self._copies.waiting or self._deferred is not None
 
     def let_pass(self, free: Iterable[bytes]) -> None:
         """Have the kernel forward packets with these addresses on arrival, and queue all others."""
@@ -344,7 +376,8 @@ class KernelPath:
         began_ns = time.monotonic_ns()
         if whole:
             with contextlib.suppress(OSError):  # the kernel drops the call, and reports that as an error
-                self._caller.sendto(b"", (_CALL, 9))
+                self._flush_socket.sendto(b"", (_FLUSH_ADDRESS, _DISCARD_PORT))
+
         for messages in self._log.read():
             now_ns = time.monotonic_ns()
             self._copies.add(messages, self._clock.ahead_ns(), now_ns)
@@ -359,21 +392,28 @@ class KernelPath:
 
         Queued packets that are newer than the last available copy are returned by the next call.
         """
-        if self._later is not None:
-            judged = self._later if judged is None else self._later.joined(judged, self._later.chunk + judged.chunk)
-        all_here = self.gather(whole=judged is not None, patient=judged is not None and judged.size > _MOST_LATER_BYTES)
+        if self._deferred is not None:
+            judged = (
+                self._deferred if judged is None else self._deferred.joined(judged, self._deferred.chunk + judged.chunk)
+            )
+
+        has_all_copies = self.gather(
+            whole=judged is not None, patient=judged is not None and judged.size > _MAX_DEFERRED_BYTES
+        )
         copies = self._copies.take()
         self.passed += copies.packets if copies is not None else 0
-        self._later = None
-        if judged is not None and not all_here:
-            judged, self._later = judged.split(self._copies.last_ns)
+
+        self._deferred = None
+        if judged is not None and not has_all_copies:
+            judged, self._deferred = judged.split(self._copies.last_ns)
         if copies is None or judged is None:
             return copies or judged
         return copies.joined(judged, in_order(copies.chunk, judged.chunk))
 
     def counters(self) -> dict[str, int]:
         """Return the fields of ``MonitorCounters`` that are counted here."""
-        copies, sets = self._copies, self._clock.sets
+        copies = self._copies
+        sets = self._clock.sets
         return {"passed": self.passed, "clock_sets": sets, "copies_lost": copies.lost, "copies_cut": copies.cut}
 
     def end(self) -> None:
@@ -421,26 +461,25 @@ class ClientLinks:
 
     def follow(self, rules: RuleSet) -> None:
         """Queue the packets of the links that these rules name. Raises InputError if the kernel cannot do that."""
-        named = {rule.name: found for rule in rules if (found := hosts_named(rule.match, self._clients))}
-        wanted = {
-            route.arrival
-            for route in self._routes
-            if named
-            and any(
-                {route.link.source, route.link.target} & named.get(rule.name, frozenset())
-                for rule in rules.for_link(route.link)
-            )
-        }
+        hosts_by_rule = {rule.name: hosts for rule in rules if (hosts := hosts_named(rule.match, self._clients))}
+        wanted = set()
+        if hosts_by_rule:
+            for route in self._routes:
+                ends = {route.link.source, route.link.target}
+                if any(ends.intersection(hosts_by_rule.get(rule.name, ())) for rule in rules.for_link(route.link)):
+                    wanted.add(route.arrival)
         if not wanted and self._table is None:
             return
+
         try:
             if self._table is None:
                 marks = (*in_links(), *set_mark(WANTED_MARK))  # the firewall queues what has the mark
                 self._table = LinkTable("raftmon-wanted", (("mark", FORWARD, [marks]),))  # it goes with this process
             self._table.set(wanted)
         except OSError as error:
+            named_hosts = sorted(frozenset().union(*hosts_by_rule.values()))
             raise InputError(
-                f"a rule names {', '.join(sorted(frozenset().union(*named.values())))}, and this Linux cannot bring "
+                f"a rule names {', '.join(named_hosts)}, and this Linux cannot bring "
                 f"clients' packets to the monitor during a run ({error}): add --fault client-from-node, which queues "
                 "all of them, or cut the node itself"
             ) from error

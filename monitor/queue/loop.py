@@ -25,13 +25,13 @@ from raftmon.setup.errors import RaftmonError
 from raftmon.setup.network.nfqueue import COPY_PACKET, ResentPacket, content_can_be_replaced, open_queue
 
 _SECOND_NS = 1_000_000_000
-_HEARTBEAT_NS = 100_000_000  # how long the loop waits at most: what is stopped for longer was stopped or starved
+_HEARTBEAT_NS = 100_000_000  # the longest wait of the loop; a longer pause means that it was stopped or starved
 _SOCKET_BYTES = 64 << 20
-_LULL_US = 4_000  # waiting in recv costs less than select and recv; asking without sleep takes what the nodes need
-_PATIENT_BYTES = 4 << 20  # 1,800 full packets; without root the system's net.core.rmem_max may allow far fewer
+_RECV_TIMEOUT_US = 4_000  # a blocking recv costs less than select and recv, and polling would take the nodes' CPU
+_LARGE_BUFFER_BYTES = 4 << 20  # 1,800 full packets; without root, net.core.rmem_max may allow far fewer
 
 
-class _Leave(Exception):
+class _StopDraining(Exception):
     """Leaves NetfilterQueue.run although there are more packets."""
 
 
@@ -49,24 +49,27 @@ class QueueLoop:
         self._delivery = delivery
         self._processor = processor
         self._posted: deque[tuple[Callable[[], Any], Future[Any]]] = deque()
-        self._wake = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        self._wakeup_fd = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         self._stopping = False
         self._next_flush_ns = 0
         self._next_second_ns = 0
         self._last_pass_ns: int | None = None  # of the work between packets; None: not begun, or just woken
         self._last_drain_until_ns: int | None = None
         self._draining = False  # inside NetfilterQueue.run, which may not return while packets arrive
-        self._patient = False  # whether the socket has room for what comes meanwhile
-        self._relaxed = False  # whether the thread has the policy of batches
-        self._stays = False  # whether it keeps to its processor
-        self._spare = cpu.Spare()
+        self._has_large_buffer = False  # whether the socket has room for the packets that arrive during a pause
+        self._uses_sched_batch = False
+        self._is_pinned = False
+        self._idle_cpu = cpu.Spare()
+
         self.on_second: Callable[[], None] = lambda: None
         self.on_pass: Callable[[int], None] = lambda _now_ns: None
         self.on_last_packet: Callable[[], None] = lambda: None  # slow work delays no packet from then on
         self.timers: MessageRules | None = None
         self.backlog: Backlog | None = None  # where packets go to be recorded; to be set before ``run``
+
         handle = handler.callback(self._flush, self._periodic_work, self._posted, delivery)
-        replaceable, send = content_can_be_replaced(), delivery.send
+        replaceable = content_can_be_replaced()
+        send = delivery.send
         try:
             self._queue = open_queue(config.mtu)
             self._queue.bind(
@@ -92,85 +95,99 @@ class QueueLoop:
         """Run ``work()`` between two packets, and return a future with its result. Any thread may call this."""
         future: Future[Any] = Future()
         self._posted.append((work, future))
-        os.eventfd_write(self._wake, 1)
+        os.eventfd_write(self._wakeup_fd, 1)
         return future
 
     def stop(self) -> None:
         """End ``run`` soon. Safe in a signal handler."""
         self._stopping = True
         self._posted.append((lambda: None, Future()))  # so that the next packet is the last of its drain
-        os.eventfd_write(self._wake, 1)
+        os.eventfd_write(self._wakeup_fd, 1)
 
     def run(self) -> None:
         """Process packets until ``stop``, then release held ones. Raises UserCodeError if strict user code failed."""
-        queue, wake, clock = self._queue, self._wake, time.monotonic_ns
-        descriptor = self.descriptor
-        sources, nothing = [descriptor, wake], []  # type: ignore[var-annotated]
-        wait, periodic_work, handler = select.select, self._periodic_work, self._handler
-        kernel_path = handler.kernel_path
+        cpu.raise_priority()
+        self._has_large_buffer = _limit_blocking(self.descriptor) >= _LARGE_BUFFER_BYTES
+        self._idle_cpu.look()
+        gc.collect()
+        gc.freeze()  # so that later collections, which pause the loop, are short
+
+        self._process_until_stopped()
+        self._shut_down()
+        if self._handler.failure is not None:
+            raise self._handler.failure
+
+    def _process_until_stopped(self) -> None:
+        queue_fd = self.descriptor
+        kernel_path = self._handler.kernel_path
+        sources = [queue_fd, self._wakeup_fd]
         if kernel_path is not None:
             sources.append(kernel_path.descriptor)
-        cpu.raise_priority()
-        self._patient = _limit_blocking(descriptor) >= _PATIENT_BYTES
-        self._spare.look()
-        gc.collect()
-        gc.freeze()
+
         while not self._stopping:
             self._choose_policy()
-            ready, _, _ = wait(sources, nothing, nothing, self._timeout_s(clock()))
+            ready, _, _ = select.select(sources, (), (), self._timeout_s(time.monotonic_ns()))
             if kernel_path is not None and kernel_path.descriptor in ready:
                 kernel_path.gather()
-            if descriptor in ready:
+            if queue_fd in ready:
                 self._drain()
-            if wake in ready:
-                os.eventfd_read(wake)
-            periodic_work(clock())
-            if handler.failure is not None:
+            if self._wakeup_fd in ready:
+                os.eventfd_read(self._wakeup_fd)
+
+            self._periodic_work(time.monotonic_ns())
+            if self._handler.failure is not None:
                 break
-        self._last_drain_until_ns = clock() + _SECOND_NS
-        with contextlib.suppress(_Leave):
-            queue.run(False)
+
+    def _shut_down(self) -> None:
+        """Give a verdict on all queued and held packets, unbind the queue, and pass the rest to the recorder."""
+        self._last_drain_until_ns = time.monotonic_ns() + _SECOND_NS
+        with contextlib.suppress(_StopDraining):
+            self._queue.run(False)
         self._delivery.drain()
         self._handler.let_go()
+
         self.on_second()  # reads the kernel's counters, which unbind removes
-        queue.unbind()
+        self._queue.unbind()
         self.on_last_packet()
-        if kernel_path is not None:
-            kernel_path.end()
+        if self._handler.kernel_path is not None:
+            self._handler.kernel_path.end()
+
         self._run_posted()
         self._flush()
         self._handler.settle_counts()
         cpu.unpin()
-        if handler.failure is not None:
-            raise handler.failure
 
     def _drain(self) -> None:
         """Process the packets in the queue. While they follow each other closely, recv itself waits for the next one,
         which saves two system calls per packet. Returns after a pause, or if other work is due.
         """
         self._draining = True
-        with contextlib.suppress(_Leave):
+        with contextlib.suppress(_StopDraining):
             self._queue.run(self._delivery.next_due_ns is None)
         self._draining = False
 
     def _choose_policy(self) -> None:
         """Use SCHED_BATCH while no packet is held. Held packets need the usual policy, to leave in time."""
-        relaxed = self._patient and self._delivery.next_due_ns is None
-        if relaxed != self._relaxed:
-            self._relaxed = relaxed
-            (cpu.batch if relaxed else cpu.interactive)()
+        wants_batch = self._has_large_buffer and self._delivery.next_due_ns is None
+        if wants_batch != self._uses_sched_batch:
+            self._uses_sched_batch = wants_batch
+            if wants_batch:
+                cpu.batch()
+            else:
+                cpu.interactive()
             self._choose_processor()
 
     def _choose_processor(self) -> None:
-        stays = self._relaxed and self._spare.enough
-        if stays != self._stays:
-            self._stays = stays
-            if stays:
+        should_pin = self._uses_sched_batch and self._idle_cpu.enough
+        if should_pin != self._is_pinned:
+            self._is_pinned = should_pin
+            if should_pin:
                 cpu.pin(self._processor)
             else:
                 cpu.unpin()
 
     def _timeout_s(self, now_ns: int) -> float:
+        """Return how long the loop may sleep until a packet, a timer or a flush is due."""
         until_ns = min(self._next_second_ns, now_ns + _HEARTBEAT_NS)
         due_ns = self._delivery.next_due_ns
         if due_ns is not None and due_ns < until_ns:
@@ -187,6 +204,7 @@ class QueueLoop:
         if self._last_pass_ns is not None:
             self._handler.stalled(now_ns - self._last_pass_ns - _HEARTBEAT_NS, self._last_pass_ns)
         self._last_pass_ns = now_ns
+
         due_ns = self._delivery.next_due_ns
         if due_ns is not None and due_ns <= now_ns:
             self._delivery.release_due(now_ns)
@@ -194,24 +212,27 @@ class QueueLoop:
             due_ns = self.timers.due_ns
             if due_ns is not None and due_ns <= now_ns:
                 self.timers.tick(now_ns)
+
         if self._posted:
             self._run_posted()
         if now_ns >= self._next_flush_ns:
             self._flush()
             self._next_flush_ns = now_ns + BATCH_NS
+
         if now_ns >= self._next_second_ns:
             self._next_second_ns = now_ns + _SECOND_NS
             self._handler.settle_counts()
             self._handler.settle_links(now_ns)  # what was due by now has left, above
             self.on_second()
             if self._processor is not None:
-                self._spare.look()
+                self._idle_cpu.look()
                 self._choose_processor()
             gc.collect(1)
+
         if self._draining and (self._stopping or self._handler.failure is not None):
-            raise _Leave
+            raise _StopDraining
         if self._last_drain_until_ns is not None and now_ns > self._last_drain_until_ns:
-            raise _Leave
+            raise _StopDraining
 
     def _run_posted(self) -> None:
         while self._posted:
@@ -234,7 +255,7 @@ class QueueLoop:
 def _limit_blocking(descriptor: int) -> int:
     """Set a timeout for recv on this socket. Return the size of its receive buffer."""
     with socket.socket(fileno=os.dup(descriptor)) as shared:
-        shared.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", 0, _LULL_US))
+        shared.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", 0, _RECV_TIMEOUT_US))
         return shared.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF)
 
 
@@ -270,8 +291,9 @@ class QueueCounters:
         try:
             text = self._table.read_text()
         except OSError:
-            self._ask_socket()
+            self._read_socket_drops()
             return
+
         self.drop_source = "proc"
         for line in text.splitlines():
             row = line.split()
@@ -281,24 +303,24 @@ class QueueCounters:
                 self.kernel_dropped = int(row[_KERNEL_DROPPED])
                 self.user_dropped = int(row[_USER_DROPPED])
 
-    def _ask_socket(self) -> None:
+    def _read_socket_drops(self) -> None:
         if self._descriptor is None:
             return
         try:
             with socket.socket(fileno=os.dup(self._descriptor)) as shared:
-                found = shared.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _meminfo.size)
-            self.user_dropped = _meminfo.unpack(found)[_DROPS]
+                meminfo = shared.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _meminfo.size)
+            self.user_dropped = _meminfo.unpack(meminfo)[_DROPS]
         except (OSError, struct.error):  # a kernel before 4.11
             return
         self.drop_source = "socket"
 
     def as_dict(self) -> dict[str, Any]:
         """Return the fields of ``monitor.json`` about the queue. Unknown ones are None."""
-        whole = self.drop_source == "proc"
+        has_table = self.drop_source == "proc"
         return {
             "drop_source": self.drop_source,
-            "queue_length": self.length if whole else None,
-            "queue_length_most": self.length_most if whole else None,
-            "queue_kernel_dropped": self.kernel_dropped if whole else None,
+            "queue_length": self.length if has_table else None,
+            "queue_length_most": self.length_most if has_table else None,
+            "queue_kernel_dropped": self.kernel_dropped if has_table else None,
             "queue_user_dropped": None if self.drop_source == "packet-ids" else self.user_dropped,
         }

@@ -17,13 +17,13 @@ from raftmon.monitor.raft.tracker import ClusterChange, Tracker
 from raftmon.monitor.raft.violations import LIMITS, Violation
 from raftmon.setup.speedups.loader import fastest
 
-_SOME_S = 0.1
+_MIN_REPORTED_S = 0.1
 
 
 def said_of_rules_not_asked(found: Mapping[str, Any], first_ns: int) -> str:
     """Describe ``not_asked`` of a summary's ``conformance``. ``first_ns`` is the time of the first message."""
     seconds = max(0, found["since_ns"] - first_ns) / 1e9
-    until = f"only asked in the first {seconds:.1f} s" if seconds >= _SOME_S else "not asked"
+    until = f"only asked in the first {seconds:.1f} s" if seconds >= _MIN_REPORTED_S else "not asked"
     return f"{len(found['rules'])} of {len(RULES)} rules on single nodes were {until}: {found['why']}"
 
 
@@ -65,7 +65,8 @@ class MessageChecks:
         self._replaced: list[str] = incarnations.replaced if incarnations is not None else []
         self.conformance = ConformanceChecker(renamed, incarnations, variants)
         steady = fastest(Steady)(self.tracker, self.conformance)
-        self.steady, self._settle = steady.feed, steady.settle
+        self.steady = steady.feed
+        self._settle = steady.settle
 
     def feed(
         self, message: RaftMessage, comment: str | None, delivered: bool | None
@@ -91,13 +92,18 @@ class MessageChecks:
         why = why or "the wire did not say who sent a message, or to whom"
         not_asked = {"rules": list(WHOLE_RECORD), "since_ns": since_ns, "why": why}
         broken = Counter(violation.invariant for violation in checker.violations)
-        invariants, rules = (
-            {name: {"checked": checker.checked[name], "broken": broken[name], "not_visible": of[name]} for name in of}
-            for of in (LIMITS, UNSEEN)
-        )
         at_stake = checker.stakes.totals(checker.checked, broken)
-        for name, row in (*invariants.items(), *rules.items()):
-            row["at_stake"] = at_stake.get(name)
+
+        def describe(name: str, blind_spot: str) -> dict[str, Any]:
+            return {
+                "checked": checker.checked[name],
+                "broken": broken[name],
+                "not_visible": blind_spot,
+                "at_stake": at_stake.get(name),
+            }
+
+        invariants = {name: describe(name, blind_spot) for name, blind_spot in LIMITS.items()}
+        rules = {name: describe(name, blind_spot) for name, blind_spot in UNSEEN.items()}
         return {
             "violations": len(checker.violations),
             "entries_forgotten": checker.forgotten,

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from raftmon.monitor.message_rules.triggers import TriggerWatch
 
 HEADS = "heads.json"
-_PAGE = 16_384
+_MAX_FILE_BYTES = 16_384
 _POLL_S = 0.02
 _SILENT_NS = 10_000_000_000
 
@@ -76,13 +76,18 @@ class Heads:
 def leader_of(links: Sequence[Link], heads: Sequence[LinkHeads]) -> tuple[str | None, int, int, tuple[str, ...]]:
     """Return the leader, its term, the time of its last message, and the nodes that sent any."""
     terms: dict[str, int] = {}
-    leader, term, heard_ns = None, 0, 0
+    leader = None
+    term = 0
+    heard_ns = 0
     for link, seen in zip(links, heads, strict=True):
         if not seen.heads:
             continue
         terms[link.source] = max(seen.term, terms.get(link.source, 0))
         if (seen.led_term, seen.led_ns) > (term, heard_ns):
-            leader, term, heard_ns = link.source, seen.led_term, seen.led_ns
+            leader = link.source
+            term = seen.led_term
+            heard_ns = seen.led_ns
+
     if leader is not None and terms[leader] > term:
         leader = None  # it has seen a newer term, and leads no more
     return leader, term, heard_ns, tuple(sorted(terms))
@@ -98,6 +103,7 @@ def record_now_ns(heads: Heads | None, now_ns: int, record: sqlite3.Connection |
         return now_ns
     if heads.known or record is None:
         return min(now_ns, heads.now_ns)
+
     newest = record.execute("SELECT time_ns FROM messages ORDER BY id DESC LIMIT 1").fetchone()
     return min(now_ns, max(heads.decoded_ns, newest[0] if newest is not None else 0))
 
@@ -106,8 +112,10 @@ class BoardWriter:
     """Publishes the leader for the recorder, and sees requests for messages."""
 
     def __init__(self, folder: Path, links: Sequence[Link], *, known: bool) -> None:
-        self._links, self.known = links, known
-        self._path, self._wanted = folder / HEADS, folder / WANTED
+        self._links = links
+        self.known = known
+        self._path = folder / HEADS
+        self._wanted = folder / WANTED
         self._file = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
         with contextlib.suppress(OSError):
             self._wanted.write_bytes(b"")
@@ -136,15 +144,17 @@ class BoardWriter:
 
 def read_heads(folder: Path) -> Heads | None:
     """Return what the recorder wrote last, or None if it has not started, has finished, or is not live."""
-    for _ in range(3):  # it may be written just now
+    for _ in range(3):  # a concurrent write makes the checksum wrong
         try:
             with (folder / HEADS).open("rb") as file:
-                raw = file.read(_PAGE)
-            size, check = int(raw[:8], 16), int(raw[8:16], 16)
+                raw = file.read(_MAX_FILE_BYTES)
+            # The file begins with the length and the CRC of its JSON, as 8 hexadecimal digits each.
+            size = int(raw[:8], 16)
+            checksum = int(raw[8:16], 16)
         except (OSError, ValueError):
             return None
         text = raw[16 : 16 + size]
-        if len(text) == size and zlib.crc32(text) == check:
+        if len(text) == size and zlib.crc32(text) == checksum:
             known, leader, term, heard_ns, nodes, decoded_ns, now_ns = orjson.loads(text)
             return Heads(known, leader, term, heard_ns, tuple(nodes), decoded_ns, now_ns)
     return None
@@ -171,7 +181,9 @@ class LeaderView:
     """Reads the leader from ``record`` (messages.sqlite) and ``watch``. Any thread except the loop's may use it."""
 
     def __init__(self, record: Path, watch: TriggerWatch, names: tuple[str, ...]) -> None:
-        self._record, self._watch, self._names = record, watch, names
+        self._record = record
+        self._watch = watch
+        self._names = names
 
     def now(self) -> Roles | None:
         """Return the current leader and followers. None if there is no leader, or if nothing has been decoded yet.
@@ -180,20 +192,36 @@ class LeaderView:
         """
         heads = read_heads(self._record.parent)
         if heads is not None and heads.known:
-            there, leader = set(heads.nodes), heads.leader
-            heard = heads.heard_ns > record_now_ns(heads, time.monotonic_ns()) - _LEADER_SILENT_NS
+            nodes = set(heads.nodes)
+            leader = heads.leader
+            is_active = heads.heard_ns > record_now_ns(heads, time.monotonic_ns()) - _LEADER_SILENT_NS
         else:
-            groups: dict[str, dict[str, Any]] = {}
-            there, leader, heard = set(), None, False
-            with contextlib.suppress(InputError, sqlite3.Error), contextlib.closing(open_store(self._record)) as found:
-                groups = cluster_now(found)
-                for group, state in groups.items():
-                    there, leader = set(state["nodes"]), state["leader"]
-                    after_ns = record_now_ns(heads, time.monotonic_ns(), found) - _LEADER_SILENT_NS
-                    term = int(state["nodes"].get(leader, {}).get("term", 0))
-                    heard = leader is not None and leader_heard(found, group, leader, term, after_ns)
-            if len(groups) > 1:
-                raise InputError(f"there are {len(groups)} Raft groups, each with its own leader: name the nodes")
-        if there and self._watch.leader in self._names:
-            leader, heard = self._watch.leader, True
-        return (leader, tuple(sorted(there & set(self._names) - {leader}))) if heard and leader in self._names else None
+            nodes, leader, is_active = self._read_database(heads)
+
+        if nodes and self._watch.leader in self._names:  # triggers see messages before the recorder does
+            leader = self._watch.leader
+            is_active = True
+        if not is_active or leader is None or leader not in self._names:
+            return None
+
+        followers = nodes.intersection(self._names) - {leader}
+        return leader, tuple(sorted(followers))
+
+    def _read_database(self, heads: Heads | None) -> tuple[set[str], str | None, bool]:
+        """Return the nodes, the leader, and whether the leader sent a message recently."""
+        groups: dict[str, dict[str, Any]] = {}
+        nodes: set[str] = set()
+        leader = None
+        is_active = False
+        with contextlib.suppress(InputError, sqlite3.Error), contextlib.closing(open_store(self._record)) as database:
+            groups = cluster_now(database)
+            for group, state in groups.items():
+                nodes = set(state["nodes"])
+                leader = state["leader"]
+                after_ns = record_now_ns(heads, time.monotonic_ns(), database) - _LEADER_SILENT_NS
+                term = int(state["nodes"].get(leader, {}).get("term", 0))
+                is_active = leader is not None and leader_heard(database, group, leader, term, after_ns)
+
+        if len(groups) > 1:
+            raise InputError(f"there are {len(groups)} Raft groups, each with its own leader: name the nodes")
+        return nodes, leader, is_active

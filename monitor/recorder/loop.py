@@ -28,18 +28,20 @@ from raftmon.monitor.recorder.recorder import PcapngFile, Recorder, default_sink
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, InputError, RaftmonError
 from raftmon.setup.plugins.names import by_name
 
-_WORK_BYTES = 1 << 16  # what is decoded at a time where nothing else waits: some 5 ms
+_WORK_BYTES = 1 << 16  # decoded at a time if nothing is urgent, in about 5 ms
 _WANTED_S = 2.0  # how long messages are decoded immediately after a request
-_SPARE, _SPARE_LEAST = 0.35, 0.25  # of all processors' time, left over or used here: then there is time to decode
-_SPARE_NS = 500_000_000
-_READ_BYTES = 1 << 18  # small enough to stay in the processor's cache on its way to the file
-_LATE_NS = 100_000_000  # from a packet's arrival to its being taken: later than that and it is behind
-_HURRY_NS = 1_000_000_000  # how long it takes its large share then
+# Decoding begins and ends at these shares of all CPU time that are idle, or used by this process.
+_ENOUGH_IDLE = 0.35
+_TOO_LITTLE_IDLE = 0.25
+_IDLE_SAMPLE_NS = 500_000_000
+_READ_BYTES = 1 << 18  # small enough to stay in the CPU's cache on its way to the file
+_LATE_NS = 100_000_000  # the recorder is behind if it reads a packet this long after its arrival
+_HURRY_NS = 1_000_000_000  # how long it then keeps a higher priority
 _TICK_S = 0.1
 _REPORT_NS = 1_000_000_000
 
 
-def _say(recorder: Recorder, *, finished: bool) -> None:
+def _send_report(recorder: Recorder, *, finished: bool) -> None:
     line = orjson.dumps({**recorder.report(), "finished": finished}) + b"\n"
     try:
         os.write(1, line)
@@ -47,7 +49,7 @@ def _say(recorder: Recorder, *, finished: bool) -> None:
         return
 
 
-class _Patience:
+class _DecodingPolicy:
     """Whether messages are decoded ``now``: while they are requested, and while the machine has idle CPU time.
 
     ``gives_way`` is whether the recorder may run at a low priority, because its work can wait or would be done
@@ -56,19 +58,20 @@ class _Patience:
 
     def __init__(self, board: BoardWriter | None, *, waits: bool) -> None:
         self._board = board if waits else None
-        self._spare = cpu.Spare(enough=_SPARE, little=_SPARE_LEAST, own_s=time.process_time)
-        self._spare_due_ns = 0
+        self._idle_cpu = cpu.Spare(enough=_ENOUGH_IDLE, little=_TOO_LITTLE_IDLE, own_s=time.process_time)
+        self._next_sample_ns = 0
         self.now = self.gives_way = True
 
-    def look(self, now_ns: int) -> None:
+    def update(self, now_ns: int) -> None:
         if self._board is None:
             return
-        if now_ns >= self._spare_due_ns:
-            self._spare.look()
-            self._spare_due_ns = now_ns + _SPARE_NS
+        if now_ns >= self._next_sample_ns:
+            self._idle_cpu.look()
+            self._next_sample_ns = now_ns + _IDLE_SAMPLE_NS
+
         wanted = self._board.wanted(_WANTED_S)
-        self.now = self._spare.enough or wanted
-        self.gives_way = self._spare.enough and not wanted
+        self.now = self._idle_cpu.enough or wanted
+        self.gives_way = self._idle_cpu.enough and not wanted
 
 
 def record(
@@ -83,43 +86,47 @@ def record(
     next_tick = time.monotonic_ns()
     next_report = next_tick + _REPORT_NS
     os.set_blocking(descriptor, True)
-    share, behind_until_ns = cpu.Share(), 0
-    share.behind(False)
-    patience = _Patience(board, waits=waits)
-    _say(recorder, finished=False)  # the monitor is ready only after this
+    priority = cpu.Share()
+    behind_until_ns = 0
+    priority.behind(False)
+    policy = _DecodingPolicy(board, waits=waits)
+    _send_report(recorder, finished=False)  # the monitor is ready only after this
+
     while True:
-        busy = patience.now and recorder.waiting_bytes > 0
+        busy = policy.now and recorder.waiting_bytes > 0
         ready, _, _ = select.select([descriptor], [], [], 0 if busy else _TICK_S)
         if ready:
             data = os.read(descriptor, _READ_BYTES)
             if not data:
-                share.behind(True)  # the driver waits for the files
+                priority.behind(True)  # the driver waits for the files
                 return
             recorder.feed(data)
-        if patience.now or recorder.must_work:
+        if policy.now or recorder.must_work:
             recorder.work(_READ_BYTES if recorder.must_work else _WORK_BYTES)
+
         now_ns = time.monotonic_ns()
         beat(now_ns)
-        if ready and (recorder.last_lag_ns > _LATE_NS or share.hurried):
+        if ready and (recorder.last_lag_ns > _LATE_NS or priority.hurried):
             behind_until_ns = now_ns + _HURRY_NS
-        share.behind(now_ns < behind_until_ns or not patience.gives_way)
+        priority.behind(now_ns < behind_until_ns or not policy.gives_way)
+
         if now_ns >= next_tick:
-            patience.look(now_ns)
+            policy.update(now_ns)
             recorder.tick(drained=not ready)
             next_tick = now_ns + int(_TICK_S * 1e9)
         if now_ns >= next_report:
-            _say(recorder, finished=False)
+            _send_report(recorder, finished=False)
             next_report = now_ns + _REPORT_NS
 
 
-def _work_off(recorder: Recorder) -> None:
+def _decode_backlog(recorder: Recorder) -> None:
     """Decode the waiting packets after the end of the pipe, with a report every second."""
     due_ns = time.monotonic_ns() + _REPORT_NS
     while recorder.waiting_bytes:
         recorder.work(_READ_BYTES)
         if (now_ns := time.monotonic_ns()) >= due_ns:
             recorder.tick()
-            _say(recorder, finished=False)
+            _send_report(recorder, finished=False)
             due_ns = now_ns + _REPORT_NS
 
 
@@ -134,9 +141,11 @@ def main(argv: Sequence[str]) -> int:
     signal.signal(signal.SIGPIPE, signal.SIG_IGN)
     if "--wait" in argv[1:] and os.read(0, len(GO)) != GO:
         return 0
+
     try:
         config = MonitorConfig.from_json(Path(argv[0]).read_bytes(), argv[0])
-        codec, links = codec_of(config.decode, all_codecs(config.codecs)), config.links()
+        codec = codec_of(config.decode, all_codecs(config.codecs))
+        links = config.links()
         scan = by_name(codec.heads)(len(links)) if codec is not None and codec.heads else None
         board = None
         if config.decode is not None:
@@ -148,12 +157,14 @@ def main(argv: Sequence[str]) -> int:
     except (RaftmonError, OSError) as error:
         print(f"raftmon recorder: {error}", file=sys.stderr)
         return EXIT_INTERNAL
+
     gc.freeze()
     cpu.batch()
     beats = Heartbeats(int(argv[argv.index("--beats") + 1])) if "--beats" in argv[1:] else Heartbeats.new()
     record(recorder, 0, Pulse(beats, RECORDER), board, waits=board is not None and board.known)
+
     beats.rest(RECORDER)  # what waits to be decoded, and files of hours, may take long to complete
-    _work_off(recorder)
+    _decode_backlog(recorder)
     recorder.close()
-    _say(recorder, finished=True)
+    _send_report(recorder, finished=True)
     return EXIT_INTERNAL if recorder.errors else 0

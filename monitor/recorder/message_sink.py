@@ -43,20 +43,21 @@ def refuse_foreign(target: Path, capture: Path) -> None:
     """Raise InputError if ``target`` exists, unless it was made by decoding this capture."""
     if not target.exists() and not target.is_symlink():
         return
-    what = "something else"
+
+    description = "something else"
     if target.is_file() and not target.is_symlink():
         if target.samefile(capture):
             raise InputError(f"{target} is the capture itself: name another file with -o")
         try:
             with contextlib.closing(open_store(target)) as connection:
                 row = connection.execute("SELECT value FROM meta WHERE key = 'capture'").fetchone()
-            of = orjson.loads(row[0]) if row is not None else None
-            if of is not None and Path(of).resolve() == capture.resolve():
+            source = orjson.loads(row[0]) if row is not None else None
+            if source is not None and Path(source).resolve() == capture.resolve():
                 return
-            what = f"the record of {of}" if of else "a run's own record"
+            description = f"the record of {source}" if source else "a run's own record"
         except (InputError, sqlite3.Error):
-            what = "no record of raftmon's"
-    raise InputError(f"{target} is there already and is {what}: name another file with -o, or remove it")
+            description = "no record of raftmon's"
+    raise InputError(f"{target} is there already and is {description}: name another file with -o, or remove it")
 
 
 def other_data(events: Path, offset_ns: int = 0) -> dict[str, list[int]]:
@@ -104,7 +105,7 @@ def notes_beside(capture: Path) -> dict[str, list[int]]:
     return {} if offset_ns is None else other_data(capture.with_name("events.jsonl"), offset_ns)
 
 
-_FLUSH_AT = 2000
+_FLUSH_MESSAGES = 2000
 _FLUSH_NS = 50_000_000
 _FREEZE_EVERY = 50
 _COLLECT_AT = 1000  # connections that were forgotten
@@ -140,7 +141,10 @@ class MessageRecord:
         self.checks.conformance.tampering.logged = interventions
         self.store = fastest(MessageStore)(path, meta, live=live)
         self._edits = EditLog()
-        self._decode, self._add, self._steady = self.decoder.packet, self.store.add, self.checks.steady  # a name less
+        # Bound once, because they are called for each packet.
+        self._decode = self.decoder.packet
+        self._store_message = self.store.add
+        self._check_fast = self.checks.steady
         self._channels: dict[int, Channel] = {}
         self._renamed: dict[str, str] = {}
         self._collected = 0
@@ -157,26 +161,30 @@ class MessageRecord:
                 delivered = True  # the packet is sent with the next segment
         if not messages:
             return 0
-        add, steady, edits = self._add, self._steady, self._edits
+
+        add = self._store_message
+        steady = self._check_fast
+        edits = self._edits
         for message in messages:
             verdict, arrived = edits.verdict(message, comment, delivered) if edits.open else (comment, delivered)
             add(message, verdict, arrived)
             if not steady(message, verdict, arrived):
                 self._check(message, verdict, arrived)
+
         if time_ns >= self._state_due_ns:
             self._state_due_ns = time_ns + _STATE_EVERY_NS
-            self._await_missing()
+            self._report_missing_bytes()
             self.store.add_states(time_ns, self.checks.tracker)
         return len(messages)
 
-    def _await_missing(self) -> None:
+    def _report_missing_bytes(self) -> None:
         """Tell the conformance rules that bytes are missing, before a rule relies on them."""
-        gaps = self.checks.conformance.missing
-        if not (gaps and gaps[1]) and (missing := self.decoder.what_is_missing()):
+        _, known_reason = self.checks.conformance.missing or (0, "")
+        if not known_reason and (missing := self.decoder.what_is_missing()):
             self.checks.conformance.misses(missing, self.decoder.now_ns)
 
     def _check(self, message: RaftMessage, comment: str | None, delivered: bool | None) -> None:
-        self._await_missing()
+        self._report_missing_bytes()
         changes, violations = self.checks.feed(message, comment, delivered)
         if changes:
             self.store.add_changes(changes)
@@ -204,6 +212,7 @@ class MessageRecord:
                     self.checks.tracker.rename(old, new)
             self._renamed = dict(renamed)
             self.store.set_meta({"names": self._renamed})
+
         if decoder.channels:
             self._channels.update((channel.stream, channel) for channel in decoder.channels)
             self.store.add_channels(decoder.channels)
@@ -211,11 +220,13 @@ class MessageRecord:
         if decoder.events:
             self.store.add_events(decoder.events)
             decoder.events.clear()
+
         if decoder.now_ns >= self._counters_due_ns:
             self._counters_due_ns = decoder.now_ns + _COUNTERS_EVERY_NS
             self.store.set_meta({"counters": self._counters(), **decoder.taps.inferences.to_meta()})
         self._withdraw_doubted()
         self.store.flush()
+
         if len(self._channels) > _MAX_CHANNELS:
             for key in list(self._channels)[: _MAX_CHANNELS // 2]:
                 del self._channels[key]
@@ -228,16 +239,18 @@ class MessageRecord:
         """Complete and close the file, and return the ``summary``."""
         for message in self.decoder.finish():
             verdict, arrived = self._edits.verdict(message, None, None)
-            self._add(message, verdict, arrived)
-            if not self._steady(message, verdict, arrived):
+            self._store_message(message, verdict, arrived)
+            if not self._check_fast(message, verdict, arrived):
                 self._check(message, verdict, arrived)
-        self._await_missing()
+
+        self._report_missing_bytes()
         if self.decoder.lacks_packets():
             for violation in self.checks.conformance.withdraw_before_gap():
                 self.store.remove_violation(violation)
         self.store.add_states(self.decoder.now_ns, self.checks.tracker)
-        self._ask_of_the_whole()
+        self._check_all_entries_sent()
         self._withdraw_doubted()
+
         result = self.summary()
         self.store.set_meta(
             {
@@ -252,20 +265,22 @@ class MessageRecord:
         self.store.finish(self.checks.tracker.elections, self.decoder.directory.renamed, self._channels.values())
         return result
 
-    def _ask_of_the_whole(self) -> None:
+    def _check_all_entries_sent(self) -> None:
         """Check the rule that needs all messages: whether each node was sent what was committed."""
-        conformance, directory = self.checks.conformance, self.decoder.directory
+        conformance = self.checks.conformance
+        directory = self.decoder.directory
         if not conformance.complete:
             return
         if not self.store.skips and continuous(self.store.ranges, directory.renamed):
             conformance.checked[SENT_ALL] = len(self.store.ranges)
             return
+
         self.store.settle()
-        found, conformance.checked[SENT_ALL] = unsent(self.store.path, directory.renamed, directory.incarnations)
-        if found and conformance.tampering.excuses(SENT_ALL, self.decoder.now_ns):
+        violations, conformance.checked[SENT_ALL] = unsent(self.store.path, directory.renamed, directory.incarnations)
+        if violations and conformance.tampering.excuses(SENT_ALL, self.decoder.now_ns):
             return
-        conformance.violations += found
-        for violation in found:
+        conformance.violations += violations
+        for violation in violations:
             self.store.add_violation(violation)
 
     def _counters(self) -> dict[str, Any]:
@@ -317,11 +332,13 @@ class MessageSink:
             return
 
         record = self.record
-        found = record.packet(packet.number, packet.time_ns, packet.data, packet.verdict_comment, packet.delivered)
-        if found:
+        message_count = record.packet(
+            packet.number, packet.time_ns, packet.data, packet.verdict_comment, packet.delivered
+        )
+        if message_count:
             if not self._oldest_ns:
                 self._oldest_ns = packet.time_ns
-            if packet.time_ns - self._oldest_ns >= _FLUSH_NS or record.store.waiting >= _FLUSH_AT:
+            if packet.time_ns - self._oldest_ns >= _FLUSH_NS or record.store.waiting >= _FLUSH_MESSAGES:
                 self.tick(self._clock_ns())
 
     def tick(self, now_ns: int) -> None:
@@ -359,10 +376,11 @@ def decode_capture(
     notes = CaptureNotes() if notes is None else notes
     packets = read_capture(path, notes)
     first = next(packets, None)
-    part = target.with_name(f".{target.name}.part")
-    part.unlink(missing_ok=True)
+
+    partial_path = target.with_name(f".{target.name}.part")
+    partial_path.unlink(missing_ok=True)
     record = MessageRecord(
-        part,
+        partial_path,
         names,
         live=False,
         ports=ports,
@@ -375,19 +393,20 @@ def decode_capture(
     )
     if ports is not None:
         record.store.set_meta({"ports": sorted(ports)})
+
     try:
         with uncollected():  # nothing here makes cycles
             if first is not None:
                 record.packet(first.number, first.time_ns, first.data, first.comment, None)
             for packet in packets:
                 record.packet(packet.number, packet.time_ns, packet.data, packet.comment, None)
-                if record.store.waiting >= _FLUSH_AT:
+                if record.store.waiting >= _FLUSH_MESSAGES:
                     record.flush()
             summary = record.finish()
             for leftover in ("-wal", "-shm"):  # of the record that is replaced: they do not fit the new one
                 target.with_name(target.name + leftover).unlink(missing_ok=True)
-            os.replace(part, target)
+            os.replace(partial_path, target)
             return {**summary, "notes": [*notes.sentences(), *codec_failures(summary)]}
     except BaseException:
-        part.unlink(missing_ok=True)
+        partial_path.unlink(missing_ok=True)
         raise

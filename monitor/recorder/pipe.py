@@ -29,14 +29,16 @@ from raftmon.setup.speedups.loader import twin
 from raftmon.setup.topology import Link
 
 NO_LINK = 0xFFFF
-BATCH_PACKETS, BATCH_NS = 256, 20_000_000
+BATCH_PACKETS = 256
+BATCH_NS = 20_000_000
 """The number of frames in a full batch, and the time after which a smaller one is sent under load."""
 LATE_NS = 60_000_000
 """How long bytes may stay unread in the pipe before ``Backlog`` calls ``on_late``, by the packets' times."""
 _PIPE_BYTES = 1 << 20
 GO = b"\x01"
 """Sent before the first frame, to let a recorder that was started early open its files."""
-DELIVERED, SENT_DIFFERS = 1, 2
+DELIVERED = 1
+SENT_DIFFERS = 2
 """Flags of a frame."""
 FRAME_HEAD = struct.Struct("<QHHHHB")
 """``FrameHead`` of ``_frames.pyx`` must match."""
@@ -63,19 +65,20 @@ def encode(frames: Sequence[PipeFrame | PlainFrame]) -> bytes:
     """Return the bytes of a batch. A tuple (time_ns, link_id, data) is a packet that was accepted unchanged."""
     pack = FRAME_HEAD.pack
     parts: list[bytes] = []
-    put = parts.append
+    append = parts.append
     for frame in frames:
         if len(frame) == 3:
             time_ns, link_id, data = frame
-            put(pack(time_ns, link_id, len(data), 0, 0, DELIVERED))
-            put(data)
+            append(pack(time_ns, link_id, len(data), 0, 0, DELIVERED))
+            append(data)
             continue
+
         time_ns, link_id, data, text, delivered, sent = frame
         comment = text.encode()[:0xFFFF]
         flags = (DELIVERED if delivered else 0) | (SENT_DIFFERS if sent is not None else 0)
-        after = sent or b""
-        put(pack(time_ns, link_id, len(data), len(after), len(comment), flags))
-        parts += (data, after, comment)
+        sent_bytes = sent or b""
+        append(pack(time_ns, link_id, len(data), len(sent_bytes), len(comment), flags))
+        parts += (data, sent_bytes, comment)
     return b"".join(parts)
 
 
@@ -106,20 +109,25 @@ class Batch(NamedTuple):
 
     def split(self, until_ns: int) -> tuple[Batch | None, Batch | None]:
         """Return the frames up to ``until_ns``, and those after it. Either is None if there are none."""
-        at, size, links, last_ns = 0, 0, Counter[int](), 0
-        while at < len(self.chunk):
-            time_ns, link, data, sent, comment, _ = FRAME_HEAD.unpack_from(self.chunk, at)
+        offset = 0
+        size = 0
+        links = Counter[int]()
+        last_ns = 0
+        while offset < len(self.chunk):
+            time_ns, link, data_size, sent_size, comment_size, _ = FRAME_HEAD.unpack_from(self.chunk, offset)
             if time_ns > until_ns:
                 break
-            at += FRAME_HEAD.size + data + sent + comment
-            size, last_ns = size + data, time_ns
+            offset += FRAME_HEAD.size + data_size + sent_size + comment_size
+            size = size + data_size
+            last_ns = time_ns
             links[link] += 1
+
         packets = links.total()
-        early = Batch(self.chunk[:at], packets, size, links, last_ns) if packets else None
+        early = Batch(self.chunk[:offset], packets, size, links, last_ns) if packets else None
         if packets == self.packets:
             return early, None
-        others = {link: count - links[link] for link, count in self.links.items() if count > links[link]}
-        return early, Batch(self.chunk[at:], self.packets - packets, self.size - size, others, self.last_ns)
+        late_links = {link: count - links[link] for link, count in self.links.items() if count > links[link]}
+        return early, Batch(self.chunk[offset:], self.packets - packets, self.size - size, late_links, self.last_ns)
 
 
 class FrameDecoder:
@@ -136,21 +144,24 @@ class FrameDecoder:
     def feed(self, data: bytes) -> Iterator[tuple[int, int, bytes, str, bool, bytes | None]]:
         """Yield each frame that ``data`` completes, as a tuple of PipeFrame's fields, which is faster than objects."""
         buffer = self._rest + data if self._rest else data
-        at, end, size = 0, len(buffer), FRAME_HEAD.size
+        offset = 0
+        end = len(buffer)
+        header_size = FRAME_HEAD.size
         unpack = FRAME_HEAD.unpack_from
-        while at + size <= end:
-            time_ns, link_id, data_length, sent_length, comment_length, flags = unpack(buffer, at)
-            data_end = at + size + data_length
+        while offset + header_size <= end:
+            time_ns, link_id, data_length, sent_length, comment_length, flags = unpack(buffer, offset)
+            data_end = offset + header_size + data_length
             sent_end = data_end + sent_length
             stop = sent_end + comment_length
             if stop > end:
                 break
-            packet = buffer[at + size : data_end]
+
+            packet = buffer[offset + header_size : data_end]
             sent = buffer[data_end:sent_end] if flags & SENT_DIFFERS else None
             comment = buffer[sent_end:stop].decode(errors="replace") if comment_length else ""
-            at = stop
+            offset = stop
             yield time_ns, link_id, packet, comment, flags & DELIVERED != 0, sent
-        self._rest = buffer[at:]
+        self._rest = buffer[offset:]
 
 
 def open_pipe() -> tuple[int, int]:
@@ -190,25 +201,29 @@ class Backlog:
         """Send a batch, or keep what does not fit in the pipe. Never waits. Batches over the bound are lost."""
         chunk = batch.chunk
         self.push()
-        waited = self.waiting_bytes
+        was_waiting = self.waiting_bytes
         if self.closed or self.waiting_bytes + len(chunk) > self._bound_bytes:
             self.lost_packets += batch.packets
             self.lost_bytes += len(chunk)
             return
+
         self._chunks.append(memoryview(chunk))
         self.waiting_bytes += len(chunk)
         self.push()
-        if (self.waiting_bytes and not waited) or self._is_late(batch.last_ns):
+        if (self.waiting_bytes and not was_waiting) or self._is_late(batch.last_ns):
             self._on_late()
         self.most_waiting_bytes = max(self.most_waiting_bytes, self.waiting_bytes)
 
     def _is_late(self, now_ns: int) -> bool:
         """Whether the oldest unread bytes are late. Returns True only once for the same bytes."""
-        lying = array("i", [0])
-        fcntl.ioctl(self._descriptor, termios.FIONREAD, lying)
-        taken, unread = self._written - lying[0], self._unread
-        while unread and unread[0][1] <= taken:
+        in_pipe = array("i", [0])
+        fcntl.ioctl(self._descriptor, termios.FIONREAD, in_pipe)
+        consumed = self._written - in_pipe[0]
+
+        unread = self._unread  # of (time, end offset)
+        while unread and unread[0][1] <= consumed:
             unread.popleft()
+
         late = bool(unread) and now_ns - unread[0][0] > LATE_NS
         if late:
             unread.clear()
@@ -231,6 +246,7 @@ class Backlog:
                 return
             except OSError as error:
                 raise RaftmonError(f"writing to the recorder failed: {error}") from error
+
             self.waiting_bytes -= written
             self._written += written
             if written == len(chunk):
@@ -289,23 +305,29 @@ class RecordPathInPython:
 
     def feed(self, data: bytes, number: int, packets: list[RecordedPacket] | None) -> Fed:
         """Add a piece of the stream. Append its packets to ``packets``, if given, numbered from ``number`` + 1."""
-        first, size, oldest_ns = number, 0, 0
-        links, real, writer = self._book.links, self._book.recorded, self._writer
+        first_number = number
+        size = 0
+        oldest_ns = 0
+        links = self._book.links
+        with_real_addresses = self._book.recorded
+        writer = self._writer
         for time_ns, link_id, arrived, comment, delivered, sent in self._decoder.feed(data):
             number += 1
             size += len(arrived)
             oldest_ns = oldest_ns or time_ns
-            recorded = real(link_id, arrived)
+            recorded = with_real_addresses(link_id, arrived)
             if writer is not None:
                 interface = len(links) if link_id == NO_LINK else link_id
                 block = writer.packet(interface, time_ns, recorded, comment)
                 self._blocks.append(block)
                 self.waiting_bytes += len(block)
             if packets is not None:
-                after = real(link_id, sent) if sent else sent
+                recorded_sent = with_real_addresses(link_id, sent) if sent else sent
                 link = NOBODY if link_id == NO_LINK else links[link_id]
-                packets.append(RecordedPacket(number, time_ns, link, recorded, comment, delivered, after, link_id))
-        return Fed(number - first, size, oldest_ns)
+                packets.append(
+                    RecordedPacket(number, time_ns, link, recorded, comment, delivered, recorded_sent, link_id)
+                )
+        return Fed(number - first_number, size, oldest_ns)
 
     def take(self) -> bytes:
         """Return the blocks since the last call."""

@@ -22,8 +22,8 @@ _START_S = 30.0
 _DRAIN_S = 20.0
 _FINISH_S = 60.0
 _SLOWEST_BYTES_S = 2_000_000.0  # that are decoded and indexed on a machine that others keep busy
-_LOOK_S = 0.2
-_STILL_NS = 10_000_000_000
+_POLL_S = 0.2
+_STALL_NS = 10_000_000_000
 
 
 def finish_bound_s(folder: Path) -> float:
@@ -46,17 +46,18 @@ class RecorderProcess:
         self._writer = writer
         self._folder = config_path.parent
         self._beats = beats
-        shared = beats.descriptor
+        heartbeats_fd = beats.descriptor
         self._process = subprocess.Popen(
-            module_command("raftmon.monitor.recorder", str(config_path), "--wait", "--beats", str(shared)),
+            module_command("raftmon.monitor.recorder", str(config_path), "--wait", "--beats", str(heartbeats_fd)),
             stdin=reader,
             stdout=subprocess.PIPE,
-            pass_fds=(shared,),
+            pass_fds=(heartbeats_fd,),
         )
         os.close(reader)
+
         self.backlog = Backlog(writer, backlog_bytes, lambda: cpu.boost(self.pid))
         self.said: dict[str, Any] = {}
-        self._first = threading.Event()
+        self._first_report = threading.Event()
         self._listener = threading.Thread(target=self._listen, name="recorder-report", daemon=True)
         self._listener.start()
 
@@ -69,8 +70,8 @@ class RecorderProcess:
         assert self._process.stdout is not None
         for line in self._process.stdout:
             self.said = orjson.loads(line)
-            self._first.set()
-        self._first.set()  # the recorder has ended: stop waiting for it
+            self._first_report.set()
+        self._first_report.set()  # the recorder has ended: stop waiting for it
 
     def begin(self) -> None:
         """Let the recorder open its files. Must be called before the first packet is sent."""
@@ -83,24 +84,25 @@ class RecorderProcess:
 
     def wait_until_started(self) -> None:
         """Wait until the recorder accepts packets. Raises RaftmonError if it ended, or does not start in time."""
-        if not self._first.wait(_START_S) or not self.said:
+        if not self._first_report.wait(_START_S) or not self.said:
             raise RaftmonError("the recorder did not start; its message is above, or in the run's monitor.log")
 
     def finish(self) -> None:
         """Send the rest, close the pipe, and wait until the files are complete. Kill a recorder that takes too long."""
         began = time.monotonic()
         deadline = began + finish_bound_s(self._folder)  # draining included: the driver waits no longer than that
-        while self.backlog.waiting_bytes and time.monotonic() < began + _DRAIN_S and not self._stands_still():
+        while self.backlog.waiting_bytes and time.monotonic() < began + _DRAIN_S and not self._is_stalled():
             self.backlog.push()
             time.sleep(0.002)
         os.close(self._writer)
+
         while self._process.poll() is None:
-            if time.monotonic() >= deadline or self._stands_still():
+            if time.monotonic() >= deadline or self._is_stalled():
                 self._process.kill()
             with contextlib.suppress(subprocess.TimeoutExpired):
-                wait_until_ended(self._process, _LOOK_S)
+                wait_until_ended(self._process, _POLL_S)
         self._listener.join(timeout=5)
 
-    def _stands_still(self) -> bool:
+    def _is_stalled(self) -> bool:
         """Whether the process has not responded for so long that waiting is useless. It may be stopped."""
-        return self._beats.quiet_ns(RECORDER, time.monotonic_ns()) > _STILL_NS
+        return self._beats.quiet_ns(RECORDER, time.monotonic_ns()) > _STALL_NS

@@ -26,9 +26,11 @@ from raftmon.setup.plugins.user_code import short_place
 
 _WRITE_BYTES = 1 << 18
 _BOARD_NS = 10_000_000  # half of the pipe's batch: each batch is published immediately
-_MOST_ERRORS = 20
-_FILE, _SINK = "pcapng", "messages"  # their names in the report
-_MOST_WAITING = 32 << 20  # bytes; beyond it, packets are decoded even if the machine is busy
+_MAX_ERRORS = 20
+# The names of both outputs in the report.
+_FILE = "pcapng"
+_SINK = "messages"
+_MAX_WAITING_BYTES = 32 << 20  # bytes; beyond it, packets are decoded even if the machine is busy
 
 
 class PcapngFile:
@@ -88,13 +90,14 @@ class Recorder:
         sink: MessageSink | None,
         clock_ns: Callable[[], int] = time.monotonic_ns,
         *,
-        most_waiting: int = _MOST_WAITING,
+        most_waiting: int = _MAX_WAITING_BYTES,
         board: BoardWriter | None = None,
         scan: HeadScan | None = None,
     ) -> None:
         self._file = file
-        self._path = RecordPath(book, file.writer if file is not None else None)
-        self._later = RecordPath(book, None)
+        # The stream is read twice: at once for the file, and for the sink when there is time.
+        self._file_reader = RecordPath(book, file.writer if file is not None else None)
+        self._sink_reader = RecordPath(book, None)
         self._sink = sink
         self._clock_ns = clock_ns
         self._most_waiting = most_waiting
@@ -102,6 +105,7 @@ class Recorder:
         self._board = board
         self._scan = scan
         self._heads_since_ns = self._board_due_ns = self._decoded_ns = 0
+
         self.lag_ns = Histogram()
         self.heads_lag_ns = Histogram()
         self.last_lag_ns = 0
@@ -110,7 +114,7 @@ class Recorder:
         self.bytes = 0
         self.most_waiting_bytes = 0
         self.errors: list[str] = []
-        self._closed: dict[str, Any] = {}
+        self._final_reports: dict[str, Any] = {}
 
     @property
     def waiting_bytes(self) -> int:
@@ -124,54 +128,58 @@ class Recorder:
 
     def feed(self, data: bytes) -> None:
         """Add bytes from the pipe. They may end inside a frame."""
-        fed = self._path.feed(data, self.packets, None)
-        self.packets += fed.packets
-        self.bytes += fed.size
-        if self._path.waiting_bytes >= _WRITE_BYTES:
+        progress = self._file_reader.feed(data, self.packets, None)
+        self.packets += progress.packets
+        self.bytes += progress.size
+        if self._file_reader.waiting_bytes >= _WRITE_BYTES:
             self._write()
+
         if self._sink is not None:
             self._waiting += data
             self.most_waiting_bytes = max(self.most_waiting_bytes, self.waiting_bytes)
         if self._scan is not None:
             self._scan.feed(data)
-        if fed.packets:
+
+        if progress.packets:
             now_ns = self._clock_ns()
-            self.last_lag_ns = now_ns - fed.oldest_ns
+            self.last_lag_ns = now_ns - progress.oldest_ns
             self.lag_ns.add(self.last_lag_ns)
-            self._heads_since_ns = self._heads_since_ns or fed.oldest_ns
+            self._heads_since_ns = self._heads_since_ns or progress.oldest_ns
             if now_ns >= self._board_due_ns:
-                self._tell(now_ns)
+                self._publish_leader(now_ns)
 
     def work(self, most_bytes: int) -> None:
         """Pass the next waiting packets to the sink: at most ``most_bytes`` of the stream."""
         data = bytes(self._waiting[:most_bytes])
         del self._waiting[:most_bytes]
         packets: list[RecordedPacket] = []
-        self.decoded += self._later.feed(data, self.decoded, packets).packets
-        self._guarded(lambda sink: deque(map(sink.packet, packets), maxlen=0))
+        self.decoded += self._sink_reader.feed(data, self.decoded, packets).packets
+        # A deque without room consumes the iterator faster than a loop.
+        self._call_sink(lambda sink: deque(map(sink.packet, packets), maxlen=0))
         if packets:
             self._decoded_ns = packets[-1].time_ns
 
-    def _tell(self, now_ns: int) -> None:
+    def _publish_leader(self, now_ns: int) -> None:
         if self._board is None:
             return
         try:
             self._board.write(self._scan.links() if self._scan is not None else (), self._decoded_ns, now_ns)
         except OSError as error:
-            self._note("heads", error)
+            self._record_error("heads", error)
             self._board = None
+
         self._board_due_ns = now_ns + _BOARD_NS
         if self._heads_since_ns:
             self.heads_lag_ns.add(self._clock_ns() - self._heads_since_ns)
             self._heads_since_ns = 0
 
     def _write(self) -> None:
-        blocks = self._path.take()
+        blocks = self._file_reader.take()
         if self._file is not None and blocks:
             try:
                 self._file.write(blocks)
             except Exception as error:
-                self._note(_FILE, error)
+                self._record_error(_FILE, error)
                 self._file = None  # the rest of the file would have a hole
 
     def tick(self, *, drained: bool = False) -> None:
@@ -180,21 +188,23 @@ class Recorder:
         now_ns = self._clock_ns()
         if drained and not self.waiting_bytes:
             self._decoded_ns = now_ns - 2 * BATCH_NS  # what came before that was read
-        self._guarded(lambda sink: sink.tick(now_ns))
-        self._tell(now_ns)
+        self._call_sink(lambda sink: sink.tick(now_ns))
+        self._publish_leader(now_ns)
 
     def close(self) -> None:
         """Process all waiting packets, then close the file and the sink."""
         self._write()
         while self.waiting_bytes:
             self.work(_WRITE_BYTES)
+
         if self._file is not None:  # it has every packet so far: a failure would have ended it
             try:
-                self._closed[_FILE] = {"packets": self.packets, "bytes": self._file.close()}
+                self._final_reports[_FILE] = {"packets": self.packets, "bytes": self._file.close()}
             except Exception as error:
-                self._note(_FILE, error)
+                self._record_error(_FILE, error)
             self._file = None
-        self._guarded(lambda sink: self._closed.update({_SINK: sink.close()}))
+
+        self._call_sink(lambda sink: self._final_reports.update({_SINK: sink.close()}))
         self._sink = None
         if self._board is not None:
             self._board.close()
@@ -209,12 +219,12 @@ class Recorder:
             "heads_lag_ms": self.heads_lag_ns.summary(1e6),
             "waiting_bytes": self.waiting_bytes,
             "most_waiting_bytes": self.most_waiting_bytes,
-            "incomplete_bytes": self._path.pending_bytes,
+            "incomplete_bytes": self._file_reader.pending_bytes,
             "errors": self.errors,
-            "sinks": self._closed,
+            "sinks": self._final_reports,
         }
 
-    def _guarded(self, call: Callable[[MessageSink], object]) -> None:
+    def _call_sink(self, call: Callable[[MessageSink], object]) -> None:
         """Call the sink. If it fails, remove it, so that the file still gets all packets."""
         if self._sink is not None:
             try:
@@ -222,8 +232,8 @@ class Recorder:
             except Exception as error:
                 self._sink = None
                 self._waiting.clear()
-                self._note(_SINK, error)
+                self._record_error(_SINK, error)
 
-    def _note(self, name: str, error: Exception) -> None:
-        if len(self.errors) < _MOST_ERRORS:
+    def _record_error(self, name: str, error: Exception) -> None:
+        if len(self.errors) < _MAX_ERRORS:
             self.errors.append(f"{name}: {type(error).__name__}: {error} ({short_place(error)})")

@@ -32,6 +32,7 @@ from raftmon.monitor.rules.verdict import Verdict
 
 _ECHO = {ICMP: 8, ICMPV6: 128}
 _MAX_QUOTE = {4: 548, 6: 1232}  # RFC 1812 section 4.3.2.3; the minimum IPv6 MTU less both headers
+_PORT_UNREACHABLE = {4: b"\x03\x03", 6: b"\x01\x04"}  # ICMP's type and code, by IP version
 
 
 def refusals(view: PacketView, present: Callable[[bytes], bytes] | None) -> tuple[bytes, ...]:
@@ -45,8 +46,8 @@ def refusals(view: PacketView, present: Callable[[bytes], bytes] | None) -> tupl
     if view.malformed or view.version is None:
         return ()
     if view.protocol == TCP and view.flags is not None:
-        return _resets(view, present)
-    return _unreachable(view)
+        return _build_resets(view, present)
+    return _build_unreachable(view)
 
 
 def _ends(view: PacketView, *, back: bool) -> bytes:
@@ -56,40 +57,53 @@ def _ends(view: PacketView, *, back: bool) -> bytes:
     return ends[half:] + ends[:half] if back else ends
 
 
-def _reset(source_port: int, target_port: int, seq: int, ack: int, flags: int) -> bytes:
+def _reset_header(source_port: int, target_port: int, seq: int, ack: int, flags: int) -> bytes:
     return struct.pack("!HHIIBB6x", source_port, target_port, seq & 0xFFFFFFFF, ack & 0xFFFFFFFF, 0x50, flags)
 
 
-def _resets(view: PacketView, present: Callable[[bytes], bytes] | None) -> tuple[bytes, ...]:
+def _build_resets(view: PacketView, present: Callable[[bytes], bytes] | None) -> tuple[bytes, ...]:
     flags = view.flags or 0
     if flags & RST:
         return ()
-    source, target, seq, ack = view.source_port or 0, view.target_port or 0, view.seq or 0, view.ack or 0
+
+    source = view.source_port or 0
+    target = view.target_port or 0
+    seq = view.seq or 0
+    ack = view.ack or 0
     if flags & ACK:
-        back = _reset(target, source, ack, 0, RST)
+        to_sender = _reset_header(target, source, ack, 0, RST)
     else:
         end = seq + view.payload_size + bool(flags & SYN) + view.fin
-        back = _reset(target, source, 0, end, RST | ACK)
-    out = [ip_packet(_ends(view, back=True), TCP, back)]
+        to_sender = _reset_header(target, source, 0, end, RST | ACK)
+
+    packets = [ip_packet(_ends(view, back=True), TCP, to_sender)]
     if not (flags & SYN and not flags & ACK):  # the target has not seen a first SYN yet
-        forth = ip_packet(_ends(view, back=False), TCP, _reset(source, target, seq, ack, RST | (flags & ACK)))
-        out.append(forth if present is None else present(forth))
-    return tuple(out)
+        to_target = ip_packet(
+            _ends(view, back=False), TCP, _reset_header(source, target, seq, ack, RST | (flags & ACK))
+        )
+        packets.append(to_target if present is None else present(to_target))
+    return tuple(packets)
 
 
-def _unreachable(view: PacketView) -> tuple[bytes, ...]:
-    data, version, protocol = view.data, view.version or 4, view.protocol or 0
-    later_fragment = view.is_fragment and view.source_port is None
-    group = data[16] >= 0xE0 if version == 4 else data[24] == 0xFF
-    nobody = not any(data[12:16] if version == 4 else data[8:24])
-    is_error = protocol in _ECHO and data[view.transport_offset : view.transport_offset + 1] != bytes(
-        (_ECHO.get(protocol, 0),)
-    )
-    if later_fragment or group or nobody or is_error:
+def _build_unreachable(view: PacketView) -> tuple[bytes, ...]:
+    """Return an ICMP "port unreachable" for the sender, unless the RFCs forbid a reply to this packet."""
+    data = view.data
+    version = view.version or 4
+    protocol = view.protocol or 0
+    addresses = _ends(view, back=False)
+    source = addresses[: len(addresses) // 2]
+    target = addresses[len(addresses) // 2 :]
+
+    is_later_fragment = view.is_fragment and view.source_port is None
+    is_multicast = target[0] >= 0xE0 if version == 4 else target[0] == 0xFF
+    icmp_type = data[view.transport_offset : view.transport_offset + 1]
+    is_icmp_error = protocol in _ECHO and icmp_type != bytes((_ECHO[protocol],))
+    if is_later_fragment or is_multicast or is_icmp_error or not any(source):
         return ()
+
+    header = _PORT_UNREACHABLE[version] + bytes(6)  # the checksum, and 4 unused bytes
     quote = data[: min(view.end, _MAX_QUOTE[version])]
-    kind = b"\x03\x03" if version == 4 else b"\x01\x04"
-    return (ip_packet(_ends(view, back=True), ICMP if version == 4 else ICMPV6, kind + b"\0" * 6 + quote),)
+    return (ip_packet(target + source, ICMP if version == 4 else ICMPV6, header + quote),)
 
 
 class TokenBucket:
@@ -120,8 +134,9 @@ def draw_delay_ns(action: kinds.Delay, rng: random.Random, drawn: list[float] | 
     """Draw a delay in ns, never negative. ``drawn`` stores the previous draw of a correlated delay."""
     if not action.jitter_ms:
         return round(action.ms * 1e6)
+
     if action.correlation and drawn is not None:
-        ms = _correlated(action, rng, drawn)
+        ms = _draw_correlated_ms(action, rng, drawn)
     elif action.distribution == "normal":
         ms = rng.gauss(action.ms, action.jitter_ms)
     elif action.distribution == "pareto":
@@ -132,23 +147,24 @@ def draw_delay_ns(action: kinds.Delay, rng: random.Random, drawn: list[float] | 
     return min(max(0, round(ms * 1e6)), MAX_MS * 1_000_000)
 
 
-def _correlated(action: kinds.Delay, rng: random.Random, drawn: list[float]) -> float:
+def _draw_correlated_ms(action: kinds.Delay, rng: random.Random, drawn: list[float]) -> float:
     """Draw a delay in ms as netem does: from the average of a new number from 0 to 1 and the last one."""
-    part = rng.random()
+    quantile = rng.random()
     if drawn:
-        part += (drawn.pop() - part) * action.correlation
-    drawn.append(part)
+        quantile += (drawn.pop() - quantile) * action.correlation
+    drawn.append(quantile)
+
     if action.distribution == "normal":
         from statistics import NormalDist  # a tenth of the monitor's start, and rarely needed
 
-        return NormalDist(action.ms, action.jitter_ms).inv_cdf(min(max(part, 1e-9), 1 - 1e-9))
+        return NormalDist(action.ms, action.jitter_ms).inv_cdf(min(max(quantile, 1e-9), 1 - 1e-9))
     if action.distribution == "pareto":
-        return action.ms - action.jitter_ms + (math.pow(1 - part, -1 / 3) - 1) * 2 * action.jitter_ms
-    return action.ms + (2 * part - 1) * action.jitter_ms
+        return action.ms - action.jitter_ms + (math.pow(1 - quantile, -1 / 3) - 1) * 2 * action.jitter_ms
+    return action.ms + (2 * quantile - 1) * action.jitter_ms
 
 
 _STATEFUL = kinds.LossBursts | kinds.Rate
-_STATES = 64  # of stateful actions that one user function may return
+_MAX_STATES = 64  # of stateful actions that one user function may return
 
 
 def bind(action: kinds.Action, scene: Scene) -> ActionEffect:
@@ -171,7 +187,7 @@ def _reject(_action: kinds.Reject, scene: Scene, decision: Decision) -> bool:
     return decision.lose("reject")
 
 
-def _delay(action: kinds.Delay, scene: Scene) -> ActionEffect:
+def _bind_delay(action: kinds.Delay, scene: Scene) -> ActionEffect:
     rng = scene.rng
     drawn: list[float] = []
     if action.correlation:
@@ -195,7 +211,7 @@ def _reorder(action: kinds.Reorder, _scene: Scene, decision: Decision) -> bool:
     return True
 
 
-def _loss_bursts(action: kinds.LossBursts, scene: Scene) -> ActionEffect:
+def _bind_loss_bursts(action: kinds.LossBursts, scene: Scene) -> ActionEffect:
     rng = scene.rng
     is_bad = False
 
@@ -215,7 +231,7 @@ def _duplicate(action: kinds.Duplicate, _scene: Scene, decision: Decision) -> bo
     return True
 
 
-def _corrupt(action: kinds.Corrupt, scene: Scene) -> ActionEffect:
+def _bind_corrupt(action: kinds.Corrupt, scene: Scene) -> ActionEffect:
     rng = scene.rng
 
     def flip(decision: Decision) -> None:
@@ -224,17 +240,19 @@ def _corrupt(action: kinds.Corrupt, scene: Scene) -> ActionEffect:
         start = view.payload_offset if action.repair else view.transport_offset
         if start == view.end:  # a rewrite has left nothing to damage
             return
-        out = bytearray(data)
+
+        damaged = bytearray(data)
         for _ in range(action.bits):
             bit = rng.randrange(start * 8, view.end * 8)
-            out[bit >> 3] ^= 1 << (bit & 7)
+            damaged[bit >> 3] ^= 1 << (bit & 7)
+
         if action.repair:
-            decision.data = with_payload(data, bytes(out[start : view.end]))
+            decision.data = with_payload(data, bytes(damaged[start : view.end]))
         else:
             # Several flips can cancel out in the checksum. One more flip then makes it wrong.
-            if action.bits > 1 and transport_sum_is_valid(bytes(out)):
-                out[view.end - 1] ^= 1
-            decision.data = bytes(out)
+            if action.bits > 1 and transport_sum_is_valid(bytes(damaged)):
+                damaged[view.end - 1] ^= 1
+            decision.data = bytes(damaged)
 
     def apply(decision: Decision) -> bool:
         view = decision.view
@@ -248,7 +266,7 @@ def _corrupt(action: kinds.Corrupt, scene: Scene) -> ActionEffect:
     return apply
 
 
-def _rate(action: kinds.Rate, _scene: Scene) -> ActionEffect:
+def _bind_rate(action: kinds.Rate, _scene: Scene) -> ActionEffect:
     depart_ns = TokenBucket(action).depart_ns
 
     def apply(decision: Decision) -> bool:
@@ -277,23 +295,24 @@ def _signal(action: kinds.Kill | kinds.Pause, scene: Scene, decision: Decision) 
 
 def _record(action: kinds.Mirror | kinds.Unrecorded, _scene: Scene, decision: Decision) -> bool:
     decision.record = isinstance(action, kinds.Mirror)
-    decision.comments += ["mirror"] * decision.record
+    if decision.record:
+        decision.comments.append("mirror")
     return True
 
 
-def _call(action: kinds.Call, scene: Scene) -> ActionEffect:
+def _bind_call(action: kinds.Call, scene: Scene) -> ActionEffect:
     states: dict[kinds.Action, ActionEffect] = {}  # a rate or burst that is returned again keeps its state
 
-    def effect_of(wanted: Any) -> ActionEffect:
-        if not isinstance(wanted, kinds.Action):
-            return partial(replace_packet, wanted)
-        if not isinstance(wanted, _STATEFUL):
-            return bind(wanted, scene)
-        if wanted not in states:
-            if len(states) >= _STATES:
+    def effect_of(returned: Any) -> ActionEffect:
+        if not isinstance(returned, kinds.Action):
+            return partial(replace_packet, returned)
+        if not isinstance(returned, _STATEFUL):
+            return bind(returned, scene)
+        if returned not in states:
+            if len(states) >= _MAX_STATES:
                 del states[next(iter(states))]
-            states[wanted] = bind(wanted, scene)
-        return states[wanted]
+            states[returned] = bind(returned, scene)
+        return states[returned]
 
     def apply(decision: Decision) -> bool:
         result = action.function(decision.view)
@@ -303,8 +322,9 @@ def _call(action: kinds.Call, scene: Scene) -> ActionEffect:
             decision.verdict = result
             decision.ended = True
             return True
+
         acted = False
-        for effect in [effect_of(wanted) for wanted in _actions(result)]:
+        for effect in [effect_of(returned) for returned in _list_actions(result)]:
             acted = effect(decision) or acted
             if decision.ended:
                 break
@@ -313,36 +333,36 @@ def _call(action: kinds.Call, scene: Scene) -> ActionEffect:
     return apply
 
 
-def _actions(result: Any) -> Sequence[Any]:
+def _list_actions(result: Any) -> Sequence[Any]:
     """Return the actions and scapy packets in a rule's result. Raises TypeError if it has anything else."""
-    wanted = result if isinstance(result, list | tuple) else [result]
-    for one in wanted:
-        if is_scapy_packet(one):
+    items = result if isinstance(result, list | tuple) else [result]
+    for item in items:
+        if is_scapy_packet(item):
             continue
-        if not isinstance(one, kinds.Action) or isinstance(one, kinds.Call):
+        if not isinstance(item, kinds.Action) or isinstance(item, kinds.Call):
             raise TypeError(
                 f"the rule returned {result!r}; return an action, a scapy packet, a list of them, a Verdict or None"
             )
-        if one.stage == "message":
+        if item.stage == "message":
             raise TypeError(
-                f"packet(view) returned {one!r}, which is for single messages: return it from message(view)"
+                f"packet(view) returned {item!r}, which is for single messages: return it from message(view)"
             )
-    return wanted
+    return items
 
 
 _BINDERS: dict[type[kinds.Action], Callable[[Any, Scene], ActionEffect]] = {
     kinds.Accept: _stateless(_accept),
     kinds.Drop: lambda _action, _scene: lambda decision: decision.lose("drop"),
     kinds.Reject: _stateless(_reject),
-    kinds.Delay: _delay,
+    kinds.Delay: _bind_delay,
     kinds.Reorder: _stateless(_reorder),
     kinds.Loss: lambda action, scene: (
         lambda decision: scene.rng.random() < action.probability and decision.lose("loss")
     ),
-    kinds.LossBursts: _loss_bursts,
+    kinds.LossBursts: _bind_loss_bursts,
     kinds.Duplicate: _stateless(_duplicate),
-    kinds.Corrupt: _corrupt,
-    kinds.Rate: _rate,
+    kinds.Corrupt: _bind_corrupt,
+    kinds.Rate: _bind_rate,
     kinds.Replace: lambda action, _scene: (
         lambda decision: decision.set_payload(decision.payload().replace(action.find, action.put))
     ),
@@ -353,5 +373,5 @@ _BINDERS: dict[type[kinds.Action], Callable[[Any, Scene], ActionEffect]] = {
     kinds.Freeze: _stateless(_signal),
     kinds.Mirror: _stateless(_record),
     kinds.Unrecorded: _stateless(_record),
-    kinds.Call: _call,
+    kinds.Call: _bind_call,
 }

@@ -90,8 +90,8 @@ def test_any_file_gives_the_same_compiled_and_interpreted_and_record_by_record(
     path.write_bytes(data)
     mine = outcome(path)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(capture_reader, "_records", capture_records.pcap)
-        patch.setattr(capture_reader, "_plain_blocks", capture_records.pcapng)
+        patch.setattr(capture_reader, "_read_pcap_records", capture_records.pcap)
+        patch.setattr(capture_reader, "_read_plain_blocks", capture_records.pcapng)
         assert outcome(path) == mine
         patch.setattr(capture_records, "LINK_BYTES", {})  # then no record is plain
         assert outcome(path) == mine

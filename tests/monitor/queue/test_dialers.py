@@ -122,7 +122,7 @@ def test_a_search_that_fails_lets_the_packets_go(bench: Bench, monkeypatch: pyte
 
 
 def test_a_bounded_number_waits_and_all_go_at_the_end(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "_MOST_WAITING", 2)
+    monkeypatch.setattr(module, "_MAX_WAITING", 2)
     assert [bench.feed(packet(50_000 + number, 2382, "S")) for number in range(3)] == [True, True, False]
     assert len(list(bench.dialers.let_go())) == 2
     bench.may_answer.set()

@@ -36,7 +36,7 @@ class Caller:
 @pytest.mark.parametrize("whole", [False, True])
 def test_it_comes_back_although_more_copies_come(kind, whole):
     path = object.__new__(KernelPath)  # the kernel is left out
-    path._log, path._copies, path._clock, path._caller = EndlessLog(), kind({PAIRS[0]: 0}), Clock, Caller
+    path._log, path._copies, path._clock, path._flush_socket = EndlessLog(), kind({PAIRS[0]: 0}), Clock, Caller
     path._ended = False
     assert path.gather(whole=whole) == whole
     assert path._copies.waiting
@@ -56,8 +56,8 @@ class SlowLog:
 def test_what_was_judged_waits_for_older_copies(monkeypatch):
     monkeypatch.setattr(kernel_path, "_GATHER_NS", -1)
     path = object.__new__(KernelPath)
-    path._copies, path._clock, path._caller = Copies({PAIRS[0]: 0}), Clock, Caller
-    path._ended, path._later, path.passed = False, None, 0
+    path._copies, path._clock, path._flush_socket = Copies({PAIRS[0]: 0}), Clock, Caller
+    path._ended, path._deferred, path.passed = False, None, 0
     path._log = SlowLog(message(packet(PAIRS[0]), number, number * 10_000) for number in range(10))
     got = [path.with_copies(Batch.of([(25_000, 1, b"a"), (75_000, 1, b"b")]))]
     while path.waiting or path._log.left:

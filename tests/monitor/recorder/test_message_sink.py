@@ -163,7 +163,7 @@ def test_while_a_record_grows_only_times_are_indexed_and_in_the_end_the_rest(tmp
 def test_a_record_of_many_transactions_is_the_same(
     record: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("raftmon.monitor.recorder.message_sink._FLUSH_AT", 50)
+    monkeypatch.setattr("raftmon.monitor.recorder.message_sink._FLUSH_MESSAGES", 50)
     monkeypatch.setattr("raftmon.monitor.raft.database.store._TRANSACTION", 120)
     decode_capture(HEAD, tmp_path / "m.sqlite")
     one, other = open_store(record), open_store(tmp_path / "m.sqlite")

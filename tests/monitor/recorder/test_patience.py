@@ -48,7 +48,7 @@ class Board(BoardWriter):
 @pytest.fixture
 def full_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     """Processors with nothing to spare, and a recorder that keeps its priority and reports to nobody."""
-    monkeypatch.setattr(process, "_say", lambda recorder, finished: None)
+    monkeypatch.setattr(process, "_send_report", lambda recorder, finished: None)
     monkeypatch.setattr(cpu.Spare, "look", lambda self: None)
     monkeypatch.setattr(cpu.Share, "behind", lambda self, behind: None)
     monkeypatch.setattr(cpu, "raise_priority", lambda: False)
@@ -103,7 +103,7 @@ def test_on_a_full_machine_packets_wait_until_somebody_asks_or_the_end(tmp_path:
     until(lambda: run.recorder.packets == 70)
     run.end()
     assert run.sink.packets == 50
-    process._work_off(run.recorder)
+    process._decode_backlog(run.recorder)
     run.recorder.close()
     assert run.sink.packets == 70
 

@@ -40,7 +40,7 @@ def test_it_beats_while_it_records_and_rests_when_it_completes_its_files(tmp_pat
 
 @pytest.mark.slow
 def test_one_that_was_stopped_is_killed_and_has_not_finished(tmp_path, monkeypatch):
-    monkeypatch.setattr(recorder_process, "_STILL_NS", 200_000_000)
+    monkeypatch.setattr(recorder_process, "_STALL_NS", 200_000_000)
     recorder, beats = started(tmp_path)
     while not beats.cells[RECORDER]:
         time.sleep(0.01)
