@@ -19,7 +19,8 @@ MODES = ("presented", "transparent", "attach")
 
 INJECT_MARK = 0x52414654
 """The firewall mark ("RAFT") of everything that the monitor sends itself. An attached monitor's rules let it pass."""
-_LEAST_BACKLOG, _MOST_BACKLOG = 64 << 20, 1 << 30
+_MIN_BACKLOG = 64 << 20
+_MAX_BACKLOG = 1 << 30
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +85,7 @@ class MonitorConfig:
     hold_max: int = 32_768
     # An eighth of the free memory: a leader may flood a follower that was cut off with hundreds of MB in a second.
     record_backlog_bytes: int = field(
-        default_factory=lambda: min(max(_LEAST_BACKLOG, (free_memory() or 0) // 8), _MOST_BACKLOG)
+        default_factory=lambda: min(max(_MIN_BACKLOG, (free_memory() or 0) // 8), _MAX_BACKLOG)
     )
     task_limit_s: float = 10.0
     rule_options: tuple[str, ...] = ()
@@ -130,7 +131,9 @@ class MonitorConfig:
 
     def links(self) -> tuple[Link, ...]:
         """Return every directed pair of different hosts, in their order. The index of a link is its id."""
-        return tuple(Link(a.name, b.name) for a in self.hosts for b in self.hosts if a is not b)
+        return tuple(
+            Link(source.name, target.name) for source in self.hosts for target in self.hosts if source is not target
+        )
 
     def to_json(self) -> bytes:
         """Return the configuration as a JSON object."""
@@ -140,16 +143,17 @@ class MonitorConfig:
     def from_json(cls, text: bytes, where: str) -> MonitorConfig:
         """Parse the output of ``to_json``. Raises InputError that names ``where`` and the mistake."""
         try:
-            found = orjson.loads(text)
-            if not isinstance(found, dict):
+            values = orjson.loads(text)
+            if not isinstance(values, dict):
                 raise TypeError("it is not a JSON object")
             known = {field.name for field in fields(cls)}
-            if unknown := sorted(set(found) - known):
+            if unknown := sorted(set(values) - known):
                 raise TypeError(f"it has unknown fields: {', '.join(unknown)}")
-            found["hosts"] = tuple(MonitoredHost(**host) for host in found["hosts"])
+
+            values["hosts"] = tuple(MonitoredHost(**host) for host in values["hosts"])
             for name in ("rules", "scripts", "rule_options", "codecs"):
-                found[name] = tuple(found.get(name, ()))
-            return cls(**found)
+                values[name] = tuple(values.get(name, ()))
+            return cls(**values)
         except (orjson.JSONDecodeError, TypeError, KeyError) as error:
             raise InputError(f"{where} is not a monitor's configuration: {error}") from error
 
@@ -165,6 +169,7 @@ def _check_host(host: MonitoredHost) -> None:
                 raise InputError(f"{host.name} is presented under an address of the other family: give both of one")
     except ValueError as error:
         raise InputError(f"the address of {host.name} is wrong: {error}") from error
+
     if host.port is not None and not 1 <= host.port <= 65_535:
         raise InputError(f"the port of {host.name} is 1 to 65535, not {host.port}")
 

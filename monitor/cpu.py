@@ -13,11 +13,17 @@ import os
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-_INTERRUPTS, _STAT = Path("/proc/interrupts"), Path("/proc/stat")
+_INTERRUPTS = Path("/proc/interrupts")
+_STAT = Path("/proc/stat")
 _ALLOWED = frozenset(os.sched_getaffinity(0))  # the processors that this process may use, read before threads choose
 _TICKS = os.sysconf("SC_CLK_TCK")
 _QUIET = 0.1  # a processor is quiet if it serves at most this share of the busiest one's interrupts
-_ENOUGH, _LITTLE = 0.10, 0.08  # processors are partly idle from the first share of idle time on, until below the second
+# CPUs count as partly idle from the first share of idle time on, until it falls below the second.
+_ENOUGH = 0.10
+_LITTLE = 0.08
+_TIME_COLUMNS = slice(1, 9)  # of a row of /proc/stat: user to steal; the guests' times are included in these
+_IDLE = 3
+_IOWAIT = 4
 
 
 def interrupts(table: str) -> dict[int, int]:
@@ -26,13 +32,13 @@ def interrupts(table: str) -> dict[int, int]:
     Rows with a name instead of a number (timers, calls between CPUs) are not counted.
     """
     header, _, rows = table.partition("\n")
-    numbers = [int(word[3:]) for word in header.split() if word.startswith("CPU") and word[3:].isdigit()]
-    served = dict.fromkeys(numbers, 0)
+    cpus = [int(word[3:]) for word in header.split() if word.startswith("CPU") and word[3:].isdigit()]
+    served = dict.fromkeys(cpus, 0)
     for row in rows.splitlines():
-        name, *counts = row.split()[: len(numbers) + 1] or [""]
-        if name[:-1].isdigit():
-            for number, count in zip(numbers, counts, strict=False):
-                served[number] += int(count) if count.isdigit() else 0
+        name, *counts = row.split()[: len(cpus) + 1] or [""]
+        if name.removesuffix(":").isdigit():
+            for cpu, count in zip(cpus, counts, strict=False):
+                served[cpu] += int(count) if count.isdigit() else 0
     return served
 
 
@@ -46,12 +52,15 @@ def quiet_processor(spread: int, allowed: Iterable[int] = _ALLOWED, table: str |
             table = _INTERRUPTS.read_text()
         except OSError:
             return None
-    mine = frozenset(allowed)
-    served = {number: count for number, count in interrupts(table).items() if number in mine}
+
+    allowed_cpus = frozenset(allowed)
+    served = {cpu: count for cpu, count in interrupts(table).items() if cpu in allowed_cpus}
     if len(served) < 2:
         return None
-    least, most = min(served.values()), max(served.values())
-    quiet = sorted(number for number, count in served.items() if count <= max(least, most * _QUIET))
+
+    least = min(served.values())
+    most = max(served.values())
+    quiet = sorted(cpu for cpu, count in served.items() if count <= max(least, most * _QUIET))
     return quiet[spread % len(quiet)]
 
 
@@ -74,7 +83,7 @@ class Spare:
     ) -> None:
         self._read = read
         self._rows = frozenset(f"cpu{number}" for number in allowed)
-        self._idle = self._all = 0.0
+        self._last_idle = self._last_total = 0.0
         self._bounds = enough, little
         self._own_s = own_s
         self.enough = False
@@ -85,19 +94,23 @@ class Spare:
             rows = [row.split() for row in self._read().splitlines() if row.startswith("cpu")]
         except OSError:
             return
-        times = [[int(word) for word in row[1:9]] for row in rows if row[0] in self._rows]
-        idle, total = sum(row[3] + row[4] for row in times) + self._own_s() * _TICKS, float(sum(map(sum, times)))
-        if self._all and total > self._all:
-            share = (idle - self._idle) / (total - self._all)
+
+        times = [[int(word) for word in row[_TIME_COLUMNS]] for row in rows if row[0] in self._rows]
+        idle = sum(row[_IDLE] + row[_IOWAIT] for row in times) + self._own_s() * _TICKS
+        total = float(sum(map(sum, times)))
+
+        if self._last_total and total > self._last_total:
+            share = (idle - self._last_idle) / (total - self._last_total)
             enough, little = self._bounds
             self.enough = share >= (little if self.enough else enough)
-        self._idle, self._all = idle, total
+        self._last_idle = idle
+        self._last_total = total
 
 
 def pin(processor: int | None) -> None:
     """Bind the calling thread to this CPU. Does nothing if it is None or no longer available."""
     if processor is not None:
-        _move({processor})
+        _set_affinity({processor})
 
 
 def unpin() -> None:
@@ -105,10 +118,10 @@ def unpin() -> None:
 
     Threads that the loop's thread starts call this too, because a new thread inherits the CPUs of its parent.
     """
-    _move(_ALLOWED)
+    _set_affinity(_ALLOWED)
 
 
-def _move(processors: Iterable[int]) -> None:
+def _set_affinity(processors: Iterable[int]) -> None:
     with contextlib.suppress(OSError):  # a processor may have been switched off, or taken from this control group
         os.sched_setaffinity(0, processors)
 
@@ -136,17 +149,17 @@ class Share:
     """
 
     def __init__(self) -> None:
-        self._may = raise_priority()
+        self._is_privileged = raise_priority()
         self._behind = True
 
     @property
     def hurried(self) -> bool:
         """Whether another process called ``boost`` for this thread although the thread reported no backlog."""
-        return self._may and not self._behind and os.sched_getscheduler(0) != os.SCHED_IDLE
+        return self._is_privileged and not self._behind and os.sched_getscheduler(0) != os.SCHED_IDLE
 
     def behind(self, behind: bool) -> None:
         """Change the scheduling policy if there is a backlog, or no longer one."""
-        if self._may and behind != self._behind:
+        if self._is_privileged and behind != self._behind:
             os.sched_setscheduler(0, os.SCHED_BATCH if behind else os.SCHED_IDLE, _NO_PRIORITY)
             self._behind = behind
 
@@ -164,15 +177,15 @@ def batch() -> None:
     costs two context switches and cold caches: a quarter of the loop's time per packet, with etcd on two busy CPUs.
     With SCHED_FIFO more packets pass in bulk, but the nodes lack the time: round trips took 1.5 times as long.
     """
-    _become(os.SCHED_BATCH)
+    _set_policy(os.SCHED_BATCH)
 
 
 def interactive() -> None:
     """Restore the default policy, which lets the thread interrupt others, so that held packets leave in time."""
-    _become(os.SCHED_OTHER)
+    _set_policy(os.SCHED_OTHER)
 
 
-def _become(policy: int) -> None:
+def _set_policy(policy: int) -> None:
     """Change the calling thread's policy. Without root, one that was started by ``chrt --idle`` has to keep its own."""
     with contextlib.suppress(PermissionError):
         os.sched_setscheduler(0, policy, _NO_PRIORITY)

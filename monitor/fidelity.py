@@ -20,16 +20,20 @@ from typing import Any, NamedTuple
 
 from raftmon.setup.util import syscalls
 
-MONITOR, RECORDER, DRIVER = 0, 1, 2
+MONITOR = 0
+RECORDER = 1
+DRIVER = 2
 PROCESSES = ("monitor", "recorder", "driver")
 """The names of the processes, in the order of their numbers."""
 
 PERIOD_NS = 100_000_000
 """The maximum time between two beats. A process with an older beat is stalled."""
 
-_LOOK_NS = PERIOD_NS // 2
+_CHECK_NS = PERIOD_NS // 2
 _COUNT = len(PROCESSES)
-_BEGAN = _COUNT * (_COUNT + 1)  # the first cell of when standstills began
+_FIRST_START_CELL = _COUNT * (
+    _COUNT + 1
+)  # the cells hold the beats, then the lengths of stalls, and from here their starts
 _BYTES = mmap.PAGESIZE
 
 
@@ -75,7 +79,7 @@ class Heartbeats:
     def began_ns(self, process: int) -> int:
         """Return when the longest stall began, which is the last beat before it, or 0."""
         observer = max(range(_COUNT), key=lambda observer: self.cells[_COUNT * (observer + 1) + process])
-        return self.cells[_BEGAN + _COUNT * observer + process]
+        return self.cells[_FIRST_START_CELL + _COUNT * observer + process]
 
     def longest_ms(self) -> dict[str, float]:
         """Return ``longest_ns`` of every process by name, in ms."""
@@ -92,22 +96,23 @@ class Pulse:
         self._cells = beats.cells
         self._own = own
         self._watched = [
-            (process, _COUNT * (own + 1) + process, _BEGAN + _COUNT * own + process) for process in watched
+            (process, _COUNT * (own + 1) + process, _FIRST_START_CELL + _COUNT * own + process) for process in watched
         ]
-        self._next_look_ns = 0
+        self._next_check_ns = 0
 
     def __call__(self, now_ns: int) -> None:
         """Record a beat. Check the other processes if the last check is 50 ms ago."""
         cells = self._cells
         cells[self._own] = now_ns
-        if now_ns < self._next_look_ns:
+        if now_ns < self._next_check_ns:
             return
-        self._next_look_ns = now_ns + _LOOK_NS
-        for process, longest, began in self._watched:
+
+        self._next_check_ns = now_ns + _CHECK_NS
+        for process, length_cell, start_cell in self._watched:
             last_ns = cells[process]
-            if last_ns and now_ns - last_ns - PERIOD_NS > cells[longest]:
-                cells[longest] = now_ns - last_ns - PERIOD_NS
-                cells[began] = last_ns
+            if last_ns and now_ns - last_ns - PERIOD_NS > cells[length_cell]:
+                cells[length_cell] = now_ns - last_ns - PERIOD_NS
+                cells[start_cell] = last_ns
 
 
 BOUND_OWN_TIME_P99_US = 20_000.0
@@ -130,7 +135,8 @@ driver's stalls delay faults. ``Heartbeats`` measures all three."""
 BOUND_STALL_SHARE = 0.1
 """The maximum share of a run for one stall of the monitor. Beyond it, the recording counts as unreliable."""
 
-BOUND_OWN_TIME_MAX_US, BOUND_HOLD_LATENESS_MAX_MS = 1_000_000.0, 1000.0
+BOUND_OWN_TIME_MAX_US = 1_000_000.0
+BOUND_HOLD_LATENESS_MAX_MS = 1000.0
 """The same limits for the worst packet: 1 s, which is an election's time."""
 
 BOUND_RECORDER_LAG_MAX_S = 30.0
@@ -155,6 +161,7 @@ class Histogram:
     def add_many(self, value: int, times: int) -> None:
         """Count one value several times."""
         value = max(value, 0)
+        # A bucket is identified by the value's octave, and by the 5 bits after its highest one.
         shift = max(value.bit_length() - _SUB_BITS - 1, 0)
         self._counts[min((shift << _SUB_BITS) + (value >> shift), len(self._counts) - 1)] += times
         self.count += times
@@ -166,11 +173,12 @@ class Histogram:
         if not self.count:
             return 0
 
-        wanted = math.ceil(part * self.count)
+        rank = math.ceil(part * self.count)
         seen = 0
         for index, count in enumerate(self._counts):
             seen += count
-            if count and seen >= wanted:
+            if count and seen >= rank:
+                # The inverse of the index in ``add_many``.
                 shift = max((index >> _SUB_BITS) - 1, 0)
                 upper = ((index - (shift << _SUB_BITS) + 1) << shift) - 1
                 return min(upper, self.largest)
@@ -219,12 +227,12 @@ class MonitorCounters:
 
     def as_dict(self) -> dict[str, Any]:
         """Return the plain counts, and the distributions ``own_time_us`` and ``hold_lateness_ms``."""
-        found: dict[str, Any] = {
+        counts: dict[str, Any] = {
             item.name: getattr(self, item.name) for item in fields(self) if not item.name.endswith("_ns")
         }
-        found["own_time_us"] = self.own_time_ns.summary(1e3)
-        found["hold_lateness_ms"] = self.hold_lateness_ns.summary(1e6)
-        return found
+        counts["own_time_us"] = self.own_time_ns.summary(1e3)
+        counts["hold_lateness_ms"] = self.hold_lateness_ns.summary(1e6)
+        return counts
 
 
 class Spoils(enum.StrEnum):
@@ -244,16 +252,19 @@ class Disturbance(NamedTuple):
     advice: str
 
 
-_LESS = "run it again with less beside it on this machine, fewer --clients or a lower --rate"
-_RULES = "mend the rule, and run again"
-_REPORT = "see monitor.log in the run's folder, and run again"
+_REDUCE_LOAD = "run it again with less beside it on this machine, fewer --clients or a lower --rate"
+_FIX_RULE = "mend the rule, and run again"
+_SEE_LOG = "see monitor.log in the run's folder, and run again"
 
 # Counters that must be 0, what it means if they are not, and what to do.
 _MUST_BE_ZERO = {
-    "queue_kernel_dropped": ("the kernel dropped {} packets because the queue was full", _LESS),
-    "queue_user_dropped": ("{} packets were lost between the kernel and the monitor, which did not keep up", _LESS),
-    "queue_id_gaps": ("{} packets never reached the monitor, as the gaps in their numbers show", _LESS),
-    "copies_lost": ("{} packets passed whose copies never reached the monitor, which did not keep up", _LESS),
+    "queue_kernel_dropped": ("the kernel dropped {} packets because the queue was full", _REDUCE_LOAD),
+    "queue_user_dropped": (
+        "{} packets were lost between the kernel and the monitor, which did not keep up",
+        _REDUCE_LOAD,
+    ),
+    "queue_id_gaps": ("{} packets never reached the monitor, as the gaps in their numbers show", _REDUCE_LOAD),
+    "copies_lost": ("{} packets passed whose copies never reached the monitor, which did not keep up", _REDUCE_LOAD),
     "clock_sets": (
         "this machine's clock was set {} times during the run, so that some packets' times are not known",
         "run it again while nothing sets the clock",
@@ -266,15 +277,18 @@ _MUST_BE_ZERO = {
         "{} packets were larger than the queue can hand over and came cut",
         "lower the MTU, or start the monitor again after it has changed (docs/monitor.md)",
     ),
-    "recorder_lost_packets": ("{} packets are missing in the record because the recorder did not keep up", _LESS),
+    "recorder_lost_packets": (
+        "{} packets are missing in the record because the recorder did not keep up",
+        _REDUCE_LOAD,
+    ),
     "hold_overflow": (
         "{} packets left at once although a rule delayed them, because too many were held",
         "delay fewer packets, or for a shorter time",
     ),
-    "own_errors": ("the monitor itself failed on {} packets and let them pass unjudged", _REPORT),
-    "inject_failed": ("{} packets that rules wanted sent could not be sent", _REPORT),
-    "task_refused": ("{} tasks started by rules were refused because too many were running", _RULES),
-    "tasks_timed_out": ("{} tasks started by rules did not end in time", _RULES),
+    "own_errors": ("the monitor itself failed on {} packets and let them pass unjudged", _SEE_LOG),
+    "inject_failed": ("{} packets that rules wanted sent could not be sent", _SEE_LOG),
+    "task_refused": ("{} tasks started by rules were refused because too many were running", _FIX_RULE),
+    "tasks_timed_out": ("{} tasks started by rules did not end in time", _FIX_RULE),
 }
 
 
@@ -284,7 +298,7 @@ def disturbances(counters: Mapping[str, Any]) -> list[str]:
     ``counters`` is the content of ``monitor.json``. If it is missing or unfinished, that is the only reason.
     ``find_disturbances`` also returns what each one invalidates, and what to do about it.
     """
-    return [found.sentence for found in find_disturbances(counters)]
+    return [disturbance.sentence for disturbance in find_disturbances(counters)]
 
 
 def find_disturbances(
@@ -298,50 +312,59 @@ def find_disturbances(
     """
     if not counters.get("finished"):
         sentence = "the monitor did not end properly, so its counters are not known"
-        return [Disturbance(Spoils.RECORD, sentence, _REPORT)]
+        return [Disturbance(Spoils.RECORD, sentence, _SEE_LOG)]
+
     lost = [
         (sentence.format(counters[name]), advice)
         for name, (sentence, advice) in _MUST_BE_ZERO.items()
         if int(counters.get(name) or 0) > 0
     ]
-    lost += [(f"rule {name} did not return and was taken out", _RULES) for name in counters.get("rules_hung") or ()]
+    lost += [(f"rule {name} did not return and was taken out", _FIX_RULE) for name in counters.get("rules_hung") or ()]
     return [
-        *(Disturbance(Spoils.RECORD, sentence, advice) for sentence, advice in (*lost, *_unread(counters))),
-        *_stood(counters, run_ms, zero_ns),
-        *(Disturbance(Spoils.TIMES, sentence, _LESS) for sentence in _late(counters)),
+        *(
+            Disturbance(Spoils.RECORD, sentence, advice)
+            for sentence, advice in (*lost, *_describe_decoding_failures(counters))
+        ),
+        *_describe_stalls(counters, run_ms, zero_ns),
+        *(Disturbance(Spoils.TIMES, sentence, _REDUCE_LOAD) for sentence in _describe_delays(counters)),
     ]
 
 
-def _late(counters: Mapping[str, Any]) -> Iterator[str]:
-    own, held = counters.get("own_time_us", {}), counters.get("hold_lateness_ms", {})
+def _describe_delays(counters: Mapping[str, Any]) -> Iterator[str]:
+    own_us = counters.get("own_time_us", {})
+    late_ms = counters.get("hold_lateness_ms", {})
     passed = counters.get("passed") or 0
-    enough = not passed or counters.get("packets", 0) - passed >= _ENOUGH_PACKETS
-    if enough and own.get("p99", 0) > BOUND_OWN_TIME_P99_US:
-        yield f"the monitor took {own['p99']:.0f} us a packet at p99, more than {BOUND_OWN_TIME_P99_US:.0f} us"
-    elif own.get("max", 0) > BOUND_OWN_TIME_MAX_US:
-        yield f"the monitor took {own['max'] / 1e6:.1f} s for one packet (bound: 1 s)"
-    if held.get("p99", 0) > BOUND_HOLD_LATENESS_P99_MS:
-        yield f"held packets left {held['p99']:.1f} ms late at p99, more than {BOUND_HOLD_LATENESS_P99_MS:.0f} ms"
-    elif held.get("max", 0) > BOUND_HOLD_LATENESS_MAX_MS:
-        yield f"a held packet left {held['max'] / 1000:.1f} s late (bound: 1 s)"
-    lag = (counters.get("recorder") or {}).get("lag_ms", {}).get("max", 0) / 1000
-    if lag > BOUND_RECORDER_LAG_MAX_S:
-        yield f"the recorder fell {lag:.1f} s behind, more than {BOUND_RECORDER_LAG_MAX_S:.0f} s"
+    has_percentile = not passed or counters.get("packets", 0) - passed >= _ENOUGH_PACKETS
+    if has_percentile and own_us.get("p99", 0) > BOUND_OWN_TIME_P99_US:
+        yield f"the monitor took {own_us['p99']:.0f} us a packet at p99, more than {BOUND_OWN_TIME_P99_US:.0f} us"
+    elif own_us.get("max", 0) > BOUND_OWN_TIME_MAX_US:
+        yield f"the monitor took {own_us['max'] / 1e6:.1f} s for one packet (bound: 1 s)"
+
+    if late_ms.get("p99", 0) > BOUND_HOLD_LATENESS_P99_MS:
+        yield f"held packets left {late_ms['p99']:.1f} ms late at p99, more than {BOUND_HOLD_LATENESS_P99_MS:.0f} ms"
+    elif late_ms.get("max", 0) > BOUND_HOLD_LATENESS_MAX_MS:
+        yield f"a held packet left {late_ms['max'] / 1000:.1f} s late (bound: 1 s)"
+
+    lag_s = (counters.get("recorder") or {}).get("lag_ms", {}).get("max", 0) / 1000
+    if lag_s > BOUND_RECORDER_LAG_MAX_S:
+        yield f"the recorder fell {lag_s:.1f} s behind, more than {BOUND_RECORDER_LAG_MAX_S:.0f} s"
 
 
-def _unread(counters: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    messages, recorder = counters.get("messages") or {}, counters.get("recorder") or {}
+def _describe_decoding_failures(counters: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    messages = counters.get("messages") or {}
+    recorder = counters.get("recorder") or {}
     if count := int(messages.get("codec_failures") or 0):
         times = "once" if count == 1 else f"{count:,} times"
         first = messages.get("codec_failure")
         sentence = f"the codec failed {times} where rules on messages were to act; first {first}"
         yield sentence, "fix the codec, and run again"
+
     if counters.get("record") and not recorder.get("finished"):
-        yield "the recorder did not finish its files", _REPORT
+        yield "the recorder did not finish its files", _SEE_LOG
     for sentence in codec_failures((recorder.get("sinks") or {}).get("messages") or {}):
         yield sentence, "mend the codec, and have the packets read again: raftmon decode"
     if recorder.get("errors"):
-        yield f"the recorder failed: {recorder['errors'][0]}", _REPORT
+        yield f"the recorder failed: {recorder['errors'][0]}", _SEE_LOG
 
 
 def codec_failures(counters: Mapping[str, Any]) -> list[str]:
@@ -354,7 +377,7 @@ def codec_failures(counters: Mapping[str, Any]) -> list[str]:
     return [f"a decoder failed on {connections}, whose later messages are missing in the record; first {first}"]
 
 
-_MEANS = {
+_STALL_EFFECTS = {
     "monitor": "no packet was judged",
     "recorder": "the decoded messages came that late",
     "driver": "faults came that late",
@@ -378,13 +401,15 @@ def standstills(counters: Mapping[str, Any]) -> Iterator[Standstill]:
             yield Standstill(name, stalls[name], began_ns.get(name) or None)
 
 
-def _stood(counters: Mapping[str, Any], run_ms: float | None, zero_ns: int | None) -> Iterator[Disturbance]:
+def _describe_stalls(counters: Mapping[str, Any], run_ms: float | None, zero_ns: int | None) -> Iterator[Disturbance]:
     for name, ms, began_ns in standstills(counters):
-        spoils, bound = Spoils.TIMES, f"{BOUND_STALL_MAX_MS[name] / 1000:g} s"
+        spoils = Spoils.TIMES
+        bound = f"{BOUND_STALL_MAX_MS[name] / 1000:g} s"
         if name == "monitor" and (run_ms is None or ms > BOUND_STALL_SHARE * run_ms):
             spoils = Spoils.RECORD
             if run_ms is not None:
                 bound = f"a tenth of the run, {BOUND_STALL_SHARE * run_ms / 1000:.1f} s"
+
         when = "" if began_ns is None or zero_ns is None else f" from {(began_ns - zero_ns) / 1e9:.1f} s on"
-        sentence = f"the {name} stood still for {ms / 1000:.1f} s{when}, and {_MEANS[name]} (bound: {bound})"
-        yield Disturbance(spoils, sentence, _LESS)
+        sentence = f"the {name} stood still for {ms / 1000:.1f} s{when}, and {_STALL_EFFECTS[name]} (bound: {bound})"
+        yield Disturbance(spoils, sentence, _REDUCE_LOAD)

@@ -26,57 +26,64 @@ def parse_hosts(nodes: Sequence[str], presented: Sequence[str] = ()) -> tuple[Mo
     """
     hosts: dict[str, MonitoredHost] = {}
     for text in nodes:
-        name, address, port = _parse(text, "--node")
+        name, address, port = _parse_host(text, "--node")
         if name in hosts:
             raise InputError(f"--node {text}: there is already a node {name}")
         hosts[name] = MonitoredHost(name, address, port=port)
     if len(hosts) < 2:
         raise InputError("two nodes or more make a link: give --node NAME=ADDRESS[:PORT] for each")
+
     for text in presented:
-        name, address, port = _parse(text, "--present")
+        name, address, port = _parse_host(text, "--present")
         if name not in hosts:
             raise InputError(f"--present {text}: unknown node {name} (available: {', '.join(hosts)})")
         if port is not None:
             raise InputError(f"--present {text}: a presented address has no port")
         hosts[name] = replace(hosts[name], presented=address)
-    found = tuple(hosts.values())
-    _check_shared(found)
-    return found
+
+    parsed = tuple(hosts.values())
+    _check_shared(parsed)
+    return parsed
 
 
-def _parse(text: str, option: str) -> tuple[str, str, int | None]:
-    found = _HOST.fullmatch(text)
+def _parse_host(text: str, option: str) -> tuple[str, str, int | None]:
+    match = _HOST.fullmatch(text)
     try:
-        if found is None:
+        if match is None:
             raise ValueError
-        address = found["bracketed"] or found["plain"]
+        address = match["bracketed"] or match["plain"]
         ipaddress.ip_address(address)
     except ValueError:
         raise InputError(f"{option} {text}: write it as n2=10.0.0.2, n2=10.0.0.2:2380 or n2=[fd00::2]:2380") from None
-    port = None if found["port"] is None else int(found["port"])
+
+    port = None if match["port"] is None else int(match["port"])
     if port is not None and not 1 <= port <= 65_535:
         raise InputError(f"{option} {text}: a port is 1 to 65535, not {port}")
-    return found["name"], address, port
+    return match["name"], address, port
 
 
 def _check_shared(hosts: Sequence[MonitoredHost]) -> None:
     """Hosts that share an address must differ by port."""
-    seen: dict[tuple[str, int | None], str] = {}
-    counts = [host.address for host in hosts]
+    name_by_endpoint: dict[tuple[str, int | None], str] = {}
+    addresses = [host.address for host in hosts]
     for host in hosts:
-        shared = counts.count(host.address) > 1
+        shared = addresses.count(host.address) > 1
         if shared and host.port is None:
             raise InputError(f"{host.name} shares {host.address} with another node: say its port, as in =ADDRESS:2380")
         if shared and host.presented is not None:
             raise InputError(f"{host.name} shares {host.address} with another node and so cannot be presented")
-        if (host.address, host.port) in seen:
-            raise InputError(f"{host.name} and {seen[host.address, host.port]} have the same address and port")
-        seen[host.address, host.port] = host.name
+        if (host.address, host.port) in name_by_endpoint:
+            raise InputError(
+                f"{host.name} and {name_by_endpoint[host.address, host.port]} have the same address and port"
+            )
+        name_by_endpoint[host.address, host.port] = host.name
 
 
 def local_addresses() -> frozenset[str]:
     """Return the IP addresses of this network namespace."""
-    return frozenset(address.address.partition("%")[0] for found in psutil.net_if_addrs().values() for address in found)
+    return frozenset(
+        address.address.partition("%")[0] for addresses in psutil.net_if_addrs().values() for address in addresses
+    )
 
 
 def find_largest_mtu(hosts: Sequence[MonitoredHost], local: frozenset[str]) -> tuple[str, int]:
@@ -116,15 +123,18 @@ def plan(
     presented = any(host.presented for host in hosts)
     # The traffic must continue when the monitor ends. Traffic to presented addresses cannot.
     jump = ["-j", "NFQUEUE", "--queue-num", str(queue), *([] if presented else ["--queue-bypass"])]
+
     for version, command in ((4, "iptables"), (6, "ip6tables")):
-        rules = dict.fromkeys(_rules([h for h in hosts if ipaddress.ip_address(h.address).version == version], local))
+        rules = dict.fromkeys(
+            _list_matches([host for host in hosts if ipaddress.ip_address(host.address).version == version], local)
+        )
         hooks = dict.fromkeys(hook for hook, _ in rules)
         base = (command, "-w", "-t", "mangle")
         for hook in hooks:
             chain = f"RAFTMON-{queue}-{hook}"
             install.append((*base, "-N", chain))
             install.append((*base, "-A", chain, "-m", "mark", "--mark", hex(INJECT_MARK), "-j", "RETURN"))
-            for match in (match for where, match in rules if where == hook):
+            for match in (match for rule_hook, match in rules if rule_hook == hook):
                 if several_bridges and hook == "FORWARD":
                     install.append((*base, "-A", chain, *match, "-j", "MARK", "--set-mark", hex(INJECT_MARK)))
                 install.append((*base, "-A", chain, *match, *jump))
@@ -135,14 +145,14 @@ def plan(
     return IptablesPlan(tuple(install), tuple(remove))
 
 
-def _rules(hosts: Sequence[MonitoredHost], local: frozenset[str]) -> Iterable[tuple[str, tuple[str, ...]]]:
-    """(hook, match) for each directed link; links of the same addresses and ports give the same."""
+def _list_matches(hosts: Sequence[MonitoredHost], local: frozenset[str]) -> Iterable[tuple[str, tuple[str, ...]]]:
+    """Yield the hook and iptables' match for each directed link. Links of equal addresses and ports yield the same."""
     for source in hosts:
         for target in hosts:
             if source is target:
                 continue
             ends = ("-s", source.address, "-d", target.presented or target.address)
-            hook = _hook(source, target, local)
+            hook = _choose_hook(source, target, local)
             if source.port is None or target.port is None:
                 yield hook, ends
             else:  # the target was dialled, or it dialled the source
@@ -150,7 +160,7 @@ def _rules(hosts: Sequence[MonitoredHost], local: frozenset[str]) -> Iterable[tu
                 yield hook, (*ends, "-p", "tcp", "--sport", str(source.port))
 
 
-def _hook(source: MonitoredHost, target: MonitoredHost, local: frozenset[str]) -> str:
+def _choose_hook(source: MonitoredHost, target: MonitoredHost, local: frozenset[str]) -> str:
     def is_local(host: MonitoredHost) -> bool:
         return host.address in local or ipaddress.ip_address(host.address).is_loopback
 
@@ -168,29 +178,32 @@ _SETTING = "proc/sys/net/bridge/bridge-nf-call-iptables"
 
 def unseen(root: Path = Path("/")) -> str | None:
     """Return a warning and a remedy if switched packets bypass iptables on this host, else None."""
-    found = bridges(root)
+    bridge_names = bridges(root)
     if any((root / _INTERFACES / name).exists() for name in _OPEN_VSWITCH):
         return (
             "Open vSwitch switches packets here, which never pass iptables: run this in the network namespace of a "
             "router or of a node instead"
         )
-    if not found:
+    if not bridge_names:
         return None
-    names = f"{', '.join(found)} {'is a bridge' if len(found) == 1 else 'are bridges'}"
+
+    subject = f"{', '.join(bridge_names)} {'is a bridge' if len(bridge_names) == 1 else 'are bridges'}"
     setting = root / _SETTING
     if not setting.exists():
         return (
-            f"{names}, whose packets iptables does not see without br_netfilter: run `modprobe br_netfilter` and "
+            f"{subject}, whose packets iptables does not see without br_netfilter: run `modprobe br_netfilter` and "
             "`sysctl net.bridge.bridge-nf-call-iptables=1` first, or this command in the network namespace of each node"
         )
     if setting.read_text().strip() != "1":
-        return f"{names}, whose packets iptables does not see: run `sysctl net.bridge.bridge-nf-call-iptables=1` first"
+        return (
+            f"{subject}, whose packets iptables does not see: run `sysctl net.bridge.bridge-nf-call-iptables=1` first"
+        )
     return None
 
 
 def bridges(root: Path = Path("/")) -> list[str]:
     """Return the names of this network namespace's Linux bridges."""
-    return sorted(one.parent.name for one in (root / _INTERFACES).glob("*/bridge"))
+    return sorted(path.parent.name for path in (root / _INTERFACES).glob("*/bridge"))
 
 
 def on_link(address: str) -> bool:
@@ -208,14 +221,14 @@ def unreached(nodes: Mapping[str, str], root: Path = Path("/"), reached: Callabl
 
     A switch needs none, but what the monitor sends itself (what was delayed, doubled or forged) begins here.
     """
-    found = bridges(root)
-    missing = [name for name, address in nodes.items() if not reached(address)] if found else []
+    bridge_names = bridges(root)
+    missing = [name for name, address in nodes.items() if not reached(address)] if bridge_names else []
     if not missing:
         return None
     return (
         f"no address here is in the network of {', '.join(missing)}: rules can drop packets, but what they delay, "
         "duplicate, hold, replay or forge would be lost; give the bridge an address of that network that no node has: "
-        f"`ip addr add ADDRESS/24 dev {found[0]}`"
+        f"`ip addr add ADDRESS/24 dev {bridge_names[0]}`"
     )
 
 
@@ -246,8 +259,8 @@ class StaleChain:
 
 def stale_chains(command: str, rules: str, bound: Collection[int]) -> list[StaleChain]:
     """Return the stale chains in ``rules``, the output of ``iptables -S``. ``bound`` are the queues with a reader."""
-    found = ((int(queue), hook) for queue, hook in _CHAIN.findall(rules))
-    return [StaleChain(command, queue, hook) for queue, hook in found if queue not in bound]
+    chains = ((int(queue), hook) for queue, hook in _CHAIN.findall(rules))
+    return [StaleChain(command, queue, hook) for queue, hook in chains if queue not in bound]
 
 
 def bound_queues(text: str) -> frozenset[int]:
@@ -261,10 +274,10 @@ def find_stale() -> list[StaleChain]:
         bound = bound_queues(_QUEUES.read_text())
     except OSError:
         bound = frozenset()
-    return [chain for command in _TABLES for chain in stale_chains(command, _listed(command), bound)]
+    return [chain for command in _TABLES for chain in stale_chains(command, _read_mangle_rules(command), bound)]
 
 
-def _listed(command: str) -> str:
+def _read_mangle_rules(command: str) -> str:
     """Return the rules of the mangle table, if it exists: listing a legacy one would create it for every packet."""
     try:
         legacy = "nf_tables" not in try_command([command, "--version"], "ask iptables", longest_s=_COMMAND_S).stdout

@@ -23,7 +23,7 @@ from raftmon.setup.process.python_child import module_command
 _COMMAND_S = 30.0
 _GUARDIANS = 2
 _END_S = 10.0  # that a guardian may take to remove the chains at the monitor's end
-_MOST_RESTARTS = 1_000  # of one guardian; something that kills it more often is not to be outrun
+_MAX_RESTARTS = 1_000  # of one guardian; something that kills it more often is not to be outrun
 
 
 def remove(commands: Sequence[Sequence[str]]) -> None:
@@ -62,11 +62,11 @@ class _Guardian:
         self._lock = threading.Lock()
         self._closed = False
         self._child = self._start()
-        self._watcher = threading.Thread(target=self._watch, name="guardian", daemon=True)
+        self._watcher = threading.Thread(target=self._restart_when_killed, name="guardian", daemon=True)
         self._watcher.start()
 
     def close(self) -> None:
-        """End the guardian, which removes the chains, and wait for it; one that does not move is killed instead."""
+        """End the guardian, which removes the chains. If it hangs, kill it and remove them here."""
         with self._lock:
             self._closed = True
             _close_stdin(self._child)
@@ -81,8 +81,8 @@ class _Guardian:
         command = module_command("raftmon.monitor.attach.guardian", orjson.dumps(self._commands).decode())
         return subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True)
 
-    def _watch(self) -> None:
-        for _ in range(_MOST_RESTARTS):
+    def _restart_when_killed(self) -> None:
+        for _ in range(_MAX_RESTARTS):
             self._child.wait()
             with self._lock:
                 if self._closed:
@@ -104,12 +104,12 @@ def _close_stdin(child: subprocess.Popen[bytes]) -> None:
 
 def _run(command: Sequence[str]) -> None:
     try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=_COMMAND_S, check=False)
+        result = subprocess.run(command, capture_output=True, text=True, timeout=_COMMAND_S, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:
         raise RaftmonError(f"cannot run {command[0]}: {error}") from error
-    if done.returncode:
-        words = done.stderr.strip().splitlines()
-        raise RaftmonError(f"{' '.join(command)} failed: {words[0] if words else done.returncode}")
+    if result.returncode:
+        error_lines = result.stderr.strip().splitlines()
+        raise RaftmonError(f"{' '.join(command)} failed: {error_lines[0] if error_lines else result.returncode}")
 
 
 def main() -> int:

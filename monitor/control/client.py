@@ -164,19 +164,20 @@ class MonitorClient:
                 raise RaftmonError(f"the monitor did not answer {operation!r} in {self._timeout_s:g} s") from error
             except OSError as error:
                 raise MonitorGone(f"the connection to the monitor broke: {error}") from error
+
         if not line:
             raise MonitorGone(f"the monitor ended before it answered {operation!r}")
-        return _result(line)
+        return _parse_response(line)
 
     def _send(self, request: dict[str, Any]) -> None:
         self._socket.sendall(orjson.dumps(request) + b"\n")
 
 
-def _result(line: bytes) -> Any:
-    answer = orjson.loads(line)
-    if answer["ok"]:
-        return answer["result"]
-    raise (InputError if answer.get("status") == EXIT_USAGE else RaftmonError)(answer["error"])
+def _parse_response(line: bytes) -> Any:
+    response = orjson.loads(line)
+    if response["ok"]:
+        return response["result"]
+    raise (InputError if response.get("status") == EXIT_USAGE else RaftmonError)(response["error"])
 
 
 def wait_until_ready(path: Path, author: str, timeout_s: float, alive: Any = lambda: True) -> MonitorClient:
@@ -280,14 +281,14 @@ class TakenMessages:
         self.stops: list[Stop] = []
         """The stops by rules, as ``new`` received them."""
         self._socket = connect(path, timeout_s)
-        self._rest = b""
+        self._buffer = b""
         request = {"id": 0, "op": "take", "author": author, "group": group, "messages": takes, "in_order": in_order}
         try:
             self._socket.sendall(orjson.dumps(request) + b"\n")
-            while b"\n" not in self._rest:
+            while b"\n" not in self._buffer:
                 self._receive()
-            line, _, self._rest = self._rest.partition(b"\n")
-            _result(line)
+            line, _, self._buffer = self._buffer.partition(b"\n")
+            _parse_response(line)
         except BaseException:
             self.close()
             raise
@@ -305,18 +306,19 @@ class TakenMessages:
 
     def new(self) -> list[TakenMessage]:
         """Return the messages since the last call, without waiting. Raises MonitorGone if the monitor has ended."""
-        before = len(self._rest)
+        size_before = len(self._buffer)
         try:
             while self._receive() == _READ_BYTES:
                 pass
         except BlockingIOError:
             pass
-        if len(self._rest) == before:
+        if len(self._buffer) == size_before:
             return []
-        *lines, self._rest = self._rest.split(b"\n")
-        messages = [orjson.loads(line) for line in lines]
-        self.stops += [Stop(**fields) for fields in messages if "stopped" in fields]
-        taken = [{**fields, "raw": bytes.fromhex(fields["raw"])} for fields in messages if "message" in fields]
+
+        *lines, self._buffer = self._buffer.split(b"\n")
+        reports = [orjson.loads(line) for line in lines]
+        self.stops += [Stop(**fields) for fields in reports if "stopped" in fields]
+        taken = [{**fields, "raw": bytes.fromhex(fields["raw"])} for fields in reports if "message" in fields]
         return [TakenMessage(**fields) for fields in taken]
 
     def close(self) -> None:
@@ -336,5 +338,5 @@ class TakenMessages:
             raise MonitorGone(f"the connection to the monitor broke: {error}") from error
         if not data:
             raise MonitorGone("the monitor has ended, or lets messages pass again because too many waited to be told")
-        self._rest += data
+        self._buffer += data
         return len(data)

@@ -22,29 +22,35 @@ def check_rules(lines: Iterable[str], topology: Topology, codec: Codec | None, *
     Lines can have the form ``when TRIGGER: RULE``. ``codec`` decodes the nodes' protocol; None if there is none.
     ``tls`` is whether the nodes encrypt it.
     """
-    nodes, clients = topology.node_names(), [host.name for host in topology.clients]
+    nodes = topology.node_names()
+    clients = [host.name for host in topology.clients]
     names = [*nodes, *clients]
     stage = message_rules(codec, present=bytes, send=lambda _packet: None, clients=clients)
     if tls:
         stage = MessageRules(why_not=ENCRYPTED)
     signals = NodeSignals(possible=True, on_act=lambda _act: None)
-    at_once, waiting = [], []
+
+    immediate = []
+    waiting = []
     for line in lines:
         split = split_waiting(line)
         if split is not None:
-            stage.arm(parse_trigger(split[0], names), 0)
-            waiting.append(split[1])
+            trigger, rule_text = split
+            stage.arm(parse_trigger(trigger, names), 0)
+            waiting.append(rule_text)
         else:
-            at_once.append(line)
-    for together in (at_once, *([rule] for rule in waiting)):
-        rules = ruleset_from_items(together, names)
+            immediate.append(line)
+
+    # The immediate rules take effect together, and each waiting one by itself.
+    for group in (immediate, *([rule] for rule in waiting)):
+        rules = ruleset_from_items(group, names)
         if tls and any(named_roles(rule, names) for rule in rules):
             raise InputError(
                 f"a rule cannot find the leader or a follower: {ENCRYPTED}; give --leader n1, and name the nodes"
             )
 
         # Any node can stand in for the leader: what is possible does not depend on the node.
-        there = [with_roles(rule, nodes[0], nodes[1:2]) if named_roles(rule, names) else rule for rule in rules]
-        checked = RuleSet(tuple(there), rules.names)
+        resolved = [with_roles(rule, nodes[0], nodes[1:2]) if named_roles(rule, names) else rule for rule in rules]
+        checked = RuleSet(tuple(resolved), rules.names)
         stage.check(checked)
         signals.check(checked)

@@ -18,10 +18,10 @@ from raftmon.monitor.control.client import short_address
 from raftmon.monitor.control.operations import Control
 from raftmon.setup.errors import InputError, RaftmonError
 
-_MOST_CLIENTS = 64
+_MAX_CLIENTS = 64
 _LINE_BYTES = 8 << 20
 _WATCH_S = 1.0
-_TOLD_BYTES = 8 << 20
+_SEND_BUFFER_BYTES = 8 << 20
 
 
 class ControlServer:
@@ -46,13 +46,15 @@ class ControlServer:
         """Stop answering requests, after the answers to those that were read, and remove the socket."""
         self._ending.set()
         clients = dict(self._clients)
-        for one in (self._socket, *clients):
+        for connection in (self._socket, *clients):
             with contextlib.suppress(OSError):
-                one.shutdown(socket.SHUT_RD)  # wakes the thread that waits for it, and lets it send its answer
-        until = time.monotonic() + 2
+                connection.shutdown(socket.SHUT_RD)  # wakes the thread that waits for it, and lets it send its answer
+
+        deadline = time.monotonic() + 2
         for thread in (self._thread, *clients.values()):
             if thread.is_alive():  # else it never began to answer
-                thread.join(timeout=max(0, until - time.monotonic()))
+                thread.join(timeout=max(0, deadline - time.monotonic()))
+
         self._socket.close()
         with contextlib.suppress(OSError):
             self._path.unlink()
@@ -66,64 +68,69 @@ class ControlServer:
             except OSError:  # it was closed, or there are too many open files
                 self._ending.wait(0.1)
                 continue
-            if not _is_owner(client) or len(self._clients) >= _MOST_CLIENTS:
+            if not _is_owner(client) or len(self._clients) >= _MAX_CLIENTS:
                 client.close()
                 continue
+
             thread = threading.Thread(target=self._serve, args=(control, client), name="control-client", daemon=True)
             self._clients[client] = thread
             thread.start()
 
     def _serve(self, control: Control, client: socket.socket) -> None:
-        ends: list[Callable[[], Any]] = []  # functions that end this connection's subscriptions
-
-        def send(answer: dict[str, Any]) -> None:
-            client.sendall(orjson.dumps(answer, default=str) + b"\n")
-
+        subscriptions: list[Callable[[], Any]] = []  # the functions that end them
         try:
             with client:  # closed last: a client that waits for it knows that its subscriptions have ended
                 try:
-                    with client.makefile("rb") as lines:
-                        while (line := lines.readline(_LINE_BYTES)) and len(line) < _LINE_BYTES:
-                            answer, watches = _answer(control, line, client, ends)
-                            if answer is not None:
-                                send(answer)
-                            while watches and not self._ending.wait(_WATCH_S):
-                                send({**(answer or {}), "result": control.stats()})
+                    self._handle_requests(control, client, subscriptions)
                 finally:
-                    for end in ends:
+                    for end in subscriptions:
                         end()
         except OSError:  # the client is gone, or the monitor ends
             pass
         finally:
             del self._clients[client]
 
+    def _handle_requests(self, control: Control, client: socket.socket, subscriptions: list[Callable[[], Any]]) -> None:
+        """Respond to each line until the client closes, or sends a line that is too long."""
+
+        def send(response: dict[str, Any]) -> None:
+            client.sendall(orjson.dumps(response, default=str) + b"\n")
+
+        with client.makefile("rb") as lines:
+            while (line := lines.readline(_LINE_BYTES)) and len(line) < _LINE_BYTES:
+                response, watches = _answer(control, line, client, subscriptions)
+                if response is not None:
+                    send(response)
+                while watches and not self._ending.wait(_WATCH_S):
+                    send({**(response or {}), "result": control.stats()})
+
 
 def _answer(
-    control: Control, line: bytes, client: socket.socket, ends: list[Callable[[], Any]]
+    control: Control, line: bytes, client: socket.socket, subscriptions: list[Callable[[], Any]]
 ) -> tuple[dict[str, Any] | None, bool]:
     """Return the answer to a request, None if it was sent already, and whether the client watches the counters."""
-    number: Any = None
+    request_id: Any = None
     try:
         request = orjson.loads(line)
         if not isinstance(request, dict):
             raise InputError("a request is one JSON object on one line")
-        number = request.get("id")
+        request_id = request.get("id")
         if request.get("op") == "take":
-            if ends:
+            if subscriptions:
                 raise InputError("this connection already receives messages: take messages on a new one")
-            client.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _TOLD_BYTES)
-            ends.append(
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER_BYTES)
+            subscriptions.append(
                 control.take(request, lambda line: client.send(line, socket.MSG_DONTWAIT | socket.MSG_NOSIGNAL))
             )
             return None, False
-        return {"id": number, "ok": True, "result": control.answer(request)}, request.get("op") == "watch"
+        return {"id": request_id, "ok": True, "result": control.answer(request)}, request.get("op") == "watch"
     except orjson.JSONDecodeError as error:
-        found: RaftmonError = InputError(f"that is not JSON: {error}")
+        failure: RaftmonError = InputError(f"that is not JSON: {error}")
     except RaftmonError as error:
-        found = error
+        failure = error
     except Exception as error:
-        found = RaftmonError(f"the monitor failed on this: {error!r}")
-    return {"id": number, "ok": False, "error": str(found), "status": found.exit_status}, False
+        failure = RaftmonError(f"the monitor failed on this: {error!r}")
+    return {"id": request_id, "ok": False, "error": str(failure), "status": failure.exit_status}, False
 
 
 def _is_owner(connection: socket.socket) -> bool:
@@ -134,15 +141,15 @@ def _is_owner(connection: socket.socket) -> bool:
 
 def _listen(path: Path) -> socket.socket:
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    before = os.umask(0o177)
+    old_umask = os.umask(0o177)
     try:
         with short_address(path) as address:
             path.unlink(missing_ok=True)
             listener.bind(address)
-        listener.listen(_MOST_CLIENTS)
+        listener.listen(_MAX_CLIENTS)
     except OSError as error:
         listener.close()
         raise InputError(f"cannot make the control socket {path}: {error.strerror}; choose another folder") from error
     finally:
-        os.umask(before)
+        os.umask(old_umask)
     return listener

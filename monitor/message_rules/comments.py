@@ -101,6 +101,7 @@ class EditLog:
             self._held.append(packet)
         if "Msg" not in comment:
             return comment
+
         for text, action, kind, term, index, ordinal in _EDIT.findall(comment):
             same_kind = self.open.setdefault(kind, deque(maxlen=_MAX_OPEN))
             same_kind.append(_Edit(packet, text, action, kind, _number(term), _number(index), int(ordinal or 1)))
@@ -113,17 +114,20 @@ class EditLog:
         same_kind = self.open.get(message.kind)
         if not same_kind:
             return comment, delivered
-        meant: list[_Edit] = []
+
+        own_edits: list[_Edit] = []
         for edit in same_kind:
             # The packet completed the message's header. One that ends within a header is held.
             if edit.may_be_of(message) and (message.first_packet == edit.packet or message.first_packet in self._held):
+                # Several messages may look the same, and the edit is of the one with its ordinal number.
                 edit.left -= 1
                 if edit.left == 0:
-                    meant.append(edit)
-        for edit in meant:
+                    own_edits.append(edit)
+        for edit in own_edits:
             same_kind.remove(edit)
-        texts = [edit.text for edit in meant] + ([comment] if comment else [])
-        lost = any(edit.action in _LOSES for edit in meant)
+
+        texts = [edit.text for edit in own_edits] + ([comment] if comment else [])
+        lost = any(edit.action in _LOSES for edit in own_edits)
         return ", ".join(texts) or comment, False if lost else delivered
 
 

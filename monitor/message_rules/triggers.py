@@ -18,7 +18,9 @@ from raftmon.setup.topology import Link
 _FLOWING_NS = 1_000_000_000
 _UNITS_NS = {"ms": 1_000_000, "s": 1_000_000_000, "m": 60_000_000_000}
 _WHEN = re.compile(r"^\s*when\s+")
-_TAIL = re.compile(r"\s+(?:(nth)\s+(\d+)|(within)\s+(\d+(?:\.\d+)?)(ms|s|m)|(repeat))\s*$")
+_TRAILING_OPTION = re.compile(
+    r"\s+(?:nth\s+(?P<nth>\d+)|within\s+(?P<time>\d+(?:\.\d+)?)(?P<unit>ms|s|m)|(?P<repeat>repeat))\s*$"
+)
 _BEHIND = re.compile(r"(\S+)\s+is\s+catching\s+up(?:\s+by\s+(\d+))?$")
 _TERM = re.compile(r"term\s*(>=|>|=)\s*(\d+)$")
 _UP_TO_COLON = re.compile(r"""((?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|[^:"'])*):(.*)""", re.DOTALL)
@@ -80,56 +82,60 @@ class TriggerWord:
     parse: Callable[[str, Sequence[str]], tuple[Happens, str] | None]
 
 
-def _leader_changes(text: str, _names: Sequence[str]) -> tuple[Happens, str] | None:
+def _parse_leader_change(text: str, _names: Sequence[str]) -> tuple[Happens, str] | None:
     return (lambda now, _first: "leader" in now.changed, "") if re.fullmatch(r"leader\s+changes", text) else None
 
 
-def _is_behind(text: str, names: Sequence[str]) -> tuple[Happens, str] | None:
-    found = _BEHIND.fullmatch(text)
-    if found is None:
+def _parse_catching_up(text: str, names: Sequence[str]) -> tuple[Happens, str] | None:
+    match = _BEHIND.fullmatch(text)
+    if match is None:
         return None
-    node, most = found[1], int(found[2] or _DEFAULT_BEHIND)
+    node = match[1]
+    max_lag = int(match[2] or _DEFAULT_BEHIND)
     if names and node not in names:
         raise InputError(f"unknown host {node!r} in the trigger {text!r} (available: {', '.join(names)})")
 
-    def happens(now: Occasion, _first: bool) -> bool:
-        if node not in (now.link.source, now.link.target):
+    def happens(occasion: Occasion, _first: bool) -> bool:
+        if node not in (occasion.link.source, occasion.link.target):
             return False
-        behind = now.last_index - now.match.get(node, now.last_index)
-        return behind > most and now.now_ns - now.sent_ns.get(node, -_FLOWING_NS) < _FLOWING_NS
+        lag = occasion.last_index - occasion.match.get(node, occasion.last_index)
+        is_being_sent_to = occasion.now_ns - occasion.sent_ns.get(node, -_FLOWING_NS) < _FLOWING_NS
+        return lag > max_lag and is_being_sent_to
 
     return happens, node
 
 
-def _term_reached(text: str, _names: Sequence[str]) -> tuple[Happens, str] | None:
-    found = _TERM.fullmatch(text)
-    if found is None:
+def _parse_term(text: str, _names: Sequence[str]) -> tuple[Happens, str] | None:
+    match = _TERM.fullmatch(text)
+    if match is None:
         return None
-    term = int(found[2]) + (found[1] == ">")
+
+    operator, number = match.groups()
+    min_term = int(number) + 1 if operator == ">" else int(number)
     # A term that was reached before the trigger was armed counts once, with the next message.
-    return lambda now, first: ("term" in now.changed or first) and now.term >= term, ""
+    return lambda occasion, first: ("term" in occasion.changed or first) and occasion.term >= min_term, ""
 
 
 def message_seen(match: Match) -> Happens:
     """Return the condition of a trigger that waits for such a message."""
     tests: dict[Link, HeadTest] = {}
 
-    def happens(now: Occasion, _first: bool) -> bool:
-        if now.link not in tests:
-            tests[now.link] = head_test(match.specialise(now.link))
-        return tests[now.link](now.head)
+    def happens(occasion: Occasion, _first: bool) -> bool:
+        if occasion.link not in tests:
+            tests[occasion.link] = head_test(match.specialise(occasion.link))
+        return tests[occasion.link](occasion.head)
 
     return happens
 
 
-def _message(text: str, names: Sequence[str]) -> tuple[Happens, str]:
+def _parse_message(text: str, names: Sequence[str]) -> tuple[Happens, str]:
     try:
         match = parse_match(text, list(names))
         if match.stage != "message":
             raise InputError("it names no message")
         for leaf in leaves(match):
             if not isinstance(leaf, Links):
-                head_test(leaf)
+                head_test(leaf)  # raises if the condition does not apply to messages
             elif roles := ROLES.intersection([*(leaf.sources or ()), *(leaf.targets or ())]).difference(names):
                 raise InputError(f"a trigger cannot name the {min(roles)}: name the nodes, or leave out the link")
     except InputError as error:
@@ -141,19 +147,21 @@ def _message(text: str, names: Sequence[str]) -> tuple[Happens, str]:
 
 
 TRIGGERS: tuple[TriggerWord, ...] = (
-    TriggerWord("leader", "leader changes", "a different node leads than when the trigger was armed", _leader_changes),
+    TriggerWord(
+        "leader", "leader changes", "a different node leads than when the trigger was armed", _parse_leader_change
+    ),
     TriggerWord(
         "behind",
         "n3 is catching up by 100",
         "a node whose acknowledged index is behind by more than this (default 100) is sent entries or a snapshot",
-        _is_behind,
+        _parse_catching_up,
     ),
-    TriggerWord("term", "term > 5", "a message of such a term is seen; also >= and =", _term_reached),
+    TriggerWord("term", "term > 5", "a message of such a term is seen; also >= and =", _parse_term),
     TriggerWord(  # the last row, for every text that no other row accepts
         "message",
         "MsgSnap -> n3",
         "such a message is seen (also MsgSnap from n3); any condition of the rule language that names a message",
-        _message,
+        _parse_message,
     ),
 )
 
@@ -167,29 +175,36 @@ def triggers_help() -> str:
 def parse_trigger(text: str, names: Sequence[str]) -> Trigger:
     """Parse a trigger, with or without the initial ``when``. Raises InputError if it is invalid."""
     rest = _WHEN.sub("", text).strip()
-    nth, within_ns, repeat = 1, None, False
-    while (tail := _TAIL.search(rest)) is not None:
-        if tail[1]:
-            nth = int(tail[2])
-        elif tail[6]:
+    nth = 1
+    within_ns = None
+    repeat = False
+    while (tail := _TRAILING_OPTION.search(rest)) is not None:
+        if tail["nth"]:
+            nth = int(tail["nth"])
+        elif tail["repeat"]:
             repeat = True
         else:
-            within_ns = int(float(tail[4]) * _UNITS_NS[tail[5]])
+            within_ns = int(float(tail["time"]) * _UNITS_NS[tail["unit"]])
         rest = rest[: tail.start()].strip()
     if not 1 <= nth <= 1 << 31:
         raise InputError(f"the trigger {text!r} waits for the {nth}th time: give nth 1 or more")
-    kind, found = next((row.kind, found) for row in TRIGGERS if (found := row.parse(rest, names)) is not None)
-    return Trigger(text, kind, *found, nth, within_ns, repeat)
+
+    # The last row parses or raises, so there is always a result.
+    kind, (happens, node) = next((row.kind, parsed) for row in TRIGGERS if (parsed := row.parse(rest, names)))
+    return Trigger(text, kind, happens, node, nth, within_ns, repeat)
 
 
 def of_groups(text: str, names: Sequence[str], groups: str) -> str:
     """Restrict a trigger that waits for a message to the Raft groups whose names contain ``groups``."""
     if not groups or parse_trigger(text, names).kind != TRIGGERS[-1].kind:
         return text
-    rest, tail = _WHEN.sub("", text).strip(), ""
-    while (found := _TAIL.search(rest)) is not None:
-        rest, tail = rest[: found.start()].strip(), f"{found[0]}{tail}"
-    return f'({rest}) and group has "{groups}"{tail}'
+
+    rest = _WHEN.sub("", text).strip()
+    options = ""
+    while (option := _TRAILING_OPTION.search(rest)) is not None:
+        rest = rest[: option.start()].strip()
+        options = f"{option[0]}{options}"
+    return f'({rest}) and group has "{groups}"{options}'
 
 
 def split_waiting(line: str) -> tuple[str, str] | None:
@@ -227,11 +242,17 @@ class Armed:
 
     def to_json(self) -> dict[str, Any]:
         """Return the trigger for the control socket. ``state`` is waiting, fired or expired."""
-        done = self.fired and not self.trigger.repeat
+        if self.fired and not self.trigger.repeat:
+            state = "fired"
+        elif self.expired:
+            state = "expired"
+        else:
+            state = "waiting"
+
         return {
             "name": self.name,
             "trigger": self.trigger.text,
-            "state": "fired" if done else "expired" if self.expired else "waiting",
+            "state": state,
             "seen": self.seen,
             "fired": self.fired,
             "fired_ns": self.fired_ns,
@@ -241,13 +262,17 @@ class Armed:
 
     def happens(self, now: Occasion) -> bool:
         """Whether the trigger occurs with the current message."""
-        happens, node = self.trigger.happens(now, not self.seen), self.trigger.node
+        happens = self.trigger.happens(now, not self.seen)
+        node = self.trigger.node
         if not node or not self.trigger.repeat:
             return happens
         if node not in (now.link.source, now.link.target):
             return False
-        before, self.holds = self.holds, happens
-        return happens and not before
+
+        # A repeating trigger about a node fires only when its condition begins to hold.
+        held_before = self.holds
+        self.holds = happens
+        return happens and not held_before
 
 
 class TriggerWatch:
@@ -257,7 +282,7 @@ class TriggerWatch:
         self.armed: dict[str, Armed] = {}
         self._waiting: list[Armed] = []
         self._newest = NewestLeader()
-        self._now = Occasion()
+        self._occasion = Occasion()
 
     @property
     def leader(self) -> str | None:
@@ -275,65 +300,75 @@ class TriggerWatch:
             raise InputError(f"{_MAX_ARMED} triggers wait already, the most there can be")
         while len(self.armed) >= 2 * _MAX_ARMED:
             self.armed.pop(next(iter(self.armed)))
+
         number = len(self.armed) + 1
         while f"t{number}" in self.armed:
             number += 1
+
         if not self._waiting:  # the state may be outdated, because no message was read while no trigger waited
-            self._newest, self._now = NewestLeader(), Occasion()
-        one = self.armed[f"t{number}"] = Armed(f"t{number}", trigger, now_ns, on_fire)
-        self._waiting.append(one)
-        return one
+            self._newest = NewestLeader()
+            self._occasion = Occasion()
+        armed = self.armed[f"t{number}"] = Armed(f"t{number}", trigger, now_ns, on_fire)
+        self._waiting.append(armed)
+        return armed
 
     def disarm(self, name: str) -> bool:
         """Remove a trigger, whatever its state. Return whether it existed."""
-        one = self.armed.pop(name, None)
-        if one in self._waiting:
-            self._waiting.remove(one)
-        return one is not None
+        armed = self.armed.pop(name, None)
+        if armed in self._waiting:
+            self._waiting.remove(armed)
+        return armed is not None
 
     def expire(self, now_ns: int) -> None:
         """End the wait of triggers whose time is over."""
-        for one in list(self._waiting):
-            within_ns = one.trigger.within_ns
-            if within_ns is not None and now_ns - one.armed_ns > within_ns:
-                one.expired = True
-                self._waiting.remove(one)
+        for armed in list(self._waiting):
+            within_ns = armed.trigger.within_ns
+            if within_ns is not None and now_ns - armed.armed_ns > within_ns:
+                armed.expired = True
+                self._waiting.remove(armed)
 
     def feed(self, link: Link, head: MessageHead, now_ns: int) -> None:
         """Process the header of a message on a link."""
-        now = self._now
-        now.link, now.head, now.now_ns, now.changed = link, head, now_ns, self._learn(link, head, now_ns)
+        occasion = self._occasion
+        occasion.link = link
+        occasion.head = head
+        occasion.now_ns = now_ns
+        occasion.changed = self._learn(link, head, now_ns)
+
         self.expire(now_ns)
-        for one in list(self._waiting):
-            if one.happens(now):
-                one.seen += 1
-                if one.seen % one.trigger.nth == 0:
-                    one.fired_ns = now_ns
-                    one.fired += 1
-                    one.message = f"{head.kind} {link} term {head.term} index {head.index}"
-                    if not one.trigger.repeat:
-                        self._waiting.remove(one)
-                    if one.on_fire is not None:
-                        one.on_fire(one)
+        for armed in list(self._waiting):
+            if armed.happens(occasion):
+                armed.seen += 1
+                if armed.seen % armed.trigger.nth == 0:
+                    armed.fired_ns = now_ns
+                    armed.fired += 1
+                    armed.message = f"{head.kind} {link} term {head.term} index {head.index}"
+                    if not armed.trigger.repeat:
+                        self._waiting.remove(armed)
+                    if armed.on_fire is not None:
+                        armed.on_fire(armed)
 
     def _learn(self, link: Link, head: MessageHead, now_ns: int) -> frozenset[str]:
         """Update the state of the cluster from a message. Return which of ``leader`` and ``term`` changed."""
-        now, changed = self._now, set()
+        state = self._occasion
+        changed = set()
         term = head.term or 0
-        if term > now.term and head.kind not in ("MsgPreVote", "MsgPreVoteResp"):
-            now.term = term
+        if term > state.term and head.kind not in ("MsgPreVote", "MsgPreVoteResp"):
+            state.term = term
             changed.add("term")
+
         if head.kind in LEADER_KINDS and term:
-            before = self._newest.node
-            if self._newest.heard(link.source, term) and before not in (None, link.source):
+            old_leader = self._newest.node
+            if self._newest.heard(link.source, term) and old_leader not in (None, link.source):
                 changed.add("leader")
-                now.match.clear()
+                state.match.clear()
+
         if head.kind == "MsgApp" and head.index is not None:
             if head.entries != 0:
-                now.sent_ns[link.target] = now_ns
-            now.last_index = max(now.last_index, head.index + (head.entries or 0), head.commit or 0)
+                state.sent_ns[link.target] = now_ns
+            state.last_index = max(state.last_index, head.index + (head.entries or 0), head.commit or 0)
         elif head.kind == "MsgSnap":
-            now.sent_ns[link.target] = now_ns
+            state.sent_ns[link.target] = now_ns
         elif head.kind == "MsgAppResp" and head.index is not None:
-            now.match[link.source] = head.index
+            state.match[link.source] = head.index
         return frozenset(changed)

@@ -7,10 +7,10 @@ has holes must give no additional ones. Damaged bytes must only be counted.
 from __future__ import annotations
 
 import random
-from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import NamedTuple
 
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.tcp_table import Consumer, Flow
@@ -21,7 +21,7 @@ from raftmon.monitor.raft.message import CONDITIONAL, EFFECTS, WRITE, RaftMessag
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import with_place
 
-_LARGEST = 8 << 20  # of a stream that is cut into units
+_MAX_STREAM_BYTES = 8 << 20  # of a stream that is cut into units
 
 
 @dataclass(slots=True)
@@ -33,7 +33,7 @@ class CapturedDirection:
     content: bytearray = field(default_factory=bytearray)
 
     def data(self, payload: bytes, mark: int) -> None:
-        self.whole = self.whole and len(self.content) + len(payload) <= _LARGEST
+        self.whole = self.whole and len(self.content) + len(payload) <= _MAX_STREAM_BYTES
         if self.whole:
             self.content += payload
 
@@ -46,41 +46,44 @@ class CapturedDirection:
 
 def streams_in(codec: Codec, capture: Path) -> list[tuple[CapturedDirection, CapturedDirection]]:
     """Return both directions of each connection of this protocol that was captured completely."""
-    found: list[tuple[CapturedDirection, CapturedDirection]] = []
+    connections: list[tuple[CapturedDirection, CapturedDirection]] = []
 
     def taps(_out: Output) -> PairTaps:
         def pair(client: Flow, server: Flow, *, joined: bool) -> tuple[Consumer, Consumer]:
-            found.append((CapturedDirection(client, not joined), CapturedDirection(server, not joined)))
-            return found[-1]
+            connections.append((CapturedDirection(client, not joined), CapturedDirection(server, not joined)))
+            return connections[-1]
 
         return pair
 
     decoder = Decoder(codecs=(replace(codec, taps=taps),))
     for packet in read_capture(capture):
         decoder.packet(packet.number, packet.time_ns, packet.data)
-    return [pair for pair in found if all(one.whole for one in pair) and any(one.content for one in pair)]
+    return [pair for pair in connections if all(side.whole for side in pair) and any(side.content for side in pair)]
 
 
-def _units(codec: Codec, content: bytearray) -> list[bytes]:
-    """A stream cut into units, and what is unfinished at its end. Raises Malformed where none begins."""
+def _split_units(codec: Codec, content: bytearray) -> list[bytes]:
+    """Return the units of a stream, then its unfinished rest. Raises Malformed if no unit begins at some point."""
     assert codec.unit is not None
-    rest, out, place = bytearray(content), [], 0
+    rest = bytearray(content)
+    units = []
+    offset = 0
     while rest:
         try:
             size = codec.unit(rest)
         except Malformed as error:
-            raise Malformed(f"behind {place:,} bytes no unit begins: {error}") from error
+            raise Malformed(f"behind {offset:,} bytes no unit begins: {error}") from error
         if size is None or size > len(rest):
             break
         if size <= 0:
-            raise Malformed(f"behind {place:,} bytes stands a unit of {size} bytes")
-        out.append(bytes(rest[:size]))
-        place += size
+            raise Malformed(f"behind {offset:,} bytes stands a unit of {size} bytes")
+
+        units.append(bytes(rest[:size]))
+        offset += size
         del rest[:size]
-    return [*out, bytes(rest)] if rest else out
+    return [*units, bytes(rest)] if rest else units
 
 
-def _read(codec: Codec, parts: tuple[list[bytes], list[bytes]], client: Flow) -> list[RaftMessage]:
+def _decode_parts(codec: Codec, parts: tuple[list[bytes], list[bytes]], client: Flow) -> list[RaftMessage]:
     decoder = Decoder(codecs=(codec,))
     for tap, side in zip(decoder.taps_for(codec, client, client.reverse), parts, strict=True):
         for part in side:
@@ -90,20 +93,23 @@ def _read(codec: Codec, parts: tuple[list[bytes], list[bytes]], client: Flow) ->
 
 def units_read_the_same(codec: Codec, capture: Path) -> tuple[bool, str]:
     """Return whether ``codec.unit`` splits the capture's streams between messages, and a description of the result."""
-    count = messages = 0
-    for one, two in streams_in(codec, capture):
-        plain = _read(codec, ([bytes(one.content)], [bytes(two.content)]), one.flow)
-        if not plain:
+    unit_count = messages = 0
+    for client, server in streams_in(codec, capture):
+        expected = _decode_parts(codec, ([bytes(client.content)], [bytes(server.content)]), client.flow)
+        if not expected:
             continue  # clients may use the same port
-        units = _units(codec, one.content), _units(codec, two.content)
-        cut = _read(codec, units, one.flow)
-        if [message.raw for message in cut] != [message.raw for message in plain]:
-            return False, f"{len(cut):,} messages in single units, {len(plain):,} in the whole stream"
-        if sum(map(len, units)) < len(plain) / 2:
-            return False, f"{len(plain):,} messages in {sum(map(len, units)):,} units: a rule would act on many at once"
-        count += sum(map(len, units))
-        messages += len(plain)
-    return True, f"{count:,} units gave the same {messages:,} messages"
+
+        units = _split_units(codec, client.content), _split_units(codec, server.content)
+        actual = _decode_parts(codec, units, client.flow)
+        if [message.raw for message in actual] != [message.raw for message in expected]:
+            return False, f"{len(actual):,} messages in single units, {len(expected):,} in the whole stream"
+        if sum(map(len, units)) < len(expected) / 2:
+            counts = f"{len(expected):,} messages in {sum(map(len, units)):,} units"
+            return False, f"{counts}: a rule would act on many at once"
+
+        unit_count += sum(map(len, units))
+        messages += len(expected)
+    return True, f"{unit_count:,} units gave the same {messages:,} messages"
 
 
 def said_of_rules(codec: Codec) -> str:
@@ -116,10 +122,12 @@ def said_of_rules(codec: Codec) -> str:
 
 def entry_effects(codec: Codec, capture: Path) -> dict[str, str]:
     """Return the effect of each operation in the capture's entries, by name. Empty if the codec defines none."""
-    decoder, names, effects = Decoder(codecs=(codec,)), dict[str, None](), dict[str, str]()
+    decoder = Decoder(codecs=(codec,))
+    names = dict[str, None]()
+    effects = dict[str, str]()
     for packet in read_capture(capture):
         for message in decoder.packet(packet.number, packet.time_ns, packet.data):
-            for operation in (one for entry in message.entries for one in entry.operations):
+            for operation in (logged for entry in message.entries for logged in entry.operations):
                 names[operation.name] = None
                 if operation.effect and operation.effect not in EFFECTS:
                     effects[operation.name] = operation.effect
@@ -144,9 +152,19 @@ def said_of_entries(effects: dict[str, str]) -> str:
 
 _MAX_BYTES = 8 << 20
 _MAX_PACKETS = 200_000
+_HEADER_BYTES = 52  # IPv4, and TCP with timestamps
 _ROUNDS = 8
 
-_Look = tuple[str, str | None, str | None, int, int, bytes]
+
+class _Fingerprint(NamedTuple):
+    """The fields by which decoded messages are compared."""
+
+    kind: str
+    source: str | None
+    target: str | None
+    term: int
+    log_index: int
+    raw: bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,48 +176,51 @@ class Promise:
     seen: str
 
 
-class _Chopped:
+class _Resegmenter:
     """Passes bytes on in pieces of any size."""
 
     def __init__(self, inner: Consumer, rng: random.Random) -> None:
-        self._inner, self._dice = inner, rng
-        self.hole, self.end = inner.hole, inner.end
+        self._inner = inner
+        self._rng = rng
+        self.hole = inner.hole
+        self.end = inner.end
 
     def data(self, payload: bytes, mark: int) -> None:
-        place = 0
-        while place < len(payload):
-            size = self._dice.choice((1, 2, 3, 7, 64, 1448))
-            self._inner.data(payload[place : place + size], mark)
-            place += size
+        offset = 0
+        while offset < len(payload):
+            size = self._rng.choice((1, 2, 3, 7, 64, 1448))
+            self._inner.data(payload[offset : offset + size], mark)
+            offset += size
 
 
 class _ChoppingDecoder(Decoder):
     rng: random.Random
 
     def _open(self, client: Flow, server: Flow) -> tuple[Consumer, Consumer]:
-        one, two = super()._open(client, server)
-        return _Chopped(one, self.rng), _Chopped(two, self.rng)
+        client_tap, server_tap = super()._open(client, server)
+        return _Resegmenter(client_tap, self.rng), _Resegmenter(server_tap, self.rng)
 
 
-def _look(message: RaftMessage) -> _Look:
-    return message.kind, message.source, message.target, message.term, message.index, message.raw
+def _fingerprint(message: RaftMessage) -> _Fingerprint:
+    return _Fingerprint(message.kind, message.source, message.target, message.term, message.index, message.raw)
 
 
-def _run(decoder: Decoder, packets: Sequence[bytes]) -> list[_Look]:
-    found = []
+def _decode_all(decoder: Decoder, packets: Sequence[bytes]) -> list[_Fingerprint]:
+    messages = []
     for number, data in enumerate(packets):
         for message in decoder.packet(number, number, data):
-            found.append(_look(message))
+            messages.append(_fingerprint(message))
+            # Entries are decoded lazily, and that must not raise either.
             for entry in message.entries:
                 _ = entry.operations
             message.sentence()
         if decoder.buffers.used > _MAX_BYTES + (1 << 20):
             raise MemoryError(f"{decoder.buffers.used:,} bytes are held")
-    found += [_look(message) for message in decoder.finish()]
-    return found
+    messages += [_fingerprint(message) for message in decoder.finish()]
+    return messages
 
 
-def _tried(text: str, trial: Callable[[], tuple[bool, str]]) -> Promise:
+def _check_promise(text: str, trial: Callable[[], tuple[bool, str]]) -> Promise:
     try:
         kept, seen = trial()
     except Exception as error:
@@ -210,84 +231,88 @@ def _tried(text: str, trial: Callable[[], tuple[bool, str]]) -> Promise:
 def test_codec(codec: Codec, capture: Path, seed: str) -> list[Promise]:
     """Check every promise on the capture's packets. Raises InputError if the codec decodes no message."""
     packets = [packet.data for packet in read_capture(capture)][:_MAX_PACKETS]
-    plain = Decoder(codecs=(codec,), max_bytes=_MAX_BYTES)
-    whole = _run(plain, packets)
-    if not whole:
+    reference = Decoder(codecs=(codec,), max_bytes=_MAX_BYTES)
+    expected = _decode_all(reference, packets)
+    if not expected:
         raise InputError(f"the codec {codec.name} reads no message in {capture}: is it of this protocol?")
-    raws = Counter(look[-1] for look in whole)
+    sent = {message.raw for message in expected}
 
-    def read() -> tuple[bool, str]:
-        unparsed = plain.taps.unparsed
-        return unparsed == 0, f"{len(whole):,} messages, {unparsed:,} bytes not understood"
+    def check_understood() -> tuple[bool, str]:
+        unparsed = reference.taps.unparsed
+        return unparsed == 0, f"{len(expected):,} messages, {unparsed:,} bytes not understood"
 
-    def segments() -> tuple[bool, str]:
+    def check_segmentations() -> tuple[bool, str]:
         for number in range(_ROUNDS):
             decoder = _ChoppingDecoder(codecs=(codec,), max_bytes=_MAX_BYTES)
             decoder.rng = random.Random(f"{seed} segments {number}")
-            found = _run(decoder, packets)
-            if found != whole:
-                return False, f"{len(found):,} messages in other segments, {len(whole):,} in these"
+            actual = _decode_all(decoder, packets)
+            if actual != expected:
+                return False, f"{len(actual):,} messages in other segments, {len(expected):,} in these"
         return True, f"{_ROUNDS} other segmentations gave the same messages"
 
-    def invented(name: str, damage: Callable[[random.Random], Sequence[bytes]]) -> tuple[bool, str]:
-        least = len(whole)
+    def check_none_invented(name: str, damage: Callable[[random.Random], Sequence[bytes]]) -> tuple[bool, str]:
+        fewest = len(expected)
         for number in range(_ROUNDS):
-            found = _run(
+            actual = _decode_all(
                 Decoder(codecs=(codec,), max_bytes=_MAX_BYTES), damage(random.Random(f"{seed} {name} {number}"))
             )
-            least = min(least, len(found))
-            strange = next((look for look in found if look[-1] not in raws), None)
-            if strange is not None:
-                return False, f"a {strange[0]} of term {strange[3]} was read that the whole capture does not have"
-        return True, f"none invented; {least:,} to {len(whole):,} of {len(whole):,} read"
+            fewest = min(fewest, len(actual))
+            extra = next((message for message in actual if message.raw not in sent), None)
+            if extra is not None:
+                return False, f"a {extra.kind} of term {extra.term} was read that the whole capture does not have"
+        return True, f"none invented; {fewest:,} to {len(expected):,} of {len(expected):,} read"
 
-    def holes(rng: random.Random) -> list[bytes]:
+    def drop_some(rng: random.Random) -> list[bytes]:
         return [data for data in packets if rng.random() > 0.02]
 
-    def garbage() -> tuple[bool, str]:
+    def check_garbage() -> tuple[bool, str]:
         unread = 0
         for number in range(_ROUNDS):
             rng = random.Random(f"{seed} garbage {number}")
-            damaged = [_damaged(data, rng) if rng.random() < 0.2 else data for data in packets]
+            damaged = [_damage_payload(data, rng) if rng.random() < 0.2 else data for data in packets]
             decoder = Decoder(codecs=(codec,), max_bytes=_MAX_BYTES)
-            _run(decoder, damaged)
+            _decode_all(decoder, damaged)
             unread += decoder.taps.unparsed + decoder.taps.skipped + decoder.taps.foreign
             if decoder.buffers.used:
                 return False, f"{decoder.buffers.used:,} bytes are still held when all connections are over"
         return unread > 0, f"nothing raised, {unread:,} bytes counted as unread"
 
     promises = [
-        _tried("Every byte of the capture is understood.", read),
-        _tried("Any segmentation gives the same messages.", segments),
-        _tried(
+        _check_promise("Every byte of the capture is understood.", check_understood),
+        _check_promise("Any segmentation gives the same messages.", check_segmentations),
+        _check_promise(
             "A capture that begins anywhere shows no message that was not sent.",
-            lambda: invented("begin", lambda rng: packets[rng.randrange(len(packets)) :]),
+            lambda: check_none_invented("begin", lambda rng: packets[rng.randrange(len(packets)) :]),
         ),
-        _tried("A capture with holes shows no message that was not sent.", lambda: invented("holes", holes)),
-        _tried("Damaged bytes raise nothing, are counted, and hold a bounded memory.", garbage),
-        _tried(
+        _check_promise(
+            "A capture with holes shows no message that was not sent.", lambda: check_none_invented("holes", drop_some)
+        ),
+        _check_promise("Damaged bytes raise nothing, are counted, and hold a bounded memory.", check_garbage),
+        _check_promise(
             "What an entry does is said in the words that there are for it.", lambda: _effects_known(codec, capture)
         ),
     ]
     if codec.unit is not None:  # rules can act on single messages by it
-        promises.append(_tried("Its unit ends where its messages end.", lambda: units_read_the_same(codec, capture)))
+        promises.append(
+            _check_promise("Its unit ends where its messages end.", lambda: units_read_the_same(codec, capture))
+        )
     return promises
 
 
 def _effects_known(codec: Codec, capture: Path) -> tuple[bool, str]:
-    found = entry_effects(codec, capture)
-    strange = [
-        f"{name} has the effect {effect!r}" for name, effect in found.items() if effect and effect not in EFFECTS
+    effects = entry_effects(codec, capture)
+    problems = [
+        f"{name} has the effect {effect!r}" for name, effect in effects.items() if effect and effect not in EFFECTS
     ]
-    return not strange, "; ".join(strange) or f"{len(found)} kinds of operations in entries"
+    return not problems, "; ".join(problems) or f"{len(effects)} kinds of operations in entries"
 
 
 test_codec.__test__ = False  # type: ignore[attr-defined]  # no test of pytest's
 
 
-def _damaged(data: bytes, rng: random.Random) -> bytes:
+def _damage_payload(data: bytes, rng: random.Random) -> bytes:
     changed = bytearray(data)
     for _ in range(rng.choice((1, 2, 8))):
-        if len(changed) > 52:
-            changed[rng.randrange(52, len(changed))] = rng.randrange(256)
+        if len(changed) > _HEADER_BYTES:
+            changed[rng.randrange(_HEADER_BYTES, len(changed))] = rng.randrange(256)
     return bytes(changed)

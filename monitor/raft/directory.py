@@ -14,7 +14,8 @@ from collections.abc import Callable, Mapping, Sequence
 
 from raftmon.monitor.raft.message import Channel, Entry
 
-_MAX_NAMES, _MAX_TIMES = 4096, 1000
+_MAX_NAMES = 4096
+_MAX_TIMES = 1000
 
 
 def same_host(first: str | None, second: str | None) -> bool:
@@ -94,19 +95,19 @@ class Directory:
         self.renamed: dict[str, str] = {}
         self.learnt_from: tuple[Entry, ...] = ()
         self.addresses: dict[str, int] = {}
-        self._hosts: dict[str, int] = {}
+        self._id_by_host: dict[str, int] = {}
         self._claims: dict[str, str | None] = {}
         self._names = dict(names or {})
-        self._fixed: set[int] = set()
-        self._holders: dict[str, int] = {}
+        self._named_by_topology: set[int] = set()
+        self._id_by_name: dict[str, int] = {}
 
     def name(self, ident: int, name: str) -> None:
         """Record that the node with this id is called ``name``."""
-        if not ident or not name or ident in self._fixed or len(self.renamed) >= _MAX_NODES:
+        if not ident or not name or ident in self._named_by_topology or len(self.renamed) >= _MAX_NODES:
             return
         if name in self._names.values():
             self.incarnations.identify(name, ident, self.labels.met(ident))
-        elif self._holders.setdefault(name, ident) != ident:
+        elif self._id_by_name.setdefault(name, ident) != ident:
             name = f"{name}/{ident:x}"  # members may have one name: etcd's is "default" unless it is given
         self.labels[ident] = name
         self.renamed[f"{ident:x}"] = name
@@ -115,22 +116,25 @@ class Directory:
         """Add an address of the node with this id. ``port`` is its listening port, or None for an ephemeral one."""
         if not ident or len(self.addresses) >= _MAX_NODES:
             return
-        where = address if port is None else f"{address}:{port}"
-        name = self._names.get(where) or self._names.get(address)
-        if name is not None and ident not in self._fixed:
+
+        endpoint = address if port is None else f"{address}:{port}"
+        name = self._names.get(endpoint) or self._names.get(address)
+        if name is not None and ident not in self._named_by_topology:
             self.name(ident, name)
-            self._fixed.add(ident)
+            self._named_by_topology.add(ident)
+
         if port is not None:
-            self.addresses[where] = ident
+            self.addresses[endpoint] = ident
         if not address.startswith("127.") and address != "::1":
-            self._hosts[address] = ident if self._hosts.get(address, ident) == ident else 0
+            # An address that several nodes share identifies none of them, which id 0 expresses.
+            self._id_by_host[address] = ident if self._id_by_host.get(address, ident) == ident else 0
 
     def place(self, channel: Channel) -> None:
         """Set source and target of a channel from its addresses, as far as they are certain."""
         if channel.source is None:
-            channel.source = self._at(channel.source_address)
+            channel.source = self._find_name(channel.source_address)
         if channel.target is None:
-            channel.target = self._at(channel.target_address)
+            channel.target = self._find_name(channel.target_address)
 
     def party(self, address: str) -> str:
         """Return the name of the node at ``IP:port``: the topology's, else the address by which the node identified
@@ -149,15 +153,15 @@ class Directory:
         """
         host, _, port = address.rpartition(":")
         if seen_at != host and port and len(self._claims) < _MAX_NODES:
-            first = self._claims.setdefault(seen_at, host)
-            if first is not None and first != host:
+            first_claim = self._claims.setdefault(seen_at, host)
+            if first_claim is not None and first_claim != host:
                 self._claims[seen_at] = None
-            elif first is not None:
+            elif first_claim is not None:
                 self.renamed.setdefault(f"{seen_at}:{port}", self.party(address))
         return self.party(address)
 
-    def _at(self, address: str) -> str | None:
+    def _find_name(self, address: str) -> str | None:
         if (ident := self.addresses.get(address)) is not None:
             return self.labels[ident]
         host = address.rpartition(":")[0]
-        return self._names.get(address) or self._names.get(host) or self.labels[self._hosts.get(host, 0)]
+        return self._names.get(address) or self._names.get(host) or self.labels[self._id_by_host.get(host, 0)]

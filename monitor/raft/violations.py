@@ -73,6 +73,13 @@ def witness_of(message: RaftMessage) -> Witness:
 Fact = tuple[int, int, int, str, str | None, str | None, int, int]
 """Time, packets, kind, source, target and term of a message, and when its connection was opened."""
 
+# The indexes of a Fact's fields. It is a plain tuple, which is faster to create than a named one.
+FACT_TIME_NS = 0
+FACT_KIND = 3
+FACT_SOURCE = 4
+FACT_TARGET = 5
+FACT_OPENED_NS = 7
+
 
 def fact_of(message: RaftMessage) -> Fact:
     """Return the fields of a message that a later violation may cite."""
@@ -89,7 +96,7 @@ def fact_of(message: RaftMessage) -> Fact:
 
 
 _ONE_MOMENT_NS = 100_000_000
-_LAST = ("MsgAppResp", "MsgVoteResp")  # in order among themselves
+_SENT_LAST = ("MsgAppResp", "MsgVoteResp")  # in order among themselves
 
 
 def sent_together(fact: Fact, answer: RaftMessage) -> bool:
@@ -99,8 +106,8 @@ def sent_together(fact: Fact, answer: RaftMessage) -> bool:
     directly after an append therefore sends its MsgVote first. One that was delayed sends the responses to its newest
     heartbeats first.
     """
-    of_one_moment = answer.channel.answers_last and answer.time_ns - fact[0] < _ONE_MOMENT_NS
-    return of_one_moment and fact[3] not in _LAST and answer.kind in (*_LAST, "MsgHeartbeatResp")
+    is_simultaneous = answer.channel.answers_last and answer.time_ns - fact[FACT_TIME_NS] < _ONE_MOMENT_NS
+    return is_simultaneous and fact[FACT_KIND] not in _SENT_LAST and answer.kind in (*_SENT_LAST, "MsgHeartbeatResp")
 
 
 def fact_witness(fact: Fact, more: str = "") -> Witness:

@@ -96,10 +96,10 @@ def forge(
     kind: str, *, term: int = 0, index: int = 0, log_term: int = 0, commit: int = 0, reject: bool = False
 ) -> Action:
     """In ``message(view)``: send a further message of this kind (of raftpb, else InputError) on the link."""
-    named = [one for one in kinds_named(kind) if one in KINDS]
-    if not named:
+    matching = [name for name in kinds_named(kind) if name in KINDS]
+    if not matching:
         raise InputError(f"there is no message kind {kind!r}; the kinds are {', '.join(KINDS)}")
-    return kinds.Forge(named[0], term, index, log_term, commit, reject)
+    return kinds.Forge(matching[0], term, index, log_term, commit, reject)
 
 
 def work(task: Task, *, hold: bool = False) -> Verdict:

@@ -71,6 +71,7 @@ class Rule:
             raise InputError(f"a rule's name has at most 64 characters and none of \" \\ +, not {self.name!r}")
         if self.count is None and self.action.once:
             object.__setattr__(self, "count", 1)
+
         check_number("a rule's probability", self.probability, 0, 1)
         check_number("every_nth of a rule", self.every_nth, 1, 1 << 31, whole=True)
         check_number("after_ms of a rule", self.after_ms, 0, 1e12)
@@ -78,6 +79,7 @@ class Rule:
             check_number("count of a rule", self.count, 1, 1 << 62, whole=True)
         if self.for_ms is not None:
             check_number("for_ms of a rule", self.for_ms, 0, 1e12)
+
         if self.from_ms is not None:
             check_number("from_ms of a rule", self.from_ms, 0, 1e12)
             if self.after_ms or self.for_ms is not None:
@@ -120,10 +122,11 @@ class RuleSet:
 
         A rule without a name gets a free one of r1, r2, … Raises InputError for a taken name, or above MAX_RULES.
         """
-        written = [one for one in self.rules if one.action.parsable]
-        scripted = [one for one in self.rules if not one.action.parsable]
-        taken = {one.name for one in self.rules}
+        written = [existing for existing in self.rules if existing.action.parsable]
+        scripted = [existing for existing in self.rules if not existing.action.parsable]
+        taken = {existing.name for existing in self.rules}
         number = self.numbered
+
         for rule in rules:
             if not rule.name:
                 number += 1
@@ -142,21 +145,21 @@ class RuleSet:
         """Return the set without that rule. Raises InputError with the available names if there is none."""
         kept = tuple(rule for rule in self.rules if rule.name != name)
         if len(kept) == len(self.rules):
-            there = ", ".join(rule.name for rule in self.rules) or "none"
-            raise InputError(f"unknown rule {name!r} (available: {there})")
+            available = ", ".join(rule.name for rule in self.rules) or "none"
+            raise InputError(f"unknown rule {name!r} (available: {available})")
         return RuleSet(kept, self.names, self.numbered)
 
     def for_link(self, link: Link) -> tuple[Rule, ...]:
         """Return the rules that can match on ``link``, with their conditions specialised for it (cached)."""
-        found = self._by_link.get(link)
-        if found is None:
-            found = tuple(
-                rule if special == rule.match else replace(rule, match=special)
+        rules = self._by_link.get(link)
+        if rules is None:
+            rules = tuple(
+                rule if specialised == rule.match else replace(rule, match=specialised)
                 for rule in self.rules
-                if not isinstance(special := rule.match.specialise(link), Never)
+                if not isinstance(specialised := rule.match.specialise(link), Never)
             )
-            self._by_link[link] = found
-        return found
+            self._by_link[link] = rules
+        return rules
 
     def __iter__(self) -> Iterator[Rule]:
         return iter(self.rules)
@@ -167,13 +170,13 @@ class RuleSet:
 
 def named_roles(rule: Rule, names: Collection[str] = ()) -> frozenset[str]:
     """Return the roles that a rule names. A role that is also the name of a host (one of ``names``) does not count."""
-    found: set[str] = set()
+    mentioned: set[str] = set()
     for leaf in leaves(rule.match):
         if isinstance(leaf, Links):
-            found |= (leaf.sources or frozenset()) | (leaf.targets or frozenset())
+            mentioned |= (leaf.sources or frozenset()) | (leaf.targets or frozenset())
     if isinstance(rule.action, Kill | Pause):
-        found |= {rule.action.node}
-    return frozenset((found & ROLES) - set(names))
+        mentioned |= {rule.action.node}
+    return frozenset((mentioned & ROLES) - set(names))
 
 
 def with_roles(rule: Rule, leader: str, followers: Collection[str]) -> Rule:
@@ -181,30 +184,34 @@ def with_roles(rule: Rule, leader: str, followers: Collection[str]) -> Rule:
 
     Raises InputError if the action affects one node, and several nodes or none have the role.
     """
-    nodes = {"leader": frozenset((leader,)), "follower": frozenset(followers)}
+    nodes_by_role = {"leader": frozenset((leader,)), "follower": frozenset(followers)}
     action = rule.action
-    if isinstance(action, Kill | Pause) and action.node in nodes:
-        having = sorted(nodes[action.node])
-        if len(having) != 1:
+    if isinstance(action, Kill | Pause) and action.node in nodes_by_role:
+        holders = sorted(nodes_by_role[action.node])
+        if len(holders) != 1:
             raise InputError(
-                f"the rule {rule.name!r} acts on one node, and {', '.join(having) or 'no node'} is {action.node} now: "
+                f"the rule {rule.name!r} acts on one node, and {', '.join(holders) or 'no node'} is {action.node} now: "
                 "name the node"
             )
-        action = replace(action, node=having[0])
-    return replace(rule, match=_resolved(rule.match, nodes), action=action)
+        action = replace(action, node=holders[0])
+    return replace(rule, match=_resolve_roles(rule.match, nodes_by_role), action=action)
 
 
-def _resolved(match: Match, nodes: dict[str, frozenset[str]]) -> Match:
+def _resolve_roles(match: Match, nodes_by_role: dict[str, frozenset[str]]) -> Match:
     if isinstance(match, Links):
-        return replace(match, sources=_hosts(match.sources, nodes), targets=_hosts(match.targets, nodes))
+        return replace(
+            match,
+            sources=_expand_roles(match.sources, nodes_by_role),
+            targets=_expand_roles(match.targets, nodes_by_role),
+        )
     if isinstance(match, AllOf):
-        return both(*(_resolved(part, nodes) for part in match.parts))
+        return both(*(_resolve_roles(part, nodes_by_role) for part in match.parts))
     if isinstance(match, AnyOf):
-        return either(*(_resolved(part, nodes) for part in match.parts))
-    return negate(_resolved(match.part, nodes)) if isinstance(match, Not) else match
+        return either(*(_resolve_roles(part, nodes_by_role) for part in match.parts))
+    return negate(_resolve_roles(match.part, nodes_by_role)) if isinstance(match, Not) else match
 
 
-def _hosts(names: frozenset[str] | None, nodes: dict[str, frozenset[str]]) -> frozenset[str] | None:
+def _expand_roles(names: frozenset[str] | None, nodes: dict[str, frozenset[str]]) -> frozenset[str] | None:
     return None if names is None else frozenset().union(*(nodes.get(name, frozenset((name,))) for name in names))
 
 
@@ -220,8 +227,10 @@ class RunClock:
     def window(self, rule: Rule, since_ns: int) -> tuple[int, int]:
         """Return when a rule that took effect at ``since_ns`` begins and ends to act, or ``_NEVER_NS``."""
         if rule.from_ms is None:
-            start_ns, until_ms = since_ns + round(rule.after_ms * 1e6), rule.for_ms
-            return start_ns, _NEVER_NS if until_ms is None else start_ns + round(until_ms * 1e6)
+            start_ns = since_ns + round(rule.after_ms * 1e6)
+            stop_ns = _NEVER_NS if rule.for_ms is None else start_ns + round(rule.for_ms * 1e6)
+            return start_ns, stop_ns
+
         if self.zero_ns is None:
             return _NEVER_NS, _NEVER_NS
         stop_ns = _NEVER_NS if rule.until_ms is None else self.zero_ns + round(rule.until_ms * 1e6)
@@ -229,8 +238,8 @@ class RunClock:
 
 
 _COUNTED = ("packets", "hits", "bytes", "errors")
-_MOST_WINDOWS = 200
-_MOST_REASONS = 8
+_MAX_WINDOWS = 200
+_MAX_REASONS = 8
 _OTHER_REASONS = "other reasons"
 RuleWindow = tuple[Rule, int, int | None, int]
 """A rule that acted, when it began and ended to be active (ns; None: it still is), and how often it acted."""
@@ -301,7 +310,7 @@ class RuleGate:
         self._clock = clock or RunClock()
         self.windowed = bool(rule.after_ms) or rule.for_ms is not None or rule.from_ms is not None
         self._window = self._clock.window(rule, counters.since_ns) if rule.from_ms is None else None
-        self._chancy = rule.every_nth > 1 or rule.probability < 1 or rule.count is not None
+        self._skips_some = rule.every_nth > 1 or rule.probability < 1 or rule.count is not None
 
     def in_window(self, now_ns: int) -> bool:
         """Whether the rule's window is open. Check this before the condition."""
@@ -314,8 +323,9 @@ class RuleGate:
         """Count an item that matched inside the window, and return whether the rule acts on it."""
         counters = self.counters
         counters.packets += 1
-        if not self._chancy:
+        if not self._skips_some:
             return True
+
         rule = self.rule
         if rule.every_nth > 1 and counters.packets % rule.every_nth:
             return False
@@ -338,7 +348,7 @@ class RuleGate:
         ``reason`` completes "could not act on 3 of its matches: ...". Equal reasons are counted together.
         """
         unable = self.counters.unable
-        if reason not in unable and len(unable) >= _MOST_REASONS:
+        if reason not in unable and len(unable) >= _MAX_REASONS:
             reason = _OTHER_REASONS
         unable[reason] = unable.get(reason, 0) + 1
 
@@ -360,7 +370,7 @@ class Tallies:
         self._tallies: dict[str, RuleCounters] = {}
         self._most_removed = most_removed
         self.forgotten = 0
-        self._closed: deque[RuleWindow] = deque(maxlen=_MOST_WINDOWS)
+        self._closed: deque[RuleWindow] = deque(maxlen=_MAX_WINDOWS)
 
     def load(self, ruleset: RuleSet, now_ns: int) -> None:
         """Replace the active rules. A rule that is equal before and after keeps its counters."""
@@ -372,10 +382,12 @@ class Tallies:
                     self._closed.append(window)
                 if name not in rules:  # to the end, so that removed rules are in the order of their removal
                     self._tallies[name] = self._tallies.pop(name)
+
         for name, rule in rules.items():
             before = self._tallies.get(name)
             if before is None or not before.in_force:
                 self._tallies[name] = RuleCounters(rule, now_ns, before)
+
         removed = [name for name, tally in self._tallies.items() if not tally.in_force]
         for name in removed[: max(0, len(removed) - self._most_removed)]:
             del self._tallies[name]
@@ -383,8 +395,8 @@ class Tallies:
 
     def windows(self, now_ns: int) -> list[RuleWindow]:
         """Return the periods in which rules that acted were active, by start. Only the last 200 ended ones are kept."""
-        still = [tally.window(None, now_ns, self._clock) for tally in self._tallies.values() if tally.in_force]
-        return sorted([*self._closed, *filter(None, still)], key=itemgetter(1))
+        current = [tally.window(None, now_ns, self._clock) for tally in self._tallies.values() if tally.in_force]
+        return sorted([*self._closed, *filter(None, current)], key=itemgetter(1))
 
     def __getitem__(self, name: str) -> RuleCounters:
         """Return the counters of an active rule. A changed rule of the same name has a different object."""

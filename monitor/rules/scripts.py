@@ -52,14 +52,14 @@ class UserCodeError(RaftmonError):
 def trimmed_traceback(error: BaseException) -> str:
     """Return the traceback in Python's usual form, without the frames of raftmon's own rules code."""
     frames = traceback.extract_tb(error.__traceback__)
-    theirs = [frame for frame in frames if not frame.filename.startswith(_OWN)]
-    lines = ["Traceback (your code only):\n", *traceback.format_list(theirs)] if theirs else []
+    user_frames = [frame for frame in frames if not frame.filename.startswith(_OWN)]
+    lines = ["Traceback (your code only):\n", *traceback.format_list(user_frames)] if user_frames else []
     return "".join([*lines, *traceback.format_exception_only(error)]).rstrip()
 
 
 LIMIT_S = 1.0
 """The time limit for one call of a user's rule. No packet moves during a call."""
-_LOOKS_S = 0.1
+_CHECK_S = 0.1
 
 
 class UserCodeHung(BaseException):
@@ -72,15 +72,15 @@ class Watchdog:
     def __init__(self, limit_s: float = LIMIT_S, clock_ns: Callable[[], int] = time.monotonic_ns) -> None:
         self.limit_s = limit_s
         self._clock_ns = clock_ns
-        self._inside: tuple[str, int] | None = None
+        self._current_call: tuple[str, int] | None = None
         self._importing_ns = 0  # when the thread was last seen importing scapy, which does not count
-        self._ident = 0
+        self._thread_id = 0
         self._ended = threading.Event()
-        self._thread = threading.Thread(target=self._look, name="rule-watchdog", daemon=True)
+        self._thread = threading.Thread(target=self._watch, name="rule-watchdog", daemon=True)
 
     def start(self) -> None:
         """Start watching the calling thread."""
-        self._ident = threading.get_ident()
+        self._thread_id = threading.get_ident()
         self._thread.start()
 
     def stop(self) -> None:
@@ -89,34 +89,38 @@ class Watchdog:
 
     def enter(self, name: str) -> None:
         """Note that the rule ``name`` is about to be called."""
-        self._inside = (name, self._clock_ns())
+        self._current_call = (name, self._clock_ns())
 
     def leave(self) -> None:
         """Note that the rule has returned."""
-        self._inside = None
+        self._current_call = None
 
     def overdue(self) -> str | None:
         """Return the name of the rule whose call exceeds the limit, or None."""
-        inside = self._inside
-        if inside is None or self._clock_ns() - max(inside[1], self._importing_ns) < self.limit_s * 1e9:
+        call = self._current_call  # read once, because the watched thread changes it
+        if call is None:
             return None
-        return inside[0]
+        name, entered_ns = call
+        elapsed_ns = self._clock_ns() - max(entered_ns, self._importing_ns)
+        return name if elapsed_ns >= self.limit_s * 1e9 else None
 
-    def _look(self) -> None:
+    def _watch(self) -> None:
+        """Raise UserCodeHung in the watched thread whenever a call is overdue."""
         interrupted: tuple[str, int] | None = None
-        while not self._ended.wait(_LOOKS_S):
-            inside = self._inside
-            if inside is not None and _is_importing_scapy(self._ident):
+        while not self._ended.wait(_CHECK_S):
+            call = self._current_call
+            if call is not None and _is_importing_scapy(self._thread_id):
                 self._importing_ns = self._clock_ns()
-            if self.overdue() is None or inside is None or inside is not self._inside:
+            if self.overdue() is None or call is None or call is not self._current_call:
                 interrupted = None
                 continue
-            if inside is interrupted:  # interrupt it again only after another limit
-                self._inside = (inside[0], self._clock_ns())
+            if call is interrupted:  # interrupt it again only after another limit
+                self._current_call = (call[0], self._clock_ns())
                 interrupted = None
                 continue
-            interrupted = inside
-            ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._ident), ctypes.py_object(UserCodeHung))
+
+            interrupted = call
+            ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread_id), ctypes.py_object(UserCodeHung))
 
 
 def _is_importing_scapy(thread_id: int) -> bool:
@@ -138,6 +142,7 @@ def script_code(path: str | os.PathLike[str]) -> CodeType:
         source = path.read_bytes()
     except OSError as error:
         raise InputError(f"the rules file {path} cannot be read: {error.strerror}") from error
+
     lines = source.decode(errors="replace").splitlines()
     try:
         with warnings.catch_warnings():
@@ -185,7 +190,7 @@ def _first_rule(lines: Iterable[str]) -> str | None:
 
 
 _POLL_NS = 250_000_000
-_JUDGING = ("packet", "message")
+_RULE_HOOKS = ("packet", "message")
 
 
 @dataclass(frozen=True, slots=True)
@@ -246,6 +251,7 @@ class Scripts:
         for stem in stems:
             if stems.count(stem) > 1:
                 raise InputError(f"two rules files are called {stem}: their rules need different names; rename one")
+
         for script in self._scripts:
             self._load(script)
         self._check_options()
@@ -272,10 +278,10 @@ class Scripts:
     def apply(self, ruleset: RuleSet) -> RuleSet:
         """Return ``ruleset`` with the scripts' current rules after its own. Raises InputError if names clash."""
         kept = tuple(rule for rule in ruleset if rule.action.parsable)
-        out = RuleSet(kept, ruleset.names, ruleset.numbered)
+        combined = RuleSet(kept, ruleset.names, ruleset.numbered)
         for rule in self.rules():
-            out = out.with_rule(rule)
-        return out
+            combined = combined.with_rule(rule)
+        return combined
 
     def started(self) -> None:
         """Call every ``started()``, because packets are evaluated from now on."""
@@ -297,6 +303,7 @@ class Scripts:
         if self._polled_ns is not None and now_ns - self._polled_ns < _POLL_NS:
             return False
         self._polled_ns = now_ns
+
         changed = False
         for script in self._scripts:
             stamp = _stamp(script.path)
@@ -312,6 +319,7 @@ class Scripts:
         except InputError as error:
             self._note(f"{error}\nthe version before stays in force")
             return False
+
         self._call_all(old, "done")
         if self._started:
             self._call_all(script, "started")
@@ -326,46 +334,53 @@ class Scripts:
         words = _find_words(code)
         if "scapy" in words:
             PacketView(b"").scapy()  # imports scapy here, because no packet moves during a rule's call
+
         module = ModuleType(f"raftmon_rules_{path.stem}")
         module.__file__ = str(path)
         try:
             with known_module(module, path):
                 exec(code, module.__dict__)
-                parts = dict(_parts(module, path.stem))
+                parts = dict(_find_parts(module, path.stem))
                 if not parts:
                     raise InputError(f"the rules file {path} has neither packet(view) nor message(view): add one")
                 for name, part in parts.items():
                     self._configure(name, part)
-                rules = tuple(rule for name, part in parts.items() for rule in self._rules(name, part))
+                rules = tuple(rule for name, part in parts.items() for rule in self._make_rules(name, part))
         except (Exception, SystemExit) as error:
             if isinstance(error, InputError):
                 raise InputError(f"{path}: {error}") from error
             advice = import_advice(error)
             because = f": {advice}" if advice else ""
             raise InputError(f"the rules file {path} cannot be used{because}\n{trimmed_traceback(error)}") from error
-        script.module, script.parts, script.rules = module, parts, rules
+
+        script.module = module
+        script.parts = parts
+        script.rules = rules
         script.words = words
 
-    def _rules(self, name: str, part: Any) -> Iterator[Rule]:
+    def _make_rules(self, name: str, part: Any) -> Iterator[Rule]:
         condition = getattr(part, "match", None)
         if isinstance(condition, list | tuple | set | bytes):
             raise InputError(f"match = {condition!r} is not a string: write one, and join alternatives with or")
         match = parse_match(condition, self._names) if isinstance(condition, str) else ALWAYS
-        packet, message = (callable(getattr(part, judging, None)) for judging in _JUDGING)
+        has_packet, has_message = (callable(getattr(part, hook, None)) for hook in _RULE_HOOKS)
         if named_roles(Rule(name, match, Accept()), self._names):
             raise InputError(
                 f"match = {condition!r} names a role, which only a rule in a line can (--rule): name the nodes, or "
                 "leave out the link and write if view.source == view.leader: in message(view)"
             )
-        if packet:
+
+        if has_packet:
             if match.stage == "message":
                 raise InputError(
                     f"match = {condition!r} names messages, and packet(view) of {name} sees packets: "
                     "write message(view), in a class of its own if you need both"
                 )
             yield Rule(name, match, Call(part.packet))
-        if message:
-            yield Rule(f"{name}.message" if packet else name, ALWAYS if packet else match, MessageCall(part.message))
+            if has_message:  # ``match`` restricts only the packets then
+                yield Rule(f"{name}.message", ALWAYS, MessageCall(part.message))
+        elif has_message:
+            yield Rule(name, match, MessageCall(part.message))
 
     def _configure(self, name: str, part: Any) -> None:
         function = getattr(part, "configure", None)
@@ -373,8 +388,10 @@ class Scripts:
             context = Context(
                 self._names, self._links, self._options, random.Random(f"{self._seed}/{name}"), self._note
             )
-            takes = inspect.signature(function).parameters
-            function(context) if takes else function()
+            if inspect.signature(function).parameters:
+                function(context)
+            else:
+                function()
 
     def _call_all(self, script: _Script, hook: str) -> None:
         for name, part in script.parts.items():
@@ -399,18 +416,19 @@ def _stamp(path: Path) -> tuple[int, int] | None:
     return status.st_mtime_ns, status.st_size
 
 
-def _parts(module: ModuleType, stem: str) -> Iterable[tuple[str, Any]]:
+def _find_parts(module: ModuleType, stem: str) -> Iterable[tuple[str, Any]]:
     """Yield the objects that evaluate packets or messages, with the names of their rules."""
     addons = getattr(module, "addons", None)
     if addons is not None:
         for number, addon in enumerate(addons, 1):
             kind = type(addon).__name__
-            same = sum(type(other).__name__ == kind for other in addons) > 1
-            yield f"{stem}.{kind}{number if same else ''}", addon
+            is_ambiguous = sum(type(other).__name__ == kind for other in addons) > 1
+            yield f"{stem}.{kind}{number if is_ambiguous else ''}", addon
         return
-    if any(callable(getattr(module, name, None)) for name in _JUDGING):
+
+    if any(callable(getattr(module, name, None)) for name in _RULE_HOOKS):
         yield stem, module
     for name, value in vars(module).items():
-        own = inspect.isclass(value) and value.__module__ == module.__name__ and not name.startswith("_")
-        if own and any(callable(getattr(value, judging, None)) for judging in _JUDGING):
+        is_own_class = inspect.isclass(value) and value.__module__ == module.__name__ and not name.startswith("_")
+        if is_own_class and any(callable(getattr(value, hook, None)) for hook in _RULE_HOOKS):
             yield f"{stem}.{name}", value()

@@ -63,11 +63,11 @@ class GrpcMessage:
 
 
 @functools.lru_cache(maxsize=32)
-def _types(descriptor: bytes | Path) -> dict[str, tuple[Any, Any]]:
+def _load_message_classes(descriptor: bytes | Path) -> dict[str, tuple[Any, Any]]:
     """Return the classes of request and response, by method. Raises InputError if the descriptor is invalid."""
     files = descriptor_pb2.FileDescriptorSet()
     pool = descriptor_pool.DescriptorPool()
-    found: dict[str, tuple[Any, Any]] = {}
+    classes: dict[str, tuple[Any, Any]] = {}
     try:
         files.ParseFromString(descriptor if isinstance(descriptor, bytes) else descriptor.read_bytes())
         for file in files.file:
@@ -76,7 +76,7 @@ def _types(descriptor: bytes | Path) -> dict[str, tuple[Any, Any]]:
             for service in file.service:
                 owner = f"{file.package}.{service.name}" if file.package else service.name
                 for method in service.method:
-                    found[f"/{owner}/{method.name}"] = (
+                    classes[f"/{owner}/{method.name}"] = (
                         message_factory.GetMessageClass(pool.FindMessageTypeByName(method.input_type.lstrip("."))),
                         message_factory.GetMessageClass(pool.FindMessageTypeByName(method.output_type.lstrip("."))),
                     )
@@ -86,7 +86,7 @@ def _types(descriptor: bytes | Path) -> dict[str, tuple[Any, Any]]:
         raise InputError(
             f"a codec's descriptor cannot be used ({error}): make it with protoc --descriptor_set_out --include_imports"
         ) from error
-    return found
+    return classes
 
 
 class GrpcCalls(Calls):
@@ -112,7 +112,7 @@ class GrpcCalls(Calls):
 
     def __init__(self, out: Output, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(out, client, server, joined=joined)
-        self.types = _types(self.descriptor)
+        self.types = _load_message_classes(self.descriptor)
         self.methods: dict[int, str] = {}
         self.encodings: dict[tuple[int, bool], str] = {}
 
@@ -128,7 +128,10 @@ class _CallTap(FramedTap):
     def __init__(self, calls: GrpcCalls, stream: int, method: str, request: bool) -> None:
         super().__init__(calls.out, calls.requests if request else calls.responses, joined=False)
         self.max_message = calls.max_message + _PREFIX
-        self._calls, self._stream, self._method, self._request = calls, stream, method, request
+        self._calls = calls
+        self._stream = stream
+        self._method = method
+        self._request = request
 
     @property
     def unfinished(self) -> int:
@@ -143,7 +146,7 @@ class _CallTap(FramedTap):
         return stop if stop <= len(data) else MORE
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
-        return place if _whole(data[place:]) else -1
+        return place if _has_only_complete_messages(data[place:]) else -1
 
     def take(self, raw: bytes, first: int, mark: int) -> int:
         types = self._calls.types.get(self._method)
@@ -151,16 +154,20 @@ class _CallTap(FramedTap):
             self.out.taps.foreign += len(raw)
             self._calls.skip(self._method)
         else:
-            self._calls.understood(self._read, raw, types[not self._request], raw, first, mark)
+            request_class, response_class = types
+            message_class = request_class if self._request else response_class
+            self._calls.understood(self._read, raw, message_class, raw, first, mark)
         return 0
 
-    def _read(self, kind: Any, raw: bytes, first: int, mark: int) -> None:
+    def _read(self, message_class: Any, raw: bytes, first: int, mark: int) -> None:
         body = raw[_PREFIX:]
-        if raw[0]:
+        is_compressed = raw[0]
+        if is_compressed:
             if self._calls.encodings.get((self._stream, self._request)) != "gzip":
                 raise Malformed("compressed in a way that is not read here")
             body = unpacked(body, self._calls.max_message)
-        message = kind()
+
+        message = message_class()
         try:
             message.ParseFromString(body)
         except DecodeError as error:
@@ -171,7 +178,8 @@ class _CallTap(FramedTap):
 
 class _Messages(Http2Streams):
     def __init__(self, calls: GrpcCalls, request: bool) -> None:
-        self.calls, self.request = calls, request
+        self.calls = calls
+        self.request = request
         self._taps: dict[int, _CallTap] = {}
 
     def headers(self, stream: int, fields: dict[str, str]) -> None:
@@ -181,6 +189,7 @@ class _Messages(Http2Streams):
                 del calls.methods[next(iter(calls.methods))]
             calls.methods[stream] = fields[":path"]
             self._forget(stream)
+
         if "grpc-encoding" in fields:
             if len(calls.encodings) >= _MAX_STREAMS:
                 del calls.encodings[next(iter(calls.encodings))]
@@ -223,23 +232,23 @@ class _Messages(Http2Streams):
             self._forget(stream)
 
 
-def _whole(data: bytes | bytearray) -> bool:
-    place = 0
-    while len(data) - place >= _PREFIX and data[place] <= 1:
-        place += _PREFIX + int.from_bytes(data[place + 1 : place + _PREFIX], "big")
-    return place == len(data) and place > 0
+def _has_only_complete_messages(data: bytes | bytearray) -> bool:
+    offset = 0
+    while len(data) - offset >= _PREFIX and data[offset] <= 1:
+        offset += _PREFIX + int.from_bytes(data[offset + 1 : offset + _PREFIX], "big")
+    return offset == len(data) and offset > 0
 
 
 def grpc_taps_of(calls: type[GrpcCalls]) -> Callable[[Output], PairTaps]:
     """Return a codec's ``taps`` for a subclass of ``GrpcCalls``. Raises InputError if its descriptor is invalid."""
-    _types(calls.descriptor)
+    _load_message_classes(calls.descriptor)
 
     def taps(output: Output) -> PairTaps:
         def pair(client: Flow, server: Flow, *, joined: bool) -> tuple[Consumer, Consumer]:
-            made = calls(output, client, server, joined=joined)
+            connection = calls(output, client, server, joined=joined)
             return (
-                Http2Tap(_Messages(made, True), output, client=True, joined=joined),
-                Http2Tap(_Messages(made, False), output, client=False, joined=joined),
+                Http2Tap(_Messages(connection, True), output, client=True, joined=joined),
+                Http2Tap(_Messages(connection, False), output, client=False, joined=joined),
             )
 
         return pair

@@ -24,6 +24,7 @@ _MAX_TYPES = 10_000
 _MAX_DEPTH = 100
 _MAX_ITEMS = 1 << 20
 _BOOL, _INT, _UINT, _FLOAT, _BYTES, _STRING, _COMPLEX, _INTERFACE = range(1, 9)
+_WIRE_TYPE = 16  # the struct by which gob describes a type
 _FIRST_OWN = 64  # smaller ids are predefined by gob
 
 
@@ -42,7 +43,7 @@ def gob_uint(data: bytes | bytearray, place: int, end: int) -> tuple[int, int]:
     first = data[place]
     if first < 128:
         return first, place + 1
-    size = 256 - first
+    size = 256 - first  # the negated number of bytes that follow
     if size > 8:
         raise Malformed(f"a number of {size} bytes")
     stop = place + 1 + size
@@ -70,7 +71,9 @@ class _Reader:
     def __init__(self, data: bytes, place: int, types: dict[int, _Type], *, with_zeros: bool = False) -> None:
         self.definitions: list[tuple[int, int, int]] = []  # in interfaces: start, end, and where the value resumes
         self._with_zeros = with_zeros
-        self.data, self.place, self.end = data, place, len(data)
+        self.data = data
+        self.place = place
+        self.end = len(data)
         self._types = types
         self._items = 0
 
@@ -89,9 +92,9 @@ class _Reader:
         size = self.unsigned()
         if size > self.end - self.place:
             raise Malformed("a text is cut off")
-        found = self.data[self.place : self.place + size]
+        content = self.data[self.place : self.place + size]
         self.place += size
-        return found
+        return content
 
     def text(self) -> str:
         return self.raw().decode("utf-8", "replace")
@@ -113,34 +116,36 @@ class _Reader:
             return _PLAIN[kind](self)
         if kind == _INTERFACE:
             return self._interface(depth)
-        found = self._types.get(kind)
-        if found is None:
-            raise Malformed(f"type {kind} was not described")
-        if found.kind == "struct":
-            values = self._struct(found, depth)
-            if self._with_zeros and kind >= _FIRST_OWN:
-                return {name: _ZEROS.get(part) for name, part in found.parts} | values
-            return values
-        if found.kind == "map":
-            key, value = found.parts
-            return {_hashable(self.value(key, depth + 1)): self.value(value, depth + 1) for _ in range(self.count())}
-        if found.kind == "opaque":
-            return self.raw()
-        return [self.value(found.parts[0], depth + 1) for _ in range(self.count())]
 
-    def _struct(self, found: _Type, depth: int) -> dict[str, Any]:
+        described = self._types.get(kind)
+        if described is None:
+            raise Malformed(f"type {kind} was not described")
+        if described.kind == "struct":
+            values = self._struct(described, depth)
+            if self._with_zeros and kind >= _FIRST_OWN:
+                return {name: _ZEROS.get(part) for name, part in described.parts} | values
+            return values
+        if described.kind == "map":
+            key, value = described.parts
+            return {_hashable(self.value(key, depth + 1)): self.value(value, depth + 1) for _ in range(self.count())}
+        if described.kind == "opaque":
+            return self.raw()
+        return [self.value(described.parts[0], depth + 1) for _ in range(self.count())]
+
+    def _struct(self, described: _Type, depth: int) -> dict[str, Any]:
         """Return the fields as a dict, without those that are zero, because they are not sent."""
         values: dict[str, Any] = {}
         number = -1
-        while step := self.unsigned():
-            number += step
-            if number >= len(found.parts):
-                raise Malformed(f"{found.name} has no field {number}")
-            name, kind = found.parts[number]
+        while delta := self.unsigned():
+            number += delta
+            if number >= len(described.parts):
+                raise Malformed(f"{described.name} has no field {number}")
+            name, kind = described.parts[number]
             values[name] = self.value(kind, depth + 1)
         return values
 
     def _interface(self, depth: int) -> Any:
+        """Read an interface: the name of its concrete type, any definitions of types, and the value with its size."""
         if not self.text():
             return None
 
@@ -165,27 +170,29 @@ class _Reader:
 
     def define(self, kind: int) -> None:
         """Read the definition of a type."""
-        wire = self.value(16)
+        wire = self.value(_WIRE_TYPE)
         if kind < _FIRST_OWN or len(self._types) >= _MAX_TYPES or len(wire) != 1:
             raise Malformed("no description of a type")
-        ((what, body),) = wire.items()
+
+        ((category, body),) = wire.items()
         name = body.get("CommonType", {}).get("Name", "")
-        if what == "StructT":
+        if category == "StructT":
             parts = tuple((field.get("Name", ""), field.get("Id", 0)) for field in body.get("Field", []))
-            made = _Type("struct", name, parts)
-        elif what == "MapT":
-            made = _Type("map", name, (body.get("Key", 0), body.get("Elem", 0)))
-        elif what in ("SliceT", "ArrayT"):
-            made = _Type("slice", name, (body.get("Elem", 0),))
+            described = _Type("struct", name, parts)
+        elif category == "MapT":
+            described = _Type("map", name, (body.get("Key", 0), body.get("Elem", 0)))
+        elif category in ("SliceT", "ArrayT"):
+            described = _Type("slice", name, (body.get("Elem", 0),))
         else:
-            made = _Type("opaque", name, ())
-        if self._types.setdefault(kind, made) != made:
+            described = _Type("opaque", name, ())
+
+        if self._types.setdefault(kind, described) != described:
             raise Malformed(f"type {kind} is described twice, differently")
 
     def top(self, kind: int, depth: int = 0) -> Any:
         """Return a top-level value. A zero byte precedes it unless it is a struct."""
-        found = self._types.get(kind)
-        if (found is None or found.kind != "struct") and self.unsigned():
+        described = self._types.get(kind)
+        if (described is None or described.kind != "struct") and self.unsigned():
             raise Malformed("a value that stands alone does not begin with 0")
         return self.value(kind, depth)
 
@@ -207,7 +214,7 @@ def _hashable(key: Any) -> Any:
 
 _COMMON = _Type("struct", "CommonType", (("Name", _STRING), ("Id", _INT)))
 _WIRE: dict[int, _Type] = {
-    16: _Type(
+    _WIRE_TYPE: _Type(
         "struct",
         "wireType",
         (
@@ -254,8 +261,8 @@ class GobTypes:
         Structs are dicts, by default without the fields that are zero. Slices and arrays are lists, maps are dicts.
         After ``Continued``, call this again with the next message appended.
         """
-        _, place = gob_uint(raw, 0, len(raw))
-        reader = _Reader(raw, place, self._types, with_zeros=self._with_zeros)
+        _, offset = gob_uint(raw, 0, len(raw))
+        reader = _Reader(raw, offset, self._types, with_zeros=self._with_zeros)
         self.inner_definitions = reader.definitions
         kind = reader.signed()
         if kind < 0:
@@ -263,11 +270,12 @@ class GobTypes:
             if reader.place != reader.end:
                 raise Malformed("a type's description has another size")
             return None
+
         value = reader.top(kind)
         if reader.place != reader.end:
             raise Malformed("a value has another size than its message")
-        found = self._types.get(kind)
-        return (found.name if found is not None else str(kind), value)
+        described = self._types.get(kind)
+        return (described.name if described is not None else str(kind), value)
 
 
 _FIELDS = {"ServiceMethod", "Seq", "Error"}
@@ -300,7 +308,7 @@ def _defines_type(data: bytes | bytearray, start: int, end: int) -> bool:
 
 def _measure_call(data: bytes | bytearray, _progress: UnitProgress) -> int | None:
     """See ``Codec.unit``. A unit is a greeting, or a header with its content and the definitions of their types."""
-    if _opens(bytes(data[:8])):
+    if _may_be_greeting(bytes(data[:8])):
         end = data.find(b"\n\n")
         return None if end < 0 else end + 2
 
@@ -317,7 +325,7 @@ def _measure_call(data: bytes | bytearray, _progress: UnitProgress) -> int | Non
 
 def _split_call(unit: bytes) -> tuple[bytes, bytes]:
     """See ``ResumableUnit.split``. gob defines a type once per connection, before its first value."""
-    if _opens(unit[:8]):
+    if _may_be_greeting(unit[:8]):
         return b"", unit
 
     definitions: list[bytes] = []
@@ -357,7 +365,7 @@ class NetRpcTap(CodecTap):
         """See ``FramedTap``. A connection by ``rpc.DialHTTP`` begins with an HTTP request and response."""
         if self._begins:
             start = bytes(data[place : place + 8])
-            if start in (b"CONNECT ", b"HTTP/1.0") or (len(start) < 8 and _opens(start)):
+            if start in (b"CONNECT ", b"HTTP/1.0") or (len(start) < 8 and _may_be_greeting(start)):
                 stop = data.find(b"\n\n", place)
                 if stop < 0 and len(data) - place > _JOIN_BYTES:
                     raise Malformed("no greeting of net/rpc")
@@ -368,27 +376,29 @@ class NetRpcTap(CodecTap):
         """Return the first offset at which a header can be read, or -1."""
         if not self._types.known:
             return -1
-        for at in range(place, min(len(data), place + _JOIN_BYTES)):
+        for offset in range(place, min(len(data), place + _JOIN_BYTES)):
             try:
-                stop = gob_message(data, at, self.max_message)
-                found = self._types.read(bytes(data[at:stop])) if stop > 0 else None
+                stop = gob_message(data, offset, self.max_message)
+                decoded = self._types.read(bytes(data[offset:stop])) if stop > 0 else None
             except (Malformed, AttributeError, TypeError):
                 continue
-            if found is not None and found[0] in ("Request", "Response") and _is_header(found[1]):
-                return at
+            if decoded is not None:
+                name, value = decoded
+                if name in ("Request", "Response") and _is_header(value):
+                    return offset
         return -1
 
     def take(self, raw: bytes, first: int, mark: int) -> int:
         """See ``FramedTap``. A message is a type, a header, or the content for the previous header."""
         if self._begins:
             self._begins = False
-            if raw.endswith(b"\n\n") and _opens(raw[:8]):
+            if raw.endswith(b"\n\n") and _may_be_greeting(raw[:8]):
                 return 0
 
         raw = self._unfinished + raw
         self._unfinished = b""
         try:
-            found = self._types.read(raw)
+            decoded = self._types.read(raw)
         except Continued:
             if len(raw) > self.max_message:
                 raise
@@ -396,26 +406,33 @@ class NetRpcTap(CodecTap):
             return 0
         except (AttributeError, TypeError, KeyError) as error:
             raise Malformed(f"not understood: {error}") from error
-        if found is None:
+        if decoded is None:
             return 0
-        name, value = found
+
+        name, value = decoded
         if self._header is None:
             if name not in ("Request", "Response") or not _is_header(value):
                 raise Malformed("no header of net/rpc")
             self._header = (name, value, raw, first)
             return 0
-        (kind, header, before, began), self._header = self._header, None
+
+        kind, header, raw_header, header_packet = self._header
+        self._header = None
         call = NetRpcCall(
-            header.get("ServiceMethod", ""), header.get("Seq", 0), kind == "Request", value, header.get("Error", "")
+            method=header.get("ServiceMethod", ""),
+            seq=header.get("Seq", 0),
+            request=kind == "Request",
+            body=value,
+            error=header.get("Error", ""),
         )
         try:
-            self.read(call, before + raw, began, mark)
+            self.read(call, raw_header + raw, header_packet, mark)
         except (KeyError, IndexError, TypeError, ValueError, AttributeError, OverflowError) as error:
             raise Malformed(f"not understood: {error}") from error
         return 0
 
 
-def _opens(start: bytes) -> bool:
+def _may_be_greeting(start: bytes) -> bool:
     return bool(start) and (b"CONNECT ".startswith(start) or b"HTTP/1.0".startswith(start))
 
 

@@ -27,9 +27,9 @@ def with_entries(
     if isinstance(codec, str):
         from raftmon.monitor.raft.codecs.table import BUILT_IN, codec_of
 
-        if (found := codec_of(codec)) is None:
-            raise unknown("codec", codec, [one.name for one in BUILT_IN])
-        codec = found
+        if (built_in := codec_of(codec)) is None:
+            raise unknown("codec", codec, [known.name for known in BUILT_IN])
+        codec = built_in
     summary = summary or f"{codec.summary}, with the entries of {name}"
     taps = OwnEntries(codec, read, name)
     return replace(codec, name=name, summary=summary, systems=tuple(systems) or (name,), taps=taps)
@@ -85,18 +85,18 @@ class _Reader:
 
     def __call__(self, kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
         try:
-            found = self.own(kind, data)
-            if found is not None:
-                return _checked(found)
+            operations = self.own(kind, data)
+            if operations is not None:
+                return _check_operations(operations)
         except Exception as error:  # a user's function may fail in any way on unknown bytes
             return (LoggedOperation("not_understood", value=data, detail=f"{type(error).__name__}: {error}"),)
         return self.other(kind, data)
 
 
-def _checked(found: Sequence[LoggedOperation]) -> tuple[LoggedOperation, ...]:
+def _check_operations(result: Sequence[LoggedOperation]) -> tuple[LoggedOperation, ...]:
     """Return the operations as a tuple. Raises TypeError for anything else."""
-    operations = tuple(found)
-    for one in operations:
-        if not isinstance(one, LoggedOperation):
-            raise TypeError(f"{one!r} is not a LoggedOperation")
+    operations = tuple(result)
+    for operation in operations:
+        if not isinstance(operation, LoggedOperation):
+            raise TypeError(f"{operation!r} is not a LoggedOperation")
     return operations

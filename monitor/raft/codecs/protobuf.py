@@ -9,6 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 VARINT = rb"([\x80-\xff]{0,9}[\x00-\x7f])"
+_WIRE_VARINT = 0
+_WIRE_FIXED64 = 1
+_WIRE_BYTES = 2
+_WIRE_FIXED32 = 5
+_MAX_CACHED = 20_000
 
 
 class Malformed(ValueError):
@@ -23,7 +28,7 @@ class Varints(dict[bytes | None, int]):
         for shift, byte in enumerate(raw or b""):
             value |= (byte & 0x7F) << 7 * shift
         value &= 0xFFFFFFFFFFFFFFFF
-        if len(self) > 20_000:
+        if len(self) > _MAX_CACHED:
             self.clear()
         self[raw] = value
         return value
@@ -48,15 +53,15 @@ def read_varint(data: bytes, place: int, end: int) -> tuple[int, int]:
 
 def write_varint(value: int, size: int = 0) -> bytes:
     """Return ``value`` as a varint, padded to at least ``size`` bytes with a non-minimal encoding."""
-    out = bytearray()
+    encoded = bytearray()
     while value > 0x7F:
-        out.append(value & 0x7F | 0x80)
+        encoded.append(value & 0x7F | 0x80)
         value >>= 7
-    out.append(value)
-    while len(out) < size:
-        out[-1] |= 0x80
-        out.append(0)
-    return bytes(out)
+    encoded.append(value)
+    while len(encoded) < size:
+        encoded[-1] |= 0x80
+        encoded.append(0)
+    return bytes(encoded)
 
 
 def fields(data: bytes, place: int = 0, end: int | None = None) -> Iterator[tuple[int, int | bytes]]:
@@ -71,24 +76,26 @@ def fields(data: bytes, place: int = 0, end: int | None = None) -> Iterator[tupl
             place += 1
         else:
             tag, place = read_varint(data, place, stop)
-        number, wire = tag >> 3, tag & 7
+        number = tag >> 3
+        wire = tag & 7
         if not number:
             raise Malformed("a field has number 0")
-        if wire == 0:
-            if place < stop and (byte := data[place]) < 0x80:
+
+        if wire == _WIRE_VARINT:
+            if place < stop and (byte := data[place]) < 0x80:  # most numbers have one byte, which saves a call
                 place += 1
                 yield number, byte
                 continue
             value, place = read_varint(data, place, stop)
             yield number, value
-        elif wire == 2:
+        elif wire == _WIRE_BYTES:
             size, place = read_varint(data, place, stop)
             if place + size > stop:
                 raise Malformed(f"field {number} of {size} bytes does not fit in {stop - place}")
             yield number, data[place : place + size]
             place += size
-        elif wire in (1, 5):
-            size = 8 if wire == 1 else 4
+        elif wire in (_WIRE_FIXED64, _WIRE_FIXED32):
+            size = 8 if wire == _WIRE_FIXED64 else 4
             if place + size > stop:
                 raise Malformed(f"field {number} is cut off")
             yield number, int.from_bytes(data[place : place + size], "little")
@@ -104,7 +111,7 @@ def write_fields(values: Iterable[tuple[int, int | bytes]]) -> bytes:
         if isinstance(value, int):
             parts += (write_varint(number << 3), write_varint(value))
         else:
-            parts += (write_varint(number << 3 | 2), write_varint(len(value)), value)
+            parts += (write_varint(number << 3 | _WIRE_BYTES), write_varint(len(value)), value)
     return b"".join(parts)
 
 

@@ -19,7 +19,17 @@ from raftmon.monitor.raft.directory import Incarnations
 from raftmon.monitor.raft.group import Group, Known
 from raftmon.monitor.raft.invariants import InvariantChecker
 from raftmon.monitor.raft.message import LEADER_KINDS, RaftMessage
-from raftmon.monitor.raft.violations import Fact, Violation, Witness, fact_witness, sent_together, witness_of
+from raftmon.monitor.raft.violations import (
+    FACT_OPENED_NS,
+    FACT_TARGET,
+    FACT_TIME_NS,
+    Fact,
+    Violation,
+    Witness,
+    fact_witness,
+    sent_together,
+    witness_of,
+)
 from raftmon.monitor.raft.voters import ADD_LEARNER
 
 _TERMLESS = frozenset({"MsgPreVote", "MsgProp", "MsgReadIndex", "MsgReadIndexResp"})
@@ -97,7 +107,9 @@ class ConformanceChecker(InvariantChecker):
             super()._add(rule, group, key, sentence, *witnesses)
 
     def _check(self, group: Group, message: RaftMessage, fact: Fact, comment: str | None) -> None:
-        system, source, target = message.channel.system, self._name(message.source), self._name(message.target)
+        system = message.channel.system
+        source = self._name(message.source)
+        target = self._name(message.target)
         variant = self.variants.get(system, GENERIC)
         self.stakes.add_system(variant, message.channel)
         if variant.not_asked:
@@ -116,8 +128,8 @@ class ConformanceChecker(InvariantChecker):
         self.stakes.count(group, variant, message, source, target)
         if (comment is None or "forge" not in comment) and not group.outlived(message, source):
             if own:
-                self._term(group, variant, message, source)
-            self._judge(group, variant, message, source, target)
+                self._check_term(group, variant, message, source)
+            self._check_by_kind(group, variant, message, source, target)
         super()._check(group, message, fact, comment)
         group.learn(variant, message, source, target, fact, lost=lost, own=own)
 
@@ -149,41 +161,47 @@ class ConformanceChecker(InvariantChecker):
         else:
             group.conflicts[target] = (message, conflict)
 
-    def _judge(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
-        kind, term = message.kind, message.term
+    def _check_by_kind(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
+        kind = message.kind
+        term = message.term
         if kind in LEADER_KINDS and term:
-            self._leader(group, variant, message, source, target)
+            self._check_leader_message(group, variant, message, source, target)
         elif kind == "MsgAppResp" and term and message.channel.answers_bear_own_term:
             self._check_previous_entry(group, message, source)
-            self._answer(group, variant, message, source, target)
+            self._check_append_response(group, variant, message, source, target)
         elif kind == "MsgVoteResp" and not message.reject and term:
-            self._grant(group, variant, message, source, target)
+            self._check_granted_vote(group, variant, message, source, target)
         elif kind in ("MsgVote", "MsgPreVote"):
             self._check_log_kept(group, variant, message, source)
             self._check_not_learner(group, message, source)
             if kind == "MsgVote":
-                self._candidate(group, variant, message, source)
+                self._check_candidate(group, variant, message, source)
         elif kind == "MsgReadIndexResp" and variant.reads_asked:
-            self._read(group, variant, message, source)
+            self._check_read_index(group, variant, message, source)
 
     def _same_node(self, node: str, known: Fact, message: RaftMessage) -> bool:
         """Whether the node in ``known`` is the same as the sender of ``message``, and not a new one with its name."""
-        return self._incarnations.same(node, known[7], message.channel.opened_ns)
+        return self._incarnations.same(node, known[FACT_OPENED_NS], message.channel.opened_ns)
 
     # The messages of leaders: their log, commits, snapshots and membership changes.
 
-    def _leader(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
-        kind, term = message.kind, message.term
+    def _check_leader_message(
+        self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str
+    ) -> None:
+        kind = message.kind
+        term = message.term
         self.checked["one_role"] += 1
         followed = group.followed.get(term, {}).get(source)
         if followed is not None and kind != "MsgHeartbeat" and self._same_node(source, followed, message):
-            sentence = f"{source} leads term {term}, in which it accepted an append of {followed[5]}"
+            sentence = f"{source} leads term {term}, in which it accepted an append of {followed[FACT_TARGET]}"
             self._report("one_role", message, (source, term), sentence, fact_witness(followed))
+
         if kind == "MsgTimeoutNow":
             self.checked["transfer"] += 1
             if self.complete and (term, source, target) not in group.sent:
                 sentence = f"{source} told {target} to stand, and never spoke to it as the leader of term {term}"
                 self._report("transfer", message, (source, term), sentence)
+
         if self.complete and group.leader_of(term) == source:
             if term not in group.leaders:
                 self._check_election(group, variant, message, source)
@@ -191,10 +209,11 @@ class ConformanceChecker(InvariantChecker):
                 self._check_commit(group, variant, message, source)
             if kind == "MsgHeartbeat" and variant.heartbeats_match:
                 self._check_heartbeat(group, message, source, target)
+
         if kind == "MsgSnap" and message.snapshot_index:
-            self._snapshot(group, variant, message, source)
+            self._check_snapshot(group, variant, message, source)
         if kind == "MsgApp" and message.entries:
-            self._began(group, variant, message, source)
+            self._check_new_entries(group, variant, message, source)
 
     def _check_election(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
         term = message.term
@@ -266,7 +285,7 @@ class ConformanceChecker(InvariantChecker):
             )
             self._report("commit_matched", message, (term, target), sentence)
 
-    def _snapshot(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+    def _check_snapshot(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
         self.checked["snapshot"] += 1
         index = message.snapshot_index
         entry_term = message.snapshot_term or group.held(message.term, index)
@@ -284,19 +303,22 @@ class ConformanceChecker(InvariantChecker):
             )
             self._report("snapshot", message, (source, index), sentence, fact_witness(committed[2]))
 
-    def _began(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
-        term, previous = message.term, message.log_term
+    def _check_new_entries(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+        """Check the first entry of a leader's term, and its changes of membership."""
+        term = message.term
+        previous_term = message.log_term
         for entry in message.entries:
-            if entry.term == term and 0 < previous < term and variant.empty_first:
+            is_first_of_term = entry.term == term and 0 < previous_term < term
+            if is_first_of_term and variant.empty_first:
                 self.checked["first_entry"] += 1
                 if entry.data:
                     sentence = f"{source} began term {term} with entry {entry.index}, which is not empty"
                     self._report("first_entry", message, (source, term), sentence)
-            if entry.term == term and 0 < previous < term and variant.acks_match:
+            if is_first_of_term and variant.acks_match:
                 self._check_log_continued(group, message, source, entry.index)
             if variant.changes_typed and entry.type and entry.term == term and term > 1:
-                self._change(group, variant, message, source, entry.index)
-            previous = entry.term
+                self._check_membership_change(group, variant, message, source, entry.index)
+            previous_term = entry.term
 
     def _check_log_continued(self, group: Group, message: RaftMessage, source: str, first_index: int) -> None:
         """Check that a leader's first entry follows the log with which it was elected."""
@@ -308,7 +330,9 @@ class ConformanceChecker(InvariantChecker):
             )
             self._report("leader_append_only", message, (message.term,), sentence, fact_witness(leader.request))
 
-    def _change(self, group: Group, variant: Variant, message: RaftMessage, source: str, index: int) -> None:
+    def _check_membership_change(
+        self, group: Group, variant: Variant, message: RaftMessage, source: str, index: int
+    ) -> None:
         self.checked["membership"] += 1
         term = message.term
         if not self.complete:
@@ -325,28 +349,45 @@ class ConformanceChecker(InvariantChecker):
 
     # The messages of all nodes.
 
-    def _term(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
-        known, term, channel = group.terms.get(source), message.term, message.channel
-        later = known is not None and channel.opened_ns > known[1][0] and channel.name in variant.sends_connected
-        self.checked["term_remembered"] += later
-        if known is not None and later and term < known[0] and not self._same_node(source, known[1], message):
-            del group.terms[source]
-        elif known is not None and later and term < known[0]:
-            sentence = f"{source} was in term {known[0]}, and in term {term} on a connection opened later"
-            self._report("term_remembered", message, (source, known[0], term), sentence, fact_witness(known[1]))
+    def _check_term(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+        """Check that the sender's term has not decreased, and has not risen without a pre-vote."""
+        term = message.term
+        self._check_term_remembered(group, variant, message, source)
+
         if variant.acks_match and not message.reject and message.kind in ("MsgAppResp", "MsgVoteResp"):
             self.checked["old_term"] += 1
-            newest = self._terms.get(
-                (channel.stream, message.group)
-            )  # the messages on one connection were sent in this order
-            if newest is not None and term < newest[0] and not sent_together(newest[1], message):
-                sentence = f"{source} answered in term {term} after it had said that it is in term {newest[0]}"
-                self._report("old_term", message, (source, term), sentence, fact_witness(newest[1]))
+            # Only the messages on one connection are known to have been sent in this order.
+            newest = self._terms.get((message.channel.stream, message.group))
+            if newest is not None:
+                newest_term, shown_by = newest
+                if term < newest_term and not sent_together(shown_by, message):
+                    sentence = f"{source} answered in term {term} after it had said that it is in term {newest_term}"
+                    self._report("old_term", message, (source, term), sentence, fact_witness(shown_by))
+
         if variant.pre_vote and group.term < term <= group.asked_ahead and message.kind != "MsgVote":
             sentence = f"{source} is in term {term}, for which there was a pre-vote alone and no candidate"
-            self._pre_vote(group, message, source, sentence)
+            self._check_pre_vote(group, message, source, sentence)
 
-    def _pre_vote(self, group: Group, message: RaftMessage, source: str, sentence: str) -> None:
+    def _check_term_remembered(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+        """Check that a connection has no lower term than its sender had shown before it was opened."""
+        if source not in group.terms:
+            return
+        highest_term, shown_by = group.terms[source]
+        channel = message.channel
+        if channel.opened_ns <= shown_by[FACT_TIME_NS] or channel.name not in variant.sends_connected:
+            return
+
+        self.checked["term_remembered"] += 1
+        term = message.term
+        if term >= highest_term:
+            return
+        if self._same_node(source, shown_by, message):
+            sentence = f"{source} was in term {highest_term}, and in term {term} on a connection opened later"
+            self._report("term_remembered", message, (source, highest_term, term), sentence, fact_witness(shown_by))
+        else:
+            del group.terms[source]
+
+    def _check_pre_vote(self, group: Group, message: RaftMessage, source: str, sentence: str) -> None:
         """Report ``sentence`` if the node got no pre-vote for the message's term, and was not told to start."""
         self.checked["pre_vote"] += 1
         term = message.term
@@ -354,27 +395,35 @@ class ConformanceChecker(InvariantChecker):
         if is_recorded and term not in group.pre_voted.get(source, ()) and source not in group.told_to_stand:
             self._report("pre_vote", message, (source, term), sentence)
 
-    def _answer(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
+    def _check_append_response(
+        self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str
+    ) -> None:
+        """Check that a follower rejects nothing that it has acknowledged, and acknowledges only what it was sent."""
         if not variant.acks_match or not message.index:
             return
-        term, index = message.term, message.index
-        known = group.answered.get((term, target, source))
+
+        term = message.term
+        index = message.index
+        last_ack = group.answered.get((term, target, source))
         if message.reject:
-            if variant.rejects_name_append and known is not None and index <= known.index:
+            if variant.rejects_name_append and last_ack is not None and index <= last_ack.index:
                 channel = message.channel
                 queued_ns = 0 if channel.name in variant.sends_connected else _QUEUED_NS
-                later = channel.opened_ns > known.fact[0] + queued_ns or channel.stream == known.stream
-                self.checked["ack_kept"] += later
-                if later and not self._same_node(source, known.fact, message):
+                is_after_ack = (
+                    channel.opened_ns > last_ack.fact[FACT_TIME_NS] + queued_ns or channel.stream == last_ack.stream
+                )
+                self.checked["ack_kept"] += is_after_ack
+                if is_after_ack and not self._same_node(source, last_ack.fact, message):
                     del group.answered[term, target, source]
-                elif later:
+                elif is_after_ack:
                     sentence = (
                         f"{source} rejected what follows entry {index} of {target}, leader of term {term}, after it "
-                        f"had acknowledged {known.index}"
+                        f"had acknowledged {last_ack.index}"
                     )
-                    acknowledged = fact_witness(known.fact, f", index {known.index}")
+                    acknowledged = fact_witness(last_ack.fact, f", index {last_ack.index}")
                     self._report("ack_kept", message, (source, term, index), sentence, acknowledged)
             return
+
         self.checked["ack_true"] += 1
         sent = group.sent.get((term, target, source), 0)
         if self.complete and index > sent and index > group.commit:
@@ -402,19 +451,23 @@ class ConformanceChecker(InvariantChecker):
             witnesses = _entry_witness(known), witness_of(append)
             self._report("previous_entry", message, (source, message.term), sentence, *witnesses)
 
-    def _grant(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
+    def _check_granted_vote(
+        self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str
+    ) -> None:
         if not message.channel.answers_bear_own_term and not (message.extra or {}).get("vote_term"):
             return
+
         term = message.term
         key = (source, term, target)
-        own = group.voters.candidacies.get((term, source))
+        own_candidacy = group.voters.candidacies.get((term, source))
         self.checked["vote_own"] += 1
-        if own is not None and source != target and self._same_node(source, own.request, message):
+        if own_candidacy is not None and source != target and self._same_node(source, own_candidacy.request, message):
             sentence = f"{source} stood in term {term}, and voted in that term for {target}"
-            self._report("vote_own", message, key, sentence, fact_witness(own.request))
-        asked = group.voters.candidacies.get((term, target))
+            self._report("vote_own", message, key, sentence, fact_witness(own_candidacy.request))
+
+        candidacy = group.voters.candidacies.get((term, target))
         self.checked["vote_asked"] += 1
-        if asked is None:
+        if candidacy is None:
             if self.complete:
                 sentence = f"{source} voted in term {term} for {target}, which had not asked for votes in that term"
                 self._report("vote_asked", message, key, sentence)
@@ -424,12 +477,12 @@ class ConformanceChecker(InvariantChecker):
         kept = [known for known in entries if self._same_node(source, known.fact, message)]
         self.checked["vote_log"] += bool(kept)
         for known in kept:
-            if (asked.last_term, asked.last_index) < (known.entry_term, known.index):
+            if (candidacy.last_term, candidacy.last_index) < (known.entry_term, known.index):
                 sentence = (
-                    f"{source} voted in term {term} for {target}, whose log ends with entry {asked.last_index} of term "
-                    f"{asked.last_term}, and {node_logs.describe_entry(known)}"
+                    f"{source} voted in term {term} for {target}, whose log ends with entry {candidacy.last_index} "
+                    f"of term {candidacy.last_term}, and {node_logs.describe_entry(known)}"
                 )
-                self._report("vote_log", message, key, sentence, _entry_witness(known), fact_witness(asked.request))
+                self._report("vote_log", message, key, sentence, _entry_witness(known), fact_witness(candidacy.request))
 
     def _check_log_kept(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
         """Compare the end of the log in a request for a vote or a pre-vote with what its sender has acknowledged."""
@@ -440,9 +493,11 @@ class ConformanceChecker(InvariantChecker):
         if message.kind == "MsgPreVote":
             # A pre-vote raises no term, so only its connection can show that it is newer than the acknowledgement.
             channel = message.channel
-            answered = group.answered.get((known.term, self._name(known.fact[5]), source))
+            answered = group.answered.get((known.term, self._name(known.fact[FACT_TARGET]), source))
             is_same_stream = answered is not None and answered.fact == known.fact and answered.stream == channel.stream
-            if channel.name not in variant.sends_connected or not (is_same_stream or channel.opened_ns > known.fact[0]):
+            if channel.name not in variant.sends_connected or not (
+                is_same_stream or channel.opened_ns > known.fact[FACT_TIME_NS]
+            ):
                 return
 
         self.checked["log_kept"] += 1
@@ -465,7 +520,7 @@ class ConformanceChecker(InvariantChecker):
         if (
             message.log_term != added.term
             or not indexes
-            or not all((at, added.term) in group.entries for at in indexes)
+            or not all((index, added.term) in group.entries for index in indexes)
         ):
             return
         if any(not change.action for change in group.voters.changes.values()):
@@ -475,31 +530,36 @@ class ConformanceChecker(InvariantChecker):
         sentence = f"{source} asks for votes in term {message.term}, and entry {added.index} made it a learner"
         self._report("learner_passive", message, (source, added.index), sentence, fact_witness(added.fact))
 
-    def _candidate(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+    def _check_candidate(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
         vote = group.votes.get((message.term, source)) if variant.acks_match else None
-        if vote is not None and not self._same(vote[5], source) and self._same_node(source, vote, message):
-            sentence = f"{source} voted in term {message.term} for {vote[5]}, and stood in that term"
-            self._report("vote_own", message, (source, message.term, self._name(vote[5])), sentence, fact_witness(vote))
+        if vote is not None and not self._same(vote[FACT_TARGET], source) and self._same_node(source, vote, message):
+            sentence = f"{source} voted in term {message.term} for {vote[FACT_TARGET]}, and stood in that term"
+            self._report(
+                "vote_own", message, (source, message.term, self._name(vote[FACT_TARGET])), sentence, fact_witness(vote)
+            )
+
         if variant.pre_vote and not message.context and message.term in group.pre_asked.get(source, ()):
             # etcd also counts a late grant for the term that the node is in, that is, one of its previous pre-vote.
             if message.term - 1 in group.pre_voted.get(source, ()):
                 return
             sentence = f"{source} stands in term {message.term}, for which it asked for pre-votes and got none"
-            self._pre_vote(group, message, source, sentence)
+            self._check_pre_vote(group, message, source, sentence)
 
-    def _read(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+    def _check_read_index(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
         context = message.entries[0].data if message.entries else message.context  # etcd sends it in the first entry
-        asked = group.reads.get(context)
-        if asked is None or not self.complete:
+        if context not in group.reads or not self.complete:
             return
-        self.checked["read_index"] += group.voters.can_count(message.term)
-        fresh = {node for node, number in group.heartbeat_answers.get(source, {}).items() if number > asked[0]}
-        if not majorities.may_be_majority(group, variant, message.term, fresh, 0):
-            who = ", ".join(sorted(fresh)) or "nobody"
-            sentence = f"{source} answered a read, and of the heartbeats sent after it {who} had acknowledged any"
-            self._report("read_index", message, (source, context), sentence, fact_witness(asked[1]))
+        request_number, request, commit = group.reads[context]
 
-        self._check_read_current(group, message, source, request=asked[1], commit=asked[2])
+        self.checked["read_index"] += group.voters.can_count(message.term)
+        acknowledged = group.heartbeat_answers.get(source, {})
+        confirmers = {node for node, heartbeat_number in acknowledged.items() if heartbeat_number > request_number}
+        if not majorities.may_be_majority(group, variant, message.term, confirmers, 0):
+            names = ", ".join(sorted(confirmers)) or "nobody"
+            sentence = f"{source} answered a read, and of the heartbeats sent after it {names} had acknowledged any"
+            self._report("read_index", message, (source, context), sentence, fact_witness(request))
+
+        self._check_read_current(group, message, source, request=request, commit=commit)
 
     def _check_read_current(
         self, group: Group, message: RaftMessage, source: str, *, request: Fact, commit: int

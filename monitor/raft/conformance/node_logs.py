@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from raftmon.monitor.raft.group import Group, Known
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.raft.variant import Variant
+from raftmon.monitor.raft.violations import FACT_KIND, FACT_OPENED_NS
 
 
 def shown_entries(group: Group, variant: Variant, node: str) -> Iterator[Known]:
@@ -29,7 +30,7 @@ def kept_entries(group: Group, variant: Variant, node: str, message: RaftMessage
     for known in shown_entries(group, variant, node):
         if not group.reached.get(node, 0) <= known.term < message.term:
             continue
-        kind = known.fact[3]
+        kind = known.fact[FACT_KIND]
         is_on_disk = kind == "MsgAppResp" or kind in variant.stores_before
         if is_on_disk or _is_same_process(group, known, message):
             yield known
@@ -40,8 +41,8 @@ def _is_same_process(group: Group, known: Known, message: RaftMessage) -> bool:
 
     The time of that earlier message proves nothing, because the kernel still sends what a killed process wrote.
     """
-    running_ns = known.fact[7]
-    if known.fact[3] == "MsgApp" and known.term in group.leaders:
+    running_ns = known.fact[FACT_OPENED_NS]
+    if known.fact[FACT_KIND] == "MsgApp" and known.term in group.leaders:
         running_ns = max(running_ns, group.leaders[known.term][0])
     return message.channel.opened_ns <= running_ns
 
@@ -64,5 +65,5 @@ def conflicting_entry(group: Group, variant: Variant, node: str, append: RaftMes
 def describe_entry(known: Known) -> str:
     """Return how a node showed an entry, such as ``had acknowledged entry 7 of term 2``."""
     verbs = {"MsgAppResp": "had acknowledged", "MsgApp": "had sent"}
-    verb = verbs.get(known.fact[3], "had asked for votes with")
+    verb = verbs.get(known.fact[FACT_KIND], "had asked for votes with")
     return f"{verb} entry {known.index} of term {known.entry_term}"

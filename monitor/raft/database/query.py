@@ -14,6 +14,7 @@ from raftmon.monitor.raft.database.where import Condition, parse_where
 from raftmon.monitor.raft.message import CONDITIONAL, LEADER_KINDS, WRITE
 from raftmon.setup.errors import InputError
 
+_MAX_UNANSWERED = 10_000
 _COLUMNS = (
     "m.id, m.time_ns, m.kind, m.source, m.target, m.term, m.log_term, m.log_index, m.commit_index, m.entries, "
     "m.first_index, m.last_index, m.reject, m.reject_hint, m.context, m.snapshot_index, m.snapshot_term, m.grp, "
@@ -39,10 +40,11 @@ class Filter:
         parts = ["m.id > :after_id"]
         parameters: dict[str, Any] = {"after_id": self.after_id, "start_ns": start_ns}
         if self.kinds:
-            names = [f"kind{place}" for place in range(len(self.kinds))]
+            names = [f"kind{number}" for number in range(len(self.kinds))]
             parts.append(f"m.kind IN ({', '.join(':' + name for name in names)})")
             parameters.update(zip(names, self.kinds, strict=True))
-        for name, column, sign in (
+
+        for name, column, operator in (
             ("source", "m.source", "="),
             ("target", "m.target", "="),
             ("term", "m.term", "="),
@@ -51,8 +53,9 @@ class Filter:
         ):
             value = getattr(self, name)
             if value is not None:
-                parts.append(f"{column} {sign} :{name}")
+                parts.append(f"{column} {operator} :{name}")
                 parameters[name] = value
+
         if self.where is not None:
             condition = parse_where(self.where)
             parts.append(f"({condition.sql})")
@@ -85,8 +88,8 @@ def first_time(connection: sqlite3.Connection) -> int:
 
 def busiest_group(wire: sqlite3.Connection) -> str:
     """Return the Raft group that the clients' writes go through: the one with the most appends."""
-    most = "SELECT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0 GROUP BY grp ORDER BY count(*) DESC LIMIT 1"
-    row = wire.execute(most).fetchone()
+    query = "SELECT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0 GROUP BY grp ORDER BY count(*) DESC LIMIT 1"
+    row = wire.execute(query).fetchone()
     return str(row[0]) if row else ""
 
 
@@ -114,15 +117,15 @@ def cluster_now(connection: sqlite3.Connection) -> dict[str, dict[str, Any]]:
 
     It is derived from the recorded messages, not from the nodes. In a live run it is at most half a second old.
     """
-    found: dict[str, dict[str, Any]] = {}
+    groups: dict[str, dict[str, Any]] = {}
     for row in connection.execute(
         "SELECT s.* FROM states s JOIN (SELECT grp, node, MAX(rowid) AS last FROM states GROUP BY grp, node) newest "
         "ON s.rowid = newest.last ORDER BY s.rowid"
     ):
-        group = found.setdefault(row["grp"], {"leader": None, "nodes": {}})
+        group = groups.setdefault(row["grp"], {"leader": None, "nodes": {}})
         group["leader"] = row["leader"]
         group["nodes"][row["node"]] = _state(row)
-    return found
+    return groups
 
 
 def leader_heard(connection: sqlite3.Connection, group: str, leader: str, term: int, after_ns: int) -> bool:
@@ -147,46 +150,48 @@ def statistics(connection: sqlite3.Connection, zero_ns: int | None = None) -> di
     first_ns, last_ns, count, size = span
     seconds = ((last_ns or 0) - (first_ns or 0)) / 1e9
     start_ns = (first_ns or 0) if zero_ns is None else zero_ns
+
     return {
         "kinds": dict(map(tuple, connection.execute("SELECT kind, COUNT(*) FROM messages GROUP BY 1 ORDER BY 1"))),
         "messages": count,
         "bytes": size or 0,
         "seconds": round(seconds, 6),
         "per_second": round(count / seconds, 3) if seconds else None,
-        "puts": _puts(connection, meta.get("effects", {})),
+        "puts": _count_puts(connection, meta.get("effects", {})),
         "unparsed_bytes": counters.get("unparsed_bytes", 0),
         "counters": counters,
         "finished": bool(meta.get("finished")),
-        "links": _links(connection, seconds),
-        "heartbeat_interval_ms": _heartbeats(connection),
+        "links": _count_by_link(connection, seconds),
+        "heartbeat_interval_ms": _heartbeat_intervals(connection),
         "append_round_trip_ms": _append_round_trips(connection),
         "heartbeat_round_trip_ms": _heartbeat_round_trips(connection),
-        "elections": _elections(connection, start_ns),
-        "nodes": _nodes(connection, start_ns),
-        "violations": _violations(connection),
+        "elections": _list_elections(connection, start_ns),
+        "nodes": _list_state_changes(connection, start_ns),
+        "violations": _list_violations(connection),
         "invariants": meta.get("invariants", {}),
         "conformance": meta.get("conformance", {}),
     }
 
 
-def _puts(connection: sqlite3.Connection, effects: Mapping[str, str]) -> int:
+def _count_puts(connection: sqlite3.Connection, effects: Mapping[str, str]) -> int:
     """Return the number of distinct puts in the log. ``effects`` are those of operations, by name.
 
     Entries with one index may put a key several times. A conditional operation without a value is a delete.
     """
     writing = {"put", "txn_put", *(name for name, effect in effects.items() if effect == WRITE)}
     conditional = {name for name, effect in effects.items() if effect == CONDITIONAL} - writing
-    names, others = (", ".join("?" * len(one)) for one in (writing, conditional))
+    writing_marks, conditional_marks = (", ".join("?" * len(operations)) for operations in (writing, conditional))
     query = f"""
         SELECT COUNT(*) FROM (
             SELECT DISTINCT COALESCE(request_id, log_index), key, value FROM entries
-            WHERE log_index > 0 AND (operation IN ({names}) OR (value_size > 0 AND operation IN ({others})))
+            WHERE log_index > 0
+                AND (operation IN ({writing_marks}) OR (value_size > 0 AND operation IN ({conditional_marks})))
         )
     """
     return int(connection.execute(query, (*writing, *conditional)).fetchone()[0])
 
 
-def _links(connection: sqlite3.Connection, seconds: float) -> list[dict[str, Any]]:
+def _count_by_link(connection: sqlite3.Connection, seconds: float) -> list[dict[str, Any]]:
     rows = connection.execute(
         'SELECT source AS "from", target AS "to", kind, COUNT(*) AS messages, SUM(size) AS bytes FROM messages '
         "GROUP BY 1, 2, 3 ORDER BY 1, 2, 3"
@@ -207,21 +212,23 @@ def summary_of(values: list[float]) -> dict[str, Any] | None:
     }
 
 
-def _by_link(times_ms: Iterable[tuple[str, float]]) -> dict[str, Any]:
+def _summarise_by_link(times_ms: Iterable[tuple[str, float]]) -> dict[str, Any]:
     """Return the summary of the times of each link."""
-    found: dict[str, list[float]] = defaultdict(list)
+    times_by_link: dict[str, list[float]] = defaultdict(list)
     for link, time_ms in times_ms:
-        found[link].append(time_ms)
-    return {link: summary_of(values) for link, values in sorted(found.items())}
+        times_by_link[link].append(time_ms)
+    return {link: summary_of(values) for link, values in sorted(times_by_link.items())}
 
 
-def _heartbeats(connection: sqlite3.Connection) -> dict[str, Any]:
+def _heartbeat_intervals(connection: sqlite3.Connection) -> dict[str, Any]:
     """Return the ms between a leader's heartbeats to a follower in a term, per link, except those of reads."""
     rows = connection.execute(
         "SELECT source, target, time_ns - LAG(time_ns) OVER (PARTITION BY source, target, term, grp ORDER BY id) "
         "FROM messages WHERE kind = 'MsgHeartbeat' AND context IS NULL"
     )
-    return _by_link((f"{source}->{target}", gap_ns / 1e6) for source, target, gap_ns in rows if gap_ns is not None)
+    return _summarise_by_link(
+        (f"{source}->{target}", gap_ns / 1e6) for source, target, gap_ns in rows if gap_ns is not None
+    )
 
 
 def _append_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
@@ -229,6 +236,7 @@ def _append_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
 
     Appends on a closed stream are left out: their responses, if any, come after a restart or a partition.
     """
+    # (leader, follower, group) -> the channel, and the last index and time of each unanswered append
     waiting: dict[tuple[Any, ...], tuple[int, list[tuple[int, int]]]] = {}
     times: list[tuple[str, float]] = []
     for time_ns, kind, source, target, index, last_index, group, channel in connection.execute(
@@ -238,18 +246,22 @@ def _append_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
         if kind == "MsgSnap":  # earlier appends are not needed any more
             waiting.pop((source, target, group), None)
         elif kind == "MsgApp":
-            on, queue = waiting.get((source, target, group), (channel, []))
-            if on != channel:
-                queue = []
-            if len(queue) < 10_000:
-                queue.append((last_index, time_ns))
-            waiting[source, target, group] = (channel, queue)
+            append_channel, unanswered = waiting.get((source, target, group), (channel, []))
+            if append_channel != channel:
+                unanswered = []
+            if len(unanswered) < _MAX_UNANSWERED:
+                unanswered.append((last_index, time_ns))
+            waiting[source, target, group] = (channel, unanswered)
         elif (target, source, group) in waiting:
-            on, queue = waiting[target, source, group]
-            waiting[target, source, group] = on, [item for item in queue if item[0] > index]
-            for _, sent_ns in (item for item in queue if item[0] <= index):
-                times.append((f"{target}->{source}", (time_ns - sent_ns) / 1e6))
-    return _by_link(times)
+            append_channel, unanswered = waiting[target, source, group]
+            still_open = []
+            for sent_index, sent_ns in unanswered:
+                if sent_index <= index:
+                    times.append((f"{target}->{source}", (time_ns - sent_ns) / 1e6))
+                else:
+                    still_open.append((sent_index, sent_ns))
+            waiting[target, source, group] = (append_channel, still_open)
+    return _summarise_by_link(times)
 
 
 def _heartbeat_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
@@ -265,10 +277,10 @@ def _heartbeat_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
             start = sent.pop((row["target"], row["source"], row["context"], row["grp"]), None)
             if start is not None:
                 times.append((f"{row['target']}->{row['source']}", (row["time_ns"] - start) / 1e6))
-    return _by_link(times)
+    return _summarise_by_link(times)
 
 
-def _elections(connection: sqlite3.Connection, start_ns: int) -> list[dict[str, Any]]:
+def _list_elections(connection: sqlite3.Connection, start_ns: int) -> list[dict[str, Any]]:
     rows = connection.execute(
         'SELECT grp AS "group", term, candidate, ROUND((start_ns - ?) / 1e9, 6) AS at_s, cause, silent_ms, '
         "ROUND((end_ns - start_ns) / 1e6, 3) AS took_ms, winner, votes FROM elections ORDER BY start_ns",
@@ -277,17 +289,17 @@ def _elections(connection: sqlite3.Connection, start_ns: int) -> list[dict[str, 
     return [{**row, "votes": orjson.loads(row["votes"])} for row in map(dict, rows)]
 
 
-def _nodes(connection: sqlite3.Connection, start_ns: int) -> dict[str, list[dict[str, Any]]]:
+def _list_state_changes(connection: sqlite3.Connection, start_ns: int) -> dict[str, list[dict[str, Any]]]:
     """Return how each node's term, role, commit and match index changed, by node, and group if there are several."""
-    found: dict[str, list[dict[str, Any]]] = defaultdict(list)
+    timelines: dict[str, list[dict[str, Any]]] = defaultdict(list)
     for row in connection.execute("SELECT * FROM states ORDER BY time_ns"):
         name = f"{row['node']} {row['grp']}".strip()
         state = _state(row)
-        if not found[name] or {key: found[name][-1][key] for key in state} != state:
-            found[name].append({"at_s": round((row["time_ns"] - start_ns) / 1e9, 6), **state})
-    return dict(found)
+        if not timelines[name] or {key: timelines[name][-1][key] for key in state} != state:
+            timelines[name].append({"at_s": round((row["time_ns"] - start_ns) / 1e9, 6), **state})
+    return dict(timelines)
 
 
-def _violations(connection: sqlite3.Connection) -> list[dict[str, Any]]:
+def _list_violations(connection: sqlite3.Connection) -> list[dict[str, Any]]:
     rows = connection.execute('SELECT invariant, grp AS "group", sentence, witnesses FROM violations ORDER BY id')
     return [{**row, "witnesses": orjson.loads(row["witnesses"])} for row in map(dict, rows)]

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.packets.headers import IPV4_HEADER_BYTES, address_pair, locate_transport
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.decoder import Decoder
@@ -27,7 +28,7 @@ from raftmon.setup.util.format_versions import check_format
 
 WANTED = "messages.wanted"
 """A file next to ``messages.sqlite`` during the run. Its modification time is that of the last request."""
-_AGAIN_S = 0.3
+_REQUEST_INTERVAL_S = 0.3
 
 
 def want(folder: Path) -> None:
@@ -40,12 +41,12 @@ class LiveConnection(sqlite3.Connection):
     """A connection whose queries request current messages from the recorder."""
 
     folder: Path | None = None
-    _asked_s = 0.0
+    _last_request_s = 0.0
 
     def execute(self, sql: str, parameters: Any = (), /) -> sqlite3.Cursor:
         """Run a query, and ask the recorder to store the messages that it still holds."""
-        if self.folder is not None and (now_s := time.monotonic()) - self._asked_s > _AGAIN_S:
-            self._asked_s = now_s
+        if self.folder is not None and (now_s := time.monotonic()) - self._last_request_s > _REQUEST_INTERVAL_S:
+            self._last_request_s = now_s
             want(self.folder)
         return super().execute(sql, parameters)
 
@@ -114,20 +115,21 @@ def open_store(path: Path) -> sqlite3.Connection:
     journal = Path(f"{path}-wal")
     # SQLite shares memory with writers through a file next to the database. If that could not be created, there is no
     # writer.
-    alone = not os.access(path.parent, os.W_OK) and not (journal.exists() and journal.stat().st_size)
-    options = "mode=ro&immutable=1" if alone else "mode=ro"
+    has_no_writer = not os.access(path.parent, os.W_OK) and not (journal.exists() and journal.stat().st_size)
+    options = "mode=ro&immutable=1" if has_no_writer else "mode=ro"
     try:
         connection = sqlite3.connect(f"{path.absolute().as_uri()}?{options}", uri=True, factory=LiveConnection)
         connection.folder = path.parent
         connection.row_factory = sqlite3.Row
-        found = connection.execute("SELECT value FROM meta WHERE key = 'schema_version'").fetchone()
+        row = connection.execute("SELECT value FROM meta WHERE key = 'schema_version'").fetchone()
     except sqlite3.Error as error:
         raise InputError(f"{path} is no message record ({error}); make one with raftmon decode") from error
-    text = "" if found is None else str(found[0])
+
+    text = "" if row is None else str(row[0])
     version = check_format(path, int(text) if text.isdecimal() else text, SCHEMA_VERSION)
-    odd = _odd_table(connection, older=version < SCHEMA_VERSION)
-    if odd is not None:
-        raise InputError(f"{path} is no message record (its {odd} is not raftmon's); make one with raftmon decode")
+    table = _adapt_or_find_foreign_table(connection, older=version < SCHEMA_VERSION)
+    if table is not None:
+        raise InputError(f"{path} is no message record (its {table} is not raftmon's); make one with raftmon decode")
     return connection
 
 
@@ -143,7 +145,7 @@ def _columns_of(connection: sqlite3.Connection, table: str) -> tuple[str, ...]:
     return tuple(row[1] for row in connection.execute(f"PRAGMA main.table_info({table})"))
 
 
-def _odd_table(connection: sqlite3.Connection, *, older: bool) -> str | None:
+def _adapt_or_find_foreign_table(connection: sqlite3.Connection, *, older: bool) -> str | None:
     """Return a table that is a view (which may be endless) or lacks columns, because raftmon did not create it.
 
     Returns None if all tables are as expected. In an older database, missing columns are read as NULL, and missing
@@ -151,16 +153,17 @@ def _odd_table(connection: sqlite3.Connection, *, older: bool) -> str | None:
     """
     kinds = dict(connection.execute("SELECT name, type FROM sqlite_master").fetchall())
     for table, columns in _columns().items():
-        there = _columns_of(connection, table) if kinds.get(table) == "table" else ()
-        if set(columns) <= set(there):
+        present = _columns_of(connection, table) if kinds.get(table) == "table" else ()
+        if set(columns) <= set(present):
             continue
-        if not older or (table in kinds and not there):
+        if not older or (table in kinds and not present):
             return table
-        if not there:
+
+        if not present:
             connection.execute(f"CREATE TEMP TABLE {table} ({', '.join(columns)})")
             continue
         rowid = "" if table in ("meta", "entries") else "rowid AS rowid, "  # they are WITHOUT ROWID
-        missing = ", ".join(f"NULL AS {column}" for column in columns if column not in there)
+        missing = ", ".join(f"NULL AS {column}" for column in columns if column not in present)
         connection.execute(f"CREATE TEMP VIEW {table} AS SELECT {rowid}*, {missing} FROM main.{table}")
     return None
 
@@ -180,28 +183,32 @@ def find_recorded(record: Path, capture: Path, number: int, codecs: Sequence[Cod
         if row is None:
             last = connection.execute("SELECT MAX(id) FROM messages").fetchone()[0] or 0
             raise InputError(f"there is no message {number}; the record has 1 to {last} (raftmon messages lists them)")
-        before = connection.execute(
+
+        # Several messages may share their packets. They are decoded in the order of their ids.
+        to_skip = connection.execute(
             "SELECT COUNT(*) FROM messages WHERE id < ? AND channel = ? AND first_packet = ? AND last_packet = ?",
             (number, row["channel"], row["first_packet"], row["last_packet"]),
         ).fetchone()[0]
-    for message in _ending_with(capture, row, codecs):
-        if before == 0:
-            message.source, message.target = row["source"], row["target"]
+
+    for message in _decode_candidates(capture, row, codecs):
+        if to_skip == 0:
+            message.source = row["source"]
+            message.target = row["target"]
             return message
-        before -= 1
+        to_skip -= 1
     raise InputError(
         f"the packets of message {number} are not in {capture}: they were not recorded, or are not written yet"
     )
 
 
-def _ending_with(capture: Path, row: sqlite3.Row, codecs: Sequence[Codec]) -> Iterator[RaftMessage]:
+def _decode_candidates(capture: Path, row: sqlite3.Row, codecs: Sequence[Codec]) -> Iterator[RaftMessage]:
     """Yield the messages with the connection, direction, and first and last packet of the row."""
     decoder = Decoder(codecs=codecs, forgiving=True)
     ends = _ends(row)
     for packet in read_capture(capture):
         if packet.number > row["last_packet"]:
             return
-        if ends is not None and not _between(packet.data, ends):
+        if ends is not None and not _may_be_between(packet.data, ends):
             continue
         for message in decoder.packet(packet.number, packet.time_ns, packet.data):
             packets = message.first_packet, message.last_packet
@@ -213,18 +220,21 @@ def _ending_with(capture: Path, row: sqlite3.Row, codecs: Sequence[Codec]) -> It
 
 def _ends(row: sqlite3.Row) -> frozenset[bytes] | None:
     """Return both ends of the connection, as address and port bytes. None if it is not IPv4."""
-    found = []
+    ends = []
     for text in (row["source_address"], row["target_address"]):
         address, _, port = text.rpartition(":")
         try:
-            found.append(ipaddress.IPv4Address(address).packed + int(port).to_bytes(2, "big"))
+            ends.append(ipaddress.IPv4Address(address).packed + int(port).to_bytes(2, "big"))
         except ValueError:
             return None
-    return frozenset(found)
+    return frozenset(ends)
 
 
-def _between(data: bytes, ends: frozenset[bytes]) -> bool:
-    if len(data) < 24 or data[0] >> 4 != 4:
+def _may_be_between(data: bytes, ends: frozenset[bytes]) -> bool:
+    """Whether a packet may belong to the connection with these ends. True for all that is not IPv4."""
+    if len(data) < IPV4_HEADER_BYTES + 4 or data[0] >> 4 != 4:
         return True
-    header = (data[0] & 15) * 4
-    return {data[12:16] + data[header : header + 2], data[16:20] + data[header + 2 : header + 4]} == ends
+    addresses = address_pair(data)
+    start, _ = locate_transport(data)
+    ports = data[start : start + 4]
+    return {addresses[:4] + ports[:2], addresses[4:] + ports[2:]} == ends

@@ -36,7 +36,8 @@ class Spans:
 
     def add(self, first: int, last: int) -> None:
         """Add all integers from ``first`` to ``last``."""
-        starts, stops = self._starts, self._stops
+        starts = self._starts
+        stops = self._stops
         if not starts or first > stops[-1] + 1:
             starts.append(first)
             stops.append(last)
@@ -44,10 +45,13 @@ class Spans:
         if first >= starts[-1]:
             stops[-1] = max(stops[-1], last)
             return
+
+        # Merge the new range with all that it overlaps or touches.
         low = bisect.bisect_left(stops, first - 1)
         high = bisect.bisect_right(starts, last + 1)
         if low < high:
-            first, last = min(first, starts[low]), max(last, stops[high - 1])
+            first = min(first, starts[low])
+            last = max(last, stops[high - 1])
         starts[low:high] = [first]
         stops[low:high] = [last]
 
@@ -58,18 +62,18 @@ class Spans:
 
     def without(self, others: Spans) -> Spans:
         """Return a new set without the integers in ``others``."""
-        found = Spans()
+        difference = Spans()
         for start, stop in zip(self._starts, self._stops, strict=True):
             for part in others.lacking(start, stop):
-                found.add(*part)
-        return found
+                difference.add(*part)
+        return difference
 
     def within(self, first: int, last: int) -> Iterator[tuple[int, int]]:
         """Yield the ranges between ``first`` and ``last``, clipped to these bounds."""
-        for place in range(bisect.bisect_left(self._stops, first), len(self._starts)):
-            if self._starts[place] > last:
+        for index in range(bisect.bisect_left(self._stops, first), len(self._starts)):
+            if self._starts[index] > last:
                 return
-            yield max(first, self._starts[place]), min(last, self._stops[place])
+            yield max(first, self._starts[index]), min(last, self._stops[index])
 
     def lacking(self, first: int, last: int) -> Iterator[tuple[int, int]]:
         """Yield the ranges between ``first`` and ``last`` that are not in the set."""
@@ -95,7 +99,7 @@ class Missed(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Led:
+class _Leadership:
     """The entries that the leader of one term sent to any node, and its commit index."""
 
     leader: str
@@ -108,16 +112,16 @@ class _Node:
     """What a node was sent and acknowledged. Its log is taken as correct up to ``known_from`` (None: not known yet)."""
 
     known_from: int | None = None
-    got: Spans = field(default_factory=Spans)
-    has: int = 0
-    said: int = 0  # the message in which it acknowledged that
+    received: Spans = field(default_factory=Spans)
+    acked_index: int = 0
+    ack_message: int = 0  # the id of that acknowledgement
 
 
 class Coverage:
     """The coverage of one Raft group. Only the order of the messages matters, not their times."""
 
     def __init__(self) -> None:
-        self._terms: dict[int, _Led] = {}
+        self._terms: dict[int, _Leadership] = {}
         self._nodes: dict[str, _Node] = {}
         self.checked = 0
 
@@ -127,32 +131,34 @@ class Coverage:
         An entry may be a batch of records. Then ``first`` is its last record, and the others follow ``previous``.
         """
         first = min(first, previous + 1) if previous else first
-        led = self._terms.get(term)
-        if led is None:
-            led = self._terms[term] = _Led(leader)
-        led.sent.add(first, last)
-        if commit > led.commit:
-            led.commit = commit
+        leadership = self._terms.get(term)
+        if leadership is None:
+            leadership = self._terms[term] = _Leadership(leader)
+        leadership.sent.add(first, last)
+        if commit > leadership.commit:
+            leadership.commit = commit
+
         node = self._nodes.get(follower) or self._nodes.setdefault(follower, _Node())
         if node.known_from is None:
             node.known_from = previous or first - 1
-        node.got.add(first, last)
+        node.received.add(first, last)
 
     def commits(self, term: int, commit: int) -> None:
         """Record a leader's commit index. It is ignored if the leader has sent no entries."""
-        if (led := self._terms.get(term)) is not None and commit > led.commit:
-            led.commit = commit
+        if (leadership := self._terms.get(term)) is not None and commit > leadership.commit:
+            leadership.commit = commit
 
     def acknowledge(self, follower: str, index: int, message: int) -> None:
         """Record that a node acknowledged all entries up to ``index``."""
         node = self._nodes.setdefault(follower, _Node())
-        if index > node.has:
-            node.has, node.said = index, message
+        if index > node.acked_index:
+            node.acked_index = index
+            node.ack_message = message
 
     def snapshot(self, follower: str, index: int) -> Iterator[Missed]:
         """Record that a node was sent a snapshot of all entries up to ``index``. Yield what it had missed before."""
         node = self._nodes.setdefault(follower, _Node())
-        yield from self._missed(follower, node)
+        yield from self._find_missed(follower, node)
         node.known_from = max(node.known_from or 0, index)
 
     def replaced(self, name: str) -> None:
@@ -162,25 +168,32 @@ class Coverage:
     def missed(self) -> Iterator[Missed]:
         """Yield what each node has missed at the end of the recording."""
         for name, node in self._nodes.items():
-            yield from self._missed(name, node)
+            yield from self._find_missed(name, node)
 
-    def _missed(self, name: str, node: _Node) -> Iterator[Missed]:
-        first, last = (node.known_from or 0) + 1, min(node.has, node.got.last)
-        lost = Spans()
-        for led in self._terms.values():
-            for start, stop in led.sent.within(first, min(last, led.commit)) if led.leader != name else ():
+    def _find_missed(self, name: str, node: _Node) -> Iterator[Missed]:
+        """Yield the committed entries that a node has acknowledged but was never sent, if there are any."""
+        first = (node.known_from or 0) + 1
+        last = min(node.acked_index, node.received.last)
+        unsent_entries = Spans()
+        for leadership in self._terms.values():
+            if leadership.leader == name:
+                continue
+            for start, stop in leadership.sent.within(first, min(last, leadership.commit)):
                 self.checked += 1
-                for gap in node.got.lacking(start, stop):
-                    lost.add(*gap)
-        for led in self._terms.values():
-            if led.leader == name:
-                lost = lost.without(led.sent)
-        if spans := list(lost.within(first, last)):
-            entries = sum(stop - start + 1 for start, stop in spans)
-            yield Missed(name, spans[0][0], spans[-1][1], entries, node.said)
+                for gap in node.received.lacking(start, stop):
+                    unsent_entries.add(*gap)
+
+        # A node has the entries that it sent as the leader.
+        for leadership in self._terms.values():
+            if leadership.leader == name:
+                unsent_entries = unsent_entries.without(leadership.sent)
+
+        if spans := list(unsent_entries.within(first, last)):
+            count = sum(stop - start + 1 for start, stop in spans)
+            yield Missed(name, first=spans[0][0], last=spans[-1][1], entries=count, message=node.ack_message)
 
 
-_MOST = 5_000_000
+_MAX_MESSAGES = 5_000_000
 """The maximum number of messages to check. Reading them takes some seconds at the end of a run."""
 # Most messages are of these kinds: by the index on kinds, SQLite would have to sort them.
 _QUERY = """
@@ -194,20 +207,20 @@ def unsent(path: Path, renamed: Mapping[str, str], incarnations: Incarnations) -
     """Return the violations of the rule in a database, and the number of checks. ``renamed`` has nodes' later names."""
     groups: defaultdict[str, Coverage] = defaultdict(Coverage)
     with contextlib.closing(open_store(path)) as connection:
-        found = list(_feed(connection, groups, renamed, incarnations))
-        found += [(name, missed) for name, group in groups.items() for missed in group.missed()]
-        violations = [_violation(connection, group, missed) for group, missed in found]
+        gaps = list(_feed(connection, groups, renamed, incarnations))
+        gaps += [(name, missed) for name, group in groups.items() for missed in group.missed()]
+        violations = [_violation(connection, group, missed) for group, missed in gaps]
     return violations, sum(group.checked for group in groups.values())
 
 
 def continuous(ranges: Mapping[tuple[str, str | None], tuple[int, int]], renamed: Mapping[str, str]) -> bool:
     """Whether no node was sent entries without those right before them, from the store's ``ranges``."""
     reached: dict[tuple[str, str | None], int] = {}
-    for (group, name), (before, last) in ranges.items():
-        place = group, renamed.get(name or "", name)
-        if before > reached.get(place, before):
+    for (group, name), (previous_index, last) in ranges.items():
+        receiver = group, renamed.get(name or "", name)
+        if previous_index > reached.get(receiver, previous_index):
             return False
-        reached[place] = max(last, reached.get(place, last))
+        reached[receiver] = max(last, reached.get(receiver, last))
     return True
 
 
@@ -220,19 +233,21 @@ def _feed(
     """Pass each group its messages, and yield what a node had missed when it was sent a snapshot."""
     cursor = connection.cursor()
     cursor.row_factory = None
-    began = incarnations.began()
-    for row in cursor.execute(_QUERY, (_MOST,)):
-        ident, time_ns, kind, source, target, term, index, commit, first, last, snapshot, name = row
-        while began and began[0][0] <= time_ns:
+    replacements = incarnations.began()
+    for row in cursor.execute(_QUERY, (_MAX_MESSAGES,)):
+        message_id, time_ns, kind, source, target, term, index, commit, first, last, snapshot, name = row
+        while replacements and replacements[0][0] <= time_ns:
+            _, replaced_node = replacements.pop(0)
             for group in groups.values():
-                group.replaced(began[0][1])
-            del began[0]
+                group.replaced(replaced_node)
         if source is None or target is None:
             continue
-        group, target = groups[name], renamed.get(target, target)
+
+        group = groups[name]
+        target = renamed.get(target, target)
         if kind == "MsgAppResp":
             if index:
-                group.acknowledge(renamed.get(source, source), index, ident)
+                group.acknowledge(renamed.get(source, source), index, message_id)
         elif kind == "MsgSnap":
             # Some systems name no index. The snapshot has at most what is committed.
             for missed in group.snapshot(target, snapshot or commit):
@@ -250,21 +265,25 @@ def _violation(connection: sqlite3.Connection, group: str, missed: Missed) -> Vi
         (group, missed.first, missed.first),
     ).fetchone()
     ack = connection.execute("SELECT * FROM messages WHERE id = ?", (missed.message,)).fetchone()
-    span = _place(missed.first) if missed.entries == 1 else f"{_place(missed.first)} to {_place(missed.last)}"
-    entries = "a committed entry" if missed.entries == 1 else f"{missed.entries:,} committed entries"
-    sentence = (
-        f"{missed.node} was never sent {entries} ({span}), nor a snapshot, and acknowledged {_place(ack['log_index'])}"
+
+    span = (
+        _format_index(missed.first)
+        if missed.entries == 1
+        else f"{_format_index(missed.first)} to {_format_index(missed.last)}"
     )
+    entries = "a committed entry" if missed.entries == 1 else f"{missed.entries:,} committed entries"
+    acknowledged = _format_index(ack["log_index"])
+    sentence = f"{missed.node} was never sent {entries} ({span}), nor a snapshot, and acknowledged {acknowledged}"
     return Violation(SENT_ALL, sentence, tuple(_witness(row) for row in (first, ack) if row is not None), group)
 
 
-def _place(index: int) -> str:
+def _format_index(index: int) -> str:
     """Format an index as its system writes it: ZooKeeper's zxids are hexadecimal."""
     return hex(index) if index >> 32 else str(index)
 
 
 def _witness(row: sqlite3.Row) -> Witness:
-    span = f", {row['entries']} entries {_place(row['first_index'])}.." if row["first_index"] else ""
-    index = f", index {_place(row['log_index'])}" if row["log_index"] else ""
+    span = f", {row['entries']} entries {_format_index(row['first_index'])}.." if row["first_index"] else ""
+    index = f", index {_format_index(row['log_index'])}" if row["log_index"] else ""
     sentence = f"{row['kind']} {row['source']}->{row['target']} term {row['term']}{index}{span}"
     return Witness(row["time_ns"], row["first_packet"], row["last_packet"], sentence)

@@ -53,10 +53,10 @@ class ExpressionReader(Generic[T]):
 
     def accept(self, *texts: str) -> bool:
         """Skip the next token if it is one of ``texts``, and return whether it was."""
-        found = self.at(*texts)
-        if found:
+        is_next = self.at(*texts)
+        if is_next:
             self.take()
-        return found
+        return is_next
 
     def fail(self, message: str, token: Token | None = None) -> NoReturn:
         """Raise InputError that points at ``token`` (default: the next one)."""
@@ -78,10 +78,10 @@ class ExpressionReader(Generic[T]):
     def listed(self, one: Callable[[], U]) -> list[U]:
         """Parse a list such as ``(a, b)``, with ``one`` for each item."""
         self.expect_text("(")
-        found = [one()]
+        items = [one()]
         while self.expect_text(",", ")") == ",":
-            found.append(one())
-        return found
+            items.append(one())
+        return items
 
     def condition(self) -> T:
         """Parse a complete condition, in which ``or`` binds weakest."""

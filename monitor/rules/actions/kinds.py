@@ -17,8 +17,8 @@ MAX_MS = 3_600_000  # an hour
 
 def check_number(what: str, value: float, least: float, most: float, *, whole: bool = False) -> None:
     """Raise InputError unless ``value`` is a number between the bounds, and an integer if ``whole``."""
-    right = isinstance(value, int if whole else int | float) and not isinstance(value, bool)
-    if not right or not isfinite(value) or not least <= value <= most:
+    has_type = isinstance(value, int if whole else int | float) and not isinstance(value, bool)
+    if not has_type or not isfinite(value) or not least <= value <= most:
         kind = "a whole number" if whole else "a number"
         raise InputError(f"{what} is {kind} from {least:g} to {most:g}, not {value!r}")
 

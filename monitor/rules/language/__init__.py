@@ -61,21 +61,21 @@ def vocabulary_help() -> str:
     return "\n".join(lines)
 
 
-def _links(links: m.Links) -> str:
+def _write_links(links: m.Links) -> str:
     return f"{hosts(links.sources, RESERVED)}{'<->' if links.both else '->'}{hosts(links.targets, RESERVED)}"
 
 
-def _nested(part: m.Match) -> str:
+def _write_nested(part: m.Match) -> str:
     text = write_match(part)
     return f"({text})" if isinstance(part, m.AllOf | m.AnyOf) else text
 
 
 _WRITE_TREE: dict[type, Callable[[Any], str]] = {
     m.Never: lambda x: "not *",
-    m.Links: _links,
-    m.AllOf: lambda x: " and ".join(map(_nested, x.parts)),
-    m.AnyOf: lambda x: " or ".join(map(_nested, x.parts)),
-    m.Not: lambda x: f"not {_nested(x.part)}",
+    m.Links: _write_links,
+    m.AllOf: lambda x: " and ".join(map(_write_nested, x.parts)),
+    m.AnyOf: lambda x: " or ".join(map(_write_nested, x.parts)),
+    m.Not: lambda x: f"not {_write_nested(x.part)}",
 }
 
 
@@ -123,7 +123,9 @@ def write_rule(rule: Rule) -> str:
 class Parser(Cursor):
     """Parses one line. ``names`` are the known hosts; if it is empty, names are not checked."""
 
-    _either, _both, _negate = staticmethod(either), staticmethod(both), staticmethod(negate)
+    _either = staticmethod(either)
+    _both = staticmethod(both)
+    _negate = staticmethod(negate)
 
     _expects_action = False
 
@@ -146,6 +148,7 @@ class Parser(Cursor):
             return self.checked(token, lambda: CONDITIONS[token.text].parse(self, token.text))
         if super()._starts_match():
             return super()._single()
+
         if token.kind == "name":
             if token.text in self.names:
                 self.fail(
@@ -153,8 +156,9 @@ class Parser(Cursor):
                 )
             hint = did_you_mean(token.text, [*CONDITIONS, *ACTIONS, *MODIFIERS, *PAPER_NAMES])
             self.fail(f"expected a link, a condition or an action, not {token}{hint}", token)
-        behind = "; how often and how long stands behind the action" if self.at("@") or token.kind == "number" else ""
-        message = f"expected a condition such as n1->n2 or port 2380, not {token}{behind}"
+
+        advice = "; how often and how long stands behind the action" if self.at("@") or token.kind == "number" else ""
+        message = f"expected a condition such as n1->n2 or port 2380, not {token}{advice}"
         raise complain(self.line, token.column, message, token.width)
 
     def _build_link(self, sources: Hosts, targets: Hosts, *, both_ways: bool = False) -> Match:
@@ -213,37 +217,44 @@ class Parser(Cursor):
 
     def modifiers(self) -> dict[str, Any]:
         """Parse everything after the action, and return it as keyword arguments of Rule."""
-        found: dict[str, Any] = {}
+        modifiers: dict[str, Any] = {}
         while self.here.kind != "end":
             token = self.here
             if self.at_number("%") or self.accept("probability"):
-                key, value = "probability", self.share()
+                key = "probability"
+                value = self.share()
             elif self.accept("every"):
-                key, value = "every_nth", self.whole("a number of packets", 1)
+                key = "every_nth"
+                value = self.whole("a number of packets", 1)
             elif self.accept("count"):
-                key, value = "count", self.whole("a number of packets", 1)
+                key = "count"
+                value = self.whole("a number of packets", 1)
             elif self.accept("after"):
-                key, value = "after_ms", self.time_ms()
+                key = "after_ms"
+                value = self.time_ms()
             elif self.accept("for"):
-                key, value = "for_ms", self.time_ms()
+                key = "for_ms"
+                value = self.time_ms()
             elif self.accept("@"):
-                key, value = "from_ms", self.time_ms()
+                key = "from_ms"
+                value = self.time_ms()
                 self.expect_text("..")
                 if self.here.kind == "number" and not self.at_number("%"):
-                    found["until_ms"] = self.time_ms()
+                    modifiers["until_ms"] = self.time_ms()
             elif self.at(*ACTIONS):
-                of_tc = "; tc's delay 10ms reorder 25% is delay 10ms unordered 75%" * (token.text == "reorder")
-                self.fail(f"a rule has one action: put {token.text} into a rule of its own{of_tc}", token)
+                tc_hint = "; tc's delay 10ms reorder 25% is delay 10ms unordered 75%" * (token.text == "reorder")
+                self.fail(f"a rule has one action: put {token.text} into a rule of its own{tc_hint}", token)
             elif self._starts_match():
                 self.fail(f"a rule's conditions come before its action: put {token} … first", token)
             else:
                 hint = did_you_mean(token.text, MODIFIERS) if token.kind == "name" else ""
                 self.fail(f"expected 10%, {', '.join(MODIFIERS)} or the end of the line, not {token}{hint}")
-            if key in found:
-                of_tc = "; tc's second percentage is a correlation, which only a delay has here" * (token.unit == "%")
-                self.fail(f"{token} is a second modifier of the same kind{of_tc}", token)
-            found[key] = value
-        return found
+
+            if key in modifiers:
+                tc_hint = "; tc's second percentage is a correlation, which only a delay has here" * (token.unit == "%")
+                self.fail(f"{token} is a second modifier of the same kind{tc_hint}", token)
+            modifiers[key] = value
+        return modifiers
 
     def rule(self) -> Rule:
         """Parse the complete line. The rule's name is empty if the line gives none."""
@@ -257,7 +268,7 @@ class Parser(Cursor):
         return self.checked(self.tokens[0], lambda: Rule(name, match, action, **self.modifiers()))
 
 
-def _finished(parser: Parser) -> None:
+def _expect_end(parser: Parser) -> None:
     if parser.here.kind != "end":
         parser.fail(f"expected the end of the line, not {parser.here}")
 
@@ -276,7 +287,7 @@ def parse_match(text: str, names: Sequence[str] = ()) -> Match:
         return ALWAYS
     parser = Parser(text, names)
     match = parser.condition()
-    _finished(parser)
+    _expect_end(parser)
     return match
 
 
@@ -284,7 +295,7 @@ def parse_action(text: str) -> Action:
     """Parse an action without modifiers. Raises InputError that points at the column."""
     parser = Parser(text)
     action = parser.action()
-    _finished(parser)
+    _expect_end(parser)
     return action
 
 
@@ -301,33 +312,35 @@ def rule_from_item(item: dict[str, Any] | str, names: Sequence[str]) -> Rule:
     name = item.get("name", "")
     if not isinstance(name, str):
         raise InputError(f"a rule's name is text, not {name!r}")
+
     if "rule" in item:
-        _known(item, ("name", "rule"))
-        rule = parse_rule(_text(item, "rule"), names)
+        _check_keys(item, ("name", "rule"))
+        rule = parse_rule(_get_text(item, "rule"), names)
         return dataclasses.replace(rule, name=name or rule.name)
+
     if "action" not in item:
         raise InputError(f'the rule {name or item!r} has no "action": give it one, such as "drop"')
-    source, target = (_hosts(item.get(end), end, names) for end in ("source", "target"))
+    source, target = (_parse_hosts(item.get(end), end, names) for end in ("source", "target"))
     link: Match = ALWAYS if source is None and target is None else Links(source, target)
-    match = parse_match(_text(item, "match"), names) if "match" in item else ALWAYS
+    match = parse_match(_get_text(item, "match"), names) if "match" in item else ALWAYS
     modifiers = {key: item[key] for key in _MODIFIERS if key in item}
-    return Rule(name, both(link, match), _action(item), **modifiers)
+    return Rule(name, both(link, match), _parse_item_action(item), **modifiers)
 
 
-def _text(item: dict[str, Any], key: str) -> str:
+def _get_text(item: dict[str, Any], key: str) -> str:
     value = item[key]
     if not isinstance(value, str):
         raise InputError(f'"{key}" of a rule is text, not {value!r}')
     return value
 
 
-def _known(item: dict[str, Any], keys: Sequence[str]) -> None:
+def _check_keys(item: dict[str, Any], keys: Sequence[str]) -> None:
     for key in item:
         if key not in keys:
             raise InputError(f'a rule has no "{key}"; it can have {", ".join(keys)}')
 
 
-def _hosts(value: Any, end: str, names: Sequence[str]) -> frozenset[str] | None:
+def _parse_hosts(value: Any, end: str, names: Sequence[str]) -> frozenset[str] | None:
     if value is None or value == "*":
         return None
     hosts = [value] if isinstance(value, str) else value
@@ -339,20 +352,21 @@ def _hosts(value: Any, end: str, names: Sequence[str]) -> frozenset[str] | None:
     return frozenset(hosts)
 
 
-def _action(item: dict[str, Any]) -> kinds.Action:
-    word = _text(item, "action")
+def _parse_item_action(item: dict[str, Any]) -> kinds.Action:
+    word = _get_text(item, "action")
     fields = {key: value for key, value in item.items() if key not in _KEYS}
     if not fields:
         return parse_action(word)
+
     kind = ACTION_FIELDS.get(word)
     if kind is None:
         raise InputError(f'the action {word!r} takes no "{next(iter(fields))}"')
-    there = [field.name for field in dataclasses.fields(kind)]
-    _known(fields, there)
+    field_names = [field.name for field in dataclasses.fields(kind)]
+    _check_keys(fields, field_names)
     try:
         return kind(**fields)
     except TypeError as error:
-        raise InputError(f"the action {word!r} takes {', '.join(there)}: {error}") from error
+        raise InputError(f"the action {word!r} takes {', '.join(field_names)}: {error}") from error
 
 
 def rule_to_item(rule: Rule) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from raftmon.monitor.rules.language.cursor import Cursor, Word, constant, durati
 _DISTRIBUTIONS = ("uniform", "normal", "pareto")
 
 
-def _delay(cursor: Cursor, _word: str) -> kinds.Action:
+def _parse_delay(cursor: Cursor, _word: str) -> kinds.Action:
     options: dict[str, Any] = {"ms": cursor.time_ms()}
     if cursor.accept("±", "+-"):
         options["jitter_ms"] = cursor.time_ms()
@@ -18,6 +18,7 @@ def _delay(cursor: Cursor, _word: str) -> kinds.Action:
         options["jitter_ms"] = cursor.time_ms()
         if cursor.at_number("%"):
             options["correlation"] = cursor.share()
+
     if cursor.accept("distribution") and not cursor.at(*_DISTRIBUTIONS):
         cursor.fail(f"expected {', '.join(_DISTRIBUTIONS)}, not {cursor.here}")
     if cursor.at(*_DISTRIBUTIONS):
@@ -27,23 +28,25 @@ def _delay(cursor: Cursor, _word: str) -> kinds.Action:
     return kinds.Delay(**options)
 
 
-def _loss(cursor: Cursor, _word: str) -> kinds.Action:
+def _parse_loss(cursor: Cursor, _word: str) -> kinds.Action:
     if cursor.accept("gemodel"):  # tc's name and order for the same model: p, r, 1-h, 1-k
         shares = [cursor.share()]
         while cursor.at_number("%") and len(shares) < 4:
             shares.append(cursor.share())
         return kinds.LossBursts(*shares) if len(shares) > 1 else kinds.LossBursts(shares[0], 1 - shares[0])
+
     if cursor.at("state"):
         cursor.fail("tc's model with four states is not known here: write loss bursts enter 1% leave 30%")
     if not cursor.accept("bursts"):
         cursor.accept("random")
-        found = kinds.Loss(cursor.share())
+        loss = kinds.Loss(cursor.share())
         if cursor.at_number("%"):
             cursor.fail(
                 "tc's second percentage is a correlation: write loss bursts enter 1% leave 30% for losses that come "
                 "together, or probability 25% for a rule that acts on a quarter of the packets"
             )
-        return found
+        return loss
+
     options: dict[str, float] = {}
     for word in ("enter", "leave"):
         cursor.expect_text(word)
@@ -54,12 +57,12 @@ def _loss(cursor: Cursor, _word: str) -> kinds.Action:
     return kinds.LossBursts(**options)
 
 
-def _duplicate(cursor: Cursor, _word: str) -> kinds.Action:
+def _parse_duplicate(cursor: Cursor, _word: str) -> kinds.Action:
     copies = cursor.whole("a number of copies", 1, 100) if cursor.at_number("") else 1
     return kinds.Duplicate(copies, cursor.time_ms() if cursor.accept("gap") else 0.0)
 
 
-def _corrupt(cursor: Cursor, _word: str) -> kinds.Action:
+def _parse_corrupt(cursor: Cursor, _word: str) -> kinds.Action:
     bits = 1
     if cursor.at_number(""):
         bits = cursor.whole("a number of bits", 1, 1000)
@@ -67,7 +70,7 @@ def _corrupt(cursor: Cursor, _word: str) -> kinds.Action:
     return kinds.Corrupt(bits, cursor.accept("repaired"))
 
 
-def _reorder(cursor: Cursor, _word: str) -> kinds.Action:
+def _parse_reorder(cursor: Cursor, _word: str) -> kinds.Action:
     if cursor.at_number("%"):
         share = cursor.here
         cursor.fail(
@@ -77,12 +80,14 @@ def _reorder(cursor: Cursor, _word: str) -> kinds.Action:
     return kinds.Reorder(cursor.time_ms())
 
 
-def _rate(cursor: Cursor, _word: str) -> kinds.Action:
+def _parse_rate(cursor: Cursor, _word: str) -> kinds.Action:
     options: dict[str, Any] = {"kbit_s": cursor.kbit_s()}
     while cursor.at("queue", "burst", "latency"):
-        word, token = cursor.take().text, cursor.here
+        word = cursor.take().text
+        token = cursor.here
         if word == "latency":  # tc's tbf: the longest waiting time in the queue
-            word, size = "queue", int(cursor.time_ms() * options["kbit_s"] / 8)
+            word = "queue"
+            size = int(cursor.time_ms() * options["kbit_s"] / 8)
         else:
             size = cursor.byte_count()
         if f"{word}_bytes" in options:
@@ -91,7 +96,7 @@ def _rate(cursor: Cursor, _word: str) -> kinds.Action:
     return kinds.Rate(**options)
 
 
-def _rewrite(cursor: Cursor, _word: str) -> kinds.Action:
+def _parse_rewrite(cursor: Cursor, _word: str) -> kinds.Action:
     if cursor.here.kind == "string":
         find = cursor.literal()
         cursor.expect_text("to")
@@ -125,17 +130,18 @@ def _write_rewritten_fields(action: kinds.RewriteMessage) -> str:
     return " ".join(words)
 
 
-def _node(cursor: Cursor) -> str:
+def _parse_node(cursor: Cursor) -> str:
     if cursor.at("source", "target"):
         return cursor.take().text
-    token, names = cursor.here, cursor.hosts()
+    token = cursor.here
+    names = cursor.hosts()
     if names is None or len(names) != 1:
         cursor.fail("expected one node, source, target, leader or follower", token)
     return next(iter(names))
 
 
-def _pause(cursor: Cursor, _word: str) -> kinds.Action:
-    node = _node(cursor)
+def _parse_pause(cursor: Cursor, _word: str) -> kinds.Action:
+    node = _parse_node(cursor)
     return kinds.Pause(node, cursor.time_ms() if cursor.here.kind == "number" and cursor.here.unit != "%" else None)
 
 
@@ -179,14 +185,14 @@ PACKET_ACTIONS: tuple[Word[kinds.Action], ...] = (
     Word(
         "delay 50ms [±10ms] [normal|pareto] [unordered]",
         "delays it; ± adds jitter, unordered allows overtaking",
-        _delay,
+        _parse_delay,
         {kinds.Delay: _write_delay},
         {"delay": kinds.Delay},
     ),
     Word(
         "loss 10% | loss bursts enter 1% leave 30%",
         "drops at random, independently or in bursts (Gilbert)",
-        _loss,
+        _parse_loss,
         {
             kinds.Loss: lambda x: f"loss {share(x.probability)}",
             kinds.LossBursts: lambda x: (
@@ -198,35 +204,35 @@ PACKET_ACTIONS: tuple[Word[kinds.Action], ...] = (
     Word(
         "duplicate [3] [gap 5ms]",
         "sends it twice, or 3 more times",
-        _duplicate,
+        _parse_duplicate,
         {kinds.Duplicate: _write_duplicate},
         {"duplicate": kinds.Duplicate},
     ),
     Word(
         "reorder 10ms",
         "holds it so that later packets overtake it",
-        _reorder,
+        _parse_reorder,
         {kinds.Reorder: lambda x: f"reorder {duration(x.ms)}"},
         {"reorder": kinds.Reorder},
     ),
     Word(
         "corrupt [3 bits] [repaired]",
         "flips bits; repaired fixes the checksum afterwards",
-        _corrupt,
+        _parse_corrupt,
         {kinds.Corrupt: _write_corrupt},
         {"corrupt": kinds.Corrupt},
     ),
     Word(
         "rate 512kbit [queue 128kB] [burst 10kB]",
         "limits the bit rate of each link (token bucket)",
-        _rate,
+        _parse_rate,
         {kinds.Rate: _write_rate},
         {"rate": kinds.Rate},
     ),
     Word(
         'rewrite "old" to "new", rewrite commit 0',
         "replaces bytes of the payload, or sets fields of a Raft message",
-        _rewrite,
+        _parse_rewrite,
         {
             kinds.Replace: lambda x: f"rewrite {literal(x.find)} to {literal(x.put)}",
             kinds.RewriteMessage: _write_rewritten_fields,
@@ -235,13 +241,13 @@ PACKET_ACTIONS: tuple[Word[kinds.Action], ...] = (
     Word(
         "kill n3, kill source, kill leader",
         "kills a node at once (SIGKILL), the first time it matches; what matched passes",
-        lambda cursor, _word: kinds.Kill(_node(cursor)),
+        lambda cursor, _word: kinds.Kill(_parse_node(cursor)),
         {kinds.Kill: lambda x: f"kill {_write_node(x.node)}"},
     ),
     Word(
         "pause n3 [2s]",
         "stops a node at once (SIGSTOP), the first time it matches, and resumes it after a time",
-        _pause,
+        _parse_pause,
         {kinds.Pause: lambda x: f"pause {_write_node(x.node)}" + ("" if x.ms is None else f" {duration(x.ms)}")},
     ),
     constant("freeze", kinds.Freeze, "stops all nodes at once, their clocks too, in `raftmon step`"),

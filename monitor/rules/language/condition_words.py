@@ -23,43 +23,43 @@ FLAGS = {
 PROTOCOLS = {"tcp": packet.TCP, "udp": packet.UDP, "icmp": packet.ICMP, "icmp6": packet.ICMPV6}
 
 
-def _ports(cursor: Cursor, end: End = "either") -> Match:
-    found: set[int] = set()
+def _parse_ports(cursor: Cursor, end: End = "either") -> Match:
+    ports: set[int] = set()
     while True:
         first = last = cursor.whole("a port", 0, 65535)
         if cursor.accept(".."):
             last = cursor.whole("the last port", first, 65535)
-        found.update(range(first, last + 1))
+        ports.update(range(first, last + 1))
         if not cursor.accept(","):
-            return m.Port(frozenset(found), end)
+            return m.Port(frozenset(ports), end)
 
 
-def _address(cursor: Cursor, end: End = "either") -> Match:
+def _parse_address(cursor: Cursor, end: End = "either") -> Match:
     return m.Address(cursor.expect("address", "an address such as 10.0.0.1 or fd00::/8").text, end)
 
 
-def _ends(cursor: Cursor, word: str) -> Match:
+def _parse_source_or_target(cursor: Cursor, word: str) -> Match:
     end: End = "source" if word == "source" else "target"
     if cursor.accept("port"):
-        return _ports(cursor, end)
+        return _parse_ports(cursor, end)
     if cursor.accept("address"):
-        return _address(cursor, end)
+        return _parse_address(cursor, end)
     return cursor.parse_as_filter(word)
 
 
-def _payload(cursor: Cursor, _word: str) -> Match:
+def _parse_payload(cursor: Cursor, _word: str) -> Match:
     if cursor.accept("has"):
         return m.PayloadHas(cursor.literal())
     if cursor.accept("~"):
         pattern = cursor.expect("regex", r"a regular expression such as /vote\d+/").text
-        pattern = re.sub(r"\\(.)", lambda found: "/" if found[1] == "/" else found[0], pattern)
+        pattern = re.sub(r"\\(.)", lambda escape: "/" if escape[1] == "/" else escape[0], pattern)
         return m.PayloadMatches(pattern.encode("utf-8", "surrogatepass"))
     if not cursor.at("<", "<=", ">", ">=", "=", "!="):
         cursor.fail(f'expected has "bytes", ~ /regex/ or a comparison such as > 100, not {cursor.here}')
     return m.PayloadSize(cursor.comparison(), cursor.byte_count())
 
 
-def _dialled(cursor: Cursor, _word: str) -> Match:
+def _parse_dialled(cursor: Cursor, _word: str) -> Match:
     cursor.expect_text("by")
     names = cursor.hosts()
     if names is None:
@@ -72,13 +72,16 @@ def _write_end(end: str) -> str:
 
 
 def _write_port(port: m.Port) -> str:
+    """Format the ports, with consecutive ones as a range."""
     ranges: list[list[int]] = []
-    for one in sorted(port.ports):
-        if ranges and ranges[-1][1] == one - 1:
-            ranges[-1][1] = one
+    for number in sorted(port.ports):
+        if ranges and ranges[-1][1] == number - 1:
+            ranges[-1][1] = number
         else:
-            ranges.append([one, one])
-    return f"{_write_end(port.end)}port " + ",".join(str(a) if a == b else f"{a}..{b}" for a, b in ranges)
+            ranges.append([number, number])
+    return f"{_write_end(port.end)}port " + ",".join(
+        str(first) if first == last else f"{first}..{last}" for first, last in ranges
+    )
 
 
 def _write_protocol(protocol: m.ProtocolIs) -> str:
@@ -90,14 +93,14 @@ PACKET_CONDITIONS: tuple[Word[Match], ...] = (
     Word(
         "source n1, target n1,n2",
         "packets from or to these hosts; also source port 2380",
-        _ends,
+        _parse_source_or_target,
         {},  # written as links, ports and addresses
         words=("source", "target"),
     ),
     Word(
         "dialled by n1",
         "both directions of connections opened by n1",
-        _dialled,
+        _parse_dialled,
         {m.Dialled: lambda x: f"dialled by {hosts(x.hosts)}"},
     ),
     Word(
@@ -109,13 +112,13 @@ PACKET_CONDITIONS: tuple[Word[Match], ...] = (
     Word(
         "port 2380, port 2379,2380, port 1..1023",
         "TCP or UDP packets with this port at either end",
-        lambda cursor, _word: _ports(cursor),
+        lambda cursor, _word: _parse_ports(cursor),
         {m.Port: _write_port},
     ),
     Word(
         "address 10.0.0.0/8",
         "packets from or to this address or network",
-        lambda cursor, _word: _address(cursor),
+        lambda cursor, _word: _parse_address(cursor),
         {m.Address: lambda x: f"{_write_end(x.end)}address {x.network}"},
     ),
     Word(
@@ -148,7 +151,7 @@ PACKET_CONDITIONS: tuple[Word[Match], ...] = (
     Word(
         'payload > 0 | payload has "vote" | payload ~ /vote\\d+/',
         "by the transport payload: its size, bytes, a regular expression",
-        _payload,
+        _parse_payload,
         {
             m.PayloadSize: lambda x: f"payload {x.operator} {x.size}",
             m.PayloadHas: lambda x: f"payload has {literal(x.needle)}",

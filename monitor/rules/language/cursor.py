@@ -23,7 +23,7 @@ MAX_LENGTH = 4096
 
 
 _CLOSE = 0.7
-_OTHER_WORDS = {
+_SYNONYMS = {
     "latency": "delay", "slow": "delay", "jitter": "delay", "lag": "delay", "bandwidth": "rate", "throttle": "rate",
     "speed": "rate", "limit": "rate", "lose": "loss", "block": "drop", "cut": "drop", "deny": "drop", "ignore": "drop",
     "discard": "drop", "allow": "accept", "pass": "accept", "repeat": "duplicate", "stop": "pause", "freeze": "pause",
@@ -36,7 +36,7 @@ _OTHER_WORDS = {
 def did_you_mean(word: str, known: Iterable[str]) -> str:
     """Return a hint such as ``; did you mean 'delay'?`` with the closest words, or "" if none is similar."""
     words = list(known)
-    if (other := _OTHER_WORDS.get(word.lower())) in words:
+    if (other := _SYNONYMS.get(word.lower())) in words:
         return f"; did you mean {other!r}?"
     close = difflib.get_close_matches(word, words, 1, _CLOSE) or difflib.get_close_matches(word, words, 3, 0.55)
     return f"; did you mean {' or '.join(map(repr, close))}?" if close else ""
@@ -79,12 +79,13 @@ class Cursor(FilterParser[Match]):
         self.position -= 1
         return super()._single()
 
-    def _scaled(
-        self, units: Mapping[str, Any], what: str, example: str, of_tc: Mapping[str, Any] | None = None
+    def _parse_quantity(
+        self, units: Mapping[str, Any], what: str, example: str, tc_units: Mapping[str, Any] | None = None
     ) -> Decimal:
+        """Parse a number with a unit, and multiply it by the unit's factor. ``tc_units`` are accepted in any case."""
         token = self.expect("number", f"{what} such as {example}")
         if token.unit not in units:
-            if of_tc is not None and (factor := of_tc.get(token.unit.lower())) is not None:
+            if tc_units is not None and (factor := tc_units.get(token.unit.lower())) is not None:
                 return Decimal(token.text) * Decimal(factor)
             wanted = ", ".join(unit or "no unit" for unit in units)
             self.fail(f"expected {what} such as {example} (units: {wanted}), not {token}", token)
@@ -92,24 +93,24 @@ class Cursor(FilterParser[Match]):
 
     def time_ms(self) -> float:
         """Parse a time such as ``50ms``, and return it in milliseconds."""
-        return float(self._scaled(_TIME_MS, "a time", "50ms or 2s", _TC_TIMES))
+        return float(self._parse_quantity(_TIME_MS, "a time", "50ms or 2s", _TC_TIMES))
 
     def byte_count(self) -> int:
         """Parse a number of bytes such as ``64kB``."""
         token = self.here
-        count = self._scaled(BYTES, "a number of bytes", "1000 or 64kB", TC_BYTES)
+        count = self._parse_quantity(BYTES, "a number of bytes", "1000 or 64kB", TC_BYTES)
         if count != int(count):
             self.fail("expected a whole number of bytes", token)
         return int(count)
 
     def kbit_s(self) -> float:
         """Parse a bit rate such as ``10Mbit``, and return it in kbit/s."""
-        return float(self._scaled(_KBIT, "a rate", "512kbit or 10Mbit", _TC_RATES))
+        return float(self._parse_quantity(_KBIT, "a rate", "512kbit or 10Mbit", _TC_RATES))
 
     def share(self) -> float:
         """Parse a percentage, and return it as a number from 0 to 1."""
         token = self.here
-        share = self._scaled({"%": Decimal("0.01")}, "a percentage", "10%")
+        share = self._parse_quantity({"%": Decimal("0.01")}, "a percentage", "10%")
         if share > 1:
             self.fail("expected a percentage from 0% to 100%", token)
         return float(share)
@@ -216,11 +217,11 @@ def hosts(names: Iterable[str] | None, reserved: Collection[str] = ()) -> str:
 def literal(data: bytes) -> str:
     """Format bytes in double quotes."""
     special = {10: "\\n", 13: "\\r", 9: "\\t", 34: '\\"', 92: "\\\\"}
-    out = "".join(special.get(byte) or (chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}") for byte in data)
-    return f'"{out}"'
+    escaped = "".join(special.get(byte) or (chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}") for byte in data)
+    return f'"{escaped}"'
 
 
 def regex(pattern: bytes) -> str:
     """Format a regular expression between slashes."""
     text = pattern.decode("utf-8", "backslashreplace")
-    return "/" + re.sub(r"\\.|/", lambda found: "\\/" if found[0] == "/" else found[0], text, flags=re.DOTALL) + "/"
+    return "/" + re.sub(r"\\.|/", lambda match: "\\/" if match[0] == "/" else match[0], text, flags=re.DOTALL) + "/"

@@ -37,11 +37,12 @@ def _write_text(condition: TextField) -> str:
     return f"{condition.field} {operator} {values[0]}"
 
 
-def _forge(cursor: Cursor, _word: str) -> Action:
+def _parse_forge(cursor: Cursor, _word: str) -> Action:
     token = cursor.expect("name", "a message kind such as MsgTimeoutNow")
     named = [kind for kind in kinds_named(token.text) if kind in KINDS]
     if not named:
         cursor.fail(f"there is no message kind {token.text!r}{did_you_mean(token.text, (*KINDS, *PAPER_NAMES))}", token)
+
     fields: dict[str, Any] = {}
     while cursor.at("term", "index", "log_term", "commit", "reject"):
         name = cursor.take().text
@@ -55,9 +56,10 @@ def _write_forge(forge: Forge) -> str:
     return " ".join([f"forge {forge.kind}", *shown, *(["reject"] if forge.reject else [])])
 
 
-def _replay(cursor: Cursor, _word: str) -> Action:
+def _parse_replay(cursor: Cursor, _word: str) -> Action:
     options = {"last": cursor.whole("a number of messages", 1, 10_000)} if cursor.accept("last") else {}
     cursor.expect_text("when")
+    # The trigger is kept as text. It ends at the first modifier.
     start = cursor.here.column
     while cursor.here.kind != "end" and not cursor.at("@", *MODIFIERS) and not cursor.at_number("%"):
         cursor.take()
@@ -132,13 +134,13 @@ MESSAGE_ACTIONS: tuple[Word[Action], ...] = (
     Word(
         "forge MsgTimeoutNow [term 9] [index 4] [reject] …",
         "sends a forged message, once per link",
-        _forge,
+        _parse_forge,
         {Forge: _write_forge},
     ),
     Word(
         "replay [last 1] when leader changes",
         "lets messages pass and delivers them again each time the trigger fires",
-        _replay,
+        _parse_replay,
         {Replay: _write_replay},
     ),
 )
