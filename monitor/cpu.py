@@ -64,7 +64,7 @@ def quiet_processor(spread: int, allowed: Iterable[int] = _ALLOWED, table: str |
     return quiet[spread % len(quiet)]
 
 
-class Spare:
+class IdleMeter:
     """Measures whether the ``allowed`` CPUs are partly idle. ``enough`` is False before the second call of ``look``.
 
     They are partly idle from the time at which the share of idle time reaches ``enough``, until it falls below
@@ -140,7 +140,7 @@ def raise_priority() -> bool:
     return True
 
 
-class Share:
+class BacklogPriority:
     """Runs the calling thread only on idle CPUs (SCHED_IDLE) unless it has a backlog.
 
     With a backlog, the thread gets a large share of a busy CPU. The recorder thus costs the nodes hardly any time, and

@@ -18,7 +18,7 @@ import orjson
 
 from raftmon.monitor.control.monitor_parts import MonitorParts
 from raftmon.monitor.message_rules.stage import MessageRules
-from raftmon.monitor.message_rules.triggers import Armed, parse_trigger, split_waiting
+from raftmon.monitor.message_rules.triggers import ArmedTrigger, parse_trigger, split_waiting
 from raftmon.monitor.packets.tls_share import ENCRYPTED
 from raftmon.monitor.raft.conformance.tampering import FORGED, REDELIVERED
 from raftmon.monitor.raft.message import RaftMessage
@@ -173,7 +173,7 @@ class Control:
         trigger = parse_trigger(text, self._monitor.names)
         self._check_waiting_rule(rule)
 
-        def add_rule(armed: Armed, item: str | Request) -> None:
+        def add_rule(armed: ArmedTrigger, item: str | Request) -> None:
             try:
                 new_rule = self._with_current_roles(rule_from_item(item, self._ruleset.names))
                 new_rule = new_rule if new_rule.name else dataclasses.replace(new_rule, name=armed.name)
@@ -190,7 +190,7 @@ class Control:
 
         signal_rule = None if rule is None else self._parse_signal_rule(rule)
 
-        def on_fire(armed: Armed) -> None:
+        def on_fire(armed: ArmedTrigger) -> None:
             self._monitor.rules_waiting.pop(armed.name, None)
             if signal_rule is not None:  # on the loop's thread: no rule has to take effect first
                 name = signal_rule.name or armed.name

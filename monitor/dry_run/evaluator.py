@@ -14,7 +14,7 @@ from raftmon.monitor.dry_run.samples import MessageSample, Sample
 from raftmon.monitor.message_rules.bound_rule import KeptMessage
 from raftmon.monitor.message_rules.spliced import message_rules
 from raftmon.monitor.message_rules.stage import MessageRules, PacketAtHand
-from raftmon.monitor.message_rules.triggers import Armed, parse_trigger, split_waiting
+from raftmon.monitor.message_rules.triggers import ArmedTrigger, parse_trigger, split_waiting
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.message import MessageHead
 from raftmon.monitor.rules.actions.kinds import Action, Drop, Forge, Hold, Kill, Pause, RewriteMessage
@@ -110,7 +110,7 @@ class _DryStage(MessageRules):
     @property
     def leader(self) -> str | None:
         """The newest leader, None before the first."""
-        return self._led.node
+        return self._newest_leader.node
 
     def evaluate(self, sample: MessageSample) -> MessageResult:
         """Return what the rules do at a message."""
@@ -223,7 +223,7 @@ class DryRun:
         signals = isinstance(rule.action, Kill | Pause) and rule.action.node not in ("source", "target")
         return signals and rule == Rule(rule.name, ALWAYS, rule.action) and not named_roles(rule, self.names)
 
-    def _fire(self, rule: Rule, _armed: Armed) -> None:
+    def _fire(self, rule: Rule, _armed: ArmedTrigger) -> None:
         if self._acts_at_once(rule):
             self._stage.note_action(rule.name, rule.action)
         else:

@@ -15,7 +15,7 @@ from typing import Any
 
 import orjson
 
-from raftmon.monitor.message_rules.triggers import Armed, Trigger, TriggerWatch, message_seen, parse_trigger
+from raftmon.monitor.message_rules.triggers import ArmedTrigger, Trigger, TriggerWatch, message_seen, parse_trigger
 from raftmon.monitor.raft.message import MessageHead
 from raftmon.monitor.rules.actions.kinds import Forge, Replay
 from raftmon.monitor.rules.conditions import Links, Never, both, either
@@ -84,7 +84,7 @@ class _ReplayBuffer:
     """The messages that a rule delivers again when its trigger fires."""
 
     rule: Rule
-    trigger: Armed
+    trigger: ArmedTrigger
     messages: deque[KeptMessage]
 
 
@@ -129,7 +129,7 @@ class Replays:
         """The number of remembered messages."""
         return sum(len(buffer.messages) for buffer in self._buffers.values())
 
-    def _replay(self, messages: deque[KeptMessage], _armed: Armed) -> None:
+    def _replay(self, messages: deque[KeptMessage], _armed: ArmedTrigger) -> None:
         while messages:
             self._deliver(messages.popleft())
 
@@ -150,7 +150,7 @@ class ForgedElections:
     def __init__(self, watch: TriggerWatch, *, at_once: bool) -> None:
         self._watch = watch
         self._within_ns = _ELECTION_WINDOW_NS if at_once else None
-        self._armed: dict[tuple[str, str], tuple[Rule, Armed]] = {}  # by the rule's name and the target
+        self._armed: dict[tuple[str, str], tuple[Rule, ArmedTrigger]] = {}  # by the rule's name and the target
         self._forged: dict[tuple[str, str], tuple[RuleGate, int]] = {}
 
     def load(self, rules: RuleSet, now_ns: int) -> None:
@@ -180,7 +180,7 @@ class ForgedElections:
         else:
             self._forged[key] = gate, now_ns
 
-    def _on_vote_request(self, key: tuple[str, str], armed: Armed) -> None:
+    def _on_vote_request(self, key: tuple[str, str], armed: ArmedTrigger) -> None:
         """Count a forged MsgTimeoutNow as effective if its receiver asks for votes soon after it."""
         if key in self._forged:
             gate, forged_ns = self._forged.pop(key)

@@ -27,7 +27,7 @@ from raftmon.monitor.message_rules.bound_rule import (
 )
 from raftmon.monitor.message_rules.comments import FieldChange, describe
 from raftmon.monitor.message_rules.interest import kinds_matched
-from raftmon.monitor.message_rules.triggers import Armed, Trigger, TriggerWatch
+from raftmon.monitor.message_rules.triggers import ArmedTrigger, Trigger, TriggerWatch
 from raftmon.monitor.message_rules.user_actions import FATES, SIDE_EFFECTS, collect_actions
 from raftmon.monitor.raft.message import LEADER_KINDS, MessageHead, RaftMessage
 from raftmon.monitor.raft.tracker import NewestLeader
@@ -197,7 +197,7 @@ class MessageRules:
         self._packet = PacketAtHand(0)
         self._acting: RuleGate | None = None  # the rule whose action is being carried out
         self._hosts: tuple[str, ...] = ()
-        self._led = NewestLeader()
+        self._newest_leader = NewestLeader()
         self.on_first_forge: Callable[[str], None] = lambda _kind: None
         self._forged_kinds: set[str] = set()
         self._to_forge: list[tuple[Link, BoundRule]] = []  # until it is possible, and their rules' windows are open
@@ -329,7 +329,7 @@ class MessageRules:
 
     # Methods for the control socket.
 
-    def arm(self, trigger: Trigger, now_ns: int, on_fire: Callable[[Armed], None] | None = None) -> Armed:
+    def arm(self, trigger: Trigger, now_ns: int, on_fire: Callable[[ArmedTrigger], None] | None = None) -> ArmedTrigger:
         """Arm a trigger; then load the rules again. Raises InputError if messages cannot be decoded as they pass."""
         if self._why_not is not None:
             raise InputError(f"triggers wait for single messages, which is impossible here: {self._why_not}")
@@ -384,7 +384,7 @@ class MessageRules:
             return None
 
         if head.kind in LEADER_KINDS and head.term:
-            self._led.heard(link.source, head.term)
+            self._newest_leader.heard(link.source, head.term)
         if self.watch.waiting:
             self.watch.feed(link, head, packet.now_ns)
 
@@ -447,7 +447,7 @@ class MessageRules:
         if not isinstance(action, MessageCall):
             return (action,)
 
-        view = MessageView.of(head, link, self._packet.now_ns, self._led.node)
+        view = MessageView.of(head, link, self._packet.now_ns, self._newest_leader.node)
         try:
             result, assigned = call_with_view(action.function, view)
             if result is None and not assigned:

@@ -221,7 +221,7 @@ _MAX_ARMED = 1000
 
 
 @dataclass(slots=True)
-class Armed:
+class ArmedTrigger:
     """A trigger that waits, or has waited. Times are ns on the monitor's clock.
 
     ``fired_ns`` is the time of the packet that last fired it, and ``fired`` is how often it fired. ``reaction_ns`` is
@@ -231,7 +231,7 @@ class Armed:
     name: str
     trigger: Trigger
     armed_ns: int
-    on_fire: Callable[[Armed], None] | None = None
+    on_fire: Callable[[ArmedTrigger], None] | None = None
     seen: int = 0
     fired_ns: int | None = None
     message: str = ""
@@ -279,8 +279,8 @@ class TriggerWatch:
     """All triggers of a monitor, with the state of the cluster that they need. Feed it only while ``waiting``."""
 
     def __init__(self) -> None:
-        self.armed: dict[str, Armed] = {}
-        self._waiting: list[Armed] = []
+        self.armed: dict[str, ArmedTrigger] = {}
+        self._waiting: list[ArmedTrigger] = []
         self._newest = NewestLeader()
         self._occasion = Occasion()
 
@@ -294,7 +294,7 @@ class TriggerWatch:
         """Whether any trigger waits."""
         return bool(self._waiting)
 
-    def arm(self, trigger: Trigger, now_ns: int, on_fire: Callable[[Armed], None] | None = None) -> Armed:
+    def arm(self, trigger: Trigger, now_ns: int, on_fire: Callable[[ArmedTrigger], None] | None = None) -> ArmedTrigger:
         """Arm a trigger. Raises InputError if too many are already waiting."""
         if len(self._waiting) >= _MAX_ARMED:
             raise InputError(f"{_MAX_ARMED} triggers wait already, the most there can be")
@@ -308,7 +308,7 @@ class TriggerWatch:
         if not self._waiting:  # the state may be outdated, because no message was read while no trigger waited
             self._newest = NewestLeader()
             self._occasion = Occasion()
-        armed = self.armed[f"t{number}"] = Armed(f"t{number}", trigger, now_ns, on_fire)
+        armed = self.armed[f"t{number}"] = ArmedTrigger(f"t{number}", trigger, now_ns, on_fire)
         self._waiting.append(armed)
         return armed
 

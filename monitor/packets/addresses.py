@@ -11,6 +11,7 @@ import ipaddress
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.packets.headers import (
     IPV4_ADDRESSES,
     IPV4_CHECKSUM,
@@ -20,8 +21,6 @@ from raftmon.monitor.packets.headers import (
     is_later_ipv4_fragment,
     locate_transport,
 )
-
-from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.packets.view import ACK, SYN
 from raftmon.setup.topology import Link
 
@@ -48,7 +47,7 @@ class Route:
         return self.arrival != self.delivery
 
 
-class Dialled(NamedTuple):
+class DialledConnection(NamedTuple):
     """A connection between hosts that share an address: the dialling port, and the port that was dialled.
 
     As a port can dial again, ``first`` is the sequence number of the first packet (None if that was not seen).
@@ -197,7 +196,7 @@ class AddressBook:
         """Whether some hosts share an address."""
         return bool(self._shared)
 
-    def undecided(self, data: bytes) -> Dialled | None:
+    def undecided(self, data: bytes) -> DialledConnection | None:
         """Return the packet's connection if it must be settled before ``find`` knows its route."""
         _, protocol = locate_transport(data)
         ports = _ports(data) if address_pair(data) in self._shared and protocol == _TCP else None
@@ -213,9 +212,9 @@ class AddressBook:
         # A SYN with another sequence number opens a new connection, which may be another node's.
         if known is not None and syn_seq in (None, known[0]):
             return None
-        return Dialled(port, dialled, syn_seq)
+        return DialledConnection(port, dialled, syn_seq)
 
-    def settle(self, connection: Dialled, name: str | None) -> None:
+    def settle(self, connection: DialledConnection, name: str | None) -> None:
         """Set the host that dialled a connection. None means none of the hosts."""
         if len(self._dialled) >= _MAX_CONNECTIONS:
             self._dialled.clear()  # they are settled again when needed

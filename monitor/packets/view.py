@@ -19,7 +19,6 @@ from raftmon.monitor.packets.headers import (
     is_ipv4_fragment,
     locate_transport,
 )
-
 from raftmon.setup.topology import Link
 
 ICMP = 1

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.monitor import cpu
-from raftmon.monitor.packets.addresses import AddressBook, Dialled
+from raftmon.monitor.packets.addresses import AddressBook, DialledConnection
 from raftmon.setup.network.nfqueue import QueuedPacket
 
 _MAX_WAITING = 4096  # packets; one more is treated as traffic of no node
@@ -33,9 +33,9 @@ class Dialers:
         self._book = book
         self._owners = owners
         self._post = post
-        self._waiting: dict[Dialled, list[Held]] = {}
+        self._waiting: dict[DialledConnection, list[Held]] = {}
         self._held_count = 0
-        self._lookups: queue.SimpleQueue[Dialled] = queue.SimpleQueue()
+        self._lookups: queue.SimpleQueue[DialledConnection] = queue.SimpleQueue()
         self._thread: threading.Thread | None = None
         self.judge: Callable[[QueuedPacket, bytes], None] = lambda packet, _data: packet.accept()
 
@@ -58,7 +58,7 @@ class Dialers:
     def foresee(self) -> None:
         """Find the nodes of all current connections in advance, so that no packet has to wait. For another thread."""
         names = self._owners.present()
-        self._post(partial(self._resume, [Dialled(*ports, None) for ports in names], names))
+        self._post(partial(self._resume, [DialledConnection(*ports, None) for ports in names], names))
 
     def let_go(self) -> Iterator[QueuedPacket]:
         """Remove and return all waiting packets, because the monitor ends."""
@@ -81,7 +81,7 @@ class Dialers:
             finally:  # the packets must not wait forever after an error
                 self._post(partial(self._resume, connections, names))
 
-    def _resume(self, connections: Collection[Dialled], names: Mapping[tuple[int, int], str | None]) -> None:
+    def _resume(self, connections: Collection[DialledConnection], names: Mapping[tuple[int, int], str | None]) -> None:
         """Store the owners of connections, and evaluate the packets that waited for them."""
         for connection in connections:
             self._book.settle(connection, names.get((connection.port, connection.dialled)))

@@ -11,6 +11,9 @@ import traceback
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 
+from raftmon.monitor.config import MonitorConfig
+from raftmon.monitor.fidelity import MonitorCounters
+from raftmon.monitor.packets.addresses import AddressBook, Route, is_neutral, readdress
 from raftmon.monitor.packets.headers import (
     IPV4_ADDRESSES,
     IPV4_HEADER_BYTES,
@@ -18,10 +21,6 @@ from raftmon.monitor.packets.headers import (
     IPV6_HEADER_BYTES,
     address_pair,
 )
-
-from raftmon.monitor.config import MonitorConfig
-from raftmon.monitor.fidelity import MonitorCounters
-from raftmon.monitor.packets.addresses import AddressBook, Route, is_neutral, readdress
 from raftmon.monitor.packets.tls_share import TlsShare
 from raftmon.monitor.queue.delivery import Delivery
 from raftmon.monitor.queue.dialers import Dialers

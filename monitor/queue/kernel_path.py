@@ -25,9 +25,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from heapq import merge
 from operator import itemgetter
 
-from raftmon.monitor.packets.headers import IPV4_ADDRESSES, IPV4_PAIR_BYTES, IPV4_TOTAL_LENGTH
-
 from raftmon.monitor.packets.addresses import Route
+from raftmon.monitor.packets.headers import IPV4_ADDRESSES, IPV4_PAIR_BYTES, IPV4_TOTAL_LENGTH
 from raftmon.monitor.packets.view import completed
 from raftmon.monitor.recorder.pipe import FRAME_HEAD, Batch, PlainFrame
 from raftmon.monitor.rules.conditions import Address, Dialled, Links, Match, leaves

@@ -59,7 +59,7 @@ class QueueLoop:
         self._has_large_buffer = False  # whether the socket has room for the packets that arrive during a pause
         self._uses_sched_batch = False
         self._is_pinned = False
-        self._idle_cpu = cpu.Spare()
+        self._idle_cpu = cpu.IdleMeter()
 
         self.on_second: Callable[[], None] = lambda: None
         self.on_pass: Callable[[int], None] = lambda _now_ns: None

@@ -50,7 +50,7 @@ class _Partition:
     named: dict[int, tuple[str, Fact]] = field(default_factory=dict)  # term -> leader, and the message that named it
 
 
-class Behind(NamedTuple):
+class LateFollower(NamedTuple):
     """A node in the in-sync set that was sent a committed entry late, and the message that added it to the set."""
 
     partition: str
@@ -61,13 +61,13 @@ class Behind(NamedTuple):
     named_by: Fact
 
 
-class InSync:
+class InSyncTracker:
     """The metadata of each partition. Counts in ``checked`` the leaders and the late followers that were checked."""
 
     def __init__(self, checked: dict[str, int]) -> None:
         self._checked = checked
         self._partitions: dict[str, _Partition] = {}
-        self._behind: list[Behind] = []
+        self._behind: list[LateFollower] = []
 
     def forget(self) -> None:
         """Forget all sets and epochs, because messages are missing and the metadata may have changed."""
@@ -87,9 +87,11 @@ class InSync:
 
         self._checked["in_sync_complete"] += 1
         if message.target in partition.in_sync and len(self._behind) < _MAX_PARTITIONS:
-            self._behind.append(Behind(message.group, message.target, message.term, index, fact, partition.named_by))
+            self._behind.append(
+                LateFollower(message.group, message.target, message.term, index, fact, partition.named_by)
+            )
 
-    def still_behind(self, details: Mapping[str, Any]) -> list[Behind]:
+    def still_behind(self, details: Mapping[str, Any]) -> list[LateFollower]:
         """Return and forget the late followers, except those of partitions that these later metadata change."""
         changed = {*details["pending"], *(change["partition"] for change in details["partitions"])}
         followers = [follower for follower in self._behind if follower.partition not in changed]
@@ -172,7 +174,7 @@ class InvariantChecker:
         self._commits: dict[tuple[int, str], tuple[int, Fact]] = {}
         self.forgotten = 0
         self._entries = 0  # of all groups
-        self._in_sync = InSync(self.checked)
+        self._in_sync = InSyncTracker(self.checked)
         self._undecided: dict[tuple[str, str], Callable[[], None]] = {}
         self._named = len(self._renamed)  # how many names the tables reflect
 

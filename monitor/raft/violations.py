@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftmon.monitor.raft.message import RaftMessage
 
@@ -74,11 +74,11 @@ Fact = tuple[int, int, int, str, str | None, str | None, int, int]
 """Time, packets, kind, source, target and term of a message, and when its connection was opened."""
 
 # The indexes of a Fact's fields. It is a plain tuple, which is faster to create than a named one.
-FACT_TIME_NS = 0
-FACT_KIND = 3
-FACT_SOURCE = 4
-FACT_TARGET = 5
-FACT_OPENED_NS = 7
+FACT_TIME_NS: Final = 0
+FACT_KIND: Final = 3
+FACT_SOURCE: Final = 4
+FACT_TARGET: Final = 5
+FACT_OPENED_NS: Final = 7
 
 
 def fact_of(message: RaftMessage) -> Fact:

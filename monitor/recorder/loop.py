@@ -58,7 +58,7 @@ class _DecodingPolicy:
 
     def __init__(self, board: BoardWriter | None, *, waits: bool) -> None:
         self._board = board if waits else None
-        self._idle_cpu = cpu.Spare(enough=_ENOUGH_IDLE, little=_TOO_LITTLE_IDLE, own_s=time.process_time)
+        self._idle_cpu = cpu.IdleMeter(enough=_ENOUGH_IDLE, little=_TOO_LITTLE_IDLE, own_s=time.process_time)
         self._next_sample_ns = 0
         self.now = self.gives_way = True
 
@@ -86,7 +86,7 @@ def record(
     next_tick = time.monotonic_ns()
     next_report = next_tick + _REPORT_NS
     os.set_blocking(descriptor, True)
-    priority = cpu.Share()
+    priority = cpu.BacklogPriority()
     behind_until_ns = 0
     priority.behind(False)
     policy = _DecodingPolicy(board, waits=waits)

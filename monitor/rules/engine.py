@@ -17,7 +17,7 @@ from dataclasses import replace
 from typing import Any, Protocol
 
 from raftmon.monitor.packets.view import TCP, PacketView
-from raftmon.monitor.rules.actions.decision import ActionEffect, Decision, Order, Scene
+from raftmon.monitor.rules.actions.decision import ActionContext, ActionEffect, Decision, Order
 from raftmon.monitor.rules.actions.effects import bind
 from raftmon.monitor.rules.actions.kinds import Accept, Call, Corrupt, Rewrite
 from raftmon.monitor.rules.conditions import ALWAYS, Age, Always, Dialled, leaves
@@ -67,7 +67,7 @@ class LinkState:
         self.link = link
         self.rng = random.Random(f"{seed}/{link}")
         self.message_rng = random.Random(f"{seed}/{link}/messages")
-        self.scene = Scene(link, self.rng, present, nodes)
+        self.scene = ActionContext(link, self.rng, present, nodes)
         self.order = Order()
         self.connections = ConnectionTable(listening)
         self.rules: tuple[Rule, ...] = ()

@@ -16,7 +16,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from raftmon.monitor.packets.view import TCP, PacketView, repaired
+from raftmon.monitor.packets.headers import IPV6_HEADER_BYTES
+from raftmon.monitor.packets.view import TCP, URG, PacketView, repaired
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,8 +62,14 @@ class EditPolicy(Protocol):
 
 
 MASK = 0xFFFFFFFF
-_END, _NOP, _MSS, _SCALE, _SACK, _TIMESTAMPS = 0, 1, 2, 3, 5, 8
+_END = 0
+_NOP = 1
+_MSS = 2
+_SCALE = 3
+_SACK = 5
+_TIMESTAMPS = 8
 _U32 = struct.Struct("!I")
+_TCP_HEADER_BYTES = 20  # without options
 _MAX_SCALE = 14
 
 
@@ -99,9 +106,10 @@ def parse(packet: bytes) -> OutgoingSegment | None:
     view = PacketView(packet)
     if view.protocol != TCP or view.malformed or view.is_fragment or view.end != len(packet):
         return None
-    options = packet[view.transport_offset + 20 : view.payload_offset]
+
+    options = packet[view.transport_offset + _TCP_HEADER_BYTES : view.payload_offset]
     segment = OutgoingSegment(view.seq or 0, view.ack or 0, view.flags or 0, view.window or 0, view.payload, options)
-    for _, kind, body in _fields(options):
+    for _, kind, body in _parse_options(options):
         if kind == _MSS and len(body) == 2:
             segment.mss = int.from_bytes(body, "big")
         elif kind == _SCALE and len(body) == 1:
@@ -114,28 +122,28 @@ def parse(packet: bytes) -> OutgoingSegment | None:
     return segment
 
 
-def _fields(options: bytes) -> Iterator[tuple[int, int, bytes]]:
+def _parse_options(options: bytes) -> Iterator[tuple[int, int, bytes]]:
     """Yield the offset, kind and content of each TCP option, up to the first that is cut off."""
-    place = 0
-    while place < len(options) and options[place] != _END:
+    offset = 0
+    while offset < len(options) and options[offset] != _END:
         size = 1
-        if options[place] != _NOP:
-            size = options[place + 1] if place + 1 < len(options) else 0
-            if size < 2 or place + size > len(options):
+        if options[offset] != _NOP:
+            size = options[offset + 1] if offset + 1 < len(options) else 0
+            if size < 2 or offset + size > len(options):
                 return
-            yield place, options[place], options[place + 2 : place + size]
-        place += size
+            yield offset, options[offset], options[offset + 2 : offset + size]
+        offset += size
 
 
 def options_with(options: bytes, sack: tuple[tuple[int, int], ...]) -> bytes:
     """Return the options with other SACK blocks, at most as many. The space of missing blocks is filled with NOPs."""
-    out = bytearray(options)
-    for place, kind, body in _fields(options):
+    edited = bytearray(options)
+    for offset, kind, body in _parse_options(options):
         if kind == _SACK:
             blocks = b"".join(struct.pack("!II", left & MASK, right & MASK) for left, right in sack)
-            new = bytes((_SACK, 2 + len(blocks))) + blocks if sack else b""
-            out[place : place + 2 + len(body)] = bytes([_NOP]) * (2 + len(body) - len(new)) + new
-    return bytes(out)
+            option = bytes((_SACK, 2 + len(blocks))) + blocks if sack else b""
+            edited[offset : offset + 2 + len(body)] = bytes([_NOP]) * (2 + len(body) - len(option)) + option
+    return bytes(edited)
 
 
 def stamp_option(stamps: tuple[int, int] | None) -> bytes:
@@ -147,18 +155,18 @@ def build(template: bytes, segment: OutgoingSegment) -> bytes:
     """Return a packet between the ends of ``template`` with the content of ``segment`` and correct checksums."""
     view = PacketView(template)
     start = view.transport_offset
-    header = bytearray(template[start : start + 20])
-    struct.pack_into("!II", header, 4, segment.seq & MASK, segment.ack & MASK)
-    header[12] = (5 + len(segment.options) // 4) << 4
-    header[13] = segment.flags
-    struct.pack_into("!H", header, 14, segment.window)
-    if not segment.flags & 0x20:
-        header[18:20] = b"\0\0"
+    header = bytearray(template[start : start + _TCP_HEADER_BYTES])
+    header_words = (_TCP_HEADER_BYTES + len(segment.options)) // 4
+    after_ports = (segment.seq & MASK, segment.ack & MASK, header_words << 4, segment.flags, segment.window)
+    struct.pack_into("!IIBBH", header, 4, *after_ports)
+    if not segment.flags & URG:
+        header[18:20] = b"\0\0"  # the urgent pointer
+
     packet = bytearray(template[:start] + header + segment.options + segment.payload)
     if view.version == 6:
-        struct.pack_into("!H", packet, 4, len(packet) - 40)
+        struct.pack_into("!H", packet, 4, len(packet) - IPV6_HEADER_BYTES)  # the payload length
     else:
-        struct.pack_into("!H", packet, 2, len(packet))
+        struct.pack_into("!H", packet, 2, len(packet))  # the total length
     return repaired(bytes(packet))
 
 
@@ -238,42 +246,50 @@ class EditMap:
 
         Bytes removed at exactly this position count as received, unless ``least`` is set.
         """
-        original, place = self.base, self.edited_base
+        # The anchors are the same point in both streams: the end of the last edit before the offset.
+        original_anchor = self.base
+        edited_anchor = self.edited_base
         for edit in self.edits:
             if edit.edited > edited or (least and edit.removed and edit.edited == edited):
                 break
             if edit.inserted and edited < edit.edited_end:
                 return edit.original
-            original, place = edit.original + edit.removed, edit.edited_end
-        return original + edited - place
+            original_anchor = edit.original + edit.removed
+            edited_anchor = edit.edited_end
+        return original_anchor + edited - edited_anchor
 
     def to_edited(self, original: int) -> int:
         """Return the edited offset of a byte of the original stream. That of a removed byte is its removal's."""
-        place, at = self.base, self.edited_base
+        # The anchors are the same point in both streams: the end of the last edit before the offset.
+        original_anchor = self.base
+        edited_anchor = self.edited_base
         for edit in self.edits:
             if edit.original > original:
                 break
             if edit.removed and original < edit.original + edit.removed:
                 return edit.edited
-            place, at = edit.original + edit.removed, edit.edited_end
-        return at + original - place
+            original_anchor = edit.original + edit.removed
+            edited_anchor = edit.edited_end
+        return edited_anchor + original - original_anchor
 
     def pieces(self, start: int, end: int) -> list[tuple[int, int, int]]:
         """Return the parts of the original from ``start`` to ``end`` that pass: (from, to, offset when edited)."""
-        found: list[tuple[int, int, int]] = []
-        place, at = self.base, self.edited_base
+        pieces: list[tuple[int, int, int]] = []
+        original_anchor = self.base
+        edited_anchor = self.edited_base
         start = max(start, self.base)
+
+        # Bytes pass between the end of one edit (the anchors) and the next edit. An empty edit marks the end.
         for edit in [*self.edits, AppliedEdit(end, 0)]:
-            first, last = max(start, place), min(end, edit.original)
+            first = max(start, original_anchor)
+            last = min(end, edit.original)
             if first < last:
-                if found and found[-1][1] == first and found[-1][2] + first - found[-1][0] == at + first - place:
-                    found[-1] = (found[-1][0], last, found[-1][2])
-                else:
-                    found.append((first, last, at + first - place))
+                _append_piece(pieces, first, last, edited_anchor + first - original_anchor)
             if edit.original >= end:
                 break
-            place, at = edit.original + edit.removed, edit.edited_end
-        return found
+            original_anchor = edit.original + edit.removed
+            edited_anchor = edit.edited_end
+        return pieces
 
     def acknowledge(self, edited: int) -> None:
         """Forget the edits that are not needed any more, because the receiver has everything before ``edited``."""
@@ -283,13 +299,27 @@ class EditMap:
                 break
             self.edits.pop(0)
             self.owned -= len(edit.inserted)
-            self.base, self.edited_base = edit.original + edit.removed, edit.edited_end
+            self.base = edit.original + edit.removed
+            self.edited_base = edit.edited_end
+
         if self.edits and self.edits[0].inserted and self.edits[0].edited <= edited:
-            edited = self.edits[0].edited
+            edited = self.edits[0].edited  # an insertion is kept until all of it is acknowledged
         if edited > self.edited_base:
-            self.base, self.edited_base = self.base + edited - self.edited_base, edited
+            self.base = self.base + edited - self.edited_base
+            self.edited_base = edited
+
         while self.overwritten and self.overwritten[0][0] + len(self.overwritten[0][1]) <= self.base:
             self.overwritten.popleft()
+
+
+def _append_piece(pieces: list[tuple[int, int, int]], first: int, last: int, edited: int) -> None:
+    """Append a piece, or extend the previous one if the two are adjacent in both streams."""
+    if pieces:
+        previous_first, previous_last, previous_edited = pieces[-1]
+        if previous_last == first and previous_edited + previous_last - previous_first == edited:
+            pieces[-1] = (previous_first, last, previous_edited)
+            return
+    pieces.append((first, last, edited))
 
 
 class Direction:

@@ -39,9 +39,12 @@ from raftmon.monitor.splice.direction import (
 MAX_OWNED = 96 << 20
 """The maximum number of inserted and unacknowledged bytes in one direction."""
 MAX_EDITS = 10_000
-_LAST_RTO_NS = 2_000_000_000
+_MAX_RTO_NS = 2_000_000_000
 _USUAL_SCALE = 7
 """Linux's window scale, if the handshake was not seen. What the receiver drops is sent again."""
+_MIN_MSS = 64
+_ETHERNET_MSS = 1460
+_TIMESTAMP_OPTION_BYTES = 12
 _BURST = 32
 _MAX_IN_FLIGHT = 64 << 10
 """Each segment causes an acknowledgement that the monitor must handle. Without a limit, retransmissions swamp it."""
@@ -55,7 +58,8 @@ class Splicer:
     """
 
     def __init__(self, forth: EditPolicy, back: EditPolicy) -> None:
-        self._ways = (Direction(back), Direction(forth))
+        # Indexed by ``forth``.
+        self._directions = (Direction(back), Direction(forth))
         self.delays_end: Callable[[bool], bool] = lambda _forth: False
         self._withheld_ends: dict[bool, bytes] = {}
         self.closed = False
@@ -65,32 +69,32 @@ class Splicer:
     @property
     def due_ns(self) -> int | None:
         """The time at which ``tick`` should be called, or None."""
-        due = [direction.due_ns for direction in self._ways if direction.due_ns is not None]
+        due = [direction.due_ns for direction in self._directions if direction.due_ns is not None]
         return min(due, default=None)
 
     @property
     def owned(self) -> int:
         """The number of inserted bytes that are not acknowledged yet."""
-        return sum(direction.map.owned for direction in self._ways)
+        return sum(direction.map.owned for direction in self._directions)
 
     def through(self, forth: bool) -> tuple[int, int]:
         """Return the end of the edited stream, with all inserted bytes, and the end of its acknowledged part."""
-        return self._ways[forth].map.edited_next, self._ways[forth].acked
+        return self._directions[forth].map.edited_next, self._directions[forth].acked
 
     def followed_by(self, forth: bool, seq: int) -> bool:
         """Whether a SYN with this sequence number opens a new connection. ``forth``: the first end sent it."""
-        return self.closed or self._ways[forth].first != (seq + 1) & MASK
+        return self.closed or self._directions[forth].first != (seq + 1) & MASK
 
     def has_ended(self, forth: bool) -> bool:
         """Whether nothing can be inserted into a direction any more, after a reset or its FIN."""
-        return self.closed or self._ways[forth].finished
+        return self.closed or self._directions[forth].finished
 
     def insert(self, forth: bool, data: bytes, now_ns: int) -> list[bytes] | None:
         """Insert bytes at the frontier, between two calls of the policy. Returns the packets to send, or None."""
-        direction = self._ways[forth]
+        direction = self._directions[forth]
         if self.closed or direction.finished or direction.template is None or not self._insert(direction, data):
             return None
-        return self._pump(forth, now_ns)
+        return self._send_pending(forth, now_ns)
 
     def is_ending(self, forth: bool) -> bool:
         """Whether a direction's FIN is withheld."""
@@ -108,210 +112,257 @@ class Splicer:
         if self.closed:
             return []
         self.closed = True
-        return [self._make(forth, self._ways[forth].map.edited_next, b"", RST | ACK) for forth in (False, True)]
+        return [
+            self._build_segment(forth, self._directions[forth].map.edited_next, b"", RST | ACK)
+            for forth in (False, True)
+        ]
 
     def tick(self, now_ns: int) -> list[bytes]:
         """Return packets that repeat inserted bytes whose acknowledgement is overdue."""
-        out: list[bytes] = []
+        packets: list[bytes] = []
         for forth in (False, True):
-            direction = self._ways[forth]
+            direction = self._directions[forth]
             if direction.due_ns is not None and now_ns >= direction.due_ns:
                 direction.due_ns = None
                 direction.repeated = direction.acked
                 direction.overdue = direction.sent
-                direction.rto_ns = min(direction.rto_ns * 2, _LAST_RTO_NS)
-                out += self._pump(forth, now_ns, probe=True)
-        return out
+                direction.rto_ns = min(direction.rto_ns * 2, _MAX_RTO_NS)
+                packets += self._send_pending(forth, now_ns, probe=True)
+        return packets
 
     def packet(self, forth: bool, packet: bytes, now_ns: int) -> SplicedPackets:
         """Edit and translate a packet of the connection. Anything but a complete TCP segment passes unchanged."""
         segment = parse(packet)
         if segment is None:
             return SplicedPackets(packet)
-        direction, other = self._ways[forth], self._ways[not forth]
-        self._learn(direction, other, packet, segment)
+
+        direction = self._directions[forth]
+        reverse = self._directions[not forth]
+        self._learn(direction, reverse, packet, segment)
         if segment.flags & SYN:
             return SplicedPackets(packet)
-        new = OutgoingSegment(segment.seq, segment.ack, segment.flags, segment.window, b"", segment.options)
-        needless = self._acknowledgement(direction, other, segment, new, now_ns) if segment.flags & ACK else False
+
+        translated = OutgoingSegment(segment.seq, segment.ack, segment.flags, segment.window, b"", segment.options)
+        is_redundant = (
+            self._translate_ack(direction, reverse, segment, translated, now_ns) if segment.flags & ACK else False
+        )
         if segment.flags & RST:
             self.closed = True
-            self._ways[0].due_ns = self._ways[1].due_ns = None
+            self._directions[0].due_ns = self._directions[1].due_ns = None
             # A reset counts only with the number that the receiver expects: inserted bytes may never reach it.
-            place = direction.offset(segment.seq, direction.map.next)
-            new.seq = direction.number(direction.acked if direction.map.owned else direction.translate(place))
-            return SplicedPackets(packet if not self.edited else build(packet, new))
-        outcome = self._content(forth, packet, segment, new, needless, now_ns)
+            offset = direction.offset(segment.seq, direction.map.next)
+            translated.seq = direction.number(direction.acked if direction.map.owned else direction.translate(offset))
+            return SplicedPackets(packet if not self.edited else build(packet, translated))
+
+        outcome = self._edit_payload(forth, packet, segment, translated, is_redundant, now_ns)
         if self.edited:
-            outcome.extra += self._pump(forth, now_ns) + self._pump(not forth, now_ns)
+            outcome.extra += self._send_pending(forth, now_ns) + self._send_pending(not forth, now_ns)
         return outcome
 
-    def _learn(self, direction: Direction, other: Direction, packet: bytes, segment: OutgoingSegment) -> None:
+    def _learn(self, direction: Direction, reverse: Direction, packet: bytes, segment: OutgoingSegment) -> None:
+        """Note the newest timestamp, and from a direction's first packet its sequence number, scale and MSS."""
         direction.template = packet
         if segment.stamps is not None and (
             direction.stamp is None or (segment.stamps[0] - direction.stamp) & MASK < HALF
         ):
             direction.stamp = segment.stamps[0]
+
         if segment.flags & SYN:
             if direction.first is None:
                 direction.first = (segment.seq + 1) & MASK
                 direction.scale = segment.scale or 0
-                other.mss = max(64, min(segment.mss or DEFAULT_MSS, 1460) - 12)
+                reverse.mss = max(_MIN_MSS, min(segment.mss or DEFAULT_MSS, _ETHERNET_MSS) - _TIMESTAMP_OPTION_BYTES)
                 if segment.scale is None:
-                    other.scale = 0
-                other.right = max(other.right, segment.window)
+                    reverse.scale = 0
+                reverse.right = max(reverse.right, segment.window)
             return
+
         if direction.first is None:  # joined in the middle of the connection: the scale is unknown
             direction.first = segment.seq
             direction.scale = None
-        if other.first is None and segment.flags & ACK:
-            other.first = segment.ack
-            other.scale = None
+        if reverse.first is None and segment.flags & ACK:
+            reverse.first = segment.ack
+            reverse.scale = None
 
-    def _acknowledgement(
-        self, direction: Direction, other: Direction, segment: OutgoingSegment, new: OutgoingSegment, now_ns: int
+    def _translate_ack(
+        self,
+        direction: Direction,
+        reverse: Direction,
+        segment: OutgoingSegment,
+        translated: OutgoingSegment,
+        now_ns: int,
     ) -> bool:
         """Translate what the segment acknowledges. Return whether that has nothing new for the other end."""
-        if other.first is None:
+        if reverse.first is None:
             return False
-        edited = other.offset(segment.ack, other.acked)
-        if edited > other.map.edited_next:  # of bytes that never passed here, which only happens if nothing was edited
-            new.ack = other.number(other.back(edited))
+        edited = reverse.offset(segment.ack, reverse.acked)
+        if edited > reverse.map.edited_next:  # of bytes that never passed here, so nothing was edited
+            translated.ack = reverse.number(reverse.back(edited))
             return False
-        advanced = edited > other.acked
-        if edited < other.acked and not other.confirmed:  # of bytes from before raftmon joined
-            return False
-        if edited >= other.acked:
-            other.confirmed = True
-            scale = _USUAL_SCALE if direction.scale is None else direction.scale
-            other.right = max(other.right, edited + (segment.window << scale))
-            if advanced:
-                other.acked = edited
-                other.rto_ns, other.due_ns = FIRST_RTO_NS, None
-                other.sent = max(other.sent, edited)
-        had = other.sender_acked, other.sender_window
-        other.sender_acked = max(other.sender_acked, other.back(other.acked))
-        window = segment.window
-        if direction.scale is not None and (other.map.edits or other.map.base != other.map.edited_base):
-            span = max(0, other.back(other.right, least=True) - other.sender_acked)
-            window = min(0xFFFF, span >> direction.scale)
-        other.sender_window = window
-        sack = self._blocks(other, segment)
-        other.map.acknowledge(other.acked)
-        new.ack, new.window = other.number(other.sender_acked), window
-        if sack != segment.sack:
-            new.options = options_with(segment.options, sack)
-        bare = not segment.payload and not segment.flags & (FIN | RST)
-        return bare and advanced and not sack and had == (other.sender_acked, other.sender_window)
 
-    def _blocks(self, other: Direction, segment: OutgoingSegment) -> tuple[tuple[int, int], ...]:
+        advanced = edited > reverse.acked
+        if edited < reverse.acked and not reverse.confirmed:  # of bytes from before raftmon joined
+            return False
+        if edited >= reverse.acked:
+            reverse.confirmed = True
+            scale = _USUAL_SCALE if direction.scale is None else direction.scale
+            reverse.right = max(reverse.right, edited + (segment.window << scale))
+            if advanced:
+                reverse.acked = edited
+                reverse.rto_ns = FIRST_RTO_NS
+                reverse.due_ns = None
+                reverse.sent = max(reverse.sent, edited)
+
+        # The other end counts in the original stream, both its acknowledged bytes and its window.
+        last_reported = reverse.sender_acked, reverse.sender_window
+        reverse.sender_acked = max(reverse.sender_acked, reverse.back(reverse.acked))
+        window = segment.window
+        if direction.scale is not None and (reverse.map.edits or reverse.map.base != reverse.map.edited_base):
+            span = max(0, reverse.back(reverse.right, least=True) - reverse.sender_acked)
+            window = min(0xFFFF, span >> direction.scale)
+        reverse.sender_window = window
+
+        sack = self._translate_sack(reverse, segment)
+        reverse.map.acknowledge(reverse.acked)
+        translated.ack = reverse.number(reverse.sender_acked)
+        translated.window = window
+        if sack != segment.sack:
+            translated.options = options_with(segment.options, sack)
+
+        is_bare_ack = not segment.payload and not segment.flags & (FIN | RST)
+        return is_bare_ack and advanced and not sack and last_reported == (reverse.sender_acked, reverse.sender_window)
+
+    def _translate_sack(self, reverse: Direction, segment: OutgoingSegment) -> tuple[tuple[int, int], ...]:
         """Return the SACK blocks in the sender's numbers, without bytes that are missing or already acknowledged."""
         if not segment.sack or not self.edited:
             return segment.sack
-        out = []
+        blocks = []
         for left, right in segment.sack:
-            first, last = other.offset(left, other.acked), other.offset(right, other.acked)
-            if other.acked < first < last <= other.map.edited_next:
-                start, stop = other.back(first), other.back(last, least=True)
+            first = reverse.offset(left, reverse.acked)
+            last = reverse.offset(right, reverse.acked)
+            if reverse.acked < first < last <= reverse.map.edited_next:
+                start = reverse.back(first)
+                stop = reverse.back(last, least=True)
                 if start < stop:
-                    out.append((other.number(start), other.number(stop)))
-        return tuple(out)
+                    blocks.append((reverse.number(start), reverse.number(stop)))
+        return tuple(blocks)
 
-    def _content(
-        self, forth: bool, packet: bytes, segment: OutgoingSegment, new: OutgoingSegment, needless: bool, now_ns: int
+    def _edit_payload(
+        self,
+        forth: bool,
+        packet: bytes,
+        segment: OutgoingSegment,
+        translated: OutgoingSegment,
+        is_redundant: bool,
+        now_ns: int,
     ) -> SplicedPackets:
         """Edit the segment's payload. The policy decides about new bytes, and old ones get the same edits again."""
-        direction = self._ways[forth]
+        direction = self._directions[forth]
         start = direction.offset(segment.seq, direction.map.next)
         end = start + len(segment.payload)
         fin = bool(segment.flags & FIN)
         if not segment.payload and not fin:
-            new.seq = direction.number(direction.translate(start))
-            if needless:
+            translated.seq = direction.number(direction.translate(start))
+            if is_redundant:
                 return SplicedPackets(None)
-            same = (new.seq, new.ack, new.window, new.options) == (
+            is_unchanged = (translated.seq, translated.ack, translated.window, translated.options) == (
                 segment.seq,
                 segment.ack,
                 segment.window,
                 segment.options,
             )
-            return SplicedPackets(packet if same else build(packet, new))
-        if start > direction.map.next:
+            return SplicedPackets(packet if is_unchanged else build(packet, translated))
+
+        if start > direction.map.next:  # after a gap, and the policy needs the bytes in order
             self.dropped += 1
             return SplicedPackets(None)
-        old = end < direction.map.next + fin
+
+        is_retransmission = end < direction.map.next + fin
         if end > direction.map.next and not direction.finished:
             direction.mss = max(direction.mss, len(segment.payload))
-            self._apply(direction, direction.policy.feed(segment.payload[direction.map.next - start :]), end)
+            self._apply_edits(direction, direction.policy.feed(segment.payload[direction.map.next - start :]), end)
         if fin and not direction.finished and self.delays_end(forth):
             self._withheld_ends[forth] = packet
             self.edited = True
             fin = False
         if fin and end == direction.map.next and not direction.finished:
-            self._apply(direction, direction.policy.finish(), end)
+            self._apply_edits(direction, direction.policy.finish(), end)
             direction.finished = True
-            direction.map.keep(1)
+            direction.map.keep(1)  # a FIN takes one sequence number
+
         if not self.edited:
             return SplicedPackets(packet)
         if start < 0 and not direction.confirmed:  # bytes from before the connection was joined were lost
-            earlier = replace(new, flags=new.flags & ~FIN, payload=segment.payload[:-start])
+            earlier = replace(translated, flags=translated.flags & ~FIN, payload=segment.payload[:-start])
             return SplicedPackets(build(packet, earlier))
-        edge = None if self._ways[not forth].scale is None else direction.right
-        packets = self._edited_segment(direction, packet, segment, new, start, end, fin, edge)
-        answer = self._own_acknowledgement(forth, emptied=old and not packets)
-        if not packets and segment.flags & ACK and not needless:  # its acknowledgement must not be lost with it
-            new.seq, new.flags = direction.number(direction.map.edited_next), new.flags & ~(PSH | FIN)
-            packets = [build(packet, new)]
-        return SplicedPackets(packets[0] if packets else None, packets[1:] + answer)
 
-    def _edited_segment(
+        window_edge = None if self._directions[not forth].scale is None else direction.right
+        packets = self._build_passing_parts(direction, packet, segment, translated, start, end, fin, window_edge)
+        own_acks = self._acknowledge_removed(forth, emptied=is_retransmission and not packets)
+        if not packets and segment.flags & ACK and not is_redundant:  # its acknowledgement must not be lost with it
+            translated.seq = direction.number(direction.map.edited_next)
+            translated.flags = translated.flags & ~(PSH | FIN)
+            packets = [build(packet, translated)]
+        return SplicedPackets(packets[0] if packets else None, packets[1:] + own_acks)
+
+    def _build_passing_parts(
         self,
         direction: Direction,
         packet: bytes,
         segment: OutgoingSegment,
-        new: OutgoingSegment,
+        translated: OutgoingSegment,
         start: int,
         end: int,
         fin: bool,
-        edge: int | None,
+        window_edge: int | None,
     ) -> list[bytes]:
         """Return the packets for the parts of the segment that pass. Inserted bytes may have used up the window."""
-        out = []
+        packets = []
         payload = direction.map.apply_overwrites(start, segment.payload)
         pieces = direction.map.pieces(start, end)
-        fin_place = direction.translate(end)
+        fin_offset = direction.translate(end)
         fin = fin and end >= direction.map.base
-        for first, last, place in pieces:
-            if edge is not None and place + last - first > edge and last - first > 1:  # one byte may be a probe
-                last, fin = first + max(0, edge - place), False
+
+        for first, last, edited_offset in pieces:
+            # Cut the part at the end of the window. A single byte may be a window probe, and passes.
+            if window_edge is not None and edited_offset + last - first > window_edge and last - first > 1:
+                last = first + max(0, window_edge - edited_offset)
+                fin = False
                 if last == first:
                     break
-            flags = new.flags & ~FIN
-            if fin and place + last - first == fin_place and last == pieces[-1][1]:
-                flags, fin = flags | FIN, False
-            piece = replace(
-                new, seq=direction.number(place), flags=flags, payload=payload[first - start : last - start]
-            )
-            out.append(packet if piece == segment else build(packet, piece))
-        if fin:
-            out.append(build(packet, replace(new, seq=direction.number(fin_place))))
-        return out
 
-    def _apply(self, direction: Direction, operations: Sequence[Edit], end: int) -> None:
-        for operation in operations:
-            if isinstance(operation, Insert):
-                self._insert(direction, operation.data)
+            flags = translated.flags & ~FIN
+            if fin and edited_offset + last - first == fin_offset and last == pieces[-1][1]:
+                flags = flags | FIN
+                fin = False
+            piece = replace(
+                translated,
+                seq=direction.number(edited_offset),
+                flags=flags,
+                payload=payload[first - start : last - start],
+            )
+            packets.append(packet if piece == segment else build(packet, piece))
+        if fin:
+            packets.append(build(packet, replace(translated, seq=direction.number(fin_offset))))
+        return packets
+
+    def _apply_edits(self, direction: Direction, edits: Sequence[Edit], end: int) -> None:
+        """Apply a policy's edits up to the offset ``end``. Bytes that they do not cover pass unchanged."""
+        for edit in edits:
+            if isinstance(edit, Insert):
+                self._insert(direction, edit.data)
                 continue
-            if isinstance(operation, Overwrite):
+            if isinstance(edit, Overwrite):
                 self.edited = True
-                direction.map.overwrite(operation.data)
+                direction.map.overwrite(edit.data)
                 continue
-            size = min(operation.size, end - direction.map.next)
-            if isinstance(operation, Remove) and size and len(direction.map.edits) < MAX_EDITS:
+
+            size = min(edit.size, end - direction.map.next)
+            if isinstance(edit, Remove) and size and len(direction.map.edits) < MAX_EDITS:
                 self.edited = True
                 direction.map.remove(size)
             else:
-                self.refused += isinstance(operation, Remove) and size > 0
+                self.refused += isinstance(edit, Remove) and size > 0
                 direction.map.keep(size)
         direction.map.keep(end - direction.map.next)
 
@@ -324,54 +375,63 @@ class Splicer:
             direction.map.insert(data)
         return True
 
-    def _own_acknowledgement(self, forth: bool, *, emptied: bool) -> list[bytes]:
+    def _acknowledge_removed(self, forth: bool, *, emptied: bool) -> list[bytes]:
         """Acknowledge removed bytes to the sender, if the receiver has everything before them."""
-        direction, other = self._ways[forth], self._ways[not forth]
-        through = direction.back(direction.acked)
-        if other.template is None or not direction.confirmed:
+        direction = self._directions[forth]
+        reverse = self._directions[not forth]
+        original_acked = direction.back(direction.acked)
+        if reverse.template is None or not direction.confirmed:
             # The connection was joined, and its receiver has not been heard. It gets nothing to acknowledge while
             # bytes are withheld, so a keepalive probe requests its position and window (RFC 9293, 3.8.4).
-            return [self._make(forth, -1, b"", ACK)] if not direction.map.edited_next or direction.map.owned else []
-        if not (through > direction.sender_acked or emptied):
-            return []
-        direction.sender_acked = max(direction.sender_acked, through)
-        direction.map.acknowledge(direction.acked)
-        return [self._make(not forth, other.map.edited_next, b"", ACK)]
+            return (
+                [self._build_segment(forth, -1, b"", ACK)]
+                if not direction.map.edited_next or direction.map.owned
+                else []
+            )
 
-    def _make(self, forth: bool, place: int, data: bytes, flags: int) -> bytes:
+        if not (original_acked > direction.sender_acked or emptied):
+            return []
+        direction.sender_acked = max(direction.sender_acked, original_acked)
+        direction.map.acknowledge(direction.acked)
+        return [self._build_segment(not forth, reverse.map.edited_next, b"", ACK)]
+
+    def _build_segment(self, forth: bool, offset: int, data: bytes, flags: int) -> bytes:
         """Return an own segment, as its sender would have sent it, with the current acknowledgement."""
-        direction, other = self._ways[forth], self._ways[not forth]
+        direction = self._directions[forth]
+        reverse = self._directions[not forth]
         assert direction.template is not None
-        stamps = None if direction.stamp is None else (direction.stamp, other.stamp or 0)
+        stamps = None if direction.stamp is None else (direction.stamp, reverse.stamp or 0)
         segment = OutgoingSegment(
-            direction.number(place),
-            other.number(other.sender_acked),
+            direction.number(offset),
+            reverse.number(reverse.sender_acked),
             flags,
-            other.sender_window,
+            reverse.sender_window,
             data,
             stamp_option(stamps),
         )
         return build(direction.template, segment)
 
-    def _pump(self, forth: bool, now_ns: int, *, probe: bool = False) -> list[bytes]:
+    def _send_pending(self, forth: bool, now_ns: int, *, probe: bool = False) -> list[bytes]:
         """Return packets with inserted bytes, as far as the receiver's window and the limits allow."""
-        direction = self._ways[forth]
+        direction = self._directions[forth]
         if not direction.map.owned or self.closed or direction.template is None:
             return []
 
-        out = self._repeat_inserted(forth) + self._send_inserted(forth)
-        if probe and not out:  # the window is closed: one byte makes the receiver report whether it is open again
+        packets = self._repeat_inserted(forth) + self._send_inserted(forth)
+        if probe and not packets:  # the window is closed: one byte makes the receiver report whether it is open again
             edit = next(edit for edit in direction.map.edits if edit.inserted)
-            at = max(0, direction.acked - edit.edited)
+            offset = max(0, direction.acked - edit.edited)
             if edit.edited <= direction.acked:
-                out.append(self._make(forth, edit.edited + at, edit.inserted[at : at + 1], ACK | PSH))
+                packets.append(
+                    self._build_segment(forth, edit.edited + offset, edit.inserted[offset : offset + 1], ACK | PSH)
+                )
         if direction.due_ns is None:
             direction.due_ns = now_ns + direction.rto_ns
-        return out
+        return packets
 
     def _send_inserted(self, forth: bool) -> list[bytes]:
         """Return packets with inserted bytes that were never sent."""
-        direction = self._ways[forth]
+        direction = self._directions[forth]
         packets: list[bytes] = []
         # Only inserted bytes count: the sender's own pass anyway, and would wait behind a withheld insertion.
         allowance = _MAX_IN_FLIGHT
@@ -398,7 +458,7 @@ class Splicer:
         Insertions behind bytes of the sender have probably arrived. Each is repeated only when the acknowledgements
         stop at it, as after a partial acknowledgement in RFC 6582.
         """
-        direction = self._ways[forth]
+        direction = self._directions[forth]
         packets: list[bytes] = []
         start = direction.acked
 
@@ -417,4 +477,4 @@ class Splicer:
 
     def _make_inserted(self, forth: bool, edit: AppliedEdit, start: int, end: int) -> bytes:
         """Return a segment with the part of an insertion between two offsets of the edited stream."""
-        return self._make(forth, start, edit.inserted[start - edit.edited : end - edit.edited], ACK | PSH)
+        return self._build_segment(forth, start, edit.inserted[start - edit.edited : end - edit.edited], ACK | PSH)

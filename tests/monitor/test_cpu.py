@@ -2,7 +2,7 @@ import os
 import threading
 
 from raftmon.monitor import cpu
-from raftmon.monitor.cpu import Spare, interrupts, quiet_processor
+from raftmon.monitor.cpu import IdleMeter, interrupts, quiet_processor
 from raftmon.monitor.queue.delivery import TaskPool
 from raftmon.monitor.rules.verdict import Task
 from tests.machine import can_raise_priority
@@ -117,7 +117,7 @@ def stat(*idle):
 
 
 def looks(*idle):
-    spare = Spare(stat(*idle), {0, 1})
+    spare = IdleMeter(stat(*idle), {0, 1})
     found = []
     for _ in idle:
         spare.look()
@@ -133,10 +133,10 @@ def test_nothing_is_spare_where_nobody_knows():
     def unreadable():
         raise PermissionError
 
-    spare = Spare(unreadable, {0})
+    spare = IdleMeter(unreadable, {0})
     spare.look()
     assert not spare.enough
-    assert Spare(lambda: "cpu0 1 2 3 4 5 6 7 8\n", {0}).enough is False
+    assert IdleMeter(lambda: "cpu0 1 2 3 4 5 6 7 8\n", {0}).enough is False
 
 
 def on_a_thread(work):
@@ -167,7 +167,7 @@ def test_the_policy_goes_to_batch_and_back_and_the_share_stays():
 def test_a_share_gives_way_and_grows_while_work_waits():
     def work():
         found = []
-        share = cpu.Share()
+        share = cpu.BacklogPriority()
         for behind in (False, True, False):
             share.behind(behind)
             found.append(os.sched_getscheduler(0))
@@ -179,7 +179,7 @@ def test_a_share_gives_way_and_grows_while_work_waits():
 
 def test_who_gives_way_can_be_hurried_by_another():
     def work():
-        share = cpu.Share()
+        share = cpu.BacklogPriority()
         found = [share.hurried]
         share.behind(False)
         found.append(share.hurried)

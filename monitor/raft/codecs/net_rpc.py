@@ -60,7 +60,7 @@ def gob_message(data: bytes | bytearray, place: int, most: int) -> int:
     return start + size if start + size <= len(data) else -1
 
 
-class Continued(Malformed):
+class IncompleteValue(Malformed):
     """A value continues in the next message. gob ends a message after it has defined the type in an interface."""
 
 
@@ -154,7 +154,7 @@ class _Reader:
             self.define(-kind)
             end = self.place
             if end == self.end:
-                raise Continued("a value is cut off after the definition of a type")
+                raise IncompleteValue("a value is cut off after the definition of a type")
             self.unsigned()  # the size of the next part
             self.definitions.append((start, end, self.place))
             start = self.place
@@ -259,7 +259,7 @@ class GobTypes:
         """Return the type name and value of a message, or None if it describes a type. Raises Malformed.
 
         Structs are dicts, by default without the fields that are zero. Slices and arrays are lists, maps are dicts.
-        After ``Continued``, call this again with the next message appended.
+        After ``IncompleteValue``, call this again with the next message appended.
         """
         _, offset = gob_uint(raw, 0, len(raw))
         reader = _Reader(raw, offset, self._types, with_zeros=self._with_zeros)
@@ -399,7 +399,7 @@ class NetRpcTap(CodecTap):
         self._unfinished = b""
         try:
             decoded = self._types.read(raw)
-        except Continued:
+        except IncompleteValue:
             if len(raw) > self.max_message:
                 raise
             self._unfinished = raw

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from raftmon.monitor.raft.group import Group, Known
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.raft.variant import Variant
-from raftmon.monitor.raft.violations import FACT_KIND, FACT_OPENED_NS
+from raftmon.monitor.raft.violations import FACT_KIND, FACT_OPENED_NS, FACT_TIME_NS
 
 
 def shown_entries(group: Group, variant: Variant, node: str) -> Iterator[Known]:
@@ -43,7 +43,7 @@ def _is_same_process(group: Group, known: Known, message: RaftMessage) -> bool:
     """
     running_ns = known.fact[FACT_OPENED_NS]
     if known.fact[FACT_KIND] == "MsgApp" and known.term in group.leaders:
-        running_ns = max(running_ns, group.leaders[known.term][0])
+        running_ns = max(running_ns, group.leaders[known.term][FACT_TIME_NS])
     return message.channel.opened_ns <= running_ns
 
 

@@ -85,7 +85,7 @@ class Spans:
             yield first, last
 
 
-class Missed(NamedTuple):
+class MissedEntries(NamedTuple):
     """Committed entries between ``first`` and ``last`` that a node was never sent, although it was sent later ones.
 
     ``entries`` is their number. ``message`` is the id of the message in which the node acknowledged the latest entry.
@@ -155,7 +155,7 @@ class Coverage:
             node.acked_index = index
             node.ack_message = message
 
-    def snapshot(self, follower: str, index: int) -> Iterator[Missed]:
+    def snapshot(self, follower: str, index: int) -> Iterator[MissedEntries]:
         """Record that a node was sent a snapshot of all entries up to ``index``. Yield what it had missed before."""
         node = self._nodes.setdefault(follower, _Node())
         yield from self._find_missed(follower, node)
@@ -165,12 +165,12 @@ class Coverage:
         """Record that another node uses this name from now on, or that the node has other data."""
         self._nodes.pop(name, None)
 
-    def missed(self) -> Iterator[Missed]:
+    def missed(self) -> Iterator[MissedEntries]:
         """Yield what each node has missed at the end of the recording."""
         for name, node in self._nodes.items():
             yield from self._find_missed(name, node)
 
-    def _find_missed(self, name: str, node: _Node) -> Iterator[Missed]:
+    def _find_missed(self, name: str, node: _Node) -> Iterator[MissedEntries]:
         """Yield the committed entries that a node has acknowledged but was never sent, if there are any."""
         first = (node.known_from or 0) + 1
         last = min(node.acked_index, node.received.last)
@@ -190,7 +190,7 @@ class Coverage:
 
         if spans := list(unsent_entries.within(first, last)):
             count = sum(stop - start + 1 for start, stop in spans)
-            yield Missed(name, first=spans[0][0], last=spans[-1][1], entries=count, message=node.ack_message)
+            yield MissedEntries(name, first=spans[0][0], last=spans[-1][1], entries=count, message=node.ack_message)
 
 
 _MAX_MESSAGES = 5_000_000
@@ -229,7 +229,7 @@ def _feed(
     groups: Mapping[str, Coverage],
     renamed: Mapping[str, str],
     incarnations: Incarnations,
-) -> Iterator[tuple[str, Missed]]:
+) -> Iterator[tuple[str, MissedEntries]]:
     """Pass each group its messages, and yield what a node had missed when it was sent a snapshot."""
     cursor = connection.cursor()
     cursor.row_factory = None
@@ -258,7 +258,7 @@ def _feed(
             group.commits(term, commit)
 
 
-def _violation(connection: sqlite3.Connection, group: str, missed: Missed) -> Violation:
+def _violation(connection: sqlite3.Connection, group: str, missed: MissedEntries) -> Violation:
     """Return the violation, with the append that sent the first missed entry elsewhere and the acknowledgement."""
     first = connection.execute(
         "SELECT * FROM messages WHERE kind = 'MsgApp' AND grp = ? AND first_index <= ? AND last_index >= ? LIMIT 1",

@@ -161,7 +161,7 @@ class NodeActor(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Scene:
+class ActionContext:
     """A link to which an action is bound, and what the action may use there.
 
     ``rng`` is the link's own random stream, ``rule`` the rule's name. ``nodes`` kills and pauses nodes.

@@ -25,7 +25,7 @@ from raftmon.monitor.packets.view import (
     with_payload,
 )
 from raftmon.monitor.rules.actions import kinds
-from raftmon.monitor.rules.actions.decision import ActionEffect, Decision, Scene, node_of
+from raftmon.monitor.rules.actions.decision import ActionContext, ActionEffect, Decision, node_of
 from raftmon.monitor.rules.actions.kinds import MAX_MS, Rate
 from raftmon.monitor.rules.actions.scapy_packets import is_scapy_packet, replace_packet
 from raftmon.monitor.rules.verdict import Verdict
@@ -167,27 +167,27 @@ _STATEFUL = kinds.LossBursts | kinds.Rate
 _MAX_STATES = 64  # of stateful actions that one user function may return
 
 
-def bind(action: kinds.Action, scene: Scene) -> ActionEffect:
+def bind(action: kinds.Action, scene: ActionContext) -> ActionEffect:
     """Return the action as a function on decisions, with its own state for this link."""
     return _BINDERS[type(action)](action, scene)
 
 
-def _stateless(effect: Callable[[Any, Scene, Decision], bool]) -> Callable[[Any, Scene], ActionEffect]:
+def _stateless(effect: Callable[[Any, ActionContext, Decision], bool]) -> Callable[[Any, ActionContext], ActionEffect]:
     """Return the binder of an effect that keeps nothing between two packets."""
     return lambda action, scene: partial(effect, action, scene)
 
 
-def _accept(_action: kinds.Accept, _scene: Scene, decision: Decision) -> bool:
+def _accept(_action: kinds.Accept, _scene: ActionContext, decision: Decision) -> bool:
     decision.ended = True
     return True
 
 
-def _reject(_action: kinds.Reject, scene: Scene, decision: Decision) -> bool:
+def _reject(_action: kinds.Reject, scene: ActionContext, decision: Decision) -> bool:
     decision.inject = refusals(decision.view, scene.present)
     return decision.lose("reject")
 
 
-def _bind_delay(action: kinds.Delay, scene: Scene) -> ActionEffect:
+def _bind_delay(action: kinds.Delay, scene: ActionContext) -> ActionEffect:
     rng = scene.rng
     drawn: list[float] = []
     if action.correlation:
@@ -204,14 +204,14 @@ def _bind_delay(action: kinds.Delay, scene: Scene) -> ActionEffect:
     return apply
 
 
-def _reorder(action: kinds.Reorder, _scene: Scene, decision: Decision) -> bool:
+def _reorder(action: kinds.Reorder, _scene: ActionContext, decision: Decision) -> bool:
     decision.delay_ns += round(action.ms * 1e6)
     decision.keep_order = False
     decision.comments.append(f"reorder, held {action.ms:g} ms")
     return True
 
 
-def _bind_loss_bursts(action: kinds.LossBursts, scene: Scene) -> ActionEffect:
+def _bind_loss_bursts(action: kinds.LossBursts, scene: ActionContext) -> ActionEffect:
     rng = scene.rng
     is_bad = False
 
@@ -225,13 +225,13 @@ def _bind_loss_bursts(action: kinds.LossBursts, scene: Scene) -> ActionEffect:
     return apply
 
 
-def _duplicate(action: kinds.Duplicate, _scene: Scene, decision: Decision) -> bool:
+def _duplicate(action: kinds.Duplicate, _scene: ActionContext, decision: Decision) -> bool:
     decision.duplicates.append((action.copies, round(action.gap_ms * 1e6)))
     decision.comments.append(f"duplicate x{action.copies}")
     return True
 
 
-def _bind_corrupt(action: kinds.Corrupt, scene: Scene) -> ActionEffect:
+def _bind_corrupt(action: kinds.Corrupt, scene: ActionContext) -> ActionEffect:
     rng = scene.rng
 
     def flip(decision: Decision) -> None:
@@ -266,7 +266,7 @@ def _bind_corrupt(action: kinds.Corrupt, scene: Scene) -> ActionEffect:
     return apply
 
 
-def _bind_rate(action: kinds.Rate, _scene: Scene) -> ActionEffect:
+def _bind_rate(action: kinds.Rate, _scene: ActionContext) -> ActionEffect:
     depart_ns = TokenBucket(action).depart_ns
 
     def apply(decision: Decision) -> bool:
@@ -276,7 +276,7 @@ def _bind_rate(action: kinds.Rate, _scene: Scene) -> ActionEffect:
     return apply
 
 
-def _rewrite(action: kinds.Rewrite, _scene: Scene, decision: Decision) -> bool:
+def _rewrite(action: kinds.Rewrite, _scene: ActionContext, decision: Decision) -> bool:
     payload = action.function(decision.payload())
     if payload is None:
         return False
@@ -285,7 +285,7 @@ def _rewrite(action: kinds.Rewrite, _scene: Scene, decision: Decision) -> bool:
     return decision.set_payload(bytes(payload))
 
 
-def _signal(action: kinds.Kill | kinds.Pause, scene: Scene, decision: Decision) -> bool:
+def _signal(action: kinds.Kill | kinds.Pause, scene: ActionContext, decision: Decision) -> bool:
     node = node_of(action, scene.link)
     if scene.nodes is None or not scene.nodes.act(action, node, scene.rule, decision.now_ns):
         return False
@@ -293,14 +293,14 @@ def _signal(action: kinds.Kill | kinds.Pause, scene: Scene, decision: Decision) 
     return True
 
 
-def _record(action: kinds.Mirror | kinds.Unrecorded, _scene: Scene, decision: Decision) -> bool:
+def _record(action: kinds.Mirror | kinds.Unrecorded, _scene: ActionContext, decision: Decision) -> bool:
     decision.record = isinstance(action, kinds.Mirror)
     if decision.record:
         decision.comments.append("mirror")
     return True
 
 
-def _bind_call(action: kinds.Call, scene: Scene) -> ActionEffect:
+def _bind_call(action: kinds.Call, scene: ActionContext) -> ActionEffect:
     states: dict[kinds.Action, ActionEffect] = {}  # a rate or burst that is returned again keeps its state
 
     def effect_of(returned: Any) -> ActionEffect:
@@ -350,7 +350,7 @@ def _list_actions(result: Any) -> Sequence[Any]:
     return items
 
 
-_BINDERS: dict[type[kinds.Action], Callable[[Any, Scene], ActionEffect]] = {
+_BINDERS: dict[type[kinds.Action], Callable[[Any, ActionContext], ActionEffect]] = {
     kinds.Accept: _stateless(_accept),
     kinds.Drop: lambda _action, _scene: lambda decision: decision.lose("drop"),
     kinds.Reject: _stateless(_reject),

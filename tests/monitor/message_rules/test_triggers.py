@@ -9,7 +9,7 @@ import pytest
 
 from raftmon.monitor.message_rules.triggers import (
     TRIGGERS,
-    Armed,
+    ArmedTrigger,
     TriggerWatch,
     TriggerWord,
     of_groups,
@@ -31,7 +31,7 @@ def seen(kind: str, term: int = 2, index: int = 0, entries: int = 0, commit: int
 def fired_at(trigger: str, *messages: tuple[int, str, str, MessageHead]) -> int | None:
     """Which of the messages (at ms, from, to, head) fires it, None where none does."""
     watch = TriggerWatch()
-    told: list[Armed] = []
+    told: list[ArmedTrigger] = []
     watch.arm(parse_trigger(trigger, NAMES), 0, told.append)
     for number, (at_ms, source, target, frame) in enumerate(messages):
         watch.feed(Link(source, target), frame, at_ms * MS)

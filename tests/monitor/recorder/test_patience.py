@@ -49,8 +49,8 @@ class Board(BoardWriter):
 def full_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     """Processors with nothing to spare, and a recorder that keeps its priority and reports to nobody."""
     monkeypatch.setattr(process, "_send_report", lambda recorder, finished: None)
-    monkeypatch.setattr(cpu.Spare, "look", lambda self: None)
-    monkeypatch.setattr(cpu.Share, "behind", lambda self, behind: None)
+    monkeypatch.setattr(cpu.IdleMeter, "look", lambda self: None)
+    monkeypatch.setattr(cpu.BacklogPriority, "behind", lambda self, behind: None)
     monkeypatch.setattr(cpu, "raise_priority", lambda: False)
 
 

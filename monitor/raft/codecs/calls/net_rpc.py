@@ -10,7 +10,7 @@ from typing import Any
 
 from raftmon.monitor.raft.codecs.call_editor import CallEditor, Failure, Piece
 from raftmon.monitor.raft.codecs.framings import UnitProgress
-from raftmon.monitor.raft.codecs.net_rpc import Continued, GobTypes, NetRpcTap, gob_message, gob_uint
+from raftmon.monitor.raft.codecs.net_rpc import GobTypes, IncompleteValue, NetRpcTap, gob_message, gob_uint
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
 _GREETINGS = (b"CONNECT ", b"HTTP/1.0")
@@ -81,7 +81,7 @@ class NetRpcEditor(CallEditor):
     def _read(call: _Call, types: GobTypes, raw: bytes) -> None:
         try:
             value = types.read(raw)
-        except Continued:
+        except IncompleteValue:
             return
         call.start = call.end
         if value is None:

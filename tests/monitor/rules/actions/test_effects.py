@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from raftmon.monitor.packets.view import TCP, UDP, PacketView, transport_sum_is_valid
 from raftmon.monitor.rules.actions import kinds
-from raftmon.monitor.rules.actions.decision import Decision, Order, Scene
+from raftmon.monitor.rules.actions.decision import ActionContext, Decision, Order
 from raftmon.monitor.rules.actions.effects import TokenBucket, bind, draw_delay_ns
 from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.verdict import Copy, Verdict
@@ -23,8 +23,8 @@ LINK = Link("n1", "n2")
 MS = 1_000_000
 
 
-def scene() -> Scene:
-    return Scene(LINK, random.Random(7))
+def scene() -> ActionContext:
+    return ActionContext(LINK, random.Random(7))
 
 
 def apply(action: kinds.Action, data: bytes, now_ns: int = 1) -> Verdict | None:
@@ -111,7 +111,7 @@ def test_corrupt_leaves_the_checksum_wrong_unless_it_repairs(protocol: int, vers
 @given(st.integers(2, 40), st.integers())
 def test_many_flips_never_cancel_out_in_the_sum(bits: int, seed: int) -> None:
     decision = Decision(PacketView(PACKET, LINK, 1))
-    bind(kinds.Corrupt(bits), Scene(LINK, random.Random(seed)))(decision)
+    bind(kinds.Corrupt(bits), ActionContext(LINK, random.Random(seed)))(decision)
     (copy,) = decision.finish(Order()).copies
     assert copy.data is not None
     view = PacketView(copy.data)
