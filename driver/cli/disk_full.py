@@ -21,17 +21,6 @@ _LOOK_S = 1.0
 
 
 @contextlib.contextmanager
-def written_if_room(target: Path) -> Iterator[None]:
-    """Report a full disk that keeps ``target`` from being written, so that what it would hold is printed at least."""
-    try:
-        yield
-    except OSError as error:
-        if not is_full(error):
-            raise
-        say(f"{target} is not written: {error.strerror}")
-
-
-@contextlib.contextmanager
 def until_full(store: Path) -> Iterator[None]:
     """End the block with RaftmonError once the disk of ``store`` is full."""
     with StoreRoom(store) as room:

@@ -1,4 +1,4 @@
-"""What ``raftmon search`` and ``explore`` say of what they found, in the same words."""
+"""Prints the findings of ``raftmon search`` and ``explore`` in one format."""
 
 from __future__ import annotations
 
@@ -8,8 +8,6 @@ from typing import Any
 
 from raftmon.driver.quantities import counted
 from raftmon.driver.search.incidents import Incident
-
-NOT_REPEATABLE = "not repeatable"
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,19 +20,12 @@ class SearchReport:
     interrupted: bool = False
 
 
-def verdict_of(repeatable: bool, bug: str | None) -> str:
-    """``not repeatable``, ``known as BUG`` or ``new``."""
-    if not repeatable:
-        return NOT_REPEATABLE
-    return "new" if bug is None else f"known as {bug}"
-
-
 def headline(schedules: int, seconds: float, states: int, new: int, corpus: object) -> str:
     """Describe how many schedules were executed, and how many states of the cluster the messages showed."""
     rate = schedules / seconds * 60 if seconds else 0.0
-    shown = f"{rate:,.0f}" if rate >= 100 else f"{rate:.1f}"
+    rate_text = f"{rate:,.0f}" if rate >= 100 else f"{rate:.1f}"
     return (
-        f"{counted(schedules, 'schedule')} in {seconds:,.1f} s, {shown} a minute; "
+        f"{counted(schedules, 'schedule')} in {seconds:,.1f} s, {rate_text} a minute; "
         f"{counted(new, 'new state')} on the wire, {states:,} known in {corpus}"
     )
 

@@ -25,7 +25,7 @@ from raftmon.driver.search.faults.recorded import recorded_faults, with_nth_trig
 from raftmon.driver.search.messages.replay import steps_again
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder, check_store, find_run
 from raftmon.driver.trials.oracle import SPARE_S
-from raftmon.driver.trials.pools import judged
+from raftmon.driver.trials.single_run import run_or_raise
 from raftmon.setup.errors import EXIT_INVALID, InputError
 
 
@@ -72,7 +72,7 @@ def main(arguments: argparse.Namespace) -> int:
     how = "by messages" if again is not None else "by time"
     again = again or (dataclasses.replace(config, faults=schedule_text(timed)) if timed else config)
     say(f"{how}: {again.faults}")
-    row = judged(options_of(again), arguments.store, timeout_s=config.duration_s + SPARE_S)
+    row = run_or_raise(options_of(again), arguments.store, timeout_s=config.duration_s + SPARE_S)
     found = differences(folder, RunFolder(Path(row["path"])))
     if arguments.json:
         value = {"path": row["path"], "verdict": row["verdict"], "how": how}

@@ -23,101 +23,107 @@ from typing import Any
 from raftmon.adapters.options import system_option
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
-from raftmon.driver.cli.disk_full import StoreRoom, written_if_room
-from raftmon.driver.cli.findings import (
-    SearchReport,
-)
+from raftmon.driver.cli.disk_full import StoreRoom
+from raftmon.driver.cli.findings import SearchReport
 from raftmon.driver.cli.search_faults import parse_fault_kinds, print_exploration
 from raftmon.driver.cli.search_messages import search_orders
 from raftmon.driver.cli.search_programs import search_programs
 from raftmon.driver.search.api.spec_loader import plays_programs
-from raftmon.driver.search.engine.report import check_scenario_file
+from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES, check_minutes, share_minutes
+from raftmon.driver.search.engine.report import check_scenario_file, written_if_room
 from raftmon.driver.search.faults.config import FaultSearchConfig, trial_config
 from raftmon.driver.search.faults.runner import search_faults
 from raftmon.driver.search.messages.systems import SEARCHED
-from raftmon.monitor.raft.message import KINDS
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, InputError
 
-_MOST_PROCESSES = 64
-_API, _ORDERS, _FAULTS = "api", "orders", "faults"
+_MAX_JOBS = 64
+_API = "api"
+_ORDERS = "orders"
+_FAULTS = "faults"
+
+_API_OPTIONS = ("report", "upgrade_to", "hide")
+_ORDER_OPTIONS = ("copies", "losses", "late", "never", "codec")
+_NOT_FOR_FAULTS = ("copies", "losses", "late", "never", "jobs", "shrink", "output")
 
 
 @command(__doc__)
-def parser(made: CommandParser) -> None:
-    made.add("--system NAME|FILE", "a system of raftmon, or your own .toml or .py file", default="etcd")
-    made.add(
+def parser(options: CommandParser) -> None:
+    options.add("--system NAME|FILE", "a system of raftmon, or your own .toml or .py file", default="etcd")
+    options.add(
         "--only",
         "search in one way: programs over the API, orders of messages, or faults in time (default: each way that the "
         "system supports)",
         choices=(_API, _ORDERS, _FAULTS),
     )
-    made.add("--codec CODEC", "reads your own system's messages: a name or FILE.py", many=True)
-    made.add(
+    options.add("--codec CODEC", "reads your own system's messages: a name or FILE.py", many=True)
+    options.add(
         "--system-option K=V",
         "the adapter's own options: for orders of messages, elections should take seconds, as a schedule does",
         dest="options",
         many=True,
     )
-    made.add("--server SPEC", "its server: etcd@3.5.16, or a path (default: the system's own default)")
-    made.add("--seed N", "of all that is drawn (default: a new one, which is printed)", int)
-    made.add(
+    options.add("--server SPEC", "its server: etcd@3.5.16, or a path (default: the system's own default)")
+    options.add("--seed N", "of all that is drawn (default: a new one, which is printed)", int)
+    options.add(
         "--jobs N",
         "clusters side by side (default: one per CPU, at most 8; two to eight per CPU for programs, at most "
         "16; for orders of messages 1 with --seed)",
         int,
     )
-    made.add("--shrink M", "minutes to make a finding short (default: 1, for a program 3)", float)
-    made.add("-o --output FILE.py", "the scenario file (default: found-SERVER-SEED.py)", Path)
-    made.add(
+    options.add("--shrink M", "minutes to make a finding short (default: 1, for a program 3)", float)
+    options.add("-o --output FILE.py", "the scenario file (default: found-SERVER-SEED.py)", Path)
+    options.add(
         "--upgrade-to SPEC",
         "in programs over the API, nodes are also restarted with this release: the next one, or the previous one",
     )
-    made.add(
+    options.add(
         "--report FILE.md",
         "also write a report for the project's issue tracker about each finding of --only api, with a script that "
         "needs the server and its official client alone, and was run",
         Path,
     )
-    made.add("--fresh", "forget the corpus and the findings of earlier searches")
-    made.share("dask", "json", minutes=10.0)
-    made.add(
+    options.add("--fresh", "forget the corpus and the findings of earlier searches")
+    options.share("dask", "json", minutes=10.0)
+    options.add(
         "--copies SHARE",
         "share of the messages that come once more, late, in a third of the schedules: no TCP connection does that",
         float,
         default=0.0,
     )
-    made.add("--losses SHARE", "share of the messages that are lost", float, default=0.0)
-    made.add(
+    options.add("--losses SHARE", "share of the messages that are lost", float, default=0.0)
+    options.add(
         "--late SHARE",
         "share of the messages that later ones of the same connection overtake; TCP does not do that",
         float,
         default=0.0,
     )
-    made.add("--never KINDS", "kinds of messages that are not copied: MsgReadIndex,MsgApp (default: none)", default="")
-    made.add(
+    options.add(
+        "--never KINDS", "kinds of messages that are not copied: MsgReadIndex,MsgApp (default: none)", default=""
+    )
+    options.add(
         "--faults LIST", "search schedules of faults in time alone, as raftmon explore does: all, or kill-leader,halves"
     )
-    made.add(
+    options.add(
         "--blind",
         "draw every schedule from scratch and learn nothing (as with --seed); with --only api, try no known bug first",
     )
-    made.add("--hide BUG", "a known bug that a search of the API shall find by itself; --blind hides all", many=True)
-    made.add_store()
+    options.add("--hide BUG", "a known bug that a search of the API shall find by itself; --blind hides all", many=True)
+    options.add_store()
 
 
 def main(arguments: argparse.Namespace) -> int:
-    """Search in each way that was chosen, and report what was found; the worst exit status."""
-    _check(arguments)
-    if arguments.output is not None:
-        check_scenario_file(arguments.output)
-    ways = _ways(arguments)
+    """Search in each way that was chosen, and print what was found. Return the worst exit status."""
+    _check_shared_options(arguments)
+    ways = _choose_ways(arguments)
+
     reports: dict[str, SearchReport] = {}
     with StoreRoom(arguments.store) as room:
-        _search_in(ways, arguments, reports)
+        _run_searches(ways, arguments, reports)
         if arguments.output is not None:
             _fill_output(arguments.output, reports)
     if arguments.json and reports:
-        print_json(_joined(reports))
+        print_json(_merge_json(reports))
+
     statuses = [report.status for report in reports.values()]
     if room.full:
         say(f"raftmon search: {room.sentence}")
@@ -125,15 +131,10 @@ def main(arguments: argparse.Namespace) -> int:
     return EXIT_INVALID if EXIT_INVALID in statuses else max(statuses)
 
 
-def _search_in(ways: Sequence[str], arguments: argparse.Namespace, reports: dict[str, SearchReport]) -> None:
-    """Search in one way after the other, and add each report to ``reports``. A signal ends it with those there are.
-
-    If a way takes longer than its share, because it shortens findings, the later ones get less, but at least half.
-    """
-    share, began = arguments.minutes / len(ways), time.monotonic()
-    for number, way in enumerate(ways):
-        left = arguments.minutes - (time.monotonic() - began) / 60
-        minutes = min(share, max(share / 2, left / (len(ways) - number))) if number else share
+def _run_searches(ways: Sequence[str], arguments: argparse.Namespace, reports: dict[str, SearchReport]) -> None:
+    """Search in one way after the other, and add each report to ``reports``. A signal omits the remaining ways."""
+    shares = share_minutes(arguments.minutes, len(ways), time.monotonic)
+    for way, minutes in zip(ways, shares, strict=True):
         if len(ways) > 1:
             say(f"{_NAMES[way]}: {minutes:.3g} minutes")
         try:
@@ -142,6 +143,7 @@ def _search_in(ways: Sequence[str], arguments: argparse.Namespace, reports: dict
             if not reports:
                 raise
             return
+
         if not arguments.json:
             reports[way].show()
         if reports[way].interrupted:
@@ -150,11 +152,11 @@ def _search_in(ways: Sequence[str], arguments: argparse.Namespace, reports: dict
 
 def _search_with_faults(arguments: argparse.Namespace) -> SearchReport:
     """Search with faults in time, on the default cluster and workload of ``raftmon explore``."""
-    misplaced = _given(arguments, _OF_MESSAGES)
+    misplaced = _given_options(arguments, _NOT_FOR_FAULTS)
     if misplaced and (arguments.faults or arguments.only):
         chosen_by = "--faults" if arguments.faults else "--only faults"
         raise InputError(
-            f"--{misplaced[0]} is about orders of messages, and {chosen_by} about faults in time: leave one out"
+            f"{misplaced[0]} is about orders of messages, and {chosen_by} about faults in time: leave one out"
         )
 
     run = trial_config(
@@ -185,33 +187,43 @@ _SEARCHES: Mapping[str, Callable[[argparse.Namespace], SearchReport]] = {
 _NAMES = {_API: "programs over the API", _ORDERS: "orders of messages", _FAULTS: "faults in time"}
 
 
-def _ways(arguments: argparse.Namespace) -> list[str]:
-    """Return the ways to search: the chosen one, that of an option which belongs to one, or all that are supported."""
-    names = ("copies", "losses", "late", "never", "codec", *(() if arguments.only == _API else ("blind",)))
-    of_orders = _given(arguments, names)
-    of_programs = [
-        f"--{name.replace('_', '-')}" for name in ("report", "upgrade_to", "hide") if getattr(arguments, name)
-    ]
-    if of_programs and (of_orders or arguments.faults or arguments.only not in (None, _API)):
-        raise InputError(f"{of_programs[0]} is about programs over the API: use it with --only api")
+def _choose_ways(arguments: argparse.Namespace) -> list[str]:
+    """Return the ways to search: the chosen one, that of an option which belongs to one, or all that are supported.
+
+    Raises InputError if options belong to different ways.
+    """
+    api_options = _given_options(arguments, _API_OPTIONS)
+    order_options = _given_options(arguments, _ORDER_OPTIONS)
+    if arguments.blind and arguments.only != _API:
+        order_options.append("--blind")
+
+    if api_options and (order_options or arguments.faults or arguments.only not in (None, _API)):
+        raise InputError(f"{api_options[0]} is about programs over the API: use it with --only api")
+    if arguments.only in (_API, _ORDERS) and arguments.faults is not None:
+        raise InputError(f"--faults is about faults in time, and --only {arguments.only} is not: leave one out")
+    if arguments.only == _API and order_options:
+        raise InputError(f"{order_options[0]} is about orders of messages, and --only api is not: leave one out")
+
     if arguments.only is not None:
-        if arguments.only != _FAULTS and arguments.faults is not None:
-            raise InputError(f"--faults is about faults in time, and --only {arguments.only} is not: leave one out")
-        if arguments.only == _API and of_orders:
-            raise InputError(f"--{of_orders[0]} is about orders of messages, and --only api is not: leave one out")
         return [arguments.only]
-    if of_programs:
+    if api_options:
         return [_API]
     if arguments.faults is not None:
         return [_FAULTS]
-    if of_orders or arguments.dask is not None:
+    if order_options or arguments.dask is not None:
         return [_ORDERS]
-    if not plays_programs(arguments.system):
-        return [_ORDERS, _FAULTS] if arguments.system in SEARCHED else [_ORDERS]
-    return [_API, *([_ORDERS] if arguments.system in SEARCHED else []), _FAULTS]
+    return _default_ways(arguments.system)
 
 
-def _joined(reports: Mapping[str, SearchReport]) -> dict[str, Any]:
+def _default_ways(system: str) -> list[str]:
+    """Return the ways in which a system is searched if no option selects one."""
+    has_orders = system in SEARCHED
+    if plays_programs(system):
+        return [_API, _ORDERS, _FAULTS] if has_orders else [_API, _FAULTS]
+    return [_ORDERS, _FAULTS] if has_orders else [_ORDERS]
+
+
+def _merge_json(reports: Mapping[str, SearchReport]) -> dict[str, Any]:
     """Return what ``--json`` prints: the fields of one way, the others under their names, and all findings."""
     if len(reports) == 1:
         return next(iter(reports.values())).value
@@ -229,28 +241,23 @@ def _fill_output(output: Path, reports: Mapping[str, SearchReport]) -> None:
     """Copy the first scenario file to ``output``, unless a way has written that file itself."""
     files = [finding["file"] for finding in _list_findings(reports) if "file" in finding]
     if files and not output.exists():
-        with written_if_room(output):
+        with written_if_room(output, say):
             shutil.copyfile(files[0], output)
 
 
-_OF_MESSAGES = ("copies", "losses", "late", "never", "jobs", "shrink", "output")
+def _given_options(arguments: argparse.Namespace, names: tuple[str, ...]) -> list[str]:
+    """Return those of the options whose value is not the default, as ``--NAME``."""
+    options = parser()
+    changed = [name for name in names if getattr(arguments, name) != options.get_default(name)]
+    return [f"--{name.replace('_', '-')}" for name in changed]
 
 
-def _given(arguments: argparse.Namespace, names: tuple[str, ...]) -> list[str]:
-    made = parser()
-    return [name for name in names if getattr(arguments, name) != made.get_default(name)]
-
-
-def _check(arguments: argparse.Namespace) -> None:
-    for name, most in (("minutes", 7 * 24 * 60), ("shrink", 24 * 60)):
-        value = getattr(arguments, name)
-        if value is not None and not 0 < value <= most:
-            raise InputError(f"--{name} is {value:g}: give more than 0 and at most {most}")
-    if arguments.jobs is not None and not 1 <= arguments.jobs <= _MOST_PROCESSES:
-        raise InputError(f"--jobs is {arguments.jobs}: give 1 to {_MOST_PROCESSES}")
-    for name in ("copies", "losses", "late"):
-        if not 0 <= getattr(arguments, name) <= 1:
-            raise InputError(f"--{name} is {getattr(arguments, name):g}: it is a share, 0 to 1")
-    strange = [kind for kind in arguments.never.split(",") if kind and kind not in KINDS]
-    if strange:
-        raise InputError(f"--never {strange[0]}: there is no such kind of message (MsgApp, MsgHeartbeatResp, …)")
+def _check_shared_options(arguments: argparse.Namespace) -> None:
+    """Raise InputError for a wrong option that several ways use, before the first of them takes its time."""
+    check_minutes("--minutes", arguments.minutes)
+    if arguments.shrink is not None:
+        check_minutes("--shrink", arguments.shrink, MAX_SHRINK_MINUTES)
+    if arguments.jobs is not None and not 1 <= arguments.jobs <= _MAX_JOBS:
+        raise InputError(f"--jobs is {arguments.jobs}: give 1 to {_MAX_JOBS}")
+    if arguments.output is not None:
+        check_scenario_file(arguments.output)

@@ -37,9 +37,9 @@ def parser(options: CommandParser) -> None:
 
 
 def main(arguments: argparse.Namespace) -> int:
-    """Shrink it, and say what is left."""
+    """Shrink a run or a scenario file, and print what is left."""
     if str(arguments.run).endswith(".py"):
-        return _steps(arguments)
+        return _shrink_scenario_file(arguments)
 
     config = ShrinkConfig(
         run=arguments.run,
@@ -76,7 +76,8 @@ def _print_shrunk_run(result: ShrinkResult) -> None:
     print(f"{result.path} fails {result.fails} of {result.of}: raftmon reproduce {result.path}")
 
 
-def _steps(arguments: argparse.Namespace) -> int:
+def _shrink_scenario_file(arguments: argparse.Namespace) -> int:
+    """Remove steps from the program or the schedule of messages that a search wrote."""
     target = arguments.output or Path(arguments.run).with_name(f"shrunk-{Path(arguments.run).name}")
     check_scenario_file(target)
     check_store(arguments.store)

@@ -22,8 +22,9 @@ from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.cli.run_options import check_matrix
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.storage.run_folder import check_store
+from raftmon.driver.trials.campaign import workers
 from raftmon.driver.trials.matrix import LISTS, Cell, Matrix, split_list
-from raftmon.driver.trials.pools import Row, workers
+from raftmon.driver.trials.single_run import Row
 from raftmon.driver.trials.sweep import KEEP, csv_text, exit_status, junit, open_sweep, summary_table, write_parquet
 from raftmon.setup.errors import InputError
 

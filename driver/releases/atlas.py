@@ -21,8 +21,8 @@ from raftmon.driver.releases.tables import BAD, GOOD, OPEN, AtlasCell, AtlasRow,
 from raftmon.driver.scenarios.loader import AttemptOutcome, Loaded, by_any_name
 from raftmon.driver.scenarios.runner import to_reproduce
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.trials.campaign import Workers, workers
 from raftmon.driver.trials.matrix import Matrix
-from raftmon.driver.trials.pools import Workers, workers
 from raftmon.driver.trials.sweep import open_sweep
 from raftmon.setup.binaries.servers import cache_folder
 from raftmon.setup.errors import InputError

@@ -12,8 +12,8 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+from raftmon.driver.trials.campaign import LocalWorkers
 from raftmon.driver.trials.matrix import Cell
-from raftmon.driver.trials.pools import LocalWorkers
 
 FEWEST_RUNS = 5
 """With fewer runs of each server, no difference of their outages is significant."""

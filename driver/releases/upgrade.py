@@ -12,8 +12,8 @@ from raftmon.adapters.base import Adapter
 from raftmon.adapters.capabilities import Authentication, Compact, Defragment, Downgrade, Learners, Lease
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
+from raftmon.driver.trials.campaign import LocalWorkers
 from raftmon.driver.trials.matrix import Cell
-from raftmon.driver.trials.pools import LocalWorkers
 from raftmon.driver.workloads.registry import members_of
 from raftmon.setup.binaries.release_numbers import line_of
 from raftmon.setup.binaries.servers import resolve

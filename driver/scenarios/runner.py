@@ -17,8 +17,8 @@ from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, L
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentSettings
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, list_runs
-from raftmon.driver.trials.pools import side_by_side
 from raftmon.driver.trials.repeats import Policy, Repeats
+from raftmon.driver.trials.scheduling import side_by_side
 from raftmon.driver.trials.worker_process import TookTooLong, kept
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID

@@ -1,5 +1,5 @@
-"""Trials: repeat a finding, decide whether it is reproducible, and remove what it does not need.
+"""Trials: run them on workers, repeat them, and remove what a failure does not need.
 
-``repeats`` decides whether a finding is reproducible, ``oracle`` does this for runs, and ``ddmin`` shortens lists
-of steps, faults or rules. ``worker_process`` and ``pools`` run trials elsewhere. ``sweep`` runs a ``matrix`` of them.
+``pool`` keeps workers, locally or on Dask. ``repeats`` decides whether a failure is repeatable, and ``oracle`` does
+this for whole runs. ``shrinker`` makes a failing case smaller. ``sweep`` has ``campaign`` execute a ``matrix`` of runs.
 """

@@ -12,8 +12,8 @@ from typing import Any
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.replay import options_of
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.trials.pools import run_once
 from raftmon.driver.trials.repeats import Policy, Repeats, confirm
+from raftmon.driver.trials.single_run import run_once
 
 SPARE_S = 120.0
 """Time limit of a run, in addition to the clients' work."""

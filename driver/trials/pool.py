@@ -110,6 +110,11 @@ class WorkerPool(Generic[Request, Response]):
                     slot.close_worker()
             self._released.wait_for(lambda: not any(slot.busy for slot in self._slots), wait_s)
 
+    def wait_until_idle(self) -> None:
+        """Wait until no request is executed any more."""
+        with self._released:
+            self._released.wait_for(lambda: not any(slot.busy for slot in self._slots))
+
     def _execute_in(self, slot: _Slot[Request, Response], request: Request, say: Say) -> Response:
         try:
             worker = self._ensure_worker(slot)

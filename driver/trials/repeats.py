@@ -20,11 +20,6 @@ _RISK = 0.1  # of either wrong decision
 _MAX_SEQUENTIAL_REPEATS = 9
 
 
-def shows_again(shown: int, of: int) -> bool:
-    """Whether a finding showed in more than half of its repeats."""
-    return Policy.MAJORITY.accepts(Repeats(shown, of - shown))
-
-
 @dataclass(frozen=True, slots=True)
 class Repeats:
     """The numbers of repeats with the failure (``shown``) and without it (``quiet``)."""

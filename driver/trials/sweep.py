@@ -23,8 +23,9 @@ import orjson
 from rich.table import Table
 
 from raftmon.driver.storage.run_folder import RunFolder, check_name
+from raftmon.driver.trials.campaign import Workers
 from raftmon.driver.trials.matrix import Cell, Matrix
-from raftmon.driver.trials.pools import COLUMNS, Row, Workers
+from raftmon.driver.trials.single_run import COLUMNS, Row
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
 from raftmon.setup.util.format_versions import check_format, keep_copy
 

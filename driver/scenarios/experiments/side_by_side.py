@@ -9,8 +9,9 @@ from pathlib import Path
 
 from raftmon.driver.analysis.results.statistics import Observation, observe
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.trials.campaign import LocalWorkers
 from raftmon.driver.trials.matrix import Cell, Matrix
-from raftmon.driver.trials.pools import LocalWorkers, Row, judged
+from raftmon.driver.trials.single_run import Row, run_or_raise
 from raftmon.driver.trials.sweep import open_sweep
 
 HAOC21 = (
@@ -39,7 +40,7 @@ def observe_systems(
 
     def run_with_name(options: Sequence[str], store: Path, *, timeout_s: float) -> Row:
         system = Path(options[options.index("--system") + 1]).stem
-        return judged(("--name", f"compare-{system}", *options), store, timeout_s=timeout_s)
+        return run_or_raise(("--name", f"compare-{system}", *options), store, timeout_s=timeout_s)
 
     name = f"compare-{matrix.digest}"
     if not resume:

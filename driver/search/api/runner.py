@@ -27,7 +27,7 @@ from raftmon.driver.search.api.worker import ProgramRunner
 from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES, check_minutes
 from raftmon.driver.search.engine.report import check_scenario_file, unused_path, write_scenario_file, written_if_room
 from raftmon.driver.storage.run_folder import RunFolder, check_store
-from raftmon.driver.trials.pools import dask_workers
+from raftmon.driver.trials.campaign import dask_workers
 from raftmon.driver.trials.worker import Say, say_nothing
 from raftmon.setup.binaries.release_numbers import has_fix
 from raftmon.setup.binaries.servers import resolve

@@ -11,8 +11,8 @@ from raftmon.driver.search.engine.loop import Engine
 from raftmon.driver.search.engine.records import Case, Finding, Result, SearchResult
 from raftmon.driver.search.engine.report import check_scenario_file, unused_path, write_scenario_file
 from raftmon.driver.search.engine.search import Search
+from raftmon.driver.trials.campaign import DASK_RETRIES, dask_workers
 from raftmon.driver.trials.pool import WorkerPool
-from raftmon.driver.trials.pools import DASK_RETRIES, dask_workers
 from raftmon.driver.trials.worker import Say, Worker, WorkerSite, say_nothing
 from raftmon.setup.errors import InputError
 

@@ -28,8 +28,8 @@ from raftmon.driver.search.faults.generator import POOL, TRIGGERS, FaultGenerato
 from raftmon.driver.search.faults.search import FaultFinding, FaultSearch, FaultTriage
 from raftmon.driver.search.faults.worker import FaultWorker
 from raftmon.driver.storage.run_folder import check_store
+from raftmon.driver.trials.campaign import dask_workers
 from raftmon.driver.trials.pool import WorkerPool
-from raftmon.driver.trials.pools import dask_workers
 from raftmon.driver.trials.worker import Say, say_nothing
 from raftmon.setup.errors import InputError
 

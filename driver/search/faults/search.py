@@ -30,9 +30,9 @@ from raftmon.driver.search.incidents import NOT_RECOVERED, Incident
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.trials.oracle import Oracle
 from raftmon.driver.trials.pool import WorkerPool
-from raftmon.driver.trials.pools import run_once
 from raftmon.driver.trials.repeats import Policy
 from raftmon.driver.trials.shrinker import Shrinker
+from raftmon.driver.trials.single_run import run_once
 from raftmon.driver.trials.worker import Say
 from raftmon.setup.errors import InputError, RaftmonError
 

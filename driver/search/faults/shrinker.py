@@ -24,8 +24,8 @@ from raftmon.driver.search.faults.recorded import recorded_faults, trigger_varia
 from raftmon.driver.search.faults.reductions import REDUCTIONS, Change, move_faults_early, with_faults
 from raftmon.driver.search.faults.scenario_file import scenario_text, server_spec, steps_of
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder, check_store, find_run
+from raftmon.driver.trials.campaign import dask_workers
 from raftmon.driver.trials.oracle import Oracle, failing_checkers
-from raftmon.driver.trials.pools import dask_workers
 from raftmon.driver.trials.repeats import Policy, Repeats
 from raftmon.driver.trials.shrinker import Shrinker
 from raftmon.driver.trials.worker import Say, say_nothing

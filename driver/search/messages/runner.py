@@ -22,8 +22,8 @@ from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult
 from raftmon.driver.search.messages.systems import Subject, cluster_options, searched_system
 from raftmon.driver.search.messages.worker import MessageWorker
 from raftmon.driver.storage.run_folder import check_store
+from raftmon.driver.trials.campaign import DASK_RETRIES, dask_workers
 from raftmon.driver.trials.pool import WorkerPool
-from raftmon.driver.trials.pools import DASK_RETRIES, dask_workers
 from raftmon.driver.trials.worker import Say, say_nothing
 from raftmon.monitor.raft.message import KINDS
 from raftmon.setup.errors import InputError, is_full

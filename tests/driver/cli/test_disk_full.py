@@ -14,9 +14,11 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli import main, search
-from raftmon.driver.cli.disk_full import StoreRoom, until_full, written_if_room
+from raftmon.driver.cli.console import say
+from raftmon.driver.cli.disk_full import StoreRoom, until_full
 from raftmon.driver.cli.findings import SearchReport
 from raftmon.driver.run.interruption import SIGNALS
+from raftmon.driver.search.engine.report import written_if_room
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, RaftmonError
 
 WHAT_TO_DO = "make room, or give --store a folder on another disk"
@@ -94,6 +96,6 @@ def test_a_search_that_is_interrupted_begins_no_other_way(monkeypatch: pytest.Mo
 
 
 def test_a_file_without_room_is_named_and_the_rest_goes_on(capfd: pytest.CaptureFixture[str]) -> None:
-    with written_if_room(Path("found.py")):
+    with written_if_room(Path("found.py"), say):
         raise OSError(errno.ENOSPC, "No space left on device")
     assert "found.py is not written: No space left on device" in capfd.readouterr().err

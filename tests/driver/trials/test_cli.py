@@ -9,7 +9,7 @@ import pytest
 from raftmon.driver.analysis.results.statistics import Observation
 from raftmon.driver.cli import main
 from raftmon.driver.scenarios.experiments import side_by_side
-from raftmon.driver.trials.pools import COLUMNS
+from raftmon.driver.trials.single_run import COLUMNS
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_a_comparison_goes_on_where_it_was_interrupted(
             raise KeyboardInterrupt
         return {**dict.fromkeys(COLUMNS), "verdict": "valid", "path": f"{store}/{len(begun)}"}
 
-    monkeypatch.setattr(side_by_side, "judged", run)
+    monkeypatch.setattr(side_by_side, "run_or_raise", run)
     monkeypatch.setattr(
         side_by_side, "observe", lambda folder: Observation("valid", 0.0, 0.0, int(folder.path.name), 0, 0)
     )

@@ -1,18 +1,20 @@
 """Runs on Dask workers: what a worker that dies had in hand is done by another, and every run comes back once."""
 
-import itertools
+import contextlib
 import os
 import signal
-import time
+from concurrent.futures import CancelledError, ThreadPoolExecutor
 from pathlib import Path
 
+import psutil
 import pytest
 
 from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.trials.campaign import DaskWorkers
 from raftmon.driver.trials.matrix import Matrix
-from raftmon.driver.trials.pools import DaskWorkers
 from raftmon.driver.trials.sweep import open_sweep
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.waiting import until
 
 MATRIX = Matrix(systems=("memory",), repeat=4, options=("--duration", "1s", "--clients", "2"))
 
@@ -41,18 +43,21 @@ def test_two_workers_one_killed_every_run_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_workers_get_one_task_after_the_other_and_what_fails_is_given_back(tmp_path: Path) -> None:
+def test_what_fails_on_a_worker_is_given_back_and_closing_ends_a_run(tmp_path: Path) -> None:
     pool = DaskWorkers("local:1", lambda _text: None)
-    try:
-        tasks = ((number, (6, number)) for number in (2, 0, 3))
-        ended = {number: future.exception() or future.result() for number, future in pool.stream(divmod, tasks)}
-        assert (ended[2], ended[3]) == ((3, 0), (2, 0))
-        assert isinstance(ended[0], ZeroDivisionError)
-        endless = ((number, (0.05,)) for number in itertools.count())
-        slept = [future.exception() for _, future in pool.stream(time.sleep, endless, 5.0)]  # it ends with its time
-        assert set(slept) == {None}
-    finally:
-        pool.close()
+    with ThreadPoolExecutor(1) as threads, contextlib.closing(pool):
+        row = pool.once(["\0"], tmp_path, timeout_s=60)
+        assert (row["verdict"], row["sentence"]) == ("error", "ValueError: embedded null byte")
+
+        (host,) = map(psutil.Process, pool.client.run(os.getpid).values())
+        options = ["--system", "memory", "--duration", "10m", "--rate", "1"]
+        endless = threads.submit(pool.once, options, tmp_path, timeout_s=900)
+        assert until(host.children, 120)
+        run = host.children()[0]
+
+    assert not run.is_running()
+    with pytest.raises(CancelledError):
+        endless.result()
 
 
 @pytest.mark.slow

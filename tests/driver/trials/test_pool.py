@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.driver.trials.campaign import dask_workers
 from raftmon.driver.trials.pool import WorkerPool
-from raftmon.driver.trials.pools import dask_workers
 from raftmon.driver.trials.sandbox_worker import SandboxWorker
 from raftmon.driver.trials.worker import Say, Worker, WorkerSite
 from raftmon.driver.trials.worker_process import tell

@@ -9,8 +9,9 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.trials.campaign import LocalWorkers
 from raftmon.driver.trials.matrix import Cell, Matrix
-from raftmon.driver.trials.pools import LocalWorkers, row_of
+from raftmon.driver.trials.single_run import row_of
 from raftmon.driver.trials.sweep import csv_text, exit_status, junit, open_sweep
 from raftmon.setup.errors import InputError
 

@@ -11,7 +11,7 @@ import pytest
 from raftmon.driver.search.api.program import program_of
 from raftmon.driver.search.api.worker import ProgramRunner
 from raftmon.driver.search.engine.subject import Subject
-from raftmon.driver.trials.pools import dask_workers
+from raftmon.driver.trials.campaign import dask_workers
 from raftmon.setup.util.waiting import until
 
 

@@ -1,0 +1,198 @@
+"""Executes the runs of a campaign: with threads of this process, or with a ``WorkerPool`` on Dask.
+
+Each run is a process with its own sandbox in both cases. A worker on Dask returns its run as a compressed archive of
+the folder. If a worker dies, the pool repeats its run on another one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import subprocess
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import CancelledError
+from dataclasses import dataclass
+from pathlib import Path
+
+import psutil
+
+from raftmon.driver.analysis.exports.archive import pack, unpack
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.trials.dask_client import connect_dask
+from raftmon.driver.trials.matrix import Cell
+from raftmon.driver.trials.pool import WorkerPool
+from raftmon.driver.trials.scheduling import side_by_side
+from raftmon.driver.trials.single_run import Row, run_once
+from raftmon.driver.trials.worker import Say, Worker, WorkerSite
+from raftmon.setup.errors import InputError, RaftmonError
+
+DASK_RETRIES = 3
+"""How often a request is repeated if its Dask worker dies."""
+_CPUS_PER_RUN = 4
+
+
+class LocalWorkers:
+    """Up to ``jobs`` runs at a time on this machine.
+
+    If a verdict is *unknown* because raftmon itself was too slow during parallel runs, the run is repeated alone. From
+    then on, one run fewer is executed at a time. Parallel runs therefore never cost a verdict. ``say`` gets a message.
+    """
+
+    def __init__(self, jobs: int, say: Callable[[str], None], once: Callable[..., Row] = run_once) -> None:
+        if jobs < 1:
+            raise InputError(f"--jobs is {jobs}: give 1 or more")
+        self.jobs = jobs
+        self._say = say
+        self._once = once
+
+    def run(self, cells: Sequence[Cell], store: Path, timeout_s: float) -> Iterator[tuple[Cell, Row]]:
+        """Yield every cell once with its row, in the order in which the runs end."""
+        return side_by_side(
+            cells,
+            lambda: self.jobs,
+            lambda cell: self._once(cell.options, store, timeout_s=timeout_s),
+            spoiled=self._slow_down_if_disturbed,
+        )
+
+    def _slow_down_if_disturbed(self, cell: Cell, row: Row) -> bool:
+        if row.get("disturbed"):
+            self.jobs = max(1, self.jobs - 1)
+            self._say(f"{cell.key}: disturbed by the runs beside it; {self.jobs} at once from now on")
+        return bool(row.get("disturbed"))
+
+
+@dataclass(frozen=True, slots=True)
+class _RunRequest:
+    """The options of ``raftmon run``, and its time limit."""
+
+    options: tuple[str, ...]
+    timeout_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class _PackedRun:
+    """A run's row, and its folder without node data as a zip file. That is empty if the run left no folder."""
+
+    row: Row
+    archive: bytes = b""
+
+
+class _RunWorker(Worker[_RunRequest, _PackedRun]):
+    """Executes runs on another machine, and keeps nothing of them there."""
+
+    def __init__(self, site: WorkerSite) -> None:
+        self._folder = site.folder
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def execute(self, request: _RunRequest, say: Say) -> _PackedRun:
+        with tempfile.TemporaryDirectory(dir=self._folder) as folder:
+            store = Path(folder, "store")
+            row = run_once(request.options, store, timeout_s=request.timeout_s, on_start=self._remember_process)
+            del row["results"]  # the archive has them
+            if not row["path"]:
+                return _PackedRun(row)
+
+            archive = Path(folder, "run.zip")
+            pack(RunFolder(Path(row["path"])), archive)
+            return _PackedRun(row, archive.read_bytes())
+
+    def kill(self) -> None:
+        if self._process is not None:
+            self._process.terminate()
+
+    def _remember_process(self, process: subprocess.Popen[bytes]) -> None:
+        self._process = process
+
+
+class DaskWorkers:
+    """Executes runs on the workers of a Dask scheduler: ``tcp://HOST:PORT``, or ``local:N`` for N local processes."""
+
+    def __init__(self, where: str, say: Callable[[str], None]) -> None:
+        self._say = say
+        self._connection = contextlib.ExitStack()
+        self.client = self._connection.enter_context(connect_dask(where))
+        self._pool = WorkerPool(_RunWorker, self.count, Path(), dask=self.client, retries=DASK_RETRIES)
+
+    @property
+    def count(self) -> int:
+        """Return the current number of workers, at least 1."""
+        return max(1, len(self.client.nthreads()))
+
+    def run(self, cells: Sequence[Cell], store: Path, timeout_s: float) -> Iterator[tuple[Cell, Row]]:
+        """See ``LocalWorkers``. Each row's ``path`` is the folder into which the run was unpacked in ``store``."""
+        return side_by_side(
+            cells,
+            self._resize_pool,
+            lambda cell: self.once(cell.options, store, timeout_s=timeout_s),
+            spoiled=self._discard_if_disturbed,
+        )
+
+    def once(self, options: Sequence[str], store: Path, *, timeout_s: float) -> Row:
+        """Execute ``run_once`` on a worker, and copy the run's folder into ``store``. Any thread may call this."""
+        try:
+            packed = self._pool.execute(_RunRequest(tuple(options), timeout_s))
+        except CancelledError:
+            raise
+        except Exception as error:  # the failure of one machine does not end a campaign
+            sentence = f"{type(error).__name__}: {error}"
+            return {"verdict": "error", "sentence": sentence, "disturbed": False, "results": None}
+
+        if not packed.archive:
+            return {**packed.row, "results": None}
+        folder = _unpack_run(packed.archive, store)
+        return {**packed.row, "path": str(folder.path), "results": folder.load(RESULTS)}
+
+    def close(self) -> None:
+        """End the runs that are left, disconnect from the scheduler, and end the local workers."""
+        with self._connection:
+            self._pool.cancel()
+            self._pool.close()
+            self._pool.wait_until_idle()  # a busy worker needs the connection to end its run
+
+    def _resize_pool(self) -> int:
+        """Give the pool one worker per worker of Dask, which may join and leave. Return their number."""
+        self._pool.size = self.count
+        return self._pool.size
+
+    def _discard_if_disturbed(self, cell: Cell, row: Row) -> bool:
+        if not row["disturbed"]:
+            return False
+
+        self._say(f"{cell.key}: disturbed by what ran beside it; to be done again alone")
+        if row["path"]:
+            RunFolder(Path(row["path"])).remove()
+        return True
+
+
+Workers = LocalWorkers | DaskWorkers
+
+
+def _unpack_run(archive: bytes, store: Path) -> RunFolder:
+    """Put a worker's zip file into the store. Raises RaftmonError if it does not hold a run."""
+    with tempfile.NamedTemporaryFile(suffix=".zip") as file:
+        file.write(archive)
+        file.flush()
+        try:
+            folder = unpack(Path(file.name), store)
+        except InputError as error:
+            raise RaftmonError(f"a worker sent data that are not a run folder: {error}") from error
+
+    if not folder.is_run:
+        raise RaftmonError("a worker sent data that are not a run folder")
+    return folder
+
+
+@contextlib.contextmanager
+def dask_workers(where: str | None, say: Callable[[str], None]) -> Iterator[DaskWorkers | None]:
+    """Yield Dask's workers if an address is given, else None."""
+    with contextlib.nullcontext() if where is None else contextlib.closing(DaskWorkers(where, say)) as pool:
+        yield pool
+
+
+@contextlib.contextmanager
+def workers(dask: str | None, jobs: int | None, say: Callable[[str], None]) -> Iterator[Workers]:
+    """Yield Dask's workers if an address is given, else threads: ``jobs``, by default one per four cores."""
+    if jobs is None:
+        jobs = max(1, (psutil.cpu_count() or 1) // _CPUS_PER_RUN)
+    with dask_workers(dask, say) as pool:
+        yield pool or LocalWorkers(jobs, say)

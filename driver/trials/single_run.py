@@ -1,0 +1,143 @@
+"""Executes ``raftmon run`` in its own process, and summarizes the results as a row of a table."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from raftmon.setup.errors import EXIT_INTERNAL, RaftmonError
+from raftmon.setup.process.python_child import end_with_parent, how_it_ended, module_command
+
+COLUMNS: dict[str, type] = {
+    "verdict": str,
+    "sentence": str,
+    "exit_status": int,
+    "seconds": float,
+    "ok": int,
+    "fail": int,
+    "info": int,
+    "p50_ms": float,
+    "p99_ms": float,
+    "outage_ms": float,
+    "terms": int,
+    "disturbed": bool,
+    "path": str,
+}
+"""The columns of a run's row, with their types.
+
+``outage_ms`` is the longest time without a successful operation. ``terms`` is the increase of the term from before the
+work to after it. ``disturbed`` is whether the verdict is *unknown* because raftmon itself was too slow. Values are null
+if the run ended before they were known. ``verdict`` is *error* if the run did not return one.
+"""
+
+Row = dict[str, Any]
+
+_GRACE_S = 15.0
+_MAX_ERROR_CHARS = 1000
+
+
+def run_once(
+    options: Sequence[str],
+    store: Path,
+    *,
+    timeout_s: float,
+    on_start: Callable[[subprocess.Popen[bytes]], None] = lambda _process: None,
+) -> Row:
+    """Execute ``raftmon run`` with these options.
+
+    Return the row of ``COLUMNS``, and all of ``results.json`` as ``results``. A run that does not end within
+    ``timeout_s`` seconds gets SIGTERM, and is then killed with all its processes. ``on_start`` gets its process.
+    """
+    command = [*module_command("raftmon.driver.cli"), "run", "--json", "--store", str(store), *options]
+    began = time.monotonic()
+    process = subprocess.Popen(
+        command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True, preexec_fn=end_with_parent
+    )
+    try:
+        on_start(process)
+        output, errors = process.communicate(timeout=timeout_s)
+    except subprocess.TimeoutExpired:
+        output, errors = _terminate(process)
+        errors += f"\nit did not end within {timeout_s:g} s".encode()
+    except BaseException:
+        _terminate(process)
+        raise
+
+    seconds = time.monotonic() - began
+    try:
+        results = orjson.loads(output.splitlines()[-1])
+    except (IndexError, orjson.JSONDecodeError):
+        without_output = f"it {how_it_ended(process.returncode)}, without any output"
+        last_output = errors.decode(errors="replace").strip()[-_MAX_ERROR_CHARS:] or without_output
+        return {
+            **dict.fromkeys(COLUMNS),
+            "verdict": "error",
+            "sentence": last_output,
+            "seconds": round(seconds, 2),
+            "exit_status": process.returncode,
+            "disturbed": False,
+            "results": None,
+        }
+    return {**row_of(results), "exit_status": process.returncode, "seconds": round(seconds, 2), "results": results}
+
+
+def run_or_raise(options: Sequence[str], store: Path, *, timeout_s: float) -> Row:
+    """Return ``run_once``. Raises RaftmonError with the run's last_output output and exit status if it left no folder."""
+    row = run_once(options, store, timeout_s=timeout_s)
+    if row["path"] is None:
+        error = RaftmonError(row["sentence"])
+        error.exit_status = row["exit_status"] or EXIT_INTERNAL
+        raise error
+    return row
+
+
+def _terminate(process: subprocess.Popen[bytes]) -> tuple[bytes, bytes]:
+    """End the run with SIGTERM, then with SIGKILL, which also ends its sandbox. Return its output and errors."""
+    process.send_signal(signal.SIGTERM)
+    try:
+        return process.communicate(timeout=_GRACE_S)
+    except subprocess.TimeoutExpired:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        return process.communicate()
+
+
+def row_of(results: Mapping[str, Any]) -> Row:
+    """Return the row of a run's results. The caller sets ``exit_status`` and ``seconds``."""
+    clients = results.get("clients") or {}
+    monitor = results.get("monitor") or {}
+    outages_ms = [outage.get("ms", 0.0) for outage in results.get("outages") or []]
+
+    # A system without terms reports 0.
+    term_before = (results.get("leader_before") or {}).get("term")
+    term_after = (results.get("leader_after") or {}).get("term")
+
+    return {
+        **dict.fromkeys(COLUMNS),
+        "verdict": "error" if results.get("error") else results.get("valid", "unknown"),
+        "sentence": _worst_sentence(results),
+        **{name: clients.get(name) for name in ("ok", "fail", "info")},
+        **{name: clients.get(f"all_{name}") for name in ("p50_ms", "p99_ms")},
+        "outage_ms": max(outages_ms, default=0.0) if "outages" in results else None,
+        "terms": term_after - term_before if term_before and term_after else None,
+        "disturbed": bool(monitor.get("disturbed")) and results.get("valid") == "unknown",
+        "path": results.get("path"),
+    }
+
+
+def _worst_sentence(results: Mapping[str, Any]) -> str:
+    """Return the sentence to show for a stored run. Each of its sentences begins with a verdict."""
+    sentences: list[str] = results.get("sentences") or [results.get("error") or ""]
+    for verdict in ("invalid", "unknown"):
+        for sentence in sentences:
+            if sentence.startswith(verdict):
+                return sentence
+    return sentences[0]
