@@ -18,10 +18,10 @@ def print_exploration(result: FaultSearchResult) -> None:
     last_trial_s = result.curve[-1][0] if result.curve else 0.0  # ``seconds`` includes the repeats that followed
     print(headline(result.trials, last_trial_s, result.states, result.new, result.corpus))
 
-    for violation in result.found:
+    for violation in result.findings:
         _print_violation(violation)
     print_incidents(result.incidents)
-    if not result.found and not result.incidents:
+    if not result.findings and not result.incidents:
         print("no violation was found")
 
 

@@ -90,7 +90,7 @@ def run_once(
 
 
 def run_or_raise(options: Sequence[str], store: Path, *, timeout_s: float) -> Row:
-    """Return ``run_once``. Raises RaftmonError with the run's last_output output and exit status if it left no folder."""
+    """Return ``run_once``. Raises RaftmonError with the run's last output and exit status if it left no folder."""
     row = run_once(options, store, timeout_s=timeout_s)
     if row["path"] is None:
         error = RaftmonError(row["sentence"])

@@ -115,15 +115,17 @@ class FaultSearchResult:
     states: int
     new: int
     schedules: int
-    found: list[FoundViolation]
+    findings: list[FoundViolation]
     incidents: list[Incident]
     curve: list[tuple[float, int]]
 
     @property
     def exit_status(self) -> int:
         """Return the command's exit status. A history proves a violation even if that does not show again."""
-        return exit_status(has_bug=bool(self.found), is_inconclusive=bool(self.incidents))
+        return exit_status(has_bug=bool(self.findings), is_inconclusive=bool(self.incidents))
 
     def to_json(self) -> dict[str, Any]:
         """Return what ``--json`` prints."""
-        return asdict(self)
+        fields = asdict(self)
+        fields["found"] = fields.pop("findings")
+        return fields

@@ -97,7 +97,7 @@ def run_fault_search(search: FaultSearch, clock: Callable[[], float] = time.mono
         states=len(corpus.states),
         new=len(corpus.states) - states_before,
         schedules=len(corpus.kept),
-        found=search.violations,
+        findings=search.violations,
         incidents=search.incidents,
         curve=corpus.curve,
     )

@@ -130,7 +130,7 @@ def test_a_violation_is_kept_tried_again_and_ends_it(explorer, tmp_path: Path) -
         return {"results": {"checkers": checkers}, "path": str(folder.path)}
 
     search, _, _ = explorer(tmp_path, once, broken=frozenset({"halves", "kill-leader"}))
-    (found,) = explore(search, 1000).found
+    (found,) = explore(search, 1000).findings
     assert "halves" in found.schedule
     assert "kill-leader" in found.schedule
     assert (found.again, found.of) == (2, 5)
@@ -142,7 +142,7 @@ def test_a_violation_is_kept_tried_again_and_ends_it(explorer, tmp_path: Path) -
 
 def test_one_that_never_fails_again_is_still_a_run_that_can_be_looked_at(explorer, tmp_path: Path) -> None:
     search, _, _ = explorer(tmp_path, broken=frozenset({"halves"}))
-    (found,) = explore(search, 1000).found
+    (found,) = explore(search, 1000).findings
     assert found.again == 0
     results = RunFolder(Path(found.path)).load(RESULTS)
     assert results["valid"] == "invalid"
@@ -152,7 +152,7 @@ def test_one_that_never_fails_again_is_still_a_run_that_can_be_looked_at(explore
 def test_it_goes_on_where_it_is_told_to(explorer, tmp_path: Path) -> None:
     search, _, _ = explorer(tmp_path, broken=frozenset({"halves"}))
     result = explore(search, 12, go_on=True)
-    assert len(result.found) == 1  # of its kind
+    assert len(result.findings) == 1  # of its kind
     assert result.trials > 5
 
 
@@ -201,7 +201,7 @@ def test_a_violation_is_shrunk_and_written_as_a_scenario_on_request(explorer, tm
         return {"results": {"checkers": {"register": {"valid": "invalid" if fails else "valid"}}}}
 
     search, _, _ = explorer(tmp_path, once, broken=frozenset({"halves", "kill-leader"}))
-    (violation,) = explore(search, 1000, shrink_minutes=1, output=tmp_path / "bug.py").found
+    (violation,) = explore(search, 1000, shrink_minutes=1, output=tmp_path / "bug.py").findings
     assert (violation.verdict, violation.again) == ("new", 5)
     assert load_scenario(str(tmp_path / "bug.py")).scenario.needs == "halves"
 
