@@ -21,7 +21,7 @@ from raftmon.driver.cli.live_run import carry_out
 from raftmon.driver.search.debugger.commands import commands_help
 from raftmon.driver.search.debugger.console import Desk, PageDesk, Script, Terminal
 from raftmon.driver.search.debugger.runner import SYSTEMS, DebugConfig, plan_session, run_session
-from raftmon.driver.search.messages.systems import Subject
+from raftmon.driver.search.engine.subject import Subject
 
 _PATIENCE_S = 60.0
 """How long a session whose output is captured waits for a page."""

@@ -22,11 +22,11 @@ from raftmon.driver.search.debugger.console import Desk, PageDesk, Terminal
 from raftmon.driver.search.debugger.faults import OwnFaults, check_faults, leave_out, moved, own_time
 from raftmon.driver.search.debugger.session import FAULT, StepSession
 from raftmon.driver.search.debugger.target import LiveWorld, SteppedNetwork, SteppedSystem
+from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.messages.executor import Player
 from raftmon.driver.search.messages.replay import steps_of
 from raftmon.driver.search.messages.scenario_entry import write_played
 from raftmon.driver.search.messages.steps import checked
-from raftmon.driver.search.messages.systems import Subject
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.message_rules.triggers import parse_trigger
 from raftmon.setup.errors import InputError, RaftmonError

@@ -14,11 +14,12 @@ from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.search.debugger.view import NodeView, nodes_now
 from raftmon.driver.search.engine.report import check_scenario_file, write_scenario_file
+from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.messages.adapter_clients import OwnClients
 from raftmon.driver.search.messages.controlled_network import Asked, ControlledNetwork, Start
 from raftmon.driver.search.messages.executor import ScheduleResult
 from raftmon.driver.search.messages.scenario_file import format_scenario
-from raftmon.driver.search.messages.systems import Subject, searched_system
+from raftmon.driver.search.messages.systems import searched_system
 from raftmon.monitor.control.client import TakenMessage, TakenMessages
 from raftmon.monitor.message_rules.triggers import of_groups
 from raftmon.monitor.raft.message import LEADER_KINDS

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.driver.search.engine.report import verdict_of
+from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.incidents import Incident, drop_repeats
-from raftmon.driver.search.messages.systems import Subject
 from raftmon.driver.trials.repeats import Policy, Repeats
 
 POLICY = Policy.MAJORITY

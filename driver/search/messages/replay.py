@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.scenarios.loader import load_scenario
 from raftmon.driver.search.engine.report import write_scenario_file
+from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.messages.records import ClusterRequest, FoundSchedule, Replay
-from raftmon.driver.search.messages.systems import Subject
 from raftmon.driver.search.messages.worker import MessageWorker
 from raftmon.driver.trials.worker import WorkerSite
 from raftmon.setup.errors import InputError

@@ -14,19 +14,20 @@ import psutil
 
 from raftmon.driver.search.corpus import Corpus
 from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES, check_minutes
-from raftmon.driver.search.engine.report import check_scenario_file, exit_status, write_scenario_file
+from raftmon.driver.search.engine.report import check_scenario_file, exit_status, write_scenario_file, written_if_room
+from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.incidents import BROKEN_RULE
 from raftmon.driver.search.messages.generator import Drawn
-from raftmon.driver.search.messages.pool import DaskLanes, Lanes, LocalLanes
+from raftmon.driver.search.messages.lanes import DaskLanes, Lanes, LocalLanes
 from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult, FoundSchedule, StopSignal
-from raftmon.driver.search.messages.systems import Subject, cluster_options, searched_system
+from raftmon.driver.search.messages.systems import cluster_options, searched_system
 from raftmon.driver.search.messages.worker import MessageWorker
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.trials.campaign import DASK_RETRIES, dask_workers
 from raftmon.driver.trials.pool import WorkerPool
 from raftmon.driver.trials.worker import Say, say_nothing
 from raftmon.monitor.raft.message import KINDS
-from raftmon.setup.errors import InputError, is_full
+from raftmon.setup.errors import InputError
 from raftmon.setup.util.temporary_folder import temporary_folder
 
 _MOST_DEFAULT_JOBS = 8
@@ -207,11 +208,6 @@ def _open_lanes(config: MessageSearchConfig, request: ClusterRequest, say: Say) 
 def _save_scenario(finding: FoundSchedule, output: Path, say: Say) -> None:
     """Write a finding's scenario file. If another cluster's finding has taken ``output``, add the seed to the name."""
     file = output.with_stem(f"{output.stem}-{finding.seed}") if output.exists() else output
-    try:
+    with written_if_room(file, say):
         write_scenario_file(finding.scenario, file)
-    except OSError as error:
-        if not is_full(error):
-            raise
-        say(f"{file} is not written: {error.strerror}")  # the finding is still printed
-    else:
         finding.file = file

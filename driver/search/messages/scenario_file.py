@@ -6,8 +6,9 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.driver.scenarios.scenario import BEYOND_TCP, as_name, in_short, scenario_source
+from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.messages.executor import ScheduleResult
-from raftmon.driver.search.messages.systems import Subject, searched_system
+from raftmon.driver.search.messages.systems import searched_system
 from raftmon.setup.plugins.registry import seen_from
 
 

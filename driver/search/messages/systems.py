@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
-from pathlib import Path
-from typing import Any
+from dataclasses import replace
 
 from raftmon.adapters.declarations import SearchedSystem
 from raftmon.adapters.hooks import CRASH, hooks
 from raftmon.adapters.registry import SYSTEMS, system_kind, with_server
 from raftmon.driver.run.cluster.options import ClusterOptions, spoken_codec
+from raftmon.driver.search.engine.subject import Subject
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file, whole_path
 
@@ -53,26 +52,6 @@ def _describe_adapter_file(file: str, codecs: Iterable[str]) -> SearchedSystem:
     if isinstance(survives, tuple | list) and CRASH not in survives:
         return replace(row, crashes=False)
     return row
-
-
-@dataclass(frozen=True, slots=True)
-class Subject:
-    """The system to search: its name or file, its server as the user gave it, the adapter's options, and its codecs."""
-
-    system: str
-    server: str | None = None
-    options: Mapping[str, Any] = field(default_factory=dict)
-    codecs: tuple[str, ...] = ()
-
-    @property
-    def name(self) -> str:
-        """Return the server as the user gave it, or the system, for messages and file names."""
-        return Path(self.server or self.system).name.removesuffix(".py").removesuffix(".toml")
-
-    @property
-    def affected(self) -> str:
-        """Return the version for a scenario file. Empty for an adapter file without a server."""
-        return self.server or ("" if is_file(self.system) else self.system)
 
 
 def cluster_options(subject: Subject, seed: int) -> ClusterOptions:

@@ -9,11 +9,11 @@ import time
 from typing import Any
 
 from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.messages.controlled_network import Asked, Start
 from raftmon.driver.search.messages.executor import Player
 from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult
 from raftmon.driver.search.messages.search import MessageSearch
-from raftmon.driver.search.messages.systems import Subject
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.setup.errors import RaftmonError
 

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from raftmon.driver.run.cluster.cluster import ClusterOptions
+from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.messages import worker
-from raftmon.driver.search.messages.pool import DaskLanes, LocalLanes
+from raftmon.driver.search.messages.lanes import DaskLanes, LocalLanes
 from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult, FoundSchedule, StopSignal
-from raftmon.driver.search.messages.systems import Subject
 from raftmon.driver.trials.pool import WorkerPool, WorkerSite
 from raftmon.setup.errors import RaftmonError
 
