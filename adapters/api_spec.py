@@ -198,13 +198,14 @@ class Api:
 
     def leads(self, adapter: Adapter, host: Host) -> tuple[bool, int]:
         """Return whether the node reports itself as the leader, and its term."""
-        found = adapter.leadership(host, 1.0) if isinstance(adapter, Leader) else None
-        return (False, 0) if found is None else (found.leads, found.term)
+        leadership = adapter.leadership(host, 1.0) if isinstance(adapter, Leader) else None
+        return (False, 0) if leadership is None else (leadership.leads, leadership.term)
 
     def operate(self, operation: str, host: Host, hosts: Sequence[Host]) -> None:
         """Carry out one of ``operations`` at a node. By default there is only ``transfer``: another node leads."""
-        leader = next(one for one in hosts if self.leads(self.adapter, one)[0])
-        self.adapter.move_leader(leader, next(one for one in hosts if one != leader), _MOVE_S)
+        leader = next(node for node in hosts if self.leads(self.adapter, node)[0])
+        successor = next(node for node in hosts if node != leader)
+        self.adapter.move_leader(leader, successor, _MOVE_S)
 
     def alarms(self, host: Host) -> Iterable[str]:
         """Return the alarms that the system itself reports about its data."""
@@ -232,8 +233,8 @@ class Api:
 
     def copied(self, state: State) -> State:
         """Return a deep copy of a state. It may be shallow if ``model`` changes a state only by new values."""
-        found: State = orjson.loads(orjson.dumps(state))
-        return found
+        copy: State = orjson.loads(orjson.dumps(state))
+        return copy
 
     def fill(self, state: State, request: str, arguments: Arguments, number: int) -> Arguments:
         """Return arguments with a meaning ("the right version") as values. ``number`` is that of the request."""

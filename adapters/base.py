@@ -48,16 +48,19 @@ class NodeCommand:
 
     def __post_init__(self) -> None:
         """Convert paths and numbers to text. Raises InputError for an invalid ``argv``, or name of a program."""
-        for what, words in (("argv", self.argv), *self.beside.items()):
+        for label, words in (("argv", self.argv), *self.beside.items()):
             if isinstance(words, str | bytes) or not isinstance(words, Sequence) or not words:
                 raise InputError(
-                    f"NodeCommand: {what} is {words!r}: give the program and its arguments as a list, "
+                    f"NodeCommand: {label} is {words!r}: give the program and its arguments as a list, "
                     '["my-server", "--port", "7000"]'
                 )
+
+        # The class is frozen, so plain assignments would fail.
         object.__setattr__(self, "argv", tuple(map(str, self.argv)))
         object.__setattr__(self, "data", Path(self.data))
         object.__setattr__(self, "env", {name: str(value) for name, value in self.env.items()})
         object.__setattr__(self, "beside", {name: tuple(map(str, words)) for name, words in self.beside.items()})
+
         for name in self.beside:
             if not _PROGRAM.fullmatch(name) or name == "stdout":
                 raise InputError(f"NodeCommand: beside has a program {name!r}: name it with letters, digits, - and _")

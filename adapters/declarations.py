@@ -49,16 +49,16 @@ class SearchedSystem:
 
     def take(self, cluster: Any) -> Any:
         """Return the ``ControlledNetwork`` of this cluster."""
-        return _loaded(self.network)(cluster)
+        return _resolve(self.network)(cluster)
 
     def drawn(self, *arguments: Any) -> Any:
         """Return a program, drawn by ``program`` with these arguments."""
-        return _loaded(self.program)(*arguments)
+        return _resolve(self.program)(*arguments)
 
 
-def _loaded(place: Callable[..., Any] | str) -> Callable[..., Any]:
-    found: Callable[..., Any] = by_name(place) if isinstance(place, str) else place
-    return found
+def _resolve(reference: Callable[..., Any] | str) -> Callable[..., Any]:
+    function: Callable[..., Any] = by_name(reference) if isinstance(reference, str) else reference
+    return function
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,4 +102,4 @@ class SystemKind:
 
     def load(self) -> Callable[..., Any]:
         """Return the adapter's class."""
-        return _loaded(self.adapter)
+        return _resolve(self.adapter)

@@ -10,10 +10,13 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any
 
-CRASH, CRASH_OF_MOST, POWER_CUT = "crash", "crash-of-most", "power-cut"
+CRASH = "crash"
+CRASH_OF_MOST = "crash-of-most"
+POWER_CUT = "power-cut"
 SURVIVES = (CRASH, CRASH_OF_MOST, POWER_CUT)
 """What a replicated system with a log on disk survives without help."""
-DAMAGE, UNCLEAR = "damage", "unclear"
+DAMAGE = "damage"
+UNCLEAR = "unclear"
 """Other faults: nodes may stop permanently, or it is unknown whether the system has to survive them."""
 LOCAL_READS = "local-reads"
 """The checker that replaces ``register`` in the ``promises`` of a system whose reads may be stale."""
@@ -83,8 +86,8 @@ class AdapterHooks:
 
 def hooks(adapter: object) -> AdapterHooks:
     """Return the adapter's hooks, with defaults for those that it lacks."""
-    found = {hook.name: getattr(adapter, hook.name) for hook in fields(AdapterHooks) if hasattr(adapter, hook.name)}
-    return AdapterHooks(**found)
+    defined = {hook.name: getattr(adapter, hook.name) for hook in fields(AdapterHooks) if hasattr(adapter, hook.name)}
+    return AdapterHooks(**defined)
 
 
 def nodes_needed(adapter: object) -> bool:

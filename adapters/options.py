@@ -28,14 +28,14 @@ class Options:
         value = self._given.pop(name, None)
         return default if value is None else value
 
-    def _refuse(self, name: str, value: Any, wanted: str) -> InputError:
+    def _make_error(self, name: str, value: Any, wanted: str) -> InputError:
         return InputError(f"option {name} of the system {self._system} is {value!r}: give {wanted}")
 
     def text(self, name: str, default: str | None) -> str | None:
         """Return a string."""
         value = self._take(name, default)
         if value is not None and not isinstance(value, str):
-            raise self._refuse(name, value, "a text")
+            raise self._make_error(name, value, "a text")
         return value
 
     def number(self, name: str, default: float | None, *, least: float = 0, most: float = 1e9) -> float | int | None:
@@ -43,12 +43,14 @@ class Options:
         value = self._take(name, default)
         if value is None:
             return None
+
         try:
             number = float(value)
         except (TypeError, ValueError):
             number = math.nan
         if not least <= number <= most:
-            raise self._refuse(name, value, f"a number from {least:g} to {most:g}")
+            raise self._make_error(name, value, f"a number from {least:g} to {most:g}")
+
         return int(number) if number.is_integer() else number
 
     def flag(self, name: str, default: bool | None) -> bool | None:
@@ -57,14 +59,14 @@ class Options:
         if isinstance(value, str) and value.lower() in _FLAGS:
             return _FLAGS[value.lower()]
         if value is not None and not isinstance(value, bool):
-            raise self._refuse(name, value, "true or false")
+            raise self._make_error(name, value, "true or false")
         return value
 
     def choice(self, name: str, *words: str) -> str:
         """Return one of these words, by default the first."""
         value = self._take(name, words[0])
         if value not in words:
-            raise self._refuse(name, value, " or ".join(words))
+            raise self._make_error(name, value, " or ".join(words))
         return str(value)
 
     def words(self, name: str) -> tuple[str, ...]:
@@ -73,7 +75,7 @@ class Options:
         if isinstance(value, str):
             return tuple(word.strip() for word in value.split(",") if word.strip())
         if not isinstance(value, list | tuple) or not all(isinstance(word, str) for word in value):
-            raise self._refuse(name, value, "a list of texts")
+            raise self._make_error(name, value, "a list of texts")
         return tuple(value)
 
     def done(self) -> None:
@@ -97,11 +99,11 @@ def system_option(text: str) -> tuple[str, Any]:
 
 def program(given: str | None, name: str, system: str) -> str:
     """Return the path of a node's program: that of the option ``server``, else ``name`` on PATH. Raises InputError."""
-    found = shutil.which(given or name)
-    if found is None:
-        why = f"{given!r} is no program that can be run" if given else f"there is no {name} on PATH"
-        raise InputError(f"{why}: run `raftmon servers install {system}`, or give --server a path")
-    return found
+    path = shutil.which(given or name)
+    if path is None:
+        reason = f"{given!r} is no program that can be run" if given else f"there is no {name} on PATH"
+        raise InputError(f"{reason}: run `raftmon servers install {system}`, or give --server a path")
+    return path
 
 
 def configured(folder: Path, name: str, settings: Mapping[str, Any]) -> str:

@@ -21,13 +21,13 @@ from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host
 from raftmon.setup.util.waiting import attempt
 
-_LOOK_AGAIN_S = 0.1
+_POLL_S = 0.1
 
 _C = TypeVar("_C", bound=Client)
 _T = TypeVar("_T")
 
 
-_REFUSED = threading.local()
+_LAST_ATTEMPT = threading.local()
 
 
 def ask_until(ask: Callable[[float], bool], timeout_s: float, pause_s: float) -> bool:
@@ -36,10 +36,10 @@ def ask_until(ask: Callable[[float], bool], timeout_s: float, pause_s: float) ->
     An exception means *not yet*, except for ``waiting.MISTAKES``.
     """
     deadline = time.monotonic() + timeout_s
-    _REFUSED.error = None
+    _LAST_ATTEMPT.error = None
     while (left_s := deadline - time.monotonic()) > 0:
-        answer, _REFUSED.error = attempt(partial(ask, left_s))
-        if answer:
+        succeeded, _LAST_ATTEMPT.error = attempt(partial(ask, left_s))
+        if succeeded:
             return True
         time.sleep(min(pause_s, max(0.0, deadline - time.monotonic())))
     return False
@@ -47,7 +47,7 @@ def ask_until(ask: Callable[[float], bool], timeout_s: float, pause_s: float) ->
 
 def why_not_yet() -> Exception | None:
     """Return what the last attempt of this thread's last ``ask_until`` raised, None if it raised nothing."""
-    return getattr(_REFUSED, "error", None)
+    return getattr(_LAST_ATTEMPT, "error", None)
 
 
 def ask_client(client: _C, ask: Callable[[_C], _T]) -> _T | None:
@@ -63,11 +63,11 @@ def ask_client(client: _C, ask: Callable[[_C], _T]) -> _T | None:
 def http_date(target: str, path: str, timeout_s: float, *, tls: TlsIdentity | None = None) -> float | None:
     """Return a server's time (UNIX, s) from the ``Date`` of its response, or None. ``target`` is ``address:port``."""
 
-    def date(answer: http.client.HTTPResponse) -> float | None:
-        text = answer.getheader("Date")
+    def read_date(response: http.client.HTTPResponse) -> float | None:
+        text = response.getheader("Date")
         return None if text is None else parsedate_to_datetime(text).timestamp()
 
-    return _got(target, path, timeout_s, date, tls=tls)
+    return _http_get(target, path, timeout_s, read_date, tls=tls)
 
 
 def http_json(
@@ -79,10 +79,10 @@ def http_json(
     tls: TlsIdentity | None = None,
 ) -> Any:
     """Return a server's response in JSON, or None without such a response. ``target`` is ``address:port``."""
-    return _got(target, path, timeout_s, lambda answer: orjson.loads(answer.read()), headers, tls)
+    return _http_get(target, path, timeout_s, lambda response: orjson.loads(response.read()), headers, tls)
 
 
-def _got(
+def _http_get(
     target: str,
     path: str,
     timeout_s: float,
@@ -100,9 +100,10 @@ def _got(
 
 def await_member(adapter: Members, through: Host, node: Host, timeout_s: float) -> None:
     """Wait until the cluster has ``node``, which requests membership itself at startup. Raises RaftmonError."""
-    if not ask_until(lambda left_s: node.name in adapter.members(through, left_s), timeout_s, _LOOK_AGAIN_S):
-        why = f": {error}" if (error := why_not_yet()) is not None else ""
-        raise RaftmonError(f"{node.name} has not joined the cluster within {timeout_s:g} s{why}")
+    if not ask_until(lambda left_s: node.name in adapter.members(through, left_s), timeout_s, _POLL_S):
+        error = why_not_yet()
+        reason = "" if error is None else f": {error}"
+        raise RaftmonError(f"{node.name} has not joined the cluster within {timeout_s:g} s{reason}")
 
 
 def serves(
@@ -118,7 +119,8 @@ def serves(
     as long as the node does not serve.
     """
 
-    def once(left_s: float) -> bool:
+    def try_once(left_s: float) -> bool:
+        # The tuple distinguishes the response None from a failure.
         return ask_client(connect(min(left_s, each_s)), lambda client: (ask(client),)) is not None
 
-    return ask_until(once, timeout_s, pause_s)
+    return ask_until(try_once, timeout_s, pause_s)

@@ -16,7 +16,7 @@ from raftmon.setup.process.limits import START_S
 from raftmon.setup.topology import Host, Topology
 from raftmon.setup.util.waiting import attempt
 
-_LOOK_S = 0.1
+_POLL_S = 0.1
 _HANGS = "ready does not return: give its client a time-out, timeout_s"
 
 
@@ -26,37 +26,39 @@ class Readiness:
     """
 
     def __init__(self, adapter: Adapter, topology: Topology) -> None:
-        self._adapter, self._topology = adapter, topology
-        self._raised: dict[str, str] = {}
+        self._adapter = adapter
+        self._topology = topology
+        self._last_errors: dict[str, str] = {}
 
     def ask(self, node: Host, timeout_s: float, most_s: float = math.inf) -> bool:
         """Whether ``node`` is ready within ``timeout_s``. False if ``Adapter.ready`` takes longer than ``most_s``."""
-        self._raised.pop(node.name, None)
-        asked: Future[tuple[bool, Exception | None]] = Future()
+        self._last_errors.pop(node.name, None)
+        future: Future[tuple[bool, Exception | None]] = Future()
 
-        def ready() -> None:
+        def call_adapter() -> None:
             try:
                 serves = self._adapter.ready(node, self._topology, timeout_s)
-                asked.set_result((serves, why_not_yet()))
+                future.set_result((serves, why_not_yet()))
             except BaseException as error:
-                asked.set_exception(error)
+                future.set_exception(error)
 
         if most_s == math.inf:
-            ready()
+            call_adapter()
         else:  # a client library without time-outs may never return, and no thread can be stopped
-            threading.Thread(target=ready, name=f"ready-{node.name}", daemon=True).start()
-            if not wait([asked], most_s).done:
-                self._raised[node.name] = _HANGS
+            threading.Thread(target=call_adapter, name=f"ready-{node.name}", daemon=True).start()
+            if not wait([future], most_s).done:
+                self._last_errors[node.name] = _HANGS
                 return False
-        answer, raised = attempt(asked.result)
-        serves, error = answer or (False, raised)
+
+        result, raised = attempt(future.result)
+        serves, error = result or (False, raised)
         if not serves and error is not None:
-            self._raised[node.name] = f"ready raised {with_place(error)}"
+            self._last_errors[node.name] = f"ready raised {with_place(error)}"
         return serves
 
     def advice(self, node: Host, cause: str = "") -> str:
         """Return the end of "was not ready": what ``ready`` raised, and ``cause`` or the advice to wait longer."""
-        raised = f" ({self._raised[node.name]})" if node.name in self._raised else ""
+        raised = f" ({self._last_errors[node.name]})" if node.name in self._last_errors else ""
         return f"{raised}: {cause or 'if it only needs longer, give --start-timeout'}"
 
 
@@ -75,34 +77,36 @@ def start_in_turn(
     called with the node that is waited for, and may raise.
     """
     deadline_s = time.monotonic() + timeout_s
-    for number, node in enumerate(nodes):
+    for index, node in enumerate(nodes):
         start(node)
         if isinstance(adapter, Joinable) and node is not nodes[-1]:
-            share_s = max(0.0, deadline_s - time.monotonic()) / (len(nodes) - number)
-            if not _joins(adapter, node, share_s, check):
-                say(f"{node.name} did not answer its peers in {share_s:.0f} s; {nodes[number + 1].name} is started now")
+            # The remaining nodes share the remaining time equally.
+            share_s = max(0.0, deadline_s - time.monotonic()) / (len(nodes) - index)
+            if not _wait_until_joinable(adapter, node, share_s, check):
+                say(f"{node.name} did not answer its peers in {share_s:.0f} s; {nodes[index + 1].name} is started now")
 
 
-def _joins(adapter: Joinable, node: Host, timeout_s: float, check: Callable[[Host], None]) -> bool:
+def _wait_until_joinable(adapter: Joinable, node: Host, timeout_s: float, check: Callable[[Host], None]) -> bool:
     """Return whether ``joinable`` was true in time. Meanwhile, ``check`` is called, and may raise."""
-    answers: list[bool] = []
+    results: list[bool] = []
     failures: list[Exception] = []
     ended = threading.Event()
 
-    def answered(left_s: float) -> bool:
-        answers.append(adapter.joinable(node, left_s))
+    def call_adapter(left_s: float) -> bool:
+        results.append(adapter.joinable(node, left_s))
         return True
 
-    def ask() -> None:
+    def retry_until_it_returns() -> None:
         try:
-            ask_until(answered, timeout_s, _LOOK_S)
+            ask_until(call_adapter, timeout_s, _POLL_S)
         except Exception as error:
             failures.append(error)
         ended.set()
 
-    threading.Thread(target=ask, name=f"joinable-{node.name}", daemon=True).start()
-    while not ended.wait(_LOOK_S):
+    threading.Thread(target=retry_until_it_returns, name=f"joinable-{node.name}", daemon=True).start()
+    while not ended.wait(_POLL_S):
         check(node)
+
     if failures:
         raise failures[0]
-    return bool(answers) and answers[0]
+    return bool(results) and results[0]

@@ -21,7 +21,11 @@ from raftmon.setup.plugins.user_code import with_place
 
 DEFAULT_SYSTEM = "etcd"
 
-_VERBS = {"command": "node, topology, folder", "ready": "node, topology, timeout_s", "connect": "node, timeout_s"}
+_REQUIRED_METHODS = {
+    "command": "node, topology, folder",
+    "ready": "node, topology, timeout_s",
+    "connect": "node, timeout_s",
+}
 """The methods of every adapter, with their arguments."""
 
 
@@ -29,7 +33,7 @@ SYSTEMS: dict[str, SystemKind] = {name: kind for kinds in declared("SYSTEMS") fo
 """Every built-in system, as its folder declares it."""
 
 
-_KINDS = kinds_of(SystemKind, "raftmon.systems", "docs/adapters.md", _VERBS, chosen="ADAPTER")
+_KINDS = kinds_of(SystemKind, "raftmon.systems", "docs/adapters.md", _REQUIRED_METHODS, chosen="ADAPTER")
 
 
 def system_names() -> list[str]:
@@ -53,7 +57,7 @@ def system_kind(name_or_path: str) -> SystemKind:
 def system(name_or_path: str, options: Mapping[str, Any] | None = None) -> Adapter:
     """Return the adapter of a system, by name or path. Raises InputError with the available names."""
     kind = system_kind(name_or_path)
-    return _checked(_made(kind.load(), options, kind.fixed, name_or_path))
+    return _validate_adapter(_create_adapter(kind.load(), options, kind.fixed, name_or_path))
 
 
 def system_meant(system: str, spec: str | None) -> str:
@@ -78,9 +82,13 @@ def with_server(system: str, spec: str | None, options: Mapping[str, Any]) -> di
     kind = system_kind(system)
     if spec is not None and kind.server is not None:
         spec = of_system(spec, kind.server)
-    other = None if spec is None or kind.server is None else _system_of(spec)
-    if other is not None and SYSTEMS[other].server != kind.server:
-        raise InputError(f"{spec} is a server of {other}, and the system is {system}: give --system {other}")
+
+    spec_system = None if spec is None or kind.server is None else _system_of(spec)
+    if spec_system is not None and SYSTEMS[spec_system].server != kind.server:
+        raise InputError(
+            f"{spec} is a server of {spec_system}, and the system is {system}: give --system {spec_system}"
+        )
+
     if kind.server is not None and not kind.server_is_library:
         result["server"] = str(resolve(spec or kind.server).path)
     elif kind.server is not None and spec is not None and "/" not in spec:
@@ -99,8 +107,10 @@ def with_servers(system: str, spec: str | None, options: Mapping[str, Any]) -> t
     """
     if spec is not None and " " in spec and system_kind(system).server_is_command:
         return with_server(system, spec, options), {}  # an equals sign belongs to an argument
-    rest, servers = servers_of(spec)
-    return with_server(system, rest or next(iter(servers.values()), None), options), node_servers(system, servers)
+
+    common_spec, servers = servers_of(spec)
+    default_spec = common_spec or next(iter(servers.values()), None)
+    return with_server(system, default_spec, options), node_servers(system, servers)
 
 
 def node_servers(system: str, servers: Mapping[str, str]) -> dict[str, str]:
@@ -108,21 +118,24 @@ def node_servers(system: str, servers: Mapping[str, str]) -> dict[str, str]:
     return {node: with_server(system, spec, {})["server"] for node, spec in servers.items()}
 
 
-def _checked(adapter: Any) -> Adapter:
-    missing = [verb for verb in _VERBS if not callable(getattr(adapter, verb, None))]
+def _validate_adapter(adapter: Any) -> Adapter:
+    missing = [name for name in _REQUIRED_METHODS if not callable(getattr(adapter, name, None))]
     if missing or not isinstance(getattr(adapter, "name", None), str):
-        lacks = ", ".join([*missing, *([] if hasattr(adapter, "name") else ["name"])]) or "a name that is a text"
+        if not hasattr(adapter, "name"):
+            missing.append("name")
+        lacks = ", ".join(missing) or "a name that is a text"
         raise InputError(f"{type(adapter).__name__} is no adapter, it lacks {lacks}: see docs/adapters.md")
-    for verb, given in _VERBS.items():
-        method = getattr(adapter, verb)
-        if not _takes(method, len(given.split())):
+
+    for name, parameters in _REQUIRED_METHODS.items():
+        method = getattr(adapter, name)
+        if not _accepts_arguments(method, len(parameters.split())):
             code = getattr(method, "__code__", None)
-            where = f" ({code.co_filename}, line {code.co_firstlineno})" if code else ""
-            raise InputError(f"{type(adapter).__name__}.{verb} is called with ({given}) and takes fewer{where}")
+            location = f" ({code.co_filename}, line {code.co_firstlineno})" if code else ""
+            raise InputError(f"{type(adapter).__name__}.{name} is called with ({parameters}) and takes fewer{location}")
     return adapter  # type: ignore[no-any-return]
 
 
-def _takes(method: Any, count: int) -> bool:
+def _accepts_arguments(method: Any, count: int) -> bool:
     """Whether a method can be called with ``count`` arguments, or has no known signature."""
     try:
         signature = inspect.signature(method)
@@ -135,13 +148,13 @@ def _takes(method: Any, count: int) -> bool:
     return True
 
 
-def _made(factory: Any, options: Mapping[str, Any] | None, fixed: Mapping[str, Any], where: str) -> Any:
+def _create_adapter(factory: Any, options: Mapping[str, Any] | None, fixed: Mapping[str, Any], name: str) -> Any:
     try:
         takes_options = bool(inspect.signature(factory).parameters)
         if options and not takes_options:
-            raise InputError(f"the system {where} takes no options, but {', '.join(options)} was given")
+            raise InputError(f"the system {name} takes no options, but {', '.join(options)} was given")
         return factory(options, **fixed) if takes_options else factory(**fixed)
     except InputError:
         raise
     except Exception as error:
-        raise InputError(f"the system {where} could not be made: {with_place(error)}") from error
+        raise InputError(f"the system {name} could not be made: {with_place(error)}") from error

@@ -13,7 +13,7 @@ import orjson
 
 from raftmon.adapters.options import program
 
-_MOST_SAID = 500
+_MAX_ERROR_LENGTH = 500
 
 
 class CommandFailed(Exception):
@@ -38,9 +38,10 @@ class CommandLine:
         """Run the command once, and return its output."""
         command = [*self.argv, *map(str, words)]
         environment = {**os.environ, **self._environment}
-        what = " ".join([Path(command[0]).name, *map(str, words)])
+        description = " ".join([Path(command[0]).name, *map(str, words)])
+
         try:
-            done = subprocess.run(
+            process = subprocess.run(
                 command,
                 capture_output=True,
                 input=input.encode(),
@@ -49,15 +50,17 @@ class CommandLine:
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            raise CommandFailed(f"{what} did not end within {self._timeout_s:g} s") from error
-        if done.returncode:
-            lines = (done.stderr.strip() or done.stdout.strip()).decode(errors="replace").splitlines()
-            text = lines[-1][-_MOST_SAID:] if lines else "it printed nothing"
-            raise CommandFailed(f"{what} ended with status {done.returncode}: {text}")
+            raise CommandFailed(f"{description} did not end within {self._timeout_s:g} s") from error
+
+        if process.returncode:
+            lines = (process.stderr.strip() or process.stdout.strip()).decode(errors="replace").splitlines()
+            last_line = lines[-1][-_MAX_ERROR_LENGTH:] if lines else "it printed nothing"
+            raise CommandFailed(f"{description} ended with status {process.returncode}: {last_line}")
+
         try:
-            return orjson.loads(done.stdout)
+            return orjson.loads(process.stdout)
         except ValueError:
-            return done.stdout.decode(errors="replace")
+            return process.stdout.decode(errors="replace")
 
 
 def program_beside(server: str | None, server_name: str, name: str, system: str) -> str:

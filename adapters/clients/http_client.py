@@ -28,8 +28,10 @@ class HttpClient:
         headers: Mapping[str, str] | None = None,
         tls: ssl.SSLContext | None = None,
     ) -> None:
-        self._address, self._timeout_s = address, timeout_s
-        self._outcomes, self._headers = outcomes, {"Content-Type": "application/json", **(headers or {})}
+        self._address = address
+        self._timeout_s = timeout_s
+        self._outcomes = outcomes
+        self._headers = {"Content-Type": "application/json", **(headers or {})}
         self._tls = tls
         self._connection: http.client.HTTPConnection | None = None
 
@@ -45,13 +47,16 @@ class HttpClient:
         except OSError as error:
             self.close()
             raise Definite(f"no connection to {self._address[0]}, nothing was sent: {error}") from error
+
         try:
             self._connection.request(method, path, None if body is None else orjson.dumps(body), dict(self._headers))
             response = self._connection.getresponse()
             text = response.read()
         except (OSError, http.client.HTTPException) as error:
             self.close()
-            raise (Definite if read else Indefinite)(f"{self._address[0]}: {type(error).__name__}: {error}") from error
+            failure = Definite if read else Indefinite
+            raise failure(f"{self._address[0]}: {type(error).__name__}: {error}") from error
+
         if response.status == http.HTTPStatus.NOT_FOUND and read:
             return None
         if response.status not in (http.HTTPStatus.OK, http.HTTPStatus.NO_CONTENT):

@@ -33,18 +33,18 @@ class LineClient(RequestClient):
         self.ask({"op": "write", "key": key, "value": value})
 
     def cas(self, key: str, expected: Any, new: Any) -> None:
-        answer = self.ask({"op": "cas", "key": key, "expected": expected, "new": new})
-        if answer.get("mismatch"):
-            seen = answer.get("seen")
-            raise Definite(f"{key} was {seen!r}, not {expected!r}", seen=seen, has_seen="seen" in answer)
+        response = self.ask({"op": "cas", "key": key, "expected": expected, "new": new})
+        if response.get("mismatch"):
+            seen = response.get("seen")
+            raise Definite(f"{key} was {seen!r}, not {expected!r}", seen=seen, has_seen="seen" in response)
 
     def ask(self, request: dict[str, Any], *, read: bool = False) -> dict[str, Any]:
         """Send one request, and return its response. Raises Definite or Indefinite. A failed ``read`` is Definite."""
-        answer = self._exchange(request, read=read)
-        if "error" in answer:
-            code = str(answer["error"])
-            raise_outcome(self._outcomes, code, str(answer.get("why", "")), read=read, cause=OSError(code))
-        return answer
+        response = self._exchange(request, read=read)
+        if "error" in response:
+            code = str(response["error"])
+            raise_outcome(self._outcomes, code, str(response.get("why", "")), read=read, cause=OSError(code))
+        return response
 
     def _encode(self, request: dict[str, Any]) -> bytes:
         return orjson.dumps(request) + b"\n"

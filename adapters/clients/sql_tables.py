@@ -44,26 +44,29 @@ class SqlTables(Api):
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
         """Apply a statement to the state, and return the documented response."""
-        rows, row = state["rows"], str(arguments.get("row"))
+        rows = state["rows"]
+        row = str(arguments.get("row"))
         if request == "select":
             return rows
         if request == "count":
-            rows.update({name: [value, n + 1] for name, (value, n) in rows.items()})
+            rows.update({name: [value, counter + 1] for name, (value, counter) in rows.items()})
             return len(rows)
         if request == "truncate":
             rows.clear()
         if "row" not in arguments:
             return ANY
-        held = rows.get(row)
+
+        old_row = rows.get(row)
         if request == "delete":
             return int(rows.pop(row, None) is not None)
-        if request == "insert" and held is not None:
+        if request == "insert" and old_row is not None:
             return ["no", self.exists]
-        if request == "update" and held is None:
+        if request == "update" and old_row is None:
             return 0
-        count = 0 if held is None else held[1] + (request == "put")
+
+        count = 0 if old_row is None else old_row[1] + (request == "put")
         rows[row] = [arguments["value"], count]
-        return self.replaced if request == "put" and held is not None else 1
+        return self.replaced if request == "put" and old_row is not None else 1
 
     def shown(self, state: dict[str, Any]) -> dict[str, Any]:
         """Return the rows."""

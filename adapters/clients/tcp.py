@@ -16,11 +16,11 @@ from raftmon.adapters.base import Definite, Indefinite
 def connected(address: tuple[str, int], timeout_s: float) -> socket.socket:
     """Return a connection without Nagle's algorithm. Raises Definite, because nothing was sent."""
     try:
-        made = socket.create_connection(address, timeout_s)
+        connection = socket.create_connection(address, timeout_s)
     except OSError as error:
         raise Definite(f"no connection to {address[0]}, nothing was sent: {error}") from error
-    made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return made
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return connection
 
 
 def received(connection: socket.socket, deadline: float) -> bytes:
@@ -28,6 +28,7 @@ def received(connection: socket.socket, deadline: float) -> bytes:
     left_s = deadline - time.monotonic()
     if left_s <= 0:
         raise TimeoutError("timed out")
+
     connection.settimeout(left_s)
     data = connection.recv(1 << 16)
     if not data:
@@ -64,7 +65,9 @@ class RequestClient(ABC):
         """Send one request, and return its response. Raises Definite or Indefinite. A failed ``read`` is Definite."""
         deadline = time.monotonic() + self._timeout_s
         if self._socket is None:
-            self._socket, self._buffer = connected(self._address, self._timeout_s), b""
+            self._socket = connected(self._address, self._timeout_s)
+            self._buffer = b""
+
         self._last_id += 1
         try:
             self._socket.sendall(self._encode({"id": self._last_id, **request}))
@@ -77,8 +80,8 @@ class RequestClient(ABC):
                     self._socket.sendall(reply)
         except (OSError, ValueError) as error:
             self.close()  # a late response must not be taken for that of the next request
-            kind = Definite if read else Indefinite
-            raise kind(f"sent, but no answer from {self._address[0]}: {error}") from error
+            failure = Definite if read else Indefinite
+            raise failure(f"sent, but no answer from {self._address[0]}: {error}") from error
 
     def close(self) -> None:
         """Close the connection."""

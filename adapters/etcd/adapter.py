@@ -30,8 +30,8 @@ from raftmon.adapters.raft_traits import RaftTraits, timeouts_from
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.topology import Host, Topology
 
-_OLD = "--experimental-"
-_RENAMED = (3, 7)
+_EXPERIMENTAL = "--experimental-"
+_VERSION_WITHOUT_OLD_NAMES = (3, 7)
 """The first version without the old names. 3.6 supports both."""
 
 _GATES = {
@@ -48,25 +48,30 @@ _GATES = {
 
 def renamed(flags: Sequence[str], version: tuple[int, ...]) -> tuple[str, ...]:
     """Return the flags with their names in this version of etcd."""
-    if version < _RENAMED:
+    if version < _VERSION_WITHOUT_OLD_NAMES:
         return tuple(flags)
-    found, gates = [], []
+
+    new_flags = []
+    gates = []
     for flag in flags:
-        name, _, value = flag.removeprefix(_OLD).partition("=")
-        if not flag.startswith(_OLD):
-            found.append(flag)
+        name, _, value = flag.removeprefix(_EXPERIMENTAL).partition("=")
+        if not flag.startswith(_EXPERIMENTAL):
+            new_flags.append(flag)
         elif name in _GATES:
             gates.append(f"{_GATES[name]}={value or 'true'}")
         else:
-            found.append(f"--{flag.removeprefix(_OLD)}")
-    return (*found, f"--feature-gates={','.join(gates)}") if gates else tuple(found)
+            new_flags.append(f"--{flag.removeprefix(_EXPERIMENTAL)}")
+
+    if gates:
+        new_flags.append(f"--feature-gates={','.join(gates)}")
+    return tuple(new_flags)
 
 
 @functools.cache
-def _knows(binary: str, flag: str) -> bool:
+def _has_flag(binary: str, flag: str) -> bool:
     """Whether this version of etcd has a flag. ``--help`` does not list all of them."""
-    tried = subprocess.run([binary, flag, "--version"], capture_output=True, text=True, check=False)
-    return "flag provided but not defined" not in tried.stderr + tried.stdout
+    process = subprocess.run([binary, flag, "--version"], capture_output=True, text=True, check=False)
+    return "flag provided but not defined" not in process.stderr + process.stdout
 
 
 @functools.cache
@@ -77,9 +82,9 @@ def version_numbers(binary: str) -> tuple[int, ...]:
 
 CLIENT_PORT = 2379
 PEER_PORT = 2380
-_ASK_AGAIN_S = 0.05
+_HEALTH_POLL_S = 0.05
 _ETCDCTL_S = 2.0  # in addition to its own timeout, for its start
-_LOOK_AGAIN_S = 0.01
+_JOINABLE_POLL_S = 0.01
 # Without the flag, a restarted node skips most of its first election timeout.
 _STEERED = {"server_flags": ["--initial-election-tick-advance=false", "--strict-reconfig-check=false"]}
 _SHORT_TIMERS = {"election_ms": 500, "heartbeat_ms": 50}
@@ -113,8 +118,8 @@ class EtcdAdapter:
         self._pre_vote = given.flag("pre_vote", pre_vote)
         self._heartbeat_ms = given.number("heartbeat_ms", 100, least=1)
         self._election_ms = given.number("election_ms", 1000, least=1)
-        if (every := given.number("snapshot_count", None, least=1)) is not None:
-            self._flags = (f"--snapshot-count={every}", *self._flags)
+        if (snapshot_count := given.number("snapshot_count", None, least=1)) is not None:
+            self._flags = (f"--snapshot-count={snapshot_count}", *self._flags)
         self._token = given.text("token", "raftmon")
         self._log_level = given.text("log_level", "warn")
         self._serializable = bool(given.flag("serializable", False))
@@ -141,7 +146,7 @@ class EtcdAdapter:
     def raft_traits(self) -> RaftTraits:
         """See ``RaftTraits``. Older versions always keep 5,000 entries for slow followers, too many for a test."""
         binary = shutil.which(self._server or "etcd")
-        compacts_early = binary is not None and _knows(binary, *renamed([_SHORT_LOG], version_numbers(binary)))
+        compacts_early = binary is not None and _has_flag(binary, *renamed([_SHORT_LOG], version_numbers(binary)))
 
         # etcd refuses timers that do not fit each other, so both stay if the user has set one.
         flags = " ".join(self._flags)
@@ -194,14 +199,16 @@ class EtcdAdapter:
         return f"{self.tls.peer_scheme}://{node.presented}:{PEER_PORT}"
 
     def _flags_of(self, binary: str) -> tuple[str, ...]:
-        old = any(flag.startswith("--experimental-") for flag in self._flags)  # else the version is not needed
-        flags = renamed(self._flags, version_numbers(binary)) if old else tuple(self._flags)
-        return tuple(flag for flag in flags if not self._known_flags or _knows(binary, flag))
+        has_old_names = any(
+            flag.startswith("--experimental-") for flag in self._flags
+        )  # else the version is not needed
+        flags = renamed(self._flags, version_numbers(binary)) if has_old_names else tuple(self._flags)
+        return tuple(flag for flag in flags if not self._known_flags or _has_flag(binary, flag))
 
     def flag(self, name: str) -> str | None:
         """Return the value of one of ``server_flags``, by its name in this version. None if it is not set."""
         flags = (flag.partition("=") for flag in self._flags_of(program(self._server, "etcd", self.name)))
-        return {flag.removeprefix(_OLD).removeprefix("--"): value for flag, _, value in flags}.get(name)
+        return {flag.removeprefix(_EXPERIMENTAL).removeprefix("--"): value for flag, _, value in flags}.get(name)
 
     def compact(self, node: Host, timeout_s: float) -> str:
         """See ``Compact``. The revision is the one before the newest, which can still be hashed."""
@@ -244,7 +251,10 @@ class EtcdAdapter:
     def data_version(self, node: Host, timeout_s: float) -> str | None:
         """See ``Downgrade``. This is ``storageVersion`` of the member's status, which is empty before 3.6."""
         status = self._status(node, timeout_s)
-        return None if status is None else ".".join(str(status.get("storageVersion", "")).split(".")[:2])
+        if status is None:
+            return None
+        major_and_minor = str(status.get("storageVersion", "")).split(".")[:2]
+        return ".".join(major_and_minor)
 
     def _status(self, node: Host, timeout_s: float) -> dict[str, Any] | None:
         """Return the node's own view (``Maintenance.Status``), or None if it does not answer."""
@@ -279,7 +289,7 @@ class EtcdAdapter:
             response = http_json(target, "/health", min(left_s, 2.0), tls=self.tls.for_client_port)
             return str((response or {}).get("health")) == "true"
 
-        return ask_until(healthy, timeout_s, _ASK_AGAIN_S)
+        return ask_until(healthy, timeout_s, _HEALTH_POLL_S)
 
     def joinable(self, node: Host, timeout_s: float) -> bool:
         """See ``Joinable``. Request ``/version`` from the peer port, which needs no leader.
@@ -291,19 +301,19 @@ class EtcdAdapter:
         return ask_until(
             lambda left_s: http_date(target, "/version", left_s, tls=self.tls.for_peer_port) is not None,
             timeout_s,
-            _LOOK_AGAIN_S,
+            _JOINABLE_POLL_S,
         )
 
     def connect(self, node: Host, timeout_s: float) -> Client:
         """See ``Adapter``. The client uses only this node."""
         from raftmon.adapters.etcd.client import EtcdClient  # gRPC's threads are needed only in client processes
 
-        user = None if self._user is None else self._make_login(node)
+        login = None if self._user is None else self._make_login(node)
         return EtcdClient(
             f"{node.address}:{CLIENT_PORT}",
             timeout_s,
             serializable=self._serializable,
-            login=user,
+            login=login,
             tls=self.tls.for_client_port,
         )
 
@@ -324,8 +334,8 @@ class EtcdAdapter:
 
     def members(self, through: Host, timeout_s: float) -> dict[str, str]:
         """See ``Members``. A member that was added and never started has its peer URL as its name."""
-        answer = self._ask(through)("cluster/member/list", {}, timeout_s)
-        return {member.get("name") or member["peerURLs"][0]: member["ID"] for member in answer.get("members", [])}
+        response = self._ask(through)("cluster/member/list", {}, timeout_s)
+        return {member.get("name") or member["peerURLs"][0]: member["ID"] for member in response.get("members", [])}
 
     def add_member(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Members``. The node is added with its presented address."""
@@ -338,7 +348,7 @@ class EtcdAdapter:
     def learners(self, through: Host, timeout_s: float) -> list[str]:
         """See ``Learners``. Members without a name are listed by their peer URL."""
         members = self._ask(through)("cluster/member/list", {}, timeout_s).get("members", [])
-        return [one.get("name") or one["peerURLs"][0] for one in members if one.get("isLearner")]
+        return [member.get("name") or member["peerURLs"][0] for member in members if member.get("isLearner")]
 
     def add_learner(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Learners``. By default, etcd allows only one learner at a time."""
@@ -354,17 +364,18 @@ class EtcdAdapter:
 
     def native(self, node: Host, timeout_s: float) -> CommandLine:
         """See ``Native``. This is ``etcdctl``, with responses in JSON."""
-        found = program_beside(self._server, "etcd", "etcdctl", self.name)
+        etcdctl = program_beside(self._server, "etcd", "etcdctl", self.name)
         login = [] if self._user is None else [f"--user={self._user}"]
         if (identity := self.tls.for_client_port) is not None:
             login += [f"--cacert={identity.authority}", f"--cert={identity.certificate}", f"--key={identity.key}"]
-        where = (f"--endpoints={node.address}:{CLIENT_PORT}", f"--command-timeout={timeout_s:g}s", "--write-out=json")
-        return CommandLine((found, *where, *login), timeout_s + _ETCDCTL_S)
+        flags = (f"--endpoints={node.address}:{CLIENT_PORT}", f"--command-timeout={timeout_s:g}s", "--write-out=json")
+        return CommandLine((etcdctl, *flags, *login), timeout_s + _ETCDCTL_S)
 
     def enable_authentication(self, through: Host, timeout_s: float) -> str:
         """See ``Authentication``. Create a user with the role root, then enable authentication."""
         if self._user is None:
             raise Definite(f"authentication needs a user: give --system-option {self.login_option}")
+
         name, _, password = self._user.partition(":")
         for method, body in (
             ("auth/user/add", {"name": name, "password": password}),
@@ -387,8 +398,8 @@ class EtcdAdapter:
         # This needs gRPC. The gateway's /v3/maintenance/hash is Maintenance.Hash: it takes no revision, and hashes the
         # complete file with its internal data, which differs between equal stores.
         with self._api(node, timeout_s) as api:
-            found: tuple[int, int] = api.hash(revision)
-            return found
+            hash_and_revision: tuple[int, int] = api.hash(revision)
+            return hash_and_revision
 
     def applied_index(self, node: Host, timeout_s: float) -> int | None:
         """See ``Inspect``. This is ``raftAppliedIndex`` of the node's status."""
@@ -397,15 +408,17 @@ class EtcdAdapter:
 
     def contents(self, node: Host, limit: int, timeout_s: float, after: str = "") -> dict[str, list[Any]]:
         """See ``Inspect``. The keys are read by a serializable range request. The revision is ``mod_revision``."""
+        # A range that ends at a zero byte has no upper bound. A key plus a zero byte is the next possible key.
         end = base64.b64encode(b"\0").decode()
         begin = base64.b64encode(after.encode() + b"\0").decode()
         body = {"key": begin, "range_end": end, "serializable": True, "limit": str(limit)}
-        answer = self._ask(node)("kv/range", body, timeout_s)
+
+        response = self._ask(node)("kv/range", body, timeout_s)
         return {
-            _plain(pair["key"]): [int(pair.get("mod_revision", 0)), _plain(pair.get("value", ""))]
-            for pair in answer.get("kvs", [])
+            _decode_base64(pair["key"]): [int(pair.get("mod_revision", 0)), _decode_base64(pair.get("value", ""))]
+            for pair in response.get("kvs", [])
         }
 
 
-def _plain(encoded: str) -> str:
+def _decode_base64(encoded: str) -> str:
     return base64.b64decode(encoded).decode("utf-8", errors="replace")

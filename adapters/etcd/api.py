@@ -53,9 +53,9 @@ def open_channel(target: str, tls: TlsIdentity | None, *more_options: tuple[str,
 
 def range_end(prefix: bytes) -> bytes:
     """Return the first key after all keys with ``prefix``. One zero byte means the end of the store."""
-    for place in range(len(prefix) - 1, -1, -1):
-        if prefix[place] < 0xFF:
-            return prefix[:place] + bytes([prefix[place] + 1])
+    for index in range(len(prefix) - 1, -1, -1):
+        if prefix[index] < 0xFF:
+            return prefix[:index] + bytes([prefix[index] + 1])
     return b"\0"
 
 
@@ -89,7 +89,7 @@ class EtcdRefused(RaftmonError):
 
 
 @contextlib.contextmanager
-def _answered() -> Iterator[None]:
+def _translate_errors() -> Iterator[None]:
     """Raise EtcdRefused instead of gRPC's error."""
     try:
         yield
@@ -152,14 +152,14 @@ class EtcdApi:
         self._channel.close()
 
     def _call(self, stub: Any, request: Any, timeout_s: float | None = None) -> Any:
-        with _answered():
+        with _translate_errors():
             return stub(request, timeout=self._timeout_s if timeout_s is None else timeout_s, metadata=self._token)
 
     def log_in(self, user: str, password: str) -> None:
         """Send later requests as this user, if authentication is enabled."""
         request = rpc_pb2.AuthenticateRequest(name=user, password=password)
-        answer = self._call(rpc_pb2_grpc.AuthStub(self._channel).Authenticate, request)
-        self._token = (("token", answer.token),)
+        response = self._call(rpc_pb2_grpc.AuthStub(self._channel).Authenticate, request)
+        self._token = (("token", response.token),)
 
     def put(self, key: str, value: str, lease: int = 0) -> int:
         """Write a key, and return the revision."""
@@ -171,7 +171,8 @@ class EtcdApi:
         request = rpc_pb2.PutRequest(key=key.encode(), value=value.encode())
         pending: collections.deque[Any] = collections.deque()
         revision = 0
-        with _answered():
+        with _translate_errors():
+            # The additional rounds send nothing. They collect the writes that are still in flight.
             for number in range(count + at_once):
                 if number < count:
                     pending.append(self._kv.Put.future(request, timeout=self._timeout_s, metadata=self._token))
@@ -182,8 +183,8 @@ class EtcdApi:
     def get(self, key: str, revision: int = 0, *, serializable: bool = False) -> str | None:
         """Return the value at a revision (0: the current one), or None if there is none."""
         request = rpc_pb2.RangeRequest(key=key.encode(), revision=revision, serializable=serializable)
-        found = self._call(self._kv.Range, request).kvs
-        return found[0].value.decode(errors="replace") if found else None
+        pairs = self._call(self._kv.Range, request).kvs
+        return pairs[0].value.decode(errors="replace") if pairs else None
 
     def delete(self, key: str) -> int:
         """Delete a key, and return the revision."""
@@ -205,21 +206,21 @@ class EtcdApi:
 
     def watch(self, key: str, from_revision: int, count: int, timeout_s: float = 5.0) -> list[Event]:
         """Return the first ``count`` events of a watch from a revision on, or fewer if no more arrive in time."""
-        found: list[Event] = []
+        events: list[Event] = []
         try:
-            for response in self._watching([(key, b"", from_revision)], timeout_s):
-                found += map(_event, response.events)
-                if len(found) >= count:
+            for response in self._stream_watches([(key, b"", from_revision)], timeout_s):
+                events += map(_parse_event, response.events)
+                if len(events) >= count:
                     break
         except EtcdRefused as error:
             if error.code != "DEADLINE_EXCEEDED":
                 raise
-        return found
+        return events
 
     def watch_all(self, prefix: str, from_revision: int) -> Iterator[Event]:
         """Yield every event under a prefix from a revision on, until the client is closed or its timeout has passed."""
-        for response in self._watching([(prefix, range_end(prefix.encode()), from_revision)], self._timeout_s):
-            yield from map(_event, response.events)
+        for response in self._stream_watches([(prefix, range_end(prefix.encode()), from_revision)], self._timeout_s):
+            yield from map(_parse_event, response.events)
 
     def watches(self, key: str, count: int, from_revision: int = 0, *, progress: bool = False) -> Iterator[Watched]:
         """Yield the responses to ``count`` watches of one key on one stream, from a revision (0: the current one) on.
@@ -228,12 +229,14 @@ class EtcdApi:
         progress. A response is received only when the caller takes it, so a caller that pauses is a slow client, for
         which etcd has to queue.
         """
-        with self._unhurried() as channel:
-            for one in self._watching([(key, b"", from_revision)] * count, self._timeout_s, channel, progress=progress):
-                events = tuple(map(_event, one.events))
-                yield Watched(one.watch_id, events, one.compact_revision, one.header.revision)
+        with self._open_small_buffer_channel() as channel:
+            for response in self._stream_watches(
+                [(key, b"", from_revision)] * count, self._timeout_s, channel, progress=progress
+            ):
+                events = tuple(map(_parse_event, response.events))
+                yield Watched(response.watch_id, events, response.compact_revision, response.header.revision)
 
-    def _watching(
+    def _stream_watches(
         self,
         watches: Sequence[tuple[str, bytes, int]],
         timeout_s: float,
@@ -246,20 +249,23 @@ class EtcdApi:
 
         Their progress is requested at once with ``progress``, and every ``progress_s``.
         """
-        over = threading.Event()
-        creates = [
+        stopped = threading.Event()
+        create_requests = [
             rpc_pb2.WatchCreateRequest(key=key.encode(), range_end=end, start_revision=revision)
             for key, end, revision in watches
         ]
         stub = rpc_pb2_grpc.WatchStub(channel or self._channel)
         call = stub.Watch(
-            watch_requests(creates, over, progress_s, at_once=progress), timeout=timeout_s, metadata=self._token
+            watch_requests(create_requests, stopped, progress_s, at_once=progress),
+            timeout=timeout_s,
+            metadata=self._token,
         )
+
         try:
-            with _answered():
+            with _translate_errors():
                 yield from call
         finally:
-            over.set()
+            stopped.set()
             call.cancel()
 
     def grant(self, ttl_s: int, lease: int = 0) -> int:
@@ -269,7 +275,7 @@ class EtcdApi:
     def keep_alive(self, lease: int) -> int:
         """Renew a lease once. Return its new time to live in seconds, or 0 if it does not exist."""
         requests = iter((rpc_pb2.LeaseKeepAliveRequest(ID=lease),))
-        with _answered():
+        with _translate_errors():
             call = self._lease.LeaseKeepAlive(requests, timeout=self._timeout_s, metadata=self._token)
             return int(next(iter(call)).TTL)
 
@@ -291,31 +297,35 @@ class EtcdApi:
         etcd appends the SHA-256 of the file, whose size is a multiple of 512 (``etcdctl snapshot status`` checks the
         same). Raises RaftmonError if the checksum is missing or wrong.
         """
-        hashed, tail, size = hashlib.sha256(), b"", 0
+        checksum = hashlib.sha256()
+        tail = b""
+        size = 0
         for part in self.snapshot_parts(timeout_s):
             size += len(part)
             tail += part
-            hashed.update(tail[:-_SHA256_BYTES])
+            # The stream ends with its checksum, so the latest bytes are held back from the hash.
+            checksum.update(tail[:-_SHA256_BYTES])
             tail = tail[-_SHA256_BYTES:]
+
         if size % _SECTOR_BYTES != _SHA256_BYTES:
             raise RaftmonError(f"etcd's snapshot of {size:,} B has no checksum at its end: it was cut off")
-        if hashed.digest() != tail:
+        if checksum.digest() != tail:
             raise RaftmonError(f"etcd's snapshot of {size:,} B does not have the checksum that it says")
         return size - _SHA256_BYTES
 
     def snapshot_parts(self, timeout_s: float = 60.0) -> Generator[bytes, None, None]:
         """Yield a snapshot of the node's database. etcd keeps its read transaction open while the caller pauses."""
-        with self._unhurried() as channel:
+        with self._open_small_buffer_channel() as channel:
             stream = rpc_pb2_grpc.MaintenanceStub(channel).Snapshot(
                 rpc_pb2.SnapshotRequest(), timeout=timeout_s, metadata=self._token
             )
             try:
-                with _answered():
+                with _translate_errors():
                     yield from (part.blob for part in stream)
             finally:
                 stream.cancel()
 
-    def _unhurried(self) -> grpc.Channel:
+    def _open_small_buffer_channel(self) -> grpc.Channel:
         """Return a separate connection that buffers at most 64 kB. The rest stays on the server until it is read."""
         return open_channel(self.target, self._tls, ("grpc.http2.bdp_probe", 0))
 
@@ -327,13 +337,13 @@ class EtcdApi:
     def alarms(self) -> list[str]:
         """Return the names of the active alarms (NOSPACE, CORRUPT), even if the cluster serves nothing else."""
         request = rpc_pb2.AlarmRequest(action=rpc_pb2.AlarmRequest.GET)
-        found = self._call(self._maintenance.Alarm, request).alarms
-        return [_ALARMS.get(one.alarm, f"alarm {one.alarm}") for one in found]
+        alarms = self._call(self._maintenance.Alarm, request).alarms
+        return [_ALARMS.get(entry.alarm, f"alarm {entry.alarm}") for entry in alarms]
 
     def hash(self, revision: int = 0) -> tuple[int, int]:
         """Return the hash of this node's keys up to a revision (0: its newest), and that revision."""
-        answer = self._call(self._maintenance.HashKV, rpc_pb2.HashKVRequest(revision=revision))
-        return answer.hash, revision or answer.header.revision
+        response = self._call(self._maintenance.HashKV, rpc_pb2.HashKVRequest(revision=revision))
+        return response.hash, revision or response.header.revision
 
     def revision(self) -> int:
         """Return the store's revision, by a linearizable read of no key."""
@@ -345,24 +355,27 @@ class EtcdApi:
 
     def status(self) -> Mapping[str, int]:
         """Return the node's own view: ``leader``, ``member``, ``term``, ``index``, ``db_bytes``."""
-        answer = self._call(self._maintenance.Status, rpc_pb2.StatusRequest())
+        response = self._call(self._maintenance.Status, rpc_pb2.StatusRequest())
         return {
-            "leader": answer.leader,
-            "member": answer.header.member_id,
-            "term": answer.raftTerm,
-            "index": answer.raftIndex,
-            "db_bytes": answer.dbSize,
+            "leader": response.leader,
+            "member": response.header.member_id,
+            "term": response.raftTerm,
+            "index": response.raftIndex,
+            "db_bytes": response.dbSize,
         }
 
 
-def _event(event: Any) -> Event:
+def _parse_event(event: Any) -> Event:
     deleted = event.type == kv_pb2.Event.DELETE
     value = None if deleted else event.kv.value.decode(errors="replace")
     return Event("delete" if deleted else "put", event.kv.key.decode(errors="replace"), value, event.kv.mod_revision)
 
 
-_WATCHES, _WRITES, _VALUE = 400, 21, "x" * 5000
-_SLOWLY, _EVERY_S = 150, 0.01  # responses, and the pause before each
+_WATCHES = 400
+_WRITES = 21
+_VALUE = "x" * 5000
+_SLOW_READS = 150
+_READ_PAUSE_S = 0.01
 
 
 def watch_slowly(api: EtcdApi, key: str) -> str | None:
@@ -373,29 +386,32 @@ def watch_slowly(api: EtcdApi, key: str) -> str | None:
     stream = api.watches(key, _WATCHES)
     for _ in range(_WATCHES):
         next(stream)  # created
+
     written = [api.put(key, _VALUE) for _ in range(_WRITES)]
     api.compact(written[-1])
-    read = []
-    for _ in range(_SLOWLY):
-        read.append(next(stream))
-        time.sleep(_EVERY_S)
-    over = threading.Event()
-    writing = threading.Thread(target=_write_until, args=(api, key, over))
-    writing.start()
+
+    responses = []
+    for _ in range(_SLOW_READS):
+        responses.append(next(stream))
+        time.sleep(_READ_PAUSE_S)
+
+    stopped = threading.Event()
+    writer = threading.Thread(target=_write_until, args=(api, key, stopped))
+    writer.start()
     try:
         ended: set[int] = set()
         while len(ended) < _WATCHES:  # each watch sends an event from after the compaction, or is cancelled
-            read.append(next(stream))
-            if read[-1].compacted or read[-1].events[-1].revision > written[-1]:
-                ended.add(read[-1].watch)
+            responses.append(next(stream))
+            if responses[-1].compacted or responses[-1].events[-1].revision > written[-1]:
+                ended.add(responses[-1].watch)
     finally:
-        over.set()
-        writing.join()
-    return gap(read, written)
+        stopped.set()
+        writer.join()
+    return gap(responses, written)
 
 
-def _write_until(api: EtcdApi, key: str, over: threading.Event) -> None:
-    while not over.wait(0.2):
+def _write_until(api: EtcdApi, key: str, stopped: threading.Event) -> None:
+    while not stopped.wait(0.2):
         api.put(key, "after the compaction")
 
 
@@ -407,16 +423,19 @@ def gap(read: Sequence[Watched], written: Sequence[int]) -> str | None:
     seen: dict[int, list[int]] = collections.defaultdict(list)
     for response in read:
         seen[response.watch] += [event.revision for event in response.events]
+
     lost = {
-        watch: [one for one in written if one < revisions[-1] and one not in revisions]
+        watch: [revision for revision in written if revision < revisions[-1] and revision not in revisions]
         for watch, revisions in seen.items()
         if revisions
     }
     gaps = {watch: revisions for watch, revisions in lost.items() if revisions}
+
     if not gaps and not any(response.compacted for response in read):
         raise LookupError("no watch was behind the compaction")
     if not gaps:
         return None
+
     watch, revisions = next(iter(gaps.items()))
     return (
         f"{len(gaps)} of {_WATCHES} watches lost events: watch {watch} did not give revision {revisions[0]}, gave a "

@@ -40,24 +40,30 @@ _FILTERS = {"noput": rpc_pb2.WatchCreateRequest.NOPUT, "nodelete": rpc_pb2.Watch
 def is_fragment(response: Any) -> bool:
     """Whether the events of a WatchResponse continue in the next one."""
     fields: Any = UnknownFieldSet(response)
-    return any(one.field_number == _IS_FRAGMENT and one.data for one in fields)
+    return any(field.field_number == _IS_FRAGMENT and field.data for field in fields)
 
 
-def _told(step: Sequence[Any], response: Any) -> Any:
-    if step[0] == "txn":
-        answer = response.response_txn
-        steps = step[2] if answer.succeeded else step[3]
-        results = [_told(one, each) for one, each in zip(steps, answer.responses, strict=True)]
-        return {"succeeded": answer.succeeded, "results": results}
-    if step[0] == "range":
-        return [_object(kv) for kv in response.response_range.kvs]
-    if step[0] in ("get", "get-at"):
+def _parse_step_result(step: Sequence[Any], response: Any) -> Any:
+    """Return the result of one step of a transaction, in the format of ``Branches``."""
+    kind = step[0]
+    if kind == "txn":
+        nested = response.response_txn
+        branch = step[2] if nested.succeeded else step[3]  # the step is ("txn", comparisons, then, otherwise)
+        results = [
+            _parse_step_result(inner_step, result) for inner_step, result in zip(branch, nested.responses, strict=True)
+        ]
+        return {"succeeded": nested.succeeded, "results": results}
+    if kind == "range":
+        return [_parse_pair(kv) for kv in response.response_range.kvs]
+    if kind in ("get", "get-at"):
         kvs = response.response_range.kvs
-        return _object(kvs[0]) if kvs else None
-    return response.response_delete_range.deleted if step[0] in ("delete", "delete-range") else None
+        return _parse_pair(kvs[0]) if kvs else None
+    if kind in ("delete", "delete-range"):
+        return response.response_delete_range.deleted
+    return None
 
 
-def _object(kv: Any) -> dict[str, Any]:
+def _parse_pair(kv: Any) -> dict[str, Any]:
     return {
         "key": kv.key.decode(errors="replace"),
         "value": orjson.loads(kv.value) if kv.value else None,
@@ -67,17 +73,17 @@ def _object(kv: Any) -> dict[str, Any]:
     }
 
 
-def _event(event: Any) -> dict[str, Any]:
+def _parse_event(event: Any) -> dict[str, Any]:
     kind = "delete" if event.type == kv_pb2.Event.DELETE else "put"
-    previous = _object(event.prev_kv) if event.HasField("prev_kv") else None
-    return {"type": kind, **_object(event.kv), "previous": previous}
+    previous = _parse_pair(event.prev_kv) if event.HasField("prev_kv") else None
+    return {"type": kind, **_parse_pair(event.kv), "previous": previous}
 
 
 _SIGNS = {"=": "EQUAL", "!": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
 _OPERANDS = {"value": "value", "version": "version", "create": "create_revision", "mod": "mod_revision"}
 
 
-def _comparison(target: str, key: str, sign: str, operand: Any) -> Any:
+def _build_comparison(target: str, key: str, sign: str, operand: Any) -> Any:
     value = {_OPERANDS[target]: orjson.dumps(operand) if target == "value" else operand}
     return rpc_pb2.Compare(result=_SIGNS[sign], target=target.upper(), key=key.encode(), **value)
 
@@ -90,25 +96,28 @@ def holds(key: str, expected: Any) -> tuple[str, str, str, Any]:
 def txn(comparisons: Iterable[Any], then: Iterable[Any], otherwise: Iterable[Any] = ()) -> Any:
     """Return a TxnRequest. See ``Branches`` for the comparisons and steps. A put may also have a lease."""
     return rpc_pb2.TxnRequest(
-        compare=[_comparison(*each) for each in comparisons],
-        success=[_step(*each) for each in then],
-        failure=[_step(*each) for each in otherwise],
+        compare=[_build_comparison(*comparison) for comparison in comparisons],
+        success=[_build_step(*step) for step in then],
+        failure=[_build_step(*step) for step in otherwise],
     )
 
 
-def _step(kind: str, key: Any, *more: Any) -> Any:
+def _build_step(kind: str, key: Any, *operands: Any) -> Any:
+    """Return the RequestOp of a step of a transaction. In a nested ``txn``, ``key`` holds the comparisons."""
     if kind == "txn":
-        return rpc_pb2.RequestOp(request_txn=txn(key, *more))
-    name = key.encode()
-    end = more[0].encode() if kind in ("range", "delete-range") else b""
+        return rpc_pb2.RequestOp(request_txn=txn(key, *operands))
+
+    encoded_key = key.encode()
+    end = operands[0].encode() if kind in ("range", "delete-range") else b""
     if kind in ("get", "get-at", "range"):
-        request = rpc_pb2.RangeRequest(key=name, range_end=end, revision=more[0] if kind == "get-at" else 0)
+        request = rpc_pb2.RangeRequest(key=encoded_key, range_end=end, revision=operands[0] if kind == "get-at" else 0)
         return rpc_pb2.RequestOp(request_range=request)
     if kind in ("delete", "delete-range"):
-        request = rpc_pb2.DeleteRangeRequest(key=name, range_end=end)
+        request = rpc_pb2.DeleteRangeRequest(key=encoded_key, range_end=end)
         return rpc_pb2.RequestOp(request_delete_range=request)
-    value, *lease = more
-    request = rpc_pb2.PutRequest(key=name, value=orjson.dumps(value), lease=lease[0] if lease else 0)
+
+    value, *lease = operands
+    request = rpc_pb2.PutRequest(key=encoded_key, value=orjson.dumps(value), lease=lease[0] if lease else 0)
     return rpc_pb2.RequestOp(request_put=request)
 
 
@@ -136,11 +145,11 @@ class EtcdClient:
         login: EtcdLogin | None = None,
         tls: TlsIdentity | None = None,
     ) -> None:
-        self._held: dict[tuple[str, int], tuple[str, int]] = {}  # the locks: (name, token) -> key, lease
+        self._held_locks: dict[tuple[str, int], tuple[str, int]] = {}  # the locks: (name, token) -> key, lease
         self._target = target
         self._timeout_s = timeout_s
         self._serializable = serializable
-        self._stale = False
+        self._is_broken = False
         self._login = login
         self._tls = tls
         self._open()
@@ -149,34 +158,37 @@ class EtcdClient:
         if self._login is not None:
             self._login.renew(self._timeout_s)
         self._channel = open_channel(self._target, self._tls)
-        self._user = [("token", self._login.token)] if self._login is not None and self._login.token else []
+        self._metadata = [("token", self._login.token)] if self._login is not None and self._login.token else []
         self._kv, self._lease = rpc_pb2_grpc.KVStub(self._channel), rpc_pb2_grpc.LeaseStub(self._channel)
 
-    def _fresh(self) -> None:
+    def _reconnect_if_broken(self) -> None:
         """Connect again if the last connection broke."""
-        if self._stale:
-            self._stale = False
+        if self._is_broken:
+            self._is_broken = False
             self._channel.close()
             self._open()
 
-    def _failed(self, error: grpc.RpcError, *, read: bool) -> NoReturn:
-        code, message = error.code().name, error.details() or ""
+    def _raise_outcome(self, error: grpc.RpcError, *, read: bool) -> NoReturn:
+        code = error.code().name
+        message = error.details() or ""
         # After a timeout, the connection may be in a long retransmission pause. gRPC continues to use a broken
         # connection until its own threads have noticed, and the next operation would be lost too. A new connection
         # works immediately.
-        self._stale = code == "DEADLINE_EXCEEDED" or judge(ETCD, code, message) is BROKEN or wants_user(message)
+        self._is_broken = code == "DEADLINE_EXCEEDED" or judge(ETCD, code, message) is BROKEN or wants_user(message)
         raise_outcome(ETCD, code, message, read=read, cause=error)
 
     def _ask(self, method: str, request: Any, *, read: bool = False) -> Any:
         """Call a method of etcd's services KV or Lease once."""
-        self._fresh()
+        self._reconnect_if_broken()
         stub = getattr(self._lease if method.startswith("Lease") else self._kv, method)
         try:
-            answer = stub(request, timeout=self._timeout_s, metadata=self._user)
+            response = stub(request, timeout=self._timeout_s, metadata=self._metadata)
         except grpc.RpcError as error:
-            self._failed(error, read=read)
-        self.revision, self.term = answer.header.revision, answer.header.raft_term
-        return answer
+            self._raise_outcome(error, read=read)
+
+        self.revision = response.header.revision
+        self.term = response.header.raft_term
+        return response
 
     def read(self, key: str) -> Any:
         return self._range(rpc_pb2.RangeRequest(key=key.encode(), serializable=self._serializable))
@@ -196,9 +208,9 @@ class EtcdClient:
 
     def cas(self, key: str, expected: Any, new: Any) -> None:
         """See ``Client``. One transaction compares the value, then writes the new one or reads the current one."""
-        answer = self._ask("Txn", txn([holds(key, expected)], [("put", key, new)], [("get", key)]))
-        if not answer.succeeded:
-            seen = value_of(answer.responses[0].response_range)
+        response = self._ask("Txn", txn([holds(key, expected)], [("put", key, new)], [("get", key)]))
+        if not response.succeeded:
+            seen = value_of(response.responses[0].response_range)
             raise Definite(f"{key} was {seen!r}, not {expected!r}", seen=seen, has_seen=True)
 
     def close(self) -> None:
@@ -206,28 +218,29 @@ class EtcdClient:
 
     def grant(self, ttl_s: int) -> Granted:
         """See ``Lease``. etcd may grant a longer time than requested (at least 3/2 of its election timeout)."""
-        answer = self._ask("LeaseGrant", rpc_pb2.LeaseGrantRequest(TTL=ttl_s))
-        if answer.error:
-            raise Definite(answer.error)
-        return Granted(answer.ID, float(answer.TTL))
+        response = self._ask("LeaseGrant", rpc_pb2.LeaseGrantRequest(TTL=ttl_s))
+        if response.error:
+            raise Definite(response.error)
+        return Granted(response.ID, float(response.TTL))
 
     def keep_alive(self, lease: Any) -> float:
         """See ``Lease``. This is one ``LeaseKeepAlive`` request on a separate stream."""
-        self._fresh()
+        self._reconnect_if_broken()
         requests = iter([rpc_pb2.LeaseKeepAliveRequest(ID=lease)])
-        call = self._lease.LeaseKeepAlive(requests, timeout=self._timeout_s, metadata=self._user)
+        call = self._lease.LeaseKeepAlive(requests, timeout=self._timeout_s, metadata=self._metadata)
         try:
-            answer = next(call)
+            response = next(call)
         except grpc.RpcError as error:
-            self._failed(error, read=False)
+            self._raise_outcome(error, read=False)
         except StopIteration:
             raise Indefinite("etcd ended the stream without an answer") from None
         finally:
             call.cancel()
-        self.term = answer.header.raft_term
-        if answer.TTL <= 0:
+
+        self.term = response.header.raft_term
+        if response.TTL <= 0:
             raise Definite(f"the lease {lease} is gone", seen=0, has_seen=True)
-        return float(answer.TTL)
+        return float(response.TTL)
 
     def time_to_live(self, lease: Any) -> float:
         """See ``LeaseTimes``. The result has a resolution of one second."""
@@ -249,8 +262,8 @@ class EtcdClient:
 
     def read_many(self, keys: Sequence[str]) -> dict[str, Any]:
         """See ``Transactions``. This is one ``Txn`` of gets, so all keys are read at one revision."""
-        answer = self._ask("Txn", txn([], [("get", key) for key in keys]), read=True)
-        return {key: value_of(one.response_range) for key, one in zip(keys, answer.responses, strict=True)}
+        response = self._ask("Txn", txn([], [("get", key) for key in keys]), read=True)
+        return {key: value_of(result.response_range) for key, result in zip(keys, response.responses, strict=True)}
 
     def append(self, key: str, value: Any) -> None:
         """See ``Append``. Read the list, then write it with the new element if it is unchanged, else raise Definite."""
@@ -268,37 +281,42 @@ class EtcdClient:
             lease = self.grant(max(1, round(ttl_s))).lease
         except Indefinite as error:
             raise Definite(f"no lease, so no lock: {error}") from error
+
         prefix = f"lock/{name}/"
         key = prefix + secrets.token_hex(8)
         request = txn([], [("put", key, 1, lease), ("range", prefix, range_end(prefix.encode()).decode())])
-        oldest = request.success[1].request_range
-        oldest.sort_order, oldest.sort_target = rpc_pb2.RangeRequest.ASCEND, rpc_pb2.RangeRequest.CREATE
-        oldest.limit = 1
-        answer = self._ask("Txn", request)
-        first = answer.responses[1].response_range.kvs[0]
-        token = int(answer.header.revision)
-        if first.key == key.encode():
-            self._held[(name, token)] = (key, lease)
+        oldest_key_query = request.success[1].request_range
+        oldest_key_query.sort_order = rpc_pb2.RangeRequest.ASCEND
+        oldest_key_query.sort_target = rpc_pb2.RangeRequest.CREATE
+        oldest_key_query.limit = 1
+        response = self._ask("Txn", request)
+
+        holder = response.responses[1].response_range.kvs[0]
+        token = int(response.header.revision)
+        if holder.key == key.encode():
+            self._held_locks[(name, token)] = (key, lease)
             return token
+
         with contextlib.suppress(Definite, Indefinite):  # if this fails, the key is deleted when the lease ends
             self.revoke(lease)
-        raise Definite(f"another holds {name}, since revision {first.create_revision}")
+        raise Definite(f"another holds {name}, since revision {holder.create_revision}")
 
     def release(self, name: str, token: Any) -> None:
         """See ``Lock``. Raises Definite if the lease had expired, or another client holds the lock."""
-        key, lease = self._held.pop((name, token), (None, 0))
+        key, lease = self._held_locks.pop((name, token), (None, 0))
         if key is None:
             raise Definite(f"this client does not hold {name} with the token {token}")
-        answer = self._ask("DeleteRange", rpc_pb2.DeleteRangeRequest(key=key.encode()))
+
+        response = self._ask("DeleteRange", rpc_pb2.DeleteRangeRequest(key=key.encode()))
         with contextlib.suppress(Definite, Indefinite):
             self.revoke(lease)
-        self.revision = answer.header.revision
-        if not answer.deleted:
+        self.revision = response.header.revision
+        if not response.deleted:
             raise Definite(f"{name} had been lost before it was released: its lease had run out")
 
     def write_held(self, key: str, value: Any, name: str, token: Any) -> None:
         """See ``Fence``. One ``Txn`` writes ``key`` if the lock's key still has the create revision ``token``."""
-        lock, _ = self._held.get((name, token), ("", 0))
+        lock, _ = self._held_locks.get((name, token), ("", 0))
         if not lock:
             raise Definite(f"this client does not hold {name} with the token {token}")
         if not self._ask("Txn", txn([("create", lock, "=", token)], [("put", key, value)])).succeeded:
@@ -308,39 +326,44 @@ class EtcdClient:
         """See ``Objects``. This is one ``Range`` request."""
         begin = after.encode() + b"\0" if after else prefix.encode()
         request = rpc_pb2.RangeRequest(key=begin, range_end=range_end(prefix.encode()), limit=limit, revision=revision)
-        answer = self._ask("Range", request, read=True)
+        response = self._ask("Range", request, read=True)
         return {
-            "revision": answer.header.revision,
-            "items": [_object(kv) for kv in answer.kvs],
-            "more": bool(answer.more),
+            "revision": response.header.revision,
+            "items": [_parse_pair(kv) for kv in response.kvs],
+            "more": bool(response.more),
         }
 
     def change(self, key: str, expected: int, value: Any, lease: int = 0) -> dict[str, Any]:
         """See ``Objects``. Raises Definite with the current item if its mod revision differs (0: there is no key)."""
-        act = ("delete", key) if value is None else ("put", key, value, lease)
-        request = txn([("mod", key, "=", expected)], [act], [("get", key)])
+        operation = ("delete", key) if value is None else ("put", key, value, lease)
+        request = txn([("mod", key, "=", expected)], [operation], [("get", key)])
         step = request.success[0]
-        (step.request_delete_range if value is None else step.request_put).prev_kv = True
-        answer = self._ask("Txn", request)
-        if not answer.succeeded:
-            found = [_object(kv) for kv in answer.responses[0].response_range.kvs]
-            seen = found[0] if found else None
+        inner_request = step.request_delete_range if value is None else step.request_put
+        inner_request.prev_kv = True
+        response = self._ask("Txn", request)
+
+        if not response.succeeded:
+            current = [_parse_pair(kv) for kv in response.responses[0].response_range.kvs]
+            seen = current[0] if current else None
             raise Definite(f"{key} was at {seen and seen['mod']}, not {expected}", seen=seen, has_seen=True)
+
         if value is None:
-            before = [_object(kv) for kv in answer.responses[0].response_delete_range.prev_kvs]
+            before = [_parse_pair(kv) for kv in response.responses[0].response_delete_range.prev_kvs]
         else:
-            written = answer.responses[0].response_put
-            before = [_object(written.prev_kv)] if written.HasField("prev_kv") else []
-        return {"revision": answer.header.revision, "previous": before[0] if before else None}
+            written = response.responses[0].response_put
+            before = [_parse_pair(written.prev_kv)] if written.HasField("prev_kv") else []
+        return {"revision": response.header.revision, "previous": before[0] if before else None}
 
     def branch(
         self, comparisons: Sequence[Sequence[Any]], then: Sequence[Sequence[Any]], otherwise: Sequence[Sequence[Any]]
     ) -> dict[str, Any]:
         """See ``Branches``. This is one ``Txn``."""
-        answer = self._ask("Txn", txn(comparisons, then, otherwise))
-        taken = then if answer.succeeded else otherwise
-        results = [_told(step, response) for step, response in zip(taken, answer.responses, strict=True)]
-        return {"revision": answer.header.revision, "succeeded": answer.succeeded, "results": results}
+        response = self._ask("Txn", txn(comparisons, then, otherwise))
+        executed_steps = then if response.succeeded else otherwise
+        results = [
+            _parse_step_result(step, result) for step, result in zip(executed_steps, response.responses, strict=True)
+        ]
+        return {"revision": response.header.revision, "succeeded": response.succeeded, "results": results}
 
     def compact_at(self, revision: int) -> None:
         """See ``Objects``. Raises Definite if the revision is already compacted."""
@@ -355,30 +378,33 @@ class EtcdClient:
         )
         create.MergeFromString(_FRAGMENT)
         times = {"total_s": duration_s, "progress_s": duration_s / 5}
-        parts: list[dict[str, Any]] = []
-        for response in self._watched(prefix, from_revision, create, **times):
-            parts += [_event(event) for event in response.events]
+
+        events: list[dict[str, Any]] = []
+        for response in self._stream_watch(prefix, from_revision, create, **times):
+            events += [_parse_event(event) for event in response.events]
             if not is_fragment(response):
-                yield {"revision": response.header.revision, "events": parts}
-                parts = []
+                yield {"revision": response.header.revision, "events": events}
+                events = []
 
     def watch(self, prefix: str, from_revision: int, timeout_s: float) -> Iterator[tuple[int, str, Any]]:
-        for response in self._watched(prefix, from_revision, idle_s=timeout_s):
-            for event in map(_event, response.events):
+        for response in self._stream_watch(prefix, from_revision, idle_s=timeout_s):
+            for event in map(_parse_event, response.events):
                 yield event["mod"], event["key"], event["value"]
 
     def watch_responses(
         self, prefix: str, from_revision: int, duration_s: float, *, pause_s: float = 0.0
     ) -> Iterator[dict[str, Any]]:
         """See ``WatchResponses``. It ends early if the connection breaks. Pauses fill gRPC's and etcd's buffers."""
-        for response in self._watched(prefix, from_revision, idle_s=duration_s, total_s=duration_s, pause_s=pause_s):
+        for response in self._stream_watch(
+            prefix, from_revision, idle_s=duration_s, total_s=duration_s, pause_s=pause_s
+        ):
             events = [
                 {"type": event["type"], "key": event["key"], "value": event["value"], "revision": event["mod"]}
-                for event in map(_event, response.events)
+                for event in map(_parse_event, response.events)
             ]
             yield {"revision": response.header.revision, "events": events}
 
-    def _watched(
+    def _stream_watch(
         self,
         prefix: str,
         from_revision: int,
@@ -394,53 +420,57 @@ class EtcdClient:
         It pauses for ``pause_s`` after each, and requests bookmarks every ``progress_s``. It ends early if the
         connection breaks. Raises Definite if the watch was not created, or if etcd ends it.
         """
-        self._fresh()
+        self._reconnect_if_broken()
         start = prefix.encode()
         request = rpc_pb2.WatchCreateRequest(key=start, range_end=range_end(start), start_revision=from_revision)
         if create is not None:
             request.MergeFrom(create)
-        over = threading.Event()
-        waiting: queue.Queue[Any] = queue.Queue(_MAX_WAITING)
-        requests = watch_requests([request], over, progress_s)
-        call = rpc_pb2_grpc.WatchStub(self._channel).Watch(requests, timeout=total_s, metadata=self._user)
+
+        stopped = threading.Event()
+        buffer: queue.Queue[Any] = queue.Queue(_MAX_WAITING)
+        requests = watch_requests([request], stopped, progress_s)
+        call = rpc_pb2_grpc.WatchStub(self._channel).Watch(requests, timeout=total_s, metadata=self._metadata)
         # gRPC waits without a limit, so another thread reads.
-        reader = threading.Thread(target=_read, args=(call, waiting, over, pause_s), name="etcd-watch", daemon=True)
+        reader = threading.Thread(
+            target=_buffer_responses, args=(call, buffer, stopped, pause_s), name="etcd-watch", daemon=True
+        )
         reader.start()
+
         created = False
         try:
-            while isinstance(response := _next(waiting, idle_s), rpc_pb2.WatchResponse):
+            while isinstance(response := _take_response(buffer, idle_s), rpc_pb2.WatchResponse):
                 if response.canceled:
                     compacted = response.compact_revision
-                    why = response.cancel_reason or f"its start is compacted, up to {compacted}"
-                    raise Definite(f"etcd ended the watch: {why}", seen=compacted, has_seen=bool(compacted))
+                    reason = response.cancel_reason or f"its start is compacted, up to {compacted}"
+                    raise Definite(f"etcd ended the watch: {reason}", seen=compacted, has_seen=bool(compacted))
                 if response.events or not response.created:
                     yield response
                 created = created or response.created
             if not created:
                 raise Definite(f"the watch was not created: {getattr(response, 'details', lambda: 'no answer')()}")
         finally:
-            over.set()
+            stopped.set()
             call.cancel()
             reader.join(1.0)
 
 
-def _read(call: Any, waiting: queue.Queue[Any], over: threading.Event, pause_s: float) -> None:
+def _buffer_responses(call: Any, buffer: queue.Queue[Any], stopped: threading.Event, pause_s: float) -> None:
     """Buffer the responses of a watch, then the error that ended it, or None."""
-    ended: Any = None
+    final_error: Any = None
     try:
         for response in call:
-            waiting.put_nowait(response)
+            buffer.put_nowait(response)
             if pause_s:
-                over.wait(pause_s)
+                stopped.wait(pause_s)
     except (grpc.RpcError, queue.Full) as error:
-        ended = error
+        final_error = error
     call.cancel()
     with contextlib.suppress(queue.Full):
-        waiting.put_nowait(ended)
+        buffer.put_nowait(final_error)
 
 
-def _next(waiting: queue.Queue[Any], idle_s: float | None) -> Any:
+def _take_response(buffer: queue.Queue[Any], idle_s: float | None) -> Any:
     try:
-        return waiting.get(timeout=idle_s)
+        return buffer.get(timeout=idle_s)
     except queue.Empty:
         return None

@@ -18,7 +18,8 @@ from raftmon.adapters.outcomes import raise_outcome
 from raftmon.adapters.tls_identity import TlsIdentity, open_http
 from raftmon.setup.errors import InputError
 
-_REFUSED = ("user name is empty", "invalid auth token", "revision of auth store is old")
+_GRPC_UNKNOWN = 2
+_LOGIN_ERRORS = ("user name is empty", "invalid auth token", "revision of auth store is old")
 
 
 def call(
@@ -28,23 +29,25 @@ def call(
     connection = open_http(target, timeout_s, tls)
     try:
         connection.request("POST", f"/v3/{method}", orjson.dumps(body), {"Authorization": token} if token else {})
-        answer = connection.getresponse()
-        value: dict[str, Any] = orjson.loads(answer.read())
+        response = connection.getresponse()
+        content: dict[str, Any] = orjson.loads(response.read())
     except ConnectionRefusedError as error:
         raise Definite(f"{target} refused the connection") from error
     except (OSError, http.client.HTTPException, orjson.JSONDecodeError) as error:
         raise Indefinite(f"no whole answer from {target}: {error}") from error
     finally:
         connection.close()
-    if answer.status != 200:
-        message = str(value.get("message") or value.get("error") or answer.status)
-        raise_outcome(ETCD, code_name(value.get("code", 2)), message, read=False, cause=RuntimeError(message))
-    return value
+
+    if response.status != http.HTTPStatus.OK:
+        message = str(content.get("message") or content.get("error") or response.status)
+        code = code_name(content.get("code", _GRPC_UNKNOWN))
+        raise_outcome(ETCD, code, message, read=False, cause=RuntimeError(message))
+    return content
 
 
 def wants_user(message: str) -> bool:
     """Whether etcd refused a request because its token was missing, forgotten, or older than the list of users."""
-    return any(words in message for words in _REFUSED)
+    return any(words in message for words in _LOGIN_ERRORS)
 
 
 class EtcdLogin:

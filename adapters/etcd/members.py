@@ -17,24 +17,25 @@ _SNAPSHOT = "SELECT id FROM messages WHERE kind = 'MsgSnap' AND target = ?1 AND 
 @contextlib.contextmanager
 def writers(stage: Stage, node: str, count: int) -> Iterator[threading.Event]:
     """Yield an event. While it is set, ``count`` threads write through ``node``. They end with the block."""
-    open_, over = threading.Event(), threading.Event()
+    enabled = threading.Event()
+    stopped = threading.Event()
     with ThreadPoolExecutor(count) as pool:
-        for part in range(count):
-            pool.submit(_write_while, stage.etcd(node, 20.0), part, open_, over)
+        for writer_id in range(count):
+            pool.submit(_write_while, stage.etcd(node, 20.0), writer_id, enabled, stopped)
         try:
-            yield open_
+            yield enabled
         finally:
-            over.set()
-            open_.set()
+            stopped.set()
+            enabled.set()
 
 
-def _write_while(api: EtcdApi, part: int, open_: threading.Event, over: threading.Event) -> None:
+def _write_while(api: EtcdApi, writer_id: int, enabled: threading.Event, stopped: threading.Event) -> None:
     number = 0
-    while not over.is_set():
-        open_.wait()
+    while not stopped.is_set():
+        enabled.wait()
         number += 1
         try:
-            api.put(f"k{part}-{number % 100}", f"{number}")
+            api.put(f"k{writer_id}-{number % 100}", f"{number}")
         except EtcdRefused:
             continue
 
@@ -48,10 +49,10 @@ def reads_differ(found: Mapping[str, str | None]) -> str | None:
 
 def differing(stage: Stage) -> str | None:
     """Wait until all members have the same applied index. Return their revisions as text if they differ, else None."""
-    found = stage.until(lambda: _revisions(stage), "every member at one applied index", 30.0)
-    if len(set(found.values())) == 1:
+    revisions = stage.until(lambda: _revisions(stage), "every member at one applied index", 30.0)
+    if len(set(revisions.values())) == 1:
         return None
-    return ", ".join(f"{node} at revision {revision}" for node, revision in found.items())
+    return ", ".join(f"{node} at revision {revision}" for node, revision in revisions.items())
 
 
 def _revisions(stage: Stage) -> dict[str, int] | None:

@@ -41,20 +41,22 @@ class EtcdAsked(SentAsked):
     """
 
     def __init__(self, address: str, f: str, node: str, key: str = "", value: int | None = None) -> None:
-        name = {"key": _coded(key)}
+        key_field = {"key": _encode_base64(key)}
         method, body = {
-            "write": ("kv/put", {**name, "value": _coded(str(value))}),
-            "read": ("kv/range", name),
-            HELD: ("kv/range", {**name, "serializable": True}),
+            "write": ("kv/put", {**key_field, "value": _encode_base64(str(value))}),
+            "read": ("kv/range", key_field),
+            HELD: ("kv/range", {**key_field, "serializable": True}),
             ADD: ("cluster/member/add", {"peerURLs": [key]}),
             REMOVE: ("cluster/member/remove", {"ID": key}),
             LIST: ("cluster/member/list", {}),
         }[f]
+
         data = orjson.dumps(body)
-        head = f"POST /v3/{method} HTTP/1.0\r\nContent-Length: {len(data)}\r\n\r\n"  # 1.0: the response has no chunks
+        header = f"POST /v3/{method} HTTP/1.0\r\nContent-Length: {len(data)}\r\n\r\n"  # 1.0: the response has no chunks
+
         self.strangers: list[str] = []
         key = "" if f in (ADD, REMOVE, LIST) else key
-        super().__init__((address, CLIENT_PORT), head.encode() + data, "read" if f == HELD else f, node, key, value)
+        super().__init__((address, CLIENT_PORT), header.encode() + data, "read" if f == HELD else f, node, key, value)
 
     def poll(self) -> bool:
         """See ``Asked``. The outcome of a refused request is unknown, except for a read, which has failed."""
@@ -62,36 +64,40 @@ class EtcdAsked(SentAsked):
             return True
         if not self._closed():
             return False
+
         self._end()
         head, _, body = self._answer.partition(b"\r\n\r\n")
         if b" 200 " not in head[:20]:
             self.outcome = Outcome.FAIL if self.f == "read" else Outcome.INFO
             return True
-        self.outcome, answer = Outcome.OK, orjson.loads(body)
+
+        self.outcome = Outcome.OK
+        response = orjson.loads(body)
         if self.f == "read":
-            found = answer.get("kvs", [])
-            self.value = int(base64.b64decode(found[0]["value"])) if found else None
+            pairs = response.get("kvs", [])
+            self.value = int(base64.b64decode(pairs[0]["value"])) if pairs else None
         elif self.f in (ADD, LIST):
-            self.strangers = [one["ID"] for one in answer.get("members", ()) if not one.get("name")]
+            # A member that was added but never started has no name.
+            self.strangers = [member["ID"] for member in response.get("members", ()) if not member.get("name")]
         return True
 
 
-def _coded(text: str) -> str:
+def _encode_base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-_PATIENCE = 1.3
+_TIMEOUT_GROWTH = 1.3
 _NAMES_S = 30.0
-_NOBODYS = "raftmon"  # a key
+_UNUSED_KEY = "raftmon"  # a key
 _SOON_S = 0.2
-_LOOK_S = 0.005
+_POLL_S = 0.005
 
 
 def enters_name(proposal: TakenMessage) -> bool:
     """Whether a proposal publishes its sender's name. Other forwarded proposals would be executed twice."""
     entries = read_message(proposal.raw, 0, len(proposal.raw)).entries
-    named = (published_name(operation) for one in entries for operation in one.operations)
-    return any(found is not None and found[1] == proposal.source for found in named)
+    members = (published_name(operation) for entry in entries for operation in entry.operations)
+    return any(member is not None and member[1] == proposal.source for member in members)
 
 
 class EtcdNetwork(ControlledNetwork):
@@ -118,15 +124,15 @@ class EtcdNetwork(ControlledNetwork):
         super().__init__(cluster)
         self._addresses = {name: cluster.topology.host(name).address for name in self.nodes}
         self._peers = EtcdPeers({name: (address, ETCD_PEER_PORT) for name, address in self._addresses.items()})
-        self._know_all()
+        self._learn_member_ids()
         self._taken = TakenMessages(cluster.folder.control_socket, "search")
         self._first = first
-        self._top = 0  # the newest term that any node may know
-        self._entering: dict[str, TakenMessage | None] = {}  # restarted nodes, and the proposals with their names
+        self._highest_term = 0  # the newest term that any node may know
+        self._rejoining: dict[str, TakenMessage | None] = {}  # restarted nodes, and the proposals with their names
         self._changes: list[EtcdAsked] = []
         self._added = 0
 
-    def _know_all(self) -> None:
+    def _learn_member_ids(self) -> None:
         """Learn every member's id while messages still pass. A member publishes its name by an entry of the log."""
         deadline = time.monotonic() + _NAMES_S
         while len(self._peers.ids) < len(self.nodes):
@@ -141,13 +147,14 @@ class EtcdNetwork(ControlledNetwork):
         self._peers.close()
 
     def _new(self) -> list[TakenMessage]:
-        found = self._taken.new()
-        self._grown(found)
-        for one in found:
-            self._top = max(self._top, one.term)
-            if one.kind == "MsgProp" and self._entering.get(one.source, one) is None and enters_name(one):
-                self._entering[one.source] = one
-        return found
+        messages = self._taken.new()
+        self._grown(messages)
+        for message in messages:
+            self._highest_term = max(self._highest_term, message.term)
+            awaits_proposal = message.source in self._rejoining and self._rejoining[message.source] is None
+            if message.kind == "MsgProp" and awaits_proposal and enters_name(message):
+                self._rejoining[message.source] = message
+        return messages
 
     def give(self, message: TakenMessage) -> None:
         if message.target not in self._down:
@@ -155,18 +162,19 @@ class EtcdNetwork(ControlledNetwork):
 
     def give_all(self, messages: Iterable[TakenMessage]) -> None:
         """Deliver messages in this order. Messages to stopped nodes are lost."""
-        for one in messages:
+        for message in messages:
             with contextlib.suppress(RaftmonError):
-                self.give(one)
+                self.give(message)
 
-    def _deliver(self, found: list[TakenMessage]) -> None:
-        self.give_all(found)
+    def _deliver(self, messages: list[TakenMessage]) -> None:
+        self.give_all(messages)
 
     def stand(self, node: str) -> None:
         peer = next(name for name in self.nodes if name != node)
-        self._forge("MsgVoteResp", peer, node, term=self._top + 1, reject=True)
+        # A higher term makes the node a follower, and MsgTimeoutNow makes a follower campaign in the term after it.
+        self._forge("MsgVoteResp", peer, node, term=self._highest_term + 1, reject=True)
         self._forge("MsgTimeoutNow", peer, node)
-        self._top += 2
+        self._highest_term += 2
 
     def beat(self, leader: str, term: int, target: str) -> None:
         """See ``ControlledNetwork``. The heartbeat has no commit index, as for a follower whose log is unknown."""
@@ -174,121 +182,132 @@ class EtcdNetwork(ControlledNetwork):
 
     def kill(self, node: str) -> None:
         self._crash(node, host=False)
-        self._entering.pop(node, None)
+        self._rejoining.pop(node, None)
 
     def revive(self, node: str) -> None:
-        self._entering[node] = None
+        self._rejoining[node] = None
         super().revive(node)
-        eventually(lambda: self._take_messages([node], _SOON_S), f"that {node} takes messages", self.even_s, _LOOK_S)
+        eventually(lambda: self._are_listening([node], _SOON_S), f"that {node} takes messages", self.even_s, _POLL_S)
 
     def ask(self, f: str, node: str, key: str, value: int | None) -> Asked:
         return EtcdAsked(self._addresses[node], f, node, key, value)
 
     def change(self, f: str, node: str) -> Asked | None:
         """See ``ControlledNetwork``. A member can be removed only after a node has reported that it was added."""
-        strangers = [stranger for one in self._changes for stranger in one.strangers]
+        strangers = [stranger for change in self._changes for stranger in change.strangers]
         if f == REMOVE and not strangers:
             return None
-        who = strangers[0] if f == REMOVE else self._nowhere()
-        self._changes.append(EtcdAsked(self._addresses[node], f, node, who))
+        member = strangers[0] if f == REMOVE else self._make_unused_url()
+        self._changes.append(EtcdAsked(self._addresses[node], f, node, member))
         return self._changes[-1]
 
-    def _nowhere(self) -> str:
+    def _make_unused_url(self) -> str:
         """Return a new address on the node's own host: a removed member cannot return with its old one."""
         self._added += 1
         return f"http://127.1.{self._added // 250 % 250}.{self._added % 250 + 1}:1"
 
     def _last_reads(self, key: str) -> list[Asked]:
         """Read through the leader, which informs the others of the commit index, then read the others' own data."""
-        (first,) = self._answered([self.ask("read", self._first, key, None)])
+        (leader_read,) = self._answered([self.ask("read", self._first, key, None)])
         others = [node for node in self.nodes if node != self._first]
-        held: list[Asked] = [EtcdAsked(self._addresses[node], HELD, node, key, None) for node in others]
-        return [first, *self._answered(held)]
+        local_reads: list[Asked] = [EtcdAsked(self._addresses[node], HELD, node, key, None) for node in others]
+        return [leader_read, *self._answered(local_reads)]
 
     def even(self) -> None:
         self._peers.give_up_proposals()
-        self._entering.update(dict.fromkeys(self._start_again()))
-        self._entered()
+        self._rejoining.update(dict.fromkeys(self._start_again()))
+        self._rejoin_restarted_nodes()
         if self._changes:
-            self._led()
-            self._as_before()
-        self.start = self._led()
+            self._elect_first_node()
+            self._remove_added_members()
+        self.start = self._elect_first_node()
 
-    def _entered(self) -> None:
+    def _rejoin_restarted_nodes(self) -> None:
         """Make all restarted nodes serve clients. Each must first publish its name in the log.
 
         A node proposes that only once in 25 s. A proposal that it forwarded is sent again here. If the node was itself
         the leader, and was replaced too early, the proposal is lost, and the node is restarted.
         """
-        deadline, within_s = time.monotonic() + self.even_s, self.serves_s
-        while self._entering:
-            self._pump(lambda: self._take_messages(self.nodes, 1.0), self.even_s)
-            self._led()
-            self.give_all(one for one in self._entering.values() if one is not None)
-            asked: list[Asked] = [EtcdAsked(self._addresses[node], HELD, node, _NOBODYS) for node in self._entering]
-            silent = [one.node for one in self._answered(asked, within_s) if one.outcome is not Outcome.OK]
+        deadline = time.monotonic() + self.even_s
+        within_s = self.serves_s
+        while self._rejoining:
+            self._pump(lambda: self._are_listening(self.nodes, 1.0), self.even_s)
+            self._elect_first_node()
+
+            self.give_all(proposal for proposal in self._rejoining.values() if proposal is not None)
+            reads: list[Asked] = [EtcdAsked(self._addresses[node], HELD, node, _UNUSED_KEY) for node in self._rejoining]
+            silent = [read.node for read in self._answered(reads, within_s) if read.outcome is not Outcome.OK]
             if silent and time.monotonic() > deadline:
                 raise RaftmonError(f"{', '.join(silent)} served no client {self.even_s:g} s after a schedule")
+
             for node in silent:
                 self.kill(node)
-            self._entering = dict.fromkeys(self._start_again())
-            within_s *= _PATIENCE
+            self._rejoining = dict.fromkeys(self._start_again())
+            within_s *= _TIMEOUT_GROWTH
 
-    def _led(self) -> Start:
+    def _elect_first_node(self) -> Start:
         """Make the first node the leader. If it lacks entries, another one leads until all nodes have them."""
         others = [node for node in self.nodes if node != self._first]
         deadline = time.monotonic() + self.even_s
-        node, turn, within_s = self._first, 0, self.election_s
+        node = self._first
+        turn = 0
+        within_s = self.election_s
         while time.monotonic() < deadline:
-            start = self._elected(node, within_s)
+            start = self._try_election(node, within_s)
             if start is not None and node == self._first:
                 return start
             if start is None:
                 turn += 1
-                within_s *= _PATIENCE
+                within_s *= _TIMEOUT_GROWTH
                 node = (self._first, *others)[turn % len(self.nodes)]
             else:
                 node = self._first
         raise RaftmonError(f"no node of {', '.join(self.nodes)} leads all others {self.even_s:g} s after a schedule")
 
-    def _take_messages(self, nodes: Iterable[str], within_s: float) -> bool:
+    def _are_listening(self, nodes: Iterable[str], within_s: float) -> bool:
         targets = (f"{self._addresses[node]}:{ETCD_PEER_PORT}" for node in nodes)
         return all(http_date(target, "/version", within_s) is not None for target in targets)
 
-    def _as_before(self) -> None:
+    def _remove_added_members(self) -> None:
         deadline = time.monotonic() + self.even_s
         address = self._addresses[self._first]
         while time.monotonic() < deadline:
-            there = EtcdAsked(address, LIST, self._first)
-            self._answered([there])
-            if there.outcome is Outcome.OK and not there.strangers:
+            listing = EtcdAsked(address, LIST, self._first)
+            self._answered([listing])
+            if listing.outcome is Outcome.OK and not listing.strangers:
                 self._changes.clear()
                 return
-            for stranger in there.strangers:
+            for stranger in listing.strangers:
                 self._answered([EtcdAsked(address, REMOVE, self._first, stranger)])
         raise RaftmonError(f"a member that a schedule added is still there {self.even_s:g} s after it")
 
-    def _elected(self, node: str, within_s: float) -> Start | None:
+    def _try_election(self, node: str, within_s: float) -> Start | None:
         """Make a node the leader, and wait until all have its log. Return None if it does not win in time."""
         self.stand(node)
-        last, known, led = 0, dict.fromkeys(self.nodes, 0), 0
-        answered: dict[str, float] = {}
+        last_index = 0
+        match_index = dict.fromkeys(self.nodes, 0)
+        leader_term = 0
+        vote_times: dict[str, float] = {}
 
-        def note(one: TakenMessage) -> None:
-            nonlocal last, led
-            if one.kind == "MsgApp" and one.source == node and one.term >= self._top:
-                led, last = one.term, max(last, one.index + one.entries)
-            elif one.kind == "MsgAppResp" and one.target == node and one.term == led:
-                known[one.source] = max(known[one.source], one.index)
-            elif one.kind == "MsgVoteResp" and one.target == node and one.term >= self._top:
-                answered[one.source] = time.monotonic()
+        def note(message: TakenMessage) -> None:
+            nonlocal last_index, leader_term
+            if message.kind == "MsgApp" and message.source == node and message.term >= self._highest_term:
+                leader_term = message.term
+                last_index = max(last_index, message.index + message.entries)
+            elif message.kind == "MsgAppResp" and message.target == node and message.term == leader_term:
+                match_index[message.source] = max(match_index[message.source], message.index)
+            elif message.kind == "MsgVoteResp" and message.target == node and message.term >= self._highest_term:
+                vote_times[message.source] = time.monotonic()
 
-        def over() -> bool:
-            if last:
-                return all(known[other] >= last for other in self.nodes if other != node)
-            return len(answered) == len(self.nodes) - 1 and time.monotonic() - max(answered.values()) > self.wins_s
+        def is_decided() -> bool:
+            if last_index:
+                return all(match_index[other] >= last_index for other in self.nodes if other != node)
+            # The node has lost if all others have voted, and it still sends no append.
+            return len(vote_times) == len(self.nodes) - 1 and time.monotonic() - max(vote_times.values()) > self.wins_s
 
-        return Start(node, led, last) if self._pump(over, within_s, note) and last else None
+        if self._pump(is_decided, within_s, note) and last_index:
+            return Start(node, leader_term, last_index)
+        return None
 
     def _forge(self, kind: str, source: str, target: str, *, term: int = 0, reject: bool = False) -> None:
         self._peers.learn(target)

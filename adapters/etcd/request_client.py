@@ -191,7 +191,7 @@ class EtcdRequests(EtcdApi):
         with (
             grpc.insecure_channel(self.target, options=CHANNEL_OPTIONS) as channel,
             contextlib.closing(
-                self._watching(watch, _WATCH_S, channel, progress=at_once, progress_s=_PROGRESS_S)
+                self._stream_watches(watch, _WATCH_S, channel, progress=at_once, progress_s=_PROGRESS_S)
             ) as responses,
         ):
             for response in responses:

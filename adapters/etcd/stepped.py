@@ -33,7 +33,7 @@ class SteppedEtcd(SteppedNetwork, EtcdNetwork):
         self._monitor.give(message.message)
 
     def give_all(self, messages: Iterable[TakenMessage]) -> None:
-        numbers = [one.message for one in messages if one.message not in self._given]
-        self._given.update(numbers)
-        if numbers:
-            self._monitor.give(*numbers)
+        message_ids = [taken.message for taken in messages if taken.message not in self._given]
+        self._given.update(message_ids)
+        if message_ids:
+            self._monitor.give(*message_ids)

@@ -51,13 +51,17 @@ from raftmon.monitor.raft.codecs.http2 import PREFACE, Http2Tap
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.codecs.protobuf_message import message
 
-_LARGEST = 1 << 26
-_NEEDED = frozenset((":path", "grpc-status", "grpc-message"))
+_MAX_RESPONSE_BYTES = 1 << 26
+_NEEDED_HEADERS = frozenset((":path", "grpc-status", "grpc-message"))
 _SERVICES = ("/etcdserverpb.", "/v3lockpb.", "/v3electionpb.")
 _UNNAMED = "unidentified calls"
 _MOST_HELD = 10_000  # unidentified calls
 _PREFIX_BYTES = 5  # before a message of gRPC: whether it is compressed, and its size
 _OTHER_FRAMES = (0, 4, 6, 8)  # DATA, SETTINGS, PING, WINDOW_UPDATE
+_FRAME_HEADER_BYTES = 9  # of HTTP/2: three of length, the type, the flags, four of the stream
+_HEADERS_FRAME = 1
+_END_HEADERS = 4
+_METHOD_POST = 0x83  # in HPACK's static table
 
 
 class _Call:
@@ -66,17 +70,19 @@ class _Call:
     __slots__ = ("call_ns", "end_ns", "method", "reason", "request", "response", "status")
 
     def __init__(self, method: str) -> None:
-        self.method, self.call_ns, self.end_ns = method, 0, 0
+        self.method = method
+        self.call_ns = 0
+        self.end_ns = 0
         self.request: bytes | bytearray = b""
         self.response: bytes | bytearray = b""
         self.status: int | None = None
         self.reason = ""
 
 
-def _longer(held: bytes | bytearray, data: bytes) -> bytearray:
-    longer = held if isinstance(held, bytearray) else bytearray(held)
-    longer += data
-    return longer
+def _append_bytes(collected: bytes | bytearray, data: bytes) -> bytearray:
+    buffer = collected if isinstance(collected, bytearray) else bytearray(collected)
+    buffer += data
+    return buffer
 
 
 def _first_message(body: bytes | bytearray) -> Message | None:
@@ -127,9 +133,11 @@ class _CallRecorder:
         end_ns = call.end_ns
         conversation = self._conversation
         outcome = OK if response is not None else _outcome_of(call.error)
-        row = METHODS.get(method)
-        if row is None:
+
+        find_effects = METHODS.get(method)
+        if find_effects is None:
             if method == GRANT and response is not None:
+                # LeaseGrantResponse: 2 ID, 3 TTL
                 self.state.leases.grant(last_field(response, 2), last_field(response, 3), call_ns)
             elif method == REVOKE:
                 self.state.leases.revoke(last_field(request, 1), call_ns)
@@ -139,8 +147,9 @@ class _CallRecorder:
 
         if response is None and call.error is None:
             conversation.unanswered()
-        effects = row(self._revisions, request, response)
-        conversation.record(method, map(_repeatable, effects) if may_be_copy else effects, call_ns, end_ns, outcome)
+        effects = find_effects(self._revisions, request, response)
+        conversation.record(method, map(_without_result, effects) if may_be_copy else effects, call_ns, end_ns, outcome)
+
         while self._revisions.leased:
             key, lease_id = self._revisions.leased.pop()
             expiry = BroadEffect(Impact.EXPIRES, key)
@@ -151,6 +160,7 @@ class _CallRecorder:
 
     def _identify_puts(self, response: Message) -> None:
         """Identify the calls whose key, value and revision a read has returned."""
+        # RangeResponse: 2 kvs. KeyValue: 1 key, 3 mod_revision, 5 value.
         for pair in map(message, response.get(2, ())):
             written = (last_field(pair, 1), text(last_field(pair, 5, b"")), last_field(pair, 3))
             if written in self.state.possible_puts:
@@ -164,45 +174,50 @@ def _outcome_of(error: tuple[int, str] | None) -> int:
     return FAIL if known is not None and known.definite else INFO
 
 
-def _repeatable(effect: Effect) -> Effect:
+def _without_result(effect: Effect) -> Effect:
     """Return an effect without the result that only its first execution has."""
     if isinstance(effect, BroadEffect):
         return effect
     return effect._replace(f=WRITE, value=effect.value[1]) if effect.f == CAS else effect._replace(found=None)
 
 
-class _Half:
+class _CallDirection:
     """The client's or the server's half of each call (``Http2Streams``)."""
 
     def __init__(self, conversation: EtcdClientConversation, *, asks: bool) -> None:
-        self._conversation, self._asks = conversation, asks
+        self._conversation = conversation
+        self._is_client = asks
         self.lose = conversation.lose
 
     def headers(self, stream: int, found: dict[str, str]) -> None:
         calls = self._conversation.calls
-        if self._asks:
+        if self._is_client:
+            # A field that was defined before the capture began has a name with "?". It then represents the method.
             calls[stream] = _Call(found.get(":path") or next((name for name in found if name[:1] == "?"), "?"))
         elif (call := calls.get(stream)) is not None:
             call.end_ns = call.end_ns or self._conversation.now_ns()
             if "grpc-status" in found:
-                call.status, call.reason = int(found["grpc-status"] or 0), found.get("grpc-message", "")
+                call.status = int(found["grpc-status"] or 0)
+                call.reason = found.get("grpc-message", "")
 
     def body(self, stream: int, data: bytes, mark: Any) -> None:
         """See ``Http2Streams``. A message follows its length, in five bytes."""
         if (call := self._conversation.calls.get(stream)) is None:
             return
-        if self._asks:
-            call.request = _longer(call.request, data) if call.request else data
+        if self._is_client:
+            call.request = _append_bytes(call.request, data) if call.request else data
             call.call_ns = self._conversation.capture.time_ns(mark)
             return
-        call.response = _longer(call.response, data) if call.response else data
-        if len(call.response) > 5 and len(call.response) >= 5 + int.from_bytes(call.response[1:5], "big"):
+
+        call.response = _append_bytes(call.response, data) if call.response else data
+        message_end = _PREFIX_BYTES + int.from_bytes(call.response[1:_PREFIX_BYTES], "big")
+        if len(call.response) > _PREFIX_BYTES and len(call.response) >= message_end:
             self._conversation.finish(stream)
-        elif len(call.response) > _LARGEST:
+        elif len(call.response) > _MAX_RESPONSE_BYTES:
             raise Malformed("a response beyond all bounds")
 
     def ended(self, stream: int) -> None:
-        if not self._asks:
+        if not self._is_client:
             self._conversation.finish(stream)
 
     def end(self) -> None:
@@ -225,12 +240,12 @@ class EtcdClientConversation(TappedConversation):
         self._unidentified: dict[str, list[tuple[_ParsedCall, list[TimedEffect]]]] = {}
         self._taps = tuple(
             Http2Tap(
-                _Half(self, asks=asks),
+                _CallDirection(self, asks=asks),
                 capture,  # type: ignore[arg-type]
                 client=asks,
                 joined=joined,
                 names_lost=True,
-                only=_NEEDED,
+                only=_NEEDED_HEADERS,
             )
             for asks in (True, False)
         )
@@ -240,11 +255,17 @@ class EtcdClientConversation(TappedConversation):
         """See ``Conversation``. In the middle: HEADERS that have ``:method: POST`` among the first fields."""
         if from_start:
             return PREFACE.startswith(payload[: len(PREFACE)])
-        place = 0
-        while place + 9 < len(payload) and payload[place + 3] in _OTHER_FRAMES:
-            place += 9 + int.from_bytes(payload[place : place + 3], "big")
-        frame = payload[place : place + 15]
-        return len(frame) > 10 and frame[0] == 0 and frame[3] == 1 and frame[4] & 4 > 0 and 0x83 in frame[9:]
+
+        offset = 0
+        while offset + _FRAME_HEADER_BYTES < len(payload) and payload[offset + 3] in _OTHER_FRAMES:
+            offset += _FRAME_HEADER_BYTES + int.from_bytes(payload[offset : offset + 3], "big")
+
+        first_fields = payload[offset + _FRAME_HEADER_BYTES : offset + _FRAME_HEADER_BYTES + 6]
+        if len(first_fields) < 2:
+            return False
+        length_high_byte, _, _, frame_type, flags = payload[offset : offset + 5]
+        is_headers = length_high_byte == 0 and frame_type == _HEADERS_FRAME and bool(flags & _END_HEADERS)
+        return is_headers and _METHOD_POST in first_fields
 
     def now_ns(self) -> int:
         """Return the time of the server's current packet."""
@@ -284,7 +305,7 @@ class EtcdClientConversation(TappedConversation):
         if self._is_local:
             self._recorder.state.local_call_ns = max(call.call_ns, self._recorder.state.local_call_ns)
         if method[0] == "?":
-            self._take_unnamed(f"{self._gaps}{method}", parsed)
+            self._record_unnamed(f"{self._gaps}{method}", parsed)
         else:
             self._recorder.record(method, parsed)
 
@@ -299,7 +320,7 @@ class EtcdClientConversation(TappedConversation):
             self.observed.retract_unknown(_UNNAMED, effects)
             self._recorder.record(method, call)
 
-    def _take_unnamed(self, reference: str, call: _ParsedCall) -> None:
+    def _record_unnamed(self, reference: str, call: _ParsedCall) -> None:
         if call.response is not None and has_etcd_header(call.response):
             self.confirm()
         if method := identify_method(call.request, call.response):
@@ -321,6 +342,7 @@ class EtcdClientConversation(TappedConversation):
         if len(held) < _MOST_HELD:
             held.append((call, effects))
 
+        # If the call is a put (1 key, 2 value), a later read of that value at that revision identifies it.
         value = last_field(call.request, 2, b"")
         if call.response is not None and has_etcd_header(call.response) and value and isinstance(value, bytes):
             puts = self._recorder.state.possible_puts

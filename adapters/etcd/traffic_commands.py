@@ -31,8 +31,13 @@ _FILTERED_RANGE = _PLAIN_RANGE | {10, 11, 12, 13}  # by revisions
 _PUT_FIELDS = frozenset((1, 2, 3, 4, 6))
 _THREE_FIELDS = frozenset((1, 2, 3))
 _COMPARE_FIELDS = frozenset(range(1, 9))
-_RANGE, _PUT, _DELETE_RANGE, _TXN = 1, 2, 3, 4  # in RequestOp
-_SUCCESS, _FAILURE = 2, 3
+# The fields of RequestOp
+_RANGE = 1
+_PUT = 2
+_DELETE_RANGE = 3
+_TXN = 4
+_SUCCESS = 2
+_FAILURE = 3
 _HAS_LEASE = Proof.VALUE
 _RENEWS = Proof.NO_EARLIER_EXPIRY
 
@@ -86,7 +91,7 @@ def _range(revisions: KnownRevisions, request: Message, response: Message | None
     """RangeRequest: 1 key, 2 range_end, 7 serializable. RangeResponse: 2 kvs, 3 more."""
     if response is None or not _has_only(request, _FILTERED_RANGE):
         return
-    late = 7 in request and bool(request[7][-1])
+    is_serializable = 7 in request and bool(request[7][-1])
     listed = []
     for raw in response.get(2, ()):
         pair = message(raw)  # 1 key, 3 mod_revision, 5 value, 6 lease
@@ -95,12 +100,12 @@ def _range(revisions: KnownRevisions, request: Message, response: Message | None
         revision = last_field(pair, 3)
         revisions.note(key, revision, value)
         listed.append(key)
-        yield ObservedEffect(READ, key, value, None, revision, late, _HAS_LEASE if 6 in pair else _RENEWS)
+        yield ObservedEffect(READ, key, value, None, revision, is_serializable, _HAS_LEASE if 6 in pair else _RENEWS)
 
     if 2 not in request:
         if not listed and _has_only(request, _PLAIN_RANGE):
-            yield ObservedEffect(READ, key_field(request), may_be_late=late)
-    elif not late and not last_field(response, 3) and _has_only(request, _PLAIN_RANGE):
+            yield ObservedEffect(READ, key_field(request), may_be_late=is_serializable)
+    elif not is_serializable and not last_field(response, 3) and _has_only(request, _PLAIN_RANGE):
         yield BroadEffect(Impact.LISTS, range_of(request), listed=frozenset(listed))
 
 
@@ -165,17 +170,18 @@ def _is_serializable(request: Message) -> bool:
 
 
 def _branch(revisions: KnownRevisions, operations: list[bytes], response: Message | None) -> Iterator[Effect]:
+    """Yield the effects of one branch of a transaction. TxnResponse: 1 header, 3 responses."""
     results = [None] * len(operations) if response is None else response.get(3, [])
     for raw, result in zip(operations, results, strict=True):
-        for number, (body,) in message(raw).items():
-            inner = None
+        for kind, (body,) in message(raw).items():
+            inner_response = None
             if response is not None and result is not None:
-                inner = message(last_field(message(result), number, b""))
-                inner[1] = response[1]  # the outer header has the revision of all changes
+                inner_response = message(last_field(message(result), kind, b""))
+                inner_response[1] = response[1]  # the outer header has the revision of all changes
             request = message(body)
-            if number == _TXN:
+            if kind == _TXN:
                 request.pop(1, None)  # these conditions were evaluated before the outer operations
-            yield from _OPERATIONS[number](revisions, request, inner)
+            yield from _OPERATIONS[kind](revisions, request, inner_response)
 
 
 def _expected(revisions: KnownRevisions, request: Message) -> dict[str, str | None]:

@@ -40,11 +40,17 @@ def has_etcd_header(response: Message) -> bool:
 
 
 def _is_transaction(request: Message) -> bool:
+    """Whether a request looks like a TxnRequest: 1 compare (with 3 key), 2 success, 3 failure."""
     if not request or not set(request) <= {1, 2, 3}:
         return False
+
     compares = map(_parse, request.get(1, []))
+    if not all(_has_bytes(compare, 3) and set(compare) <= _COMPARE_FIELDS for compare in compares):
+        return False
+
+    # A RequestOp is exactly one of 1 range, 2 put, 3 delete, 4 txn.
     operations = map(_parse, request.get(2, []) + request.get(3, []))
-    return all(_has_bytes(compare, 3) and set(compare) <= _COMPARE_FIELDS for compare in compares) and all(
+    return all(
         len(operation) == 1 and any(_has_bytes(operation, kind) for kind in (1, 2, 3, 4)) for operation in operations
     )
 
@@ -62,6 +68,7 @@ def identify_method(request: Message, response: Message | None) -> str:
     if response is None:
         return ""
 
+    # RangeResponse: 2 kvs, 4 count. PutResponse: 2 prev_kv. DeleteRangeResponse: 2 deleted, 3 prev_kvs.
     pair = _parse(last_field(response, 2))
     if _has_bytes(pair, 1) and _has_number(response, 4):
         return KV + "Range"
@@ -74,6 +81,7 @@ def identify_method(request: Message, response: Message | None) -> str:
 
 def possible_reach(request: Message, response: Message | None) -> list[Reach]:
     """Return the keys that an unidentified call may have changed."""
+    # In every request that changes keys, field 1 has the key, the lock's name or the leader.
     if not _has_bytes(request, 1):
         return []
     key = key_field(request)

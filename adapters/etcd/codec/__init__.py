@@ -30,56 +30,73 @@ _REQUESTS = tuple(
 )
 """The requests between members: etcdserver/api/etcdhttp/peer.go."""
 _REQUEST = re.compile(rb"(?:" + b"|".join(_REQUESTS) + rb")[ /?]").match
-_ANSWER = re.compile(rb"HTTP/1\.[01] [^\0]*?\r\nX-Etcd-Cluster-Id:", re.IGNORECASE).match
+_RESPONSE = re.compile(rb"HTTP/1\.[01] [^\0]*?\r\nX-Etcd-Cluster-Id:", re.IGNORECASE).match
 _CHUNK = re.compile(rb"(?:\A|\r\n)[0-9a-f]{1,8}\r\n(?:\x00|[\x01\x02]\x00\x00\x00\x00)").search
 
 
 _U64 = struct.Struct(">Q").unpack_from
 _CHUNK_HEADER = re.compile(rb"(?:\A|(?<=\r\n))([0-9a-f]{1,8})\r\n")
+# The first byte of a frame: 0 in the message stream, where it is part of the size, or a frame type of msgapp.
+_APP_ENTRIES = 1
+_FULL_MESSAGE = 2
+_FRAMING_BYTES = {0: 8, _APP_ENTRIES: 17, _FULL_MESSAGE: 9}
+"""By the first byte: the bytes before the message or the first entry. The last eight are its size."""
+_TYPE_TAG = 0x08
+_RECEIVER_TAG = 0x10
+_LAST_MESSAGE_TYPE = 23
+_MAX_MEMBERS_BYTES = 1 << 20
 
 
 def message_chunks(data: bytes) -> Iterator[tuple[int, int, int]]:
     """Yield the complete chunks in a segment, as offsets (of the header, of the first byte, after the last byte)."""
     for match in _CHUNK_HEADER.finditer(data):
-        start, end = match.end(), match.end() + int(match.group(1), 16)
+        start = match.end()
+        end = match.end() + int(match.group(1), 16)
         if end != start and data[end : end + 2] == b"\r\n":
             yield match.start(), start, end
 
 
 def looks_like(data: bytes, start: int, end: int) -> str | None:
     """Return the stream to which a chunk's payload belongs. None if its first frame is incomplete or invalid."""
-    if not any(data[start:end]):
-        return "msgapp" if end - start <= 7 else None
-    kind = data[start]
-    framing = {0: 8, 1: 17, 2: 9}.get(kind, end)
-    if kind == 1 and end - start == 17:  # AppEntries without entries
-        return "msgapp" if not any(data[start + 1 : start + 9]) else None
-    at = start + framing
-    if at + 3 > end or at + _U64(data, at - 8)[0] > end or any(data[start + 1 : start + 4]):
+    if not any(data[start:end]):  # link heartbeats of msgapp, unless there are enough zeros for a size
+        return "msgapp" if end - start < 8 else None
+
+    frame_type = data[start]
+    framing = _FRAMING_BYTES.get(frame_type, end)
+    if frame_type == _APP_ENTRIES and end - start == framing:
+        has_entries = any(data[start + 1 : start + 9])
+        return None if has_entries else "msgapp"
+
+    body_start = start + framing
+    if body_start + 3 > end or any(data[start + 1 : start + 4]):  # no size or count needs its highest bytes
         return None
-    stop = at + _U64(data, at - 8)[0]
+    body_end = body_start + _U64(data, body_start - 8)[0]
+    if body_end > end:
+        return None
+
     try:
-        if kind == 1:
-            return "msgapp" if read_entry(data, at, stop).index else None
-        if data[at] != 8 or data[at + 1] > 23 or data[at + 2] != 16:
+        if frame_type == _APP_ENTRIES:
+            return "msgapp" if read_entry(data, body_start, body_end).index else None
+        first_tag, message_type, second_tag = data[body_start : body_start + 3]
+        if first_tag != _TYPE_TAG or message_type > _LAST_MESSAGE_TYPE or second_tag != _RECEIVER_TAG:
             return None
-        read_message(data, at, stop)
+        read_message(data, body_start, body_end)
     except Malformed:
         return None
-    return "msgapp" if kind else "message"
+    return "msgapp" if frame_type else "message"
 
 
 _STREAM = re.compile(r"/raft/stream/(msgapp|message)/([0-9a-f]{1,16})$").match
 
 
-def _hex_id(text: str | None) -> int:
+def _parse_hex_id(text: str | None) -> int:
     try:
         return int(text, 16) if text and len(text) <= 16 else 0
     except ValueError:
         return 0
 
 
-class _Members(IgnoredBody):
+class _MembersBody(IgnoredBody):
     """The body of ``GET /members``, which contains the names of ids."""
 
     def __init__(self, out: Output) -> None:
@@ -87,7 +104,7 @@ class _Members(IgnoredBody):
         self._held = bytearray()
 
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
-        if len(self._held) + end - start <= 1 << 20:
+        if len(self._held) + end - start <= _MAX_MEMBERS_BYTES:
             self._held += data[start:end]
 
     def finish(self) -> None:
@@ -101,12 +118,14 @@ class _Members(IgnoredBody):
                 self._out.directory.name(member["id"], member["name"])
 
 
-class _Refusal(_Members):
+class _RefusalBody(_MembersBody):
     """The short text of a refusal."""
 
     def __init__(self, out: Output, channel: Channel, status: int, mark: int) -> None:
         super().__init__(out)
-        self._channel, self._status, self._mark = channel, status, mark
+        self._channel = channel
+        self._status = status
+        self._mark = mark
 
     def finish(self) -> None:
         """See ``Body.finish``. Report the refusal as an event."""
@@ -123,12 +142,13 @@ class EtcdConversation:
         self._joined: Frames | None = None
 
     def on_request(self, request: Request, flow: Flow, mark: int) -> Body:
-        sender = _hex_id(request.headers.get("x-server-from"))
+        sender = _parse_hex_id(request.headers.get("x-server-from"))
         if sender:
             self._out.directory.seen(sender, flow.source, None)
-        receiver = _hex_id(request.headers.get("x-raft-to"))
+        receiver = _parse_hex_id(request.headers.get("x-raft-to"))
         if receiver:
             self._out.directory.seen(receiver, flow.target, flow.target_port)
+
         if request.method != "POST" or request.path not in ("/raft", "/raft/snapshot"):
             return IGNORED
         labels = self._out.directory.labels
@@ -140,34 +160,38 @@ class EtcdConversation:
     def on_response(self, response: Response, flow: Flow, mark: int) -> Body:
         request = response.request
         if request is None:
-            return self._unasked(response, flow)
+            return self._guess_body(response, flow)
         stream = _STREAM(request.path)
         if request.path == "/members" and response.status == 200:
-            return _Members(self._out)
+            return _MembersBody(self._out)
+
         labels = self._out.directory.labels
         if stream is None:
             if response.status >= 400 and request.path.startswith("/raft"):
                 channel = self._out.channel("pipeline" if request.path == "/raft" else "snapshot", flow.reverse, "etcd")
-                channel.source = labels[_hex_id(request.headers.get("x-server-from"))]
-                return _Refusal(self._out, channel, response.status, mark)
+                channel.source = labels[_parse_hex_id(request.headers.get("x-server-from"))]
+                return _RefusalBody(self._out, channel, response.status, mark)
             return IGNORED
+
+        # The receiver of a stream requests it, so its messages go the opposite way of the request.
         channel = self._out.channel(stream[1], flow, "etcd")
-        channel.source = labels[_hex_id(request.headers.get("x-raft-to"))]
-        channel.target = labels[_hex_id(stream[2])]
+        channel.source = labels[_parse_hex_id(request.headers.get("x-raft-to"))]
+        channel.target = labels[_parse_hex_id(stream[2])]
         channel.cluster = request.headers.get("x-etcd-cluster-id", "")
         if response.status != 200:
-            return _Refusal(self._out, channel, response.status, mark)
+            return _RefusalBody(self._out, channel, response.status, mark)
+
         version = response.headers.get("x-server-version", "?")
         self._out.event("stream opened", channel, f"server version {version}", mark)
         return MsgAppStream(self._out, channel) if stream[1] == "msgapp" else MessageStream(self._out, channel)
 
-    def _unasked(self, response: Response, flow: Flow) -> Body:
+    def _guess_body(self, response: Response, flow: Flow) -> Body:
         """Return the body of a response whose request was not seen. Its first chunk shows its type, as after a gap."""
         chunked = "chunked" in response.headers.get("transfer-encoding", "")
         if response.status == 200 and chunked and "x-etcd-cluster-id" in response.headers:
-            return _Unknown(self, flow)
+            return _UnidentifiedStream(self, flow)
         if response.status == 200 and response.headers.get("content-type") == "application/json":
-            return _Members(self._out)
+            return _MembersBody(self._out)
         return IGNORED
 
     def join(self, data: bytes, body: Body | None, flow: Flow) -> tuple[int, Body] | None:
@@ -194,11 +218,12 @@ class EtcdConversation:
         return self._joined
 
 
-class _Unknown(IgnoredBody):
+class _UnidentifiedStream(IgnoredBody):
     """A chunked body whose request was not seen. The first chunk with a complete frame shows which stream it is."""
 
     def __init__(self, conversation: EtcdConversation, flow: Flow) -> None:
-        self._conversation, self._flow = conversation, flow
+        self._conversation = conversation
+        self._flow = flow
         self._inner: Frames | None = None
 
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
@@ -210,10 +235,13 @@ class _Unknown(IgnoredBody):
 
 def _begins(start: bytes, from_start: bool) -> bool | None:
     """Whether a connection begins with one member's request to another, or the response. Other HTTP is rejected."""
-    if _REQUEST(start) or _ANSWER(start):
+    if _REQUEST(start) or _RESPONSE(start):
         return True
-    unclear = from_start and start.startswith(b"HTTP/1.")  # its request decides
-    return None if unclear or any(one.startswith(start) for one in _REQUESTS) else False
+    if from_start and start.startswith(b"HTTP/1."):  # its request decides
+        return None
+    if any(request.startswith(start) for request in _REQUESTS):  # more bytes are needed
+        return None
+    return False
 
 
 def _joins(segment: bytes) -> bool:

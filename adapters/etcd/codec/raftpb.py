@@ -12,13 +12,14 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from raftmon.adapters.etcd.codec.requests import read_entry_data
-from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints, fields, read_varint, write_varint
+from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints, fields, read_varint, write_fields
 from raftmon.monitor.raft.message import Entry
 
 _NO_SNAPSHOT = (
     rb"(?:\x4a\x08\x12\x06\x0a\x00\x10\x00\x18\x00|\x4a\x0a\x12\x08\x0a\x02\x28\x00\x10\x00\x18\x00"
     rb"|\x4a\x0c\x0a\x00\x12\x08\x0a\x02\x28\x00\x10\x00\x18\x00)?"
 )
+_EMPTY_SNAPSHOT = b"\x12\x08\x0a\x02\x28\x00\x10\x00\x18\x00"
 _HEAD_TAGS = (rb"\x10", rb"\x18", rb"\x20", rb"\x28", rb"\x30")  # to, from, term, log_term, index
 _HEAD_PATTERN = rb"(?:\x08([\x00-\x7f]))?" + b"".join(rb"(?:%b%b)?" % (tag, VARINT) for tag in _HEAD_TAGS)
 _TAIL_PATTERN = (
@@ -31,9 +32,13 @@ _VOTE = re.compile(rb"\x68" + VARINT, re.DOTALL).match
 _ENTRY = re.compile(
     rb"(?:\x08([\x00-\x02]))?(?:\x10" + VARINT + rb")?(?:\x18" + VARINT + rb")?(?:\x22" + VARINT + rb")?", re.DOTALL
 ).match
+_ENTRIES_TAG = 0x3A
+_MSG_APP = b"\x03"
 _number = Varints()
 _REPEAT_BYTES = (2048, 1 << 20)
-_recent: deque[tuple[bytes, tuple[Entry, ...]]] = deque(maxlen=8)  # the entries of large messages, as (bytes, decoded)
+_recent_entries: deque[tuple[bytes, tuple[Entry, ...]]] = deque(
+    maxlen=8
+)  # the entries of large messages, as (bytes, decoded)
 
 
 class Message(NamedTuple):
@@ -63,6 +68,8 @@ def read_entry(data: bytes, place: int, end: int) -> Entry:
         start = match.end()
         if start + _number[size] == end:
             return Entry(_number[term], _number[index], data[start:end], kind[0] if kind else 0, read_entry_data)
+
+    # The slow path takes the fields in any order: 1 type, 2 term, 3 index, 4 data.
     numbers = [0, 0, 0, 0]
     body = b""
     for number, value in fields(data, place, end):
@@ -72,26 +79,34 @@ def read_entry(data: bytes, place: int, end: int) -> Entry:
             numbers[number] = value
         else:
             raise Malformed(f"an entry has no field {number} of this type")
-    if numbers[1] > 2:
-        raise Malformed(f"an entry has no type {numbers[1]}")
-    return Entry(numbers[2], numbers[3], body, numbers[1], read_entry_data)
+
+    _, entry_type, entry_term, entry_index = numbers
+    if entry_type > 2:
+        raise Malformed(f"an entry has no type {entry_type}")
+    return Entry(entry_term, entry_index, body, entry_type, read_entry_data)
 
 
 def read_message(data: bytes, place: int, end: int) -> Message:
     """Decode the raftpb.Message in ``data[place:end]``. Raises Malformed."""
     entries: tuple[Entry, ...] = ()
-    found = _WHOLE(data, place, end)
-    if found is None:
-        return _by_field(data, place, end)
-    groups, stop = found.groups(), found.end()
-    if stop < end and data[stop] == 0x3A and not any(groups[6:]):
-        entries, stop = _entries(data, stop, end, may_repeat=groups[0] == b"\x03")
+    # One regular expression decodes the usual layout much faster than a loop over the fields.
+    match = _WHOLE(data, place, end)
+    if match is None:
+        return _read_field_by_field(data, place, end)
+
+    groups = match.groups()
+    stop = match.end()
+    # Entries follow the first six fields. The other fields are matched again after them.
+    if stop < end and data[stop] == _ENTRIES_TAG and not any(groups[6:]):
+        entries, stop = _read_entries(data, stop, end, may_repeat=groups[0] == _MSG_APP)
         if (tail := _TAIL(data, stop, end)) is not None:
-            groups, stop = (*groups[:6], *tail.groups()), tail.end()
-    kind, to, sender, term, log_term, index, commit, reject, hint, size, vote = groups
-    rest = _context(data, stop, end, size, vote)
-    if rest is None:
-        return _by_field(data, place, end)
+            groups = (*groups[:6], *tail.groups())
+            stop = tail.end()
+
+    kind, to, sender, term, log_term, index, commit, reject, hint, context_size, vote = groups
+    context_and_vote = _read_context(data, stop, end, context_size, vote)
+    if context_and_vote is None:
+        return _read_field_by_field(data, place, end)
     return Message(
         kind[0] if kind else 0,
         _number[to],
@@ -103,71 +118,81 @@ def read_message(data: bytes, place: int, end: int) -> Message:
         _number[commit],
         reject == b"\x01",
         _number[hint],
-        rest[0],
-        vote=rest[1],
+        context_and_vote[0],
+        vote=context_and_vote[1],
     )
 
 
-def _context(data: bytes, place: int, end: int, size: bytes | None, vote: bytes | None) -> tuple[bytes, int] | None:
+def _read_context(
+    data: bytes, offset: int, end: int, size: bytes | None, vote: bytes | None
+) -> tuple[bytes, int] | None:
     """Return the context of ``size`` bytes at ``place``, and the vote that may follow. None if more follows."""
     if size is None:
-        return (b"", _number[vote]) if place == end else None
-    stop = place + _number[size]
+        return (b"", _number[vote]) if offset == end else None
+    stop = offset + _number[size]
     if stop < end and (match := _VOTE(data, stop, end)) is not None and match.end() == end:
-        return data[place:stop], _number[match.group(1)]
-    return (data[place:stop], 0) if stop == end else None
+        return data[offset:stop], _number[match.group(1)]
+    return (data[offset:stop], 0) if stop == end else None
 
 
-def _entries(data: bytes, start: int, end: int, *, may_repeat: bool) -> tuple[tuple[Entry, ...], int]:
+def _read_entries(data: bytes, start: int, end: int, *, may_repeat: bool) -> tuple[tuple[Entry, ...], int]:
     """Return the entries that begin at ``start``, and their end offset.
 
     After a partition, etcd 3.4 may send the same thousand entries a thousand times. Then the same objects are returned,
     so that callers can detect the repetition.
     """
-    least, most = _REPEAT_BYTES
-    place, found = start, []
-    if may_repeat and end - start > least:
-        for known, entries in _recent:
-            stop = start + len(known)
-            if place < stop < end and data.startswith(known, start):
-                if data[stop] != 0x3A:
+    min_bytes, max_bytes = _REPEAT_BYTES
+    offset = start
+    decoded = []
+    if may_repeat and end - start > min_bytes:
+        for encoded, entries in _recent_entries:
+            stop = start + len(encoded)
+            if offset < stop < end and data.startswith(encoded, start):
+                if data[stop] != _ENTRIES_TAG:
                     return entries, stop
-                place, found = stop, list(entries)  # these entries, and some more
-    while place < end and data[place] == 0x3A:
-        size, place = read_varint(data, place + 1, end)
-        if place + size > end:
+                # The message has these entries, and some more.
+                offset = stop
+                decoded = list(entries)
+
+    while offset < end and data[offset] == _ENTRIES_TAG:
+        size, offset = read_varint(data, offset + 1, end)
+        if offset + size > end:
             raise Malformed("an entry does not fit in its message")
-        found.append(read_entry(data, place, place + size))
-        place += size
-    entries = tuple(found)
-    if may_repeat and least < place - start < most:
-        _recent.append((data[start:place], entries))
-    return entries, place
+        decoded.append(read_entry(data, offset, offset + size))
+        offset += size
+
+    entries = tuple(decoded)
+    if may_repeat and min_bytes < offset - start < max_bytes:
+        _recent_entries.append((data[start:offset], entries))
+    return entries, offset
 
 
 _SCALARS = (1, 2, 3, 4, 5, 6, 8, 10, 11, 13)
 
 
-def _by_field(data: bytes, place: int, end: int) -> Message:
-    numbers = dict.fromkeys(_SCALARS, 0)
+def _read_field_by_field(data: bytes, offset: int, end: int) -> Message:
+    """Decode a raftpb.Message in any layout. Its fields with bytes are 7 entries, 9 snapshot and 12 context."""
+    scalars = dict.fromkeys(_SCALARS, 0)
     entries: list[Entry] = []
     snapshot = None
     context = b""
-    unknown = 0
-    for number, value in fields(data, place, end):
+    unknown_bytes = 0
+
+    for number, value in fields(data, offset, end):
         if number in _SCALARS and isinstance(value, int):
-            numbers[number] = value
+            scalars[number] = value
         elif number == 7 and isinstance(value, bytes):
             entries.append(read_entry(value, 0, len(value)))
         elif number == 9 and isinstance(value, bytes):
-            snapshot = _snapshot(value)
+            snapshot = _read_snapshot(value)
         elif number == 12 and isinstance(value, bytes):
             context = value
         elif number in _SCALARS or number in (7, 9, 12):
             raise Malformed(f"field {number} has the wrong wire type")
         elif number != 14:  # 14 is the response to a local append (3.6), which is not needed to decode the message
-            unknown += len(value) if isinstance(value, bytes) else 1
-    kind, to, sender, term, log_term, index, commit, reject, hint, vote = numbers.values()
+            unknown_bytes += len(value) if isinstance(value, bytes) else 1
+
+    kind, to, sender, term, log_term, index, commit, reject, hint, vote = scalars.values()
     return Message(
         kind,
         to,
@@ -182,11 +207,15 @@ def _by_field(data: bytes, place: int, end: int) -> Message:
         context,
         snapshot,
         vote,
-        unknown,
+        unknown_bytes,
     )
 
 
-def _snapshot(data: bytes) -> tuple[int, int, tuple[int, ...]] | None:
+def _read_snapshot(data: bytes) -> tuple[int, int, tuple[int, ...]] | None:
+    """Return (index, term, voters) of a raftpb.Snapshot, or None if it is empty.
+
+    Snapshot: 2 metadata. SnapshotMetadata: 1 conf_state (with 1 voters), 2 index, 3 term.
+    """
     for number, value in fields(data):
         if number == 2 and isinstance(value, bytes):
             index = term = 0
@@ -217,16 +246,24 @@ def encode_message(
     entries: Iterable[Entry] = (),
 ) -> bytes:
     """Encode a raftpb.Message as in etcd 3.4. Later versions can decode it."""
-    numbers = (kind, receiver, sender, term, log_term, index)
-    out = b"".join(bytes([number << 3]) + write_varint(value) for number, value in enumerate(numbers, 1))
-    empty = b"\x4a\x0a\x12\x08\x0a\x02\x28\x00\x10\x00\x18\x00"
-    for entry in entries:
-        body = b"\x08" + write_varint(entry.type) + b"\x10" + write_varint(entry.term)
-        body += b"\x18" + write_varint(entry.index) + (b"\x22" + _sized(entry.data) if entry.data else b"")
-        out += b"\x3a" + _sized(body)
-    out += b"\x40" + write_varint(commit) + empty + b"\x50" + bytes([reject]) + b"\x58" + write_varint(hint)
-    return out + (b"\x62" + _sized(context) if context else b"")
+    # The numbers are those of the fields in raft.proto.
+    message: list[tuple[int, int | bytes]] = [
+        (1, kind),
+        (2, receiver),
+        (3, sender),
+        (4, term),
+        (5, log_term),
+        (6, index),
+    ]
+    message += [(7, _encode_entry(entry)) for entry in entries]
+    message += [(8, commit), (9, _EMPTY_SNAPSHOT), (10, int(reject)), (11, hint)]
+    if context:
+        message.append((12, context))
+    return write_fields(message)
 
 
-def _sized(data: bytes) -> bytes:
-    return write_varint(len(data)) + data
+def _encode_entry(entry: Entry) -> bytes:
+    entry_fields: list[tuple[int, int | bytes]] = [(1, entry.type), (2, entry.term), (3, entry.index)]
+    if entry.data:
+        entry_fields.append((4, entry.data))
+    return write_fields(entry_fields)

@@ -21,6 +21,15 @@ _NAMES = {
 }  # fmt: skip
 _V2_METHODS = {b"PUT", b"POST", b"DELETE", b"QGET", b"SYNC"}
 _CONF_CHANGES = {0: "add_node", 1: "remove_node", 2: "update_node", 3: "add_learner"}
+_TXN_OPERATIONS = {1: "range", 2: "put", 3: "delete_range", 4: "txn"}  # the fields of RequestOp
+# InternalRaftRequest. Its header has the ID in a field of the same number.
+_REQUEST_ID = 1
+_REQUEST_HEADER = 100
+_PUT_VALUE_TAG = 0x12
+# ClusterMemberAttrSetRequest of membership.proto
+_MEMBER_ID = 1
+_MEMBER_ATTRIBUTES = 2
+_ATTRIBUTE_NAME = 1
 # Compare of rpc.proto. Its targets have the names that ``etcdctl txn`` uses, each with the field of its operand.
 _COMPARE_RESULT = 1
 _COMPARE_TARGET = 2
@@ -50,87 +59,101 @@ def read_entry_data(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     """Return the operations of an entry of this type. Undecodable bytes become one ``opaque`` operation."""
     try:
         if kind:
-            return _conf_change(kind, data)
-        return (_fast_put(data) or _request(data)) if data else _NOOP
+            return _parse_conf_change(kind, data)
+        if not data:
+            return _NOOP
+        return _parse_plain_put(data) or _parse_request(data)
     except (Malformed, UnicodeDecodeError):
         return (LoggedOperation("opaque", value=data),)
 
 
-def _fast_put(data: bytes) -> tuple[LoggedOperation, ...] | None:
+def _parse_plain_put(data: bytes) -> tuple[LoggedOperation, ...] | None:
+    """Return the operation of an entry that has only a put without a lease, and a header. None for any other."""
     match = _PUT(data)
     if match is None:
         return None
-    ident, size, key_size = match.groups()
-    end = match.start(3) - 1 + _number[size]
+
+    outer_id, put_size, key_size = match.groups()
+    put_end = match.start(3) - 1 + _number[put_size]
     key_end = match.end() + _number[key_size]
-    if key_end >= end or end > len(data) or data[key_end] != 0x12:
+    if key_end >= put_end or put_end > len(data) or data[key_end] != _PUT_VALUE_TAG:
         return None
-    place = key_end + 1
+
+    # The varint with the value's size is decoded inline, because most entries come this way.
+    offset = key_end + 1
     value_size = shift = 0
-    while place < end:
-        byte = data[place]
-        place += 1
+    while offset < put_end:
+        byte = data[offset]
+        offset += 1
         value_size |= (byte & 0x7F) << shift
         shift += 7
         if byte < 0x80:
             break
-    if place + value_size != end:
+    if offset + value_size != put_end:
         return None
-    header = _HEADER(data, end)
+
+    header = _HEADER(data, put_end)
     if header is None or header.end(1) + header.group(1)[0] != len(data):
         return None
-    request_id = _number[header.group(2)] or (_number[ident] if ident else 0)
-    return (LoggedOperation("put", data[match.end() : key_end], data[place:end], request_id),)
+    request_id = _number[header.group(2)] or (_number[outer_id] if outer_id else 0)
+    return (LoggedOperation("put", data[match.end() : key_end], data[offset:put_end], request_id),)
 
 
-def _request(data: bytes) -> tuple[LoggedOperation, ...]:
-    found = dict(fields(data))
-    method = found.get(2)
+def _parse_request(data: bytes) -> tuple[LoggedOperation, ...]:
+    message = dict(fields(data))
+    # A request to the v2 store has 1 ID, 2 method, 3 path, 4 value.
+    method = message.get(2)
     if isinstance(method, bytes) and method in _V2_METHODS:
-        path, value, ident = found.get(3, b""), found.get(4, b""), found.get(1, 0)
-        if not isinstance(path, bytes) or not isinstance(value, bytes) or not isinstance(ident, int):
+        path = message.get(3, b"")
+        value = message.get(4, b"")
+        id_field = message.get(1, 0)
+        if not isinstance(path, bytes) or not isinstance(value, bytes) or not isinstance(id_field, int):
             raise Malformed("a v2 request has a field of the wrong type")
-        return (LoggedOperation("v2_" + method.decode().lower(), path, value, ident),)
+        return (LoggedOperation("v2_" + method.decode().lower(), path, value, id_field),)
+
     request_id = 0
-    header = found.get(100)
+    header = message.get(_REQUEST_HEADER)
     if isinstance(header, bytes):
-        ident = dict(fields(header)).get(1, 0)
-        request_id = ident if isinstance(ident, int) else 0
-    elif isinstance(first := found.get(1), int):
-        request_id = first
+        id_field = dict(fields(header)).get(_REQUEST_ID, 0)
+        request_id = id_field if isinstance(id_field, int) else 0
+    elif isinstance(outer_id := message.get(_REQUEST_ID), int):
+        request_id = outer_id
+
     operations: list[LoggedOperation] = []
-    for number, body in found.items():
+    for number, body in message.items():
         if number in _NAMES and isinstance(body, bytes):
-            operations += _operation(_NAMES[number], body, request_id)
-        elif number not in (1, 100):
+            operations += _parse_operation(_NAMES[number], body, request_id)
+        elif number not in (_REQUEST_ID, _REQUEST_HEADER):
             raise Malformed(f"a request has no field {number}")
     return tuple(operations) or (LoggedOperation("empty", request_id=request_id),)
 
 
-def _operation(name: str, body: bytes, request_id: int, depth: int = 0) -> Iterator[LoggedOperation]:
-    found = dict(fields(body)) if name != "txn" else {}
+def _parse_operation(name: str, body: bytes, request_id: int, depth: int = 0) -> Iterator[LoggedOperation]:
+    """Yield the operations of the request ``name``. Field numbers are those of its message in rpc.proto."""
+    message = dict(fields(body)) if name != "txn" else {}
 
-    def raw(number: int) -> bytes:
-        value = found.get(number, b"")
+    def bytes_field(number: int) -> bytes:
+        value = message.get(number, b"")
         return value if isinstance(value, bytes) else b""
 
     if name == "put":
-        lease = found.get(3, 0)
-        yield LoggedOperation(
-            name, raw(1), raw(2), request_id, f"lease {lease:x}" if isinstance(lease, int) and lease else ""
-        )
+        lease = message.get(3, 0)
+        detail = f"lease {lease:x}" if isinstance(lease, int) and lease else ""
+        yield LoggedOperation(name, bytes_field(1), bytes_field(2), request_id, detail)
     elif name in ("range", "delete_range"):
-        yield LoggedOperation(name, raw(1), b"", request_id, _describe_range_end(raw(2)))
+        yield LoggedOperation(name, bytes_field(1), b"", request_id, _describe_range_end(bytes_field(2)))
     elif name == "txn":
         if depth > 8:
             raise Malformed("transactions nest deeper than 8")
-        yield from _transaction(body, request_id, depth)
+        yield from _parse_transaction(body, request_id, depth)
     elif name == "lease_grant":
-        yield LoggedOperation(name, b"", b"", request_id, f"ttl {found.get(1, 0)!r} s, lease {_hex(found.get(2, 0))}")
+        yield LoggedOperation(
+            name, b"", b"", request_id, f"ttl {message.get(1, 0)!r} s, lease {_hex(message.get(2, 0))}"
+        )
     elif name == "lease_revoke":
-        yield LoggedOperation(name, b"", b"", request_id, f"lease {_hex(found.get(1, 0))}")
+        yield LoggedOperation(name, b"", b"", request_id, f"lease {_hex(message.get(1, 0))}")
     elif name == "compaction":
-        yield LoggedOperation(name, b"", b"", request_id, f"revision {found.get(1, 0)!r}")
+        yield LoggedOperation(name, b"", b"", request_id, f"revision {message.get(1, 0)!r}")
     else:
         yield LoggedOperation(name, b"", body, request_id)
 
@@ -139,27 +162,29 @@ def _hex(value: int | bytes) -> str:
     return f"{value:x}" if isinstance(value, int) else value.hex()
 
 
-def _transaction(body: bytes, request_id: int, depth: int) -> Iterator[LoggedOperation]:
+def _parse_transaction(body: bytes, request_id: int, depth: int) -> Iterator[LoggedOperation]:
     """Yield the txn itself, then the operations of both branches: the log does not show which one was executed."""
     comparisons: list[bytes] = []
     inner: list[LoggedOperation] = []
+    # TxnRequest: 1 compare, 2 success, 3 failure.
     for number, part in fields(body):
         if number == 1 and isinstance(part, bytes):
             comparisons.append(part)
         elif number in (2, 3) and isinstance(part, bytes):
             branch = "then" if number == 2 else "else"
             for kind, nested in fields(part):
-                name = {1: "range", 2: "put", 3: "delete_range", 4: "txn"}.get(kind)
+                name = _TXN_OPERATIONS.get(kind)
                 if name is None or not isinstance(nested, bytes):
                     raise Malformed(f"a transaction has no operation {kind}")
                 prefix = "" if name == "txn" else "txn_"
-                for operation in _operation(name, nested, request_id, depth + 1):
+                for operation in _parse_operation(name, nested, request_id, depth + 1):
                     detail = f"{branch}, {operation.detail}" if operation.detail else branch
                     inner.append(
                         LoggedOperation(prefix + operation.name, operation.key, operation.value, request_id, detail)
                     )
         else:
             raise Malformed(f"a transaction has no field {number}")
+
     yield LoggedOperation("txn", b"", b"", request_id, _describe_condition(comparisons))
     yield from inner
 
@@ -209,19 +234,24 @@ def _format_field(value: int | bytes, limit: int) -> str:
     return text_of(value) or '""'
 
 
-def _conf_change(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
-    if kind == 1:
-        found = dict(fields(data))
-        change, node, context = found.get(2, 0), found.get(3, 0), found.get(4, b"")
+def _parse_conf_change(entry_type: int, data: bytes) -> tuple[LoggedOperation, ...]:
+    if entry_type == 1:  # ConfChange: 2 type, 3 node_id, 4 context
+        message = dict(fields(data))
+        change = message.get(2, 0)
+        node = message.get(3, 0)
+        context = message.get(4, b"")
         if not isinstance(change, int) or not isinstance(node, int) or not isinstance(context, bytes):
             raise Malformed("a configuration change has a field of the wrong type")
         name = _CONF_CHANGES.get(change, f"change_{change}")
         return (LoggedOperation("conf_change", f"{node:x}".encode(), context, 0, name),)
+
+    # ConfChangeV2: 2 changes, each with 1 type and 2 node_id.
     changes = []
     for number, part in fields(data):
         if number == 2 and isinstance(part, bytes):
-            found = dict(fields(part))
-            change, node = found.get(1, 0), found.get(2, 0)
+            message = dict(fields(part))
+            change = message.get(1, 0)
+            node = message.get(2, 0)
             if isinstance(change, int) and isinstance(node, int):
                 name = _CONF_CHANGES.get(change, f"change_{change}")
                 changes.append(LoggedOperation("conf_change", f"{node:x}".encode(), b"", 0, name))
@@ -237,22 +267,30 @@ def may_publish(data: bytes) -> bool:
 def published_name(operation: LoggedOperation) -> tuple[int, str] | None:
     """Return (node id, name) if the operation publishes them: through the v2 store, or since 3.6 by a request."""
     if operation.name == "cluster_member_attr_set":
-        return _published_since_3_6(operation.value)
+        return _parse_member_name(operation.value)
     if operation.name != "v2_put":
         return None
-    match = _ATTRIBUTES.match(operation.key.decode("utf-8", "replace"))
-    found = re.search(rb'"name":"([^"\\]*)"', operation.value)
-    return (int(match[1], 16), found[1].decode("utf-8", "replace")) if match and found and len(match[1]) <= 16 else None
+
+    path = _ATTRIBUTES.match(operation.key.decode("utf-8", "replace"))
+    name = re.search(rb'"name":"([^"\\]*)"', operation.value)
+    if path is None or name is None or len(path[1]) > 16:  # an id has 64 bits
+        return None
+    return int(path[1], 16), name[1].decode("utf-8", "replace")
 
 
-def _published_since_3_6(request: bytes) -> tuple[int, str] | None:
+def _parse_member_name(request: bytes) -> tuple[int, str] | None:
+    """Return the ID and name that a member of etcd 3.6 or newer publishes, or None."""
     try:
-        found = dict(fields(request))
-        ident, attributes = found.get(1), found.get(2)
-        name = dict(fields(attributes)).get(1) if isinstance(attributes, bytes) else None
+        message = dict(fields(request))
+        member_id = message.get(_MEMBER_ID)
+        attributes = message.get(_MEMBER_ATTRIBUTES)
+        name = dict(fields(attributes)).get(_ATTRIBUTE_NAME) if isinstance(attributes, bytes) else None
     except Malformed:
         return None
-    return (ident, name.decode("utf-8", "replace")) if isinstance(ident, int) and isinstance(name, bytes) else None
+
+    if isinstance(member_id, int) and isinstance(name, bytes):
+        return member_id, name.decode("utf-8", "replace")
+    return None
 
 
 def conf_change_member(operation: LoggedOperation) -> tuple[int, bytes] | None:

@@ -34,8 +34,8 @@ _MAX_WAITING = 10_000
 _END_S = 3.0
 _TIMEOUT_S = 2.0
 _SNAPSHOT_TIMEOUT_S = 60.0  # the node responds when the database is on its disk
-_ANSWER_BYTES = 65536
-_TAKEN = b"HTTP/1.1 204"
+_RESPONSE_BYTES = 65536
+_ACCEPTED = b"HTTP/1.1 204"
 _PROPOSAL = bytes([8, KINDS.index("MsgProp")])  # the beginning of a raftpb.Message of this type
 _MOST_PROPOSALS = 100  # waiting for a leader; with more, the oldest is given up
 __all__ = ["ETCD_PEER_PORT", "EtcdPeers", "PostAgent", "encode_message", "forged_message", "recorded_again"]
@@ -60,9 +60,9 @@ class EtcdPeers:
         self._peers = dict(peers)
         self._sockets: dict[str, socket.socket] = {}
         self._proposals: deque[socket.socket] = deque()
-        self._known: set[str] = set()
+        self._contacted: set[str] = set()
         self._headers = b""
-        self._all_told = False
+        self._knows_all_ids = False
         self.ids: dict[str, int] = {}
 
     def post(self, target: str, make: bytes | Make, database: SnapshotDatabase | None = None) -> None:
@@ -72,35 +72,37 @@ class EtcdPeers:
         proposal until there is one, and accepts all other messages in the meantime. So this does not wait for the
         response to a proposal. ``database`` follows a MsgSnap.
         """
-        known = target in self._known
-        self._known.add(target)
+        was_contacted = target in self._contacted
+        self._contacted.add(target)
         try:
             self._post(target, make, database)
         except (ConnectionError, RefusedError):
-            if not known:
+            if not was_contacted:
                 raise
             # The node was restarted since, perhaps as another member, so learn its ids again.
-            self._all_told = False
+            self._knows_all_ids = False
             self._post(target, make, database)
 
     def learn(self, target: str) -> None:
         """Request the cluster's id, its version and its members' ids, until all are known. Raises OSError."""
-        if self._all_told:
+        if self._knows_all_ids:
             return
+
         connection = http.client.HTTPConnection(*self._peers[target], timeout=_TIMEOUT_S)
         try:
             connection.request("GET", "/members")
-            answer = connection.getresponse()
-            members = orjson.loads(answer.read()) or []  # null until a restarted node has applied its log
-            cluster = answer.headers["X-Etcd-Cluster-Id"]
+            response = connection.getresponse()
+            members = orjson.loads(response.read()) or []  # null until a restarted node has applied its log
+            cluster = response.headers["X-Etcd-Cluster-Id"]
             connection.request("GET", "/version")
             version = orjson.loads(connection.getresponse().read())["etcdserver"]
         except (http.client.HTTPException, ValueError, KeyError) as error:
             raise OSError(f"it does not speak as etcd does: {error!r}") from error
         finally:
             connection.close()
+
         ids = {name: member["id"] for member in members if (name := self._find_node(member))}
-        self._all_told = len(ids) >= len(self._peers)
+        self._knows_all_ids = len(ids) >= len(self._peers)
         self.ids.update(ids)  # a node that has just started may not have read every name from its log yet
         self._headers = (
             f"X-Etcd-Cluster-ID: {cluster}\r\nX-Server-Version: {version}\r\nX-Min-Cluster-Version: 3.0.0\r\n"
@@ -145,49 +147,53 @@ class EtcdPeers:
 
         address, port = self._peers[target]
         size = len(body) + sum(map(len, blocks))
-        head = f"POST {path} HTTP/1.1\r\nHost: {address}:{port}\r\nContent-Length: {size}\r\n".encode()
-        request = head + self._headers + b"\r\n" + body
+        header = f"POST {path} HTTP/1.1\r\nHost: {address}:{port}\r\nContent-Length: {size}\r\n".encode()
+        request = header + self._headers + b"\r\n" + body
         if body.startswith(_PROPOSAL):
             self._propose(target, request)
             return
+
         connection = self._connection(target)
         try:
             connection.settimeout(_TIMEOUT_S if database is None else _SNAPSHOT_TIMEOUT_S)
             connection.sendall(request)
             for block in blocks:
                 connection.sendall(block)
-            answer = connection.recv(_ANSWER_BYTES)
-            if not answer:
+            response = connection.recv(_RESPONSE_BYTES)
+            if not response:
                 raise ConnectionResetError("it closed the connection")
         except OSError:
             self._sockets.pop(target).close()
             raise
-        if not answer.startswith(_TAKEN):  # the rest of the response may still be on its way
+
+        if not response.startswith(_ACCEPTED):  # the rest of the response may still be on its way
             self._sockets.pop(target).close()
-            status, _, rest = answer.partition(b"\r\n")
+            status, _, rest = response.partition(b"\r\n")
             reason = (status[9:] + b" " + rest.rpartition(b"\r\n\r\n")[2][:100]).decode("utf-8", "replace").strip()
             raise RefusedError(f"the node answered {reason}")
 
     def _propose(self, target: str, request: bytes) -> None:
+        """Send a proposal on a separate connection, because the node does not respond until it knows a leader."""
         answered, _, _ = select.select(self._proposals, [], [], 0)
-        for one in answered:
-            self._proposals.remove(one)
-            one.close()
+        for finished in answered:
+            self._proposals.remove(finished)
+            finished.close()
         if len(self._proposals) >= _MOST_PROPOSALS:
             self._proposals.popleft().close()
+
         connection = socket.create_connection(self._peers[target], _TIMEOUT_S)
         self._proposals.append(connection)
         connection.sendall(request)
 
     def _connection(self, target: str) -> socket.socket:
-        found = self._sockets.get(target)
-        if found is None:
-            found = self._sockets[target] = socket.create_connection(self._peers[target], _TIMEOUT_S)
-            found.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return found
+        connection = self._sockets.get(target)
+        if connection is None:
+            connection = self._sockets[target] = socket.create_connection(self._peers[target], _TIMEOUT_S)
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return connection
 
 
-def _between(source: str, target: str, kind: str, **fields: Any) -> Make:
+def _message_factory(source: str, target: str, kind: str, **fields: Any) -> Make:
     def make(ids: Mapping[str, int]) -> bytes | None:
         if source not in ids or target not in ids:
             return None
@@ -198,7 +204,7 @@ def _between(source: str, target: str, kind: str, **fields: Any) -> Make:
 
 def forged_message(link: Link, action: Forge) -> Make:
     """Return the function that creates a rule's forged message for a link."""
-    return _between(
+    return _message_factory(
         link.source,
         link.target,
         action.kind,
@@ -212,7 +218,7 @@ def forged_message(link: Link, action: Forge) -> Make:
 
 def recorded_again(message: RaftMessage, target: str) -> Make:
     """Return the function that creates a copy of a recorded message, addressed to ``target``."""
-    return _between(
+    return _message_factory(
         message.source or "",
         target,
         message.kind,
@@ -254,10 +260,11 @@ class PostAgent:
         *,
         down: Callable[[str], bool] = lambda _node: False,
     ) -> None:
-        self._peers, self._down = dict(peers), down
+        self._peers = dict(peers)
+        self._is_down = down
         self._clock_ns = clock_ns
         self._senders: dict[str, _Sender] = {}
-        self._adding = threading.Lock()
+        self._senders_lock = threading.Lock()
 
     def post(
         self,
@@ -273,28 +280,31 @@ class PostAgent:
         ``database`` follows a MsgSnap. ``on_failure(reason)`` is called, on any thread, if the agent cannot deliver a
         message that a peer could have delivered.
         """
-        with self._adding:
+        with self._senders_lock:
             if target not in self._senders:
-                self._senders[target] = _Sender(target, EtcdPeers(self._peers), self._clock_ns, self._down)
+                self._senders[target] = _Sender(target, EtcdPeers(self._peers), self._clock_ns, self._is_down)
         self._senders[target].post(_Job(due_ns, 0, make, database, on_failure))
 
     def stats(self) -> dict[str, object]:
         """Return the counters ``sent``, ``failed`` and ``overrun`` (refused, as too many waited), and recent errors."""
         senders = list(self._senders.values())
-        numbers = {name: sum(getattr(one, name) for one in senders) for name in ("sent", "failed", "overrun")}
-        return {**numbers, "errors": [error for one in senders for error in one.errors]}
+        counters = {name: sum(getattr(sender, name) for sender in senders) for name in ("sent", "failed", "overrun")}
+        return {**counters, "errors": [error for sender in senders for error in sender.errors]}
 
     def close(self) -> None:
         """Stop. Waiting messages are not sent."""
-        for one in self._senders.values():
-            one.close()
+        for sender in self._senders.values():
+            sender.close()
 
 
 class _Sender:
     """Delivers one node's messages in order, in a separate thread, so that a silent node delays no other one."""
 
     def __init__(self, target: str, peers: EtcdPeers, clock_ns: Callable[[], int], down: Callable[[str], bool]) -> None:
-        self._target, self._peers, self._clock_ns, self._down = target, peers, clock_ns, down
+        self._target = target
+        self._peers = peers
+        self._clock_ns = clock_ns
+        self._is_down = down
         self._jobs: list[_Job] = []
         self._wake = threading.Condition()
         self._number = 0
@@ -338,7 +348,7 @@ class _Sender:
         try:
             self._peers.post(self._target, job.make, job.database)
         except OSError as error:
-            if self._down(self._target):
+            if self._is_down(self._target):
                 return
             description = f"{self._target}: {error.strerror or error}"
             # A node that starts or is paused, or that has removed the sender, takes no message from its peers either.

@@ -35,6 +35,7 @@ def find_frame_end(carrier: str, data: bytes | bytearray, start: int) -> int:
     if end > len(data):
         return end
 
+    # This number is the size of a full message, or the count of the entries.
     number: int = _U64.unpack_from(data, end - _U64.size)[0]
     if frame_type == FULL_MESSAGE:
         end += number

@@ -55,7 +55,7 @@ _MAX_STREAMS = 1024
 _MAX_SPLICED_PER_LINK = 16
 _PORTS = struct.Struct(">HH")
 _MAX_HELD = 10_000
-_LOOK_NS = 10_000_000  # time between checks whether a rule's window for a forged message is open
+_FORGE_POLL_NS = 10_000_000  # time between checks whether a rule's window for a forged message is open
 
 
 def edited_rules(
@@ -66,8 +66,8 @@ def edited_rules(
     clients: Collection[str],
 ) -> EditedRules:
     """Return the rules of a monitor whose nodes are ``peers`` (see ``message_rules``)."""
-    reached = {name: (address, port or ETCD_PEER_PORT) for name, (address, port) in peers.items()}
-    agent = PostAgent(reached, down=nodes.ended if nodes is not None else lambda _node: False)
+    peer_addresses = {name: (address, port or ETCD_PEER_PORT) for name, (address, port) in peers.items()}
+    agent = PostAgent(peer_addresses, down=nodes.ended if nodes is not None else lambda _node: False)
     return EditedRules(agent, present=present, nodes=nodes, clients=clients)
 
 
@@ -93,8 +93,8 @@ class EditedRules(MessageRules):
         self._ruleset = RuleSet()
         self._interests: dict[Link, RuleInterest] = {}
         self._streams: defaultdict[Link, dict[bytes, StreamEditor]] = defaultdict(dict)
-        self._alike: Counter[tuple[str, int | None, int | None]] = Counter()  # messages decided with this packet
-        self._loaded_ns = self._looked_ns = 0
+        self._occurrences: Counter[tuple[str, int | None, int | None]] = Counter()  # messages decided with this packet
+        self._loaded_ns = self._last_tick_ns = 0
 
     def refuse(self, action: Action, whose: str, *, snapshot: bool) -> None:
         """See ``MessageRules.refuse``. Every action is possible on every message."""
@@ -174,7 +174,7 @@ class EditedRules(MessageRules):
     def due_ns(self) -> int | None:
         times = [due_ns for stream in self._spliced.values() if (due_ns := stream.splicer.due_ns) is not None]
         if self._to_forge:
-            times.append(self._looked_ns + _LOOK_NS)
+            times.append(self._last_tick_ns + _FORGE_POLL_NS)
         return min(times, default=None)
 
     def tick(self, now_ns: int) -> None:
@@ -183,7 +183,7 @@ class EditedRules(MessageRules):
             for packet in stream.splicer.tick(now_ns):
                 self.send(self._present(packet))
 
-        self._looked_ns = now_ns
+        self._last_tick_ns = now_ns
         self._forge_what_waits(now_ns, lambda _link, _action: True)
 
     def _can_deliver(self, head: MessageHead) -> bool:
@@ -192,7 +192,7 @@ class EditedRules(MessageRules):
             return bool(head.sender and head.receiver and head.index is not None)
         return head.carrier != "snapshot"
 
-    def _when_whole(self, link: Link, head: MessageHead, do: Callable[[KeptMessage], None]) -> None:
+    def _when_whole(self, link: Link, head: MessageHead, callback: Callable[[KeptMessage], None]) -> None:
         gate = self._acting
         database = None
         if head.carrier == "snapshot" and self._stream is not None and (scanner := self._stream.scanner) is not None:
@@ -205,7 +205,7 @@ class EditedRules(MessageRules):
                 self.undeliverable += 1
                 message.report_failure("a message did not fit into the memory for messages that are delivered later")
             else:
-                do(message)
+                callback(message)
 
         head.wanted += (keep,)
 
@@ -226,7 +226,8 @@ class EditedRules(MessageRules):
         view = decision.view
         if view.protocol != TCP or view.malformed or view.is_fragment:
             return False
-        flow, flags = view.flow, view.flags or 0
+        flow = view.flow
+        flags = view.flags or 0
         if self._spliced and (connection := view.connection) in self._spliced:
             if not flags & SYN:
                 return self._splice(link, self._spliced[connection], decision)
@@ -238,6 +239,7 @@ class EditedRules(MessageRules):
         if flags & RST:
             self._streams[link].pop(flow, None)
             return False
+
         payload = decision.payload()
         if not payload or (decision.data is not None and len(decision.data) != view.end):
             return False
@@ -287,13 +289,13 @@ class EditedRules(MessageRules):
         self._stream = None
         self._splicing = stream
         packet = self._packet = PacketAtHand(decision.now_ns)
-        self._alike.clear()
+        self._occurrences.clear()
 
         data = decision.view.data if decision.data is None else decision.data
-        unread = stream.unread
+        unread_before = stream.unread
         outcome = stream.packet(link, data, decision.now_ns)
-        if stream.unread > unread:
-            self.reach[link].passed(stream.unread - unread, known=True)
+        if stream.unread > unread_before:
+            self.reach[link].passed(stream.unread - unread_before, known=True)
         if stream.began_message:
             packet.comments.append(HELD)
 
@@ -311,15 +313,21 @@ class EditedRules(MessageRules):
         self._stream = stream
         self._splicing = None
         packet = self._packet = PacketAtHand(decision.now_ns)
-        self._alike.clear()
-        read, unread = reach.read, stream.unread
+        self._occurrences.clear()
+
+        read_before = reach.read
+        unread_before = stream.unread
         edited = stream.segment(view.seq or 0, payload, decision.now_ns, view.data)
-        stream.carries = stream.carries or reach.read > read
-        if stream.unread > unread:
-            reach.passed(stream.unread - unread, known=stream.carries)
+        stream.carries = stream.carries or reach.read > read_before
+        if stream.unread > unread_before:
+            reach.passed(stream.unread - unread_before, known=stream.carries)
+
         decision.rules += packet.acted
         if edited.released:
-            decision.inject = (*decision.inject, *(self._released(token, new) for token, new in edited.released))
+            decision.inject = (
+                *decision.inject,
+                *(self._rebuild_released_packet(token, new) for token, new in edited.released),
+            )
         if not edited.keep:
             decision.lose(", ".join([*packet.comments, edited.comment]))
             return True
@@ -330,7 +338,7 @@ class EditedRules(MessageRules):
         decision.comments += packet.comments
         return bool(packet.acted or edited.released)
 
-    def _released(self, token: object, payload: bytes | None) -> bytes:
+    def _rebuild_released_packet(self, token: object, payload: bytes | None) -> bytes:
         assert isinstance(token, bytes)
         return self._present(token if payload is None else with_payload(token, payload))
 
@@ -367,16 +375,18 @@ class EditedRules(MessageRules):
         report_complete(head)
 
     def _evaluate(self, link: Link, head: MessageHead) -> bool:
-        alike = (head.kind, head.term, head.index)
-        self._alike[alike] += 1
-        found = self._ask(link, head, self._alike[alike])
-        if found is None:
+        # Equal messages in one packet are distinguished by their ordinal.
+        identity = (head.kind, head.term, head.index)
+        self._occurrences[identity] += 1
+        match = self._ask(link, head, self._occurrences[identity])
+        if match is None:
             return False
-        bound, action = found
+
+        bound, action = match
         if bound is not None and isinstance(action, RewriteMessage):
             if head.carrier == "snapshot":  # the comment follows with the end of its database
                 self._packet.comments.append(HELD)
-            self._when_whole(link, head, partial(self._rewrite, bound, action, self._alike[alike]))
+            self._when_whole(link, head, partial(self._rewrite, bound, action, self._occurrences[identity]))
         if bound is not None and isinstance(action, Delay | Duplicate | Hold):
             delay_ns = draw_delay_ns(action, bound.gate.rng, bound.gate.drawn) if isinstance(action, Delay) else 0
             carry_out = partial(self._carry_out, bound, action, self._packet.now_ns + delay_ns)

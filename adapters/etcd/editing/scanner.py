@@ -20,7 +20,7 @@ from functools import partial
 
 from raftmon.adapters.etcd.codec.raftpb import encode_message, read_entry, read_message
 from raftmon.adapters.etcd.codec.requests import read_entry_data
-from raftmon.adapters.etcd.editing.frames import MAX_FRAME
+from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, FULL_MESSAGE, LINK_HEARTBEAT, MAX_FRAME
 from raftmon.adapters.etcd.editing.rewriting import NESTED_REQUESTS
 from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, read_varint, write_fields, write_varint
@@ -30,11 +30,24 @@ PEEK = 160
 """The number of bytes of a message that are needed to decide it (fewer if it is shorter)."""
 
 _ENTRY_PEEK = 48
-_LEAST_ENTRY = 4  # a term and an index
+_MIN_ENTRY_BYTES = 4  # a term and an index
 _MAX_NESTING = 16
 _MAX_COLLECTED = 2 * MAX_FRAME
 _OLD_TERM = 1  # members start in this term, so every leader has a later one
 _U64 = struct.Struct(">Q")
+_U64_BYTES = 8
+_PREFIX_BYTES = 9  # of a frame of msgapp: its type, then a size or the count of its entries
+_EMPTY_APPEND_BYTES = 17  # the prefix, and the commit index
+_FIRST_ENTRY_OFFSET = 17  # the prefix, and the entry's size
+_MAX_VARINT_BYTES = 10
+
+# Parts of raftpb.Message
+_TYPE_TAG = 0x08
+_TYPE_FIELD = 1
+_ENTRIES_FIELD = 7
+_REJECT_FIELD = 10
+_CONTEXT_FIELD = 12
+_MSG_BEAT = b"\x01"  # a local type, which Raft ignores in messages from the network
 
 Patch = tuple[int, bytes]
 """(stream offset, the new bytes at this offset)."""
@@ -73,7 +86,8 @@ class MessageScanner:
         self.between_frames = False  # whether the next byte begins a frame of a stream
         self.database: SnapshotDatabase | None = None  # set by ``decide`` if it wants a snapshot
         self._snapshot: MessageHead | None = None  # once its database has begun
-        self._decide, self._size = decide, size
+        self._decide = decide
+        self._size = size
         self._buffer = bytearray()
         self._runs: list[tuple[int, int]] = []  # where the buffer's bytes are in the stream: (offset, size)
         self._patches: list[Patch] = []
@@ -120,31 +134,32 @@ class MessageScanner:
     def _pass(self, size: int) -> Iterator[None]:
         """Let the next ``size`` bytes pass, as they arrive."""
         while True:
-            here = min(size, len(self._buffer))
+            passing = min(size, len(self._buffer))
             if self._collected is not None:
-                self._collected += self._buffer[:here]
+                self._collected += self._buffer[:passing]
                 if len(self._collected) > _MAX_COLLECTED:
                     self._collected = None
-            del self._buffer[:here]
-            size -= here
-            while here:
-                place, length = self._runs.pop(0)
-                if length > here:
-                    self._runs.insert(0, (place + here, length - here))
-                here -= min(here, length)
+
+            del self._buffer[:passing]
+            size -= passing
+            while passing:
+                offset, length = self._runs.pop(0)
+                if length > passing:
+                    self._runs.insert(0, (offset + passing, length - passing))
+                passing -= min(passing, length)
             if not size:
                 return
             yield
 
-    def _patch(self, at: int, new: bytes) -> None:
-        """Add the edits that put ``new`` at offset ``at`` of the buffer, at the corresponding stream offsets."""
-        for place, length in self._runs:
-            if at < length and new:
-                self._patches.append((place + at, new[: length - at]))
-                new = new[length - at :]
-            at = max(0, at - length)
+    def _patch(self, start: int, new: bytes) -> None:
+        """Add the edits that put ``new`` at offset ``start`` of the buffer, at the corresponding stream offsets."""
+        for stream_offset, length in self._runs:
+            if start < length and new:
+                self._patches.append((stream_offset + start, new[: length - start]))
+                new = new[length - start :]
+            start = max(0, start - length)
 
-    def _ask(self, head: MessageHead) -> bool:
+    def _should_remove(self, head: MessageHead) -> bool:
         if head.sender is None:
             head.sender, head.receiver = self.ends
         elif head.sender:
@@ -153,9 +168,10 @@ class MessageScanner:
         self._collected = bytearray() if head.wanted else None
         return removed
 
-    def _ended(self, head: MessageHead, read: Callable[[bytes], bytes | None]) -> None:
+    def _finish_message(self, head: MessageHead, read: Callable[[bytes], bytes | None]) -> None:
         """Report a complete message to those who wanted it. ``read`` returns the raftpb.Message in its frame."""
-        collected, self._collected = self._collected, None
+        collected = self._collected
+        self._collected = None
         if collected is not None:
             head.raw = read(bytes(collected))
         if self.carrier == "snapshot":
@@ -164,39 +180,42 @@ class MessageScanner:
             report_complete(head)
 
     def _scan(self) -> Iterator[None]:
+        """Decide one frame after another. Like the other generators here, it yields when it needs more bytes."""
         if not self.carrier:
             yield from self._wait(1)
             # Zeros are link heartbeats of msgapp, or the size of a message: neither is ever edited.
-            while self._buffer[0] == 0 and len(self._buffer) < 9:
+            while self._buffer[0] == 0 and len(self._buffer) <= _U64_BYTES:
                 self.between_frames = not any(self._buffer)
                 yield
-            self.carrier = "message" if self._buffer[0] == 0 and self._buffer[8] == 8 else "msgapp"
+            self.carrier = "message" if self._buffer[0] == 0 and self._buffer[_U64_BYTES] == _TYPE_TAG else "msgapp"
+
         while self.carrier != "pipeline":
             self.between_frames = self.carrier != "snapshot"
             yield from self._wait(1)
             self.between_frames = False
-            kind = self._buffer[0] if self.carrier == "msgapp" else 2
-            if kind == 0:
+            kind = self._buffer[0] if self.carrier == "msgapp" else FULL_MESSAGE
+            if kind == LINK_HEARTBEAT:
                 yield from self._pass(len(self._buffer) - len(self._buffer.lstrip(b"\0")))
-            elif kind == 1:
-                yield from self._append()
-            elif kind == 2:
-                yield from self._full(9 if self.carrier == "msgapp" else 8)
+            elif kind == APP_ENTRIES:
+                yield from self._scan_app_entries()
+            elif kind == FULL_MESSAGE:
+                yield from self._scan_full_message(_PREFIX_BYTES if self.carrier == "msgapp" else _U64_BYTES)
             else:
                 raise Malformed(f"msgappv2 has no frame type {kind}")
             if self.carrier == "snapshot":
                 yield from self._pass_database()
-        yield from self._full(0)
+        yield from self._scan_full_message(0)
 
-    def _full(self, framing: int) -> Iterator[None]:
+    def _scan_full_message(self, framing: int) -> Iterator[None]:
         """Decide a complete raftpb.Message, after ``framing`` bytes that end with its size."""
         yield from self._wait(framing)
-        size = _U64.unpack_from(self._buffer, framing - 8)[0] if framing else self._size
+        size = _U64.unpack_from(self._buffer, framing - _U64_BYTES)[0] if framing else self._size
         if size > MAX_FRAME or size < 2:
             raise Malformed(f"a frame of {size} bytes")
+
         yield from self._wait(framing + min(size, PEEK))
         data = bytes(self._buffer[framing : framing + size])
-        if data[0] != 8:
+        if data[0] != _TYPE_TAG:
             raise Malformed("a message does not begin with its type")
         head = peek(data, self.carrier, whole=len(data) == size)
         head.size = framing + size
@@ -205,82 +224,93 @@ class MessageScanner:
             if len(data) == size:  # else its last entry has not arrived yet
                 message = read_message(data, 0, size)
                 self.state = message.term, message.entries[-1].index if message.entries else message.index
+
         is_raft = head.kind != "MsgHeartbeat" or bool(head.sender)  # else it is a link heartbeat
-        if is_raft and self._ask(head):
+        if is_raft and self._should_remove(head):
             if self.database is not None and (term := _UP_TO_TERM(data)):
                 self._patch(framing + term.start(3), write_varint(_OLD_TERM, len(term[3])))
             else:
-                self._patch(framing + 1, b"\x01")
-        yield from self._pass(framing + size)
-        self._ended(head, lambda frame: frame[framing:])
+                self._patch(framing + 1, _MSG_BEAT)
 
-    def _append(self) -> Iterator[None]:
+        yield from self._pass(framing + size)
+        self._finish_message(head, lambda frame: frame[framing:])
+
+    def _scan_app_entries(self) -> Iterator[None]:
         """Decide AppEntries: ``1, u64 count``, the entries with their sizes, ``u64 commit``."""
-        yield from self._wait(17)
+        yield from self._wait(_EMPTY_APPEND_BYTES)
         (count,) = _U64.unpack_from(self._buffer, 1)
         term, index = self.state if self.state is not None else (None, None)
         head = MessageHead(
             "MsgApp", "msgapp", None, None, term, term, index, count, reject=False, reject_hint=0, system="etcd"
         )
         if not count:
-            (head.commit,) = _U64.unpack_from(self._buffer, 9)
-            head.size = 17
-            if self._ask(head):
-                self._patch(0, bytes(17))
-            yield from self._pass(17)
+            (head.commit,) = _U64.unpack_from(self._buffer, _PREFIX_BYTES)
+            head.size = _EMPTY_APPEND_BYTES
+            if self._should_remove(head):
+                self._patch(0, bytes(_EMPTY_APPEND_BYTES))  # each zero is a link heartbeat
+            yield from self._pass(_EMPTY_APPEND_BYTES)
         else:
-            yield from self._entries(head, count)
-        self._ended(head, partial(message_of_entries, head))
+            yield from self._scan_entries(head, count)
+        self._finish_message(head, partial(message_of_entries, head))
 
-    def _entries(self, head: MessageHead, count: int) -> Iterator[None]:
-        (size,) = _U64.unpack_from(self._buffer, 9)
-        if count > MAX_FRAME // (8 + _LEAST_ENTRY) or size > MAX_FRAME:
+    def _scan_entries(self, head: MessageHead, count: int) -> Iterator[None]:
+        """Decide an append by its first entry. To remove it, zero its framing and disguise each entry."""
+        (size,) = _U64.unpack_from(self._buffer, _PREFIX_BYTES)
+        if count > MAX_FRAME // (_U64_BYTES + _MIN_ENTRY_BYTES) or size > MAX_FRAME:
             raise Malformed(f"{count} entries, the first of {size} bytes")
-        yield from self._wait(17 + min(size, PEEK))
-        match = ENTRY_HEAD(bytes(self._buffer[17 : 17 + size]))
+
+        yield from self._wait(_FIRST_ENTRY_OFFSET + min(size, PEEK))
+        match = ENTRY_HEAD(bytes(self._buffer[_FIRST_ENTRY_OFFSET : _FIRST_ENTRY_OFFSET + size]))
         if match is None:
             raise Malformed("an entry does not begin with its type, term and index")
         index = value_of(match.group(2))
         if not index:
             raise Malformed("an entry has index 0")
+
         head.index = index - 1
         head.first_index = index
         head.last_index = head.index + count
         head.term = head.log_term = value_of(match.group(1))
-        head.size = 25 + size if count == 1 else None  # the sizes of further entries are not known yet
-        self._at_hand(head, count)
-        self.cutting = self._ask(head)
+        # The sizes of further entries are not known yet.
+        head.size = _FIRST_ENTRY_OFFSET + size + _U64_BYTES if count == 1 else None
+        self._add_buffered_entries(head, count)
+
+        self.cutting = self._should_remove(head)
         if self.cutting:
-            self._patch(0, bytes(9))
+            self._patch(0, bytes(_PREFIX_BYTES))
         self.state = (head.term, head.index + count)
-        yield from self._pass(9)
+        yield from self._pass(_PREFIX_BYTES)
+
         for _ in range(count):
-            yield from self._wait(8)
+            yield from self._wait(_U64_BYTES)
             (size,) = _U64.unpack_from(self._buffer)
-            if size > MAX_FRAME or size < _LEAST_ENTRY:
+            if size > MAX_FRAME or size < _MIN_ENTRY_BYTES:
                 raise Malformed(f"an entry of {size} bytes")
             if self.cutting:
-                yield from self._wait(8 + min(size, _ENTRY_PEEK))
-                self._patch(0, disguised_entry(size, bytes(self._buffer[8 : 8 + size])))
-            yield from self._pass(8 + size)
-        yield from self._wait(8)
+                yield from self._wait(_U64_BYTES + min(size, _ENTRY_PEEK))
+                self._patch(0, disguised_entry(size, bytes(self._buffer[_U64_BYTES : _U64_BYTES + size])))
+            yield from self._pass(_U64_BYTES + size)
+
+        yield from self._wait(_U64_BYTES)  # the commit index
         if self.cutting:
-            self._patch(0, bytes(8))
-        yield from self._pass(8)
+            self._patch(0, bytes(_U64_BYTES))
+        yield from self._pass(_U64_BYTES)
         self.cutting = False
 
-    def _at_hand(self, head: MessageHead, count: int) -> None:
+    def _add_buffered_entries(self, head: MessageHead, count: int) -> None:
         """Add the keys of the entries that have arrived to the header, and the commit index if all have."""
-        place = 9
+        offset = _PREFIX_BYTES
         for _ in range(count):
-            if place + 8 > len(self._buffer):
+            entry_start = offset + _U64_BYTES
+            if entry_start > len(self._buffer):
                 return
-            (size,) = _U64.unpack_from(self._buffer, place)
-            add_key(head, bytes(self._buffer[place + 8 : place + 8 + size]))
-            place += 8 + size
-        if place + 8 <= len(self._buffer):
-            (head.commit,) = _U64.unpack_from(self._buffer, place)
-            head.size = place + 8
+            (size,) = _U64.unpack_from(self._buffer, offset)
+            offset = entry_start + size
+            add_key(head, bytes(self._buffer[entry_start:offset]))
+
+        if offset + _U64_BYTES <= len(self._buffer):
+            (head.commit,) = _U64.unpack_from(self._buffer, offset)
+            head.size = offset + _U64_BYTES
 
 
 def report_complete(head: MessageHead) -> None:
@@ -294,33 +324,37 @@ def report_complete(head: MessageHead) -> None:
 def peek(data: bytes, carrier: str, *, whole: bool) -> MessageHead:
     """Return the scalar fields at the beginning of a raftpb.Message. ``data`` may be incomplete."""
     head = MessageHead("", carrier, system="etcd")
-    place = entries = reached = 0
+    offset = entry_count = highest_field = 0
     with contextlib.suppress(Malformed):  # it continues in the next segment
-        while place < len(data) and data[place] & 5 == 0:  # a varint, or a size and as many bytes
-            number, sized = data[place] >> 3, data[place] & 7
-            reached = max(reached, number)
-            value, place = read_varint(data, place + 1, len(data))
-            if not sized:
-                _scalar(head, number, value)
+        while offset < len(data) and data[offset] & 5 == 0:  # a varint, or a size and as many bytes
+            number = data[offset] >> 3
+            has_size = data[offset] & 7
+            highest_field = max(highest_field, number)
+            value, offset = read_varint(data, offset + 1, len(data))
+            if not has_size:
+                _set_scalar(head, number, value)
                 continue
-            content, place = data[place : place + value], place + value
-            if number == 7:
-                entries += 1
+            content = data[offset : offset + value]
+            offset = offset + value
+            if number == _ENTRIES_FIELD:
+                entry_count += 1
                 _add_entry(head, content)
-            elif number == 12:
+            elif number == _CONTEXT_FIELD:
                 head.context = content
+
     head.kind = head.kind or KINDS[0]
-    if whole and place <= len(data):
-        head.entries = entries
+    if whole and offset <= len(data):
+        head.entries = entry_count
         head.reject = bool(head.reject)
-        if head.kind == "MsgApp" and entries:
+        if head.kind == "MsgApp" and entry_count:
             head.first_index = (head.index or 0) + 1
-            head.last_index = (head.index or 0) + entries
+            head.last_index = (head.index or 0) + entry_count
         elif head.kind == "MsgSnap" and (snapshot := read_message(data, 0, len(data)).snapshot):
             head.snapshot_index = snapshot[0]
-        reached = max(*_SCALARS, reached) + 1
+        highest_field = max(*_SCALARS, highest_field) + 1
+
     for number, name in _SCALARS.items():  # fields are in the order of their numbers; etcd 3.7 omits zeros
-        if number < reached and getattr(head, name) is None:
+        if number < highest_field and getattr(head, name) is None:
             setattr(head, name, 0)
     return head
 
@@ -336,10 +370,10 @@ def _add_entry(head: MessageHead, entry: bytes) -> None:
         head.logged.append(LoggedOperation("read_id", request_id=int.from_bytes(head.context[:8], "big")))
 
 
-def _scalar(head: MessageHead, number: int, value: int) -> None:
-    if number == 1:
+def _set_scalar(head: MessageHead, number: int, value: int) -> None:
+    if number == _TYPE_FIELD:
         head.kind = KINDS[value] if value < len(KINDS) else f"Msg{value}"
-    elif number == 10:
+    elif number == _REJECT_FIELD:
         head.reject = bool(value)
     elif number in _SCALARS:
         setattr(head, _SCALARS[number], value)
@@ -348,7 +382,7 @@ def _scalar(head: MessageHead, number: int, value: int) -> None:
 def add_key(head: MessageHead, entry: bytes) -> None:
     """Add the operations of an entry, which may be truncated, and the keys that it writes, to the header."""
     match = _ENTRY_DATA(entry)
-    if match is None:
+    if match is None:  # the entry has no data, or is cut off before it
         empty = ENTRY_HEAD(entry)
         if empty is None or empty.end() < len(entry):
             return
@@ -394,18 +428,26 @@ def disguised_entry(size: int, entry: bytes) -> bytes:
     if match is None:
         raise Malformed("an entry does not begin with its type, term and index")
     term, index = match.groups()
-    body = size - 1
-    place = b"\x30" + index
+    message_size = size - 1  # the frame's type needs one byte
+    framing = bytes([FULL_MESSAGE]) + _U64.pack(message_size)
+    type_field = bytes([_TYPE_TAG]) + _MSG_BEAT
+    term_tag = b"\x20"
+    index_field = b"\x30" + index
+    context_tag = b"\x62"
+
+    # The rest of the entry becomes the message's context.
+    prefix = type_field + term_tag + term + index_field + context_tag
     for width in (5, 4, 3, 2, 1):
-        prefix = b"\x08\x01\x20" + term + place + b"\x62"
-        rest = body - len(prefix) - width
-        if rest >= 0 and rest < 1 << 7 * width:
-            return b"\x02" + _U64.pack(body) + prefix + write_varint(rest, width)
-    number, _ = read_varint(term, 0, len(term))
-    for prefix in (b"", b"\x08\x01"):  # type 0 is also local, and needs no field
-        spare = body - len(prefix) - 1 - len(place)
-        if len(term) <= spare <= 10:
-            return b"\x02" + _U64.pack(body) + prefix + b"\x20" + write_varint(number, spare) + place
+        context_size = message_size - len(prefix) - width
+        if 0 <= context_size < 1 << 7 * width:
+            return framing + prefix + write_varint(context_size, width)
+
+    # A tiny entry has no room for a context, so the term's varint is padded instead.
+    term_number = value_of(term)
+    for prefix in (b"", type_field):  # type 0 is also local, and needs no field
+        term_width = message_size - len(prefix) - len(term_tag) - len(index_field)
+        if len(term) <= term_width <= _MAX_VARINT_BYTES:
+            return framing + prefix + term_tag + write_varint(term_number, term_width) + index_field
     raise Malformed(f"an entry of {size} bytes has no room for a disguise")
 
 
@@ -417,12 +459,14 @@ def value_of(raw: bytes) -> int:
 def message_of_entries(head: MessageHead, data: bytes) -> bytes:
     """Return the raftpb.Message that is equivalent to an AppEntries frame. Fields that ``head`` lacks are 0."""
     (count,) = _U64.unpack_from(data, 1)
-    place, entries = 9, []
+    offset = _PREFIX_BYTES
+    entries = []
     for _ in range(count):
-        stop = place + 8 + _U64.unpack_from(data, place)[0]
-        entries.append(read_entry(data, place + 8, stop))
-        place = stop
-    (commit,) = _U64.unpack_from(data, place)
+        entry_end = offset + _U64_BYTES + _U64.unpack_from(data, offset)[0]
+        entries.append(read_entry(data, offset + _U64_BYTES, entry_end))
+        offset = entry_end
+    (commit,) = _U64.unpack_from(data, offset)
+
     return encode_message(
         KINDS.index("MsgApp"),
         head.sender or 0,

@@ -27,7 +27,8 @@ _RESYNC_NS = 2_000_000_000
 _MOST_HELD = 16
 _MAX_WINDOW = 16 << 20  # no retransmission is further behind
 _MAX_PATCHES = 100_000
-_MASK, _HALF = 0xFFFFFFFF, 0x80000000
+_SEQ_MASK = 0xFFFFFFFF
+_SEQ_HALF = 0x80000000
 NO_FLOW = Flow("", 0, "", 0, True, True)
 _CHUNK_HEADER = re.compile(rb"(?:^|(?<=\r\n))[0-9a-f]{1,8}\r\n")
 _MESSAGE_START = re.compile(rb"(\x02)?\x00{4}.{4}\x08[\x02-\x17]\x10[\x80-\xff]{0,9}[\x00-\x7f]\x18", re.DOTALL).match
@@ -63,19 +64,21 @@ class _Patches:
         if len(self._patches) > _MAX_PATCHES:
             del self._patches[: _MAX_PATCHES // 2]
 
-    def apply(self, place: int, payload: bytes) -> bytes | None:
-        """Return the payload at ``place`` with its edits, or None if it has none."""
-        end = place + len(payload)
-        number = bisect.bisect_left(self._patches, (place - LONGEST_PATCH, b""))
-        out: bytearray | None = None
-        while number < len(self._patches) and self._patches[number][0] < end:
-            start, new = self._patches[number]
-            first, last = max(start, place), min(start + len(new), end)
-            if first < last:
-                out = out or bytearray(payload)
-                out[first - place : last - place] = new[first - start : last - start]
-            number += 1
-        return bytes(out) if out is not None else None
+    def apply(self, offset: int, payload: bytes) -> bytes | None:
+        """Return the payload at this stream offset with its edits, or None if it has none."""
+        end = offset + len(payload)
+        index = bisect.bisect_left(self._patches, (offset - LONGEST_PATCH, b""))
+        edited: bytearray | None = None
+        while index < len(self._patches) and self._patches[index][0] < end:
+            patch_start, patch = self._patches[index]
+            overlap_start = max(patch_start, offset)
+            overlap_end = min(patch_start + len(patch), end)
+            if overlap_start < overlap_end:
+                edited = edited or bytearray(payload)
+                overlap = patch[overlap_start - patch_start : overlap_end - patch_start]
+                edited[overlap_start - offset : overlap_end - offset] = overlap
+            index += 1
+        return bytes(edited) if edited is not None else None
 
 
 def find_frames(data: bytes) -> list[tuple[int, str]]:
@@ -91,49 +94,50 @@ def find_frames(data: bytes) -> list[tuple[int, str]]:
     return sorted((offset, carrier) for offset, carrier in carriers.items() if carrier is not None)
 
 
-class _Editing:
+class _EditingConversation:
     """The conversation for editing: bodies that contain messages go through a MessageScanner."""
 
     def __init__(self, editor: StreamEditor) -> None:
         self.requests: deque[Request] = deque()
         self._editor = editor
 
-    def _scanned(self, carrier: str, size: int = 0) -> Body:
-        return _Scanned(self._editor, MessageScanner(carrier, self._editor.decide, size=size, state=(0, 0)))
+    def _scan_body(self, carrier: str, size: int = 0) -> Body:
+        return _ScannedBody(self._editor, MessageScanner(carrier, self._editor.decide, size=size, state=(0, 0)))
 
     def on_request(self, request: Request, flow: Flow, mark: int) -> Body:
         if request.method == "POST" and request.path == "/raft/snapshot":
-            return self._scanned("snapshot")
+            return self._scan_body("snapshot")
         length = request.headers.get("content-length", "")
-        sized = request.method == "POST" and request.path == "/raft" and length.isdecimal() and int(length) > 1
-        return self._scanned("pipeline", int(length)) if sized else IGNORED
+        has_message = request.method == "POST" and request.path == "/raft" and length.isdecimal() and int(length) > 1
+        return self._scan_body("pipeline", int(length)) if has_message else IGNORED
 
     def on_response(self, response: Response, flow: Flow, mark: int) -> Body:
         self.requests.clear()
         chunked = "chunked" in response.headers.get("transfer-encoding", "")
-        streams = response.status == 200 and chunked and "x-etcd-cluster-id" in response.headers
-        return self._scanned("") if streams else IGNORED
+        is_stream = response.status == 200 and chunked and "x-etcd-cluster-id" in response.headers
+        return self._scan_body("") if is_stream else IGNORED
 
     def join(self, data: bytes, body: Body | None, flow: Flow) -> tuple[int, Body] | None:
-        last = body.scanner if isinstance(body, _Scanned) else None
-        for header, kind in find_frames(data):
-            if last is None or last.carrier in ("", kind):
-                ends = (None, None) if last is None else last.ends
-                return header, _Scanned(self._editor, MessageScanner(kind, self._editor.decide, ends=ends))
+        previous = body.scanner if isinstance(body, _ScannedBody) else None
+        for header, carrier in find_frames(data):
+            if previous is None or previous.carrier in ("", carrier):
+                ends = (None, None) if previous is None else previous.ends
+                return header, _ScannedBody(self._editor, MessageScanner(carrier, self._editor.decide, ends=ends))
         return None
 
 
-class _Scanned:
+class _ScannedBody:
     """A body that contains messages."""
 
     def __init__(self, editor: StreamEditor, scanner: MessageScanner) -> None:
-        self._editor, self.scanner = editor, scanner
+        self._editor = editor
+        self.scanner = scanner
 
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
         """See ``Body.feed``. ``mark`` is the stream offset of the segment's first byte."""
         self._editor.scanner = self.scanner
-        place = mark - self._editor.tap.held_before + start
-        self._editor.patches.add(self.scanner.feed(data[start:end], place))
+        offset = mark - self._editor.tap.held_before + start
+        self._editor.patches.add(self.scanner.feed(data[start:end], offset))
 
     def finish(self) -> None:
         self._editor.scanner = None
@@ -153,18 +157,18 @@ class StreamEditor:
         self.patches = _Patches()
         self.scanner: MessageScanner | None = None
         self._counters = TapCounters()
-        self._let_go = 0
-        self.tap = HttpTap(_Editing(self), self._counters, NO_FLOW, joined=joined)
+        self._released_unread = 0
+        self.tap = HttpTap(_EditingConversation(self), self._counters, NO_FLOW, joined=joined)
         self._next_seq: int | None = None
-        self._next_place = 0
+        self._next_offset = 0
         self._held: list[tuple[int, bytes, object]] = []
         self._held_ns = 0
-        self._ahead_ns = 0
+        self._gap_since_ns = 0
 
     @property
     def unread(self) -> int:
         """The number of bytes that passed without being decoded, so that no rule was evaluated for them."""
-        return self._counters.unparsed + self._counters.skipped + self._let_go
+        return self._counters.unparsed + self._counters.skipped + self._released_unread
 
     @property
     def is_untouched(self) -> bool:
@@ -190,43 +194,46 @@ class StreamEditor:
     def advance(self, size: int) -> None:
         """Move on by ``size`` bytes of the stream."""
         assert self._next_seq is not None
-        self._next_place += size
-        self._next_seq = (self._next_seq + size) & _MASK
-        self._ahead_ns = 0
+        self._next_offset += size
+        self._next_seq = (self._next_seq + size) & _SEQ_MASK
+        self._gap_since_ns = 0
 
     def bytes_behind(self, seq: int) -> int:
         """Return how far a retransmission at ``seq`` is behind the stream's position, or 0 for any other segment."""
-        behind = 0 if self._next_seq is None else (self._next_seq - seq) & _MASK
+        behind = 0 if self._next_seq is None else (self._next_seq - seq) & _SEQ_MASK
         return behind if behind <= _MAX_WINDOW else 0
 
     def repeat_edits(self, seq: int, payload: bytes) -> bytes | None:
         """Return a retransmission's payload with its earlier edits, or None if it has none."""
         behind = self.bytes_behind(seq)
-        return self.patches.apply(self._next_place - behind, payload) if behind else None
+        return self.patches.apply(self._next_offset - behind, payload) if behind else None
 
     def start(self, seq: int) -> None:
         """Set the sequence number of the stream's first byte."""
-        self._next_seq = seq & _MASK
+        self._next_seq = seq & _SEQ_MASK
 
     def segment(self, seq: int, payload: bytes, now_ns: int, token: object) -> Edited:
         """Process one segment with payload. ``token`` identifies its packet if it is held."""
         if self._next_seq is None:
             self._next_seq = seq
-        ahead = ((seq - self._next_seq + _HALF) & _MASK) - _HALF
+        # The signed distance from the expected sequence number, which wraps around.
+        ahead = ((seq - self._next_seq + _SEQ_HALF) & _SEQ_MASK) - _SEQ_HALF
         if ahead > 0:
-            return self._too_early(seq, payload, now_ns, token)
-        self._ahead_ns = 0
-        place = self._next_place + ahead
+            return self._handle_gap(seq, payload, now_ns, token)
+
+        self._gap_since_ns = 0
+        offset = self._next_offset + ahead
         if ahead + len(payload) <= 0:
-            return self._again(place, payload, now_ns)
+            return self._handle_retransmission(offset, payload, now_ns)
+
         fresh = payload[-ahead:] if ahead else payload
-        self.tap.data(fresh, self._next_place)
+        self.tap.data(fresh, self._next_offset)
         if self.tap.lost:
             self.scanner = None
         self.advance(len(fresh))
-        return self._undecided(place, payload, now_ns, token) or self._go_on(place, payload)
+        return self._hold_if_undecided(offset, payload, now_ns, token) or self._pass_with_held(offset, payload)
 
-    def _undecided(self, place: int, payload: bytes, now_ns: int, token: object) -> Edited | None:
+    def _hold_if_undecided(self, offset: int, payload: bytes, now_ns: int, token: object) -> Edited | None:
         """Hold the segment if it, or an earlier held one, ends inside a header."""
         scanner = self.scanner
         undecided = scanner.undecided if scanner is not None else None
@@ -236,50 +243,53 @@ class StreamEditor:
         # Decided segments continue. Otherwise a long row of small messages would use up the sender's window.
         edited = Edited(keep=False, comment=HELD)
         while self._held and self._held[0][0] + len(self._held[0][1]) <= undecided:
-            held_place, held, held_token = self._held.pop(0)
-            edited.released.append((held_token, self.patches.apply(held_place, held)))
+            held_offset, held, held_token = self._held.pop(0)
+            edited.released.append((held_token, self.patches.apply(held_offset, held)))
 
         if len(self._held) >= _MOST_HELD:
             self._give_up()
             return None
         if not self._held:
             self._held_ns = now_ns
-        self._held.append((place, payload, token))
+        self._held.append((offset, payload, token))
         return edited
 
-    def _go_on(self, place: int, payload: bytes) -> Edited:
-        edited = Edited(payload=self.patches.apply(place, payload))
-        for held_place, held, token in self._held:
-            edited.released.append((token, self.patches.apply(held_place, held)))
+    def _pass_with_held(self, offset: int, payload: bytes) -> Edited:
+        edited = Edited(payload=self.patches.apply(offset, payload))
+        for held_offset, held, token in self._held:
+            edited.released.append((token, self.patches.apply(held_offset, held)))
         self._held.clear()
         return edited
 
-    def _again(self, place: int, payload: bytes, now_ns: int) -> Edited:
+    def _handle_retransmission(self, offset: int, payload: bytes, now_ns: int) -> Edited:
         """Repeat the edits of a retransmission. For a held segment, it acts as the timeout."""
-        held = any(start < place + len(payload) and place < start + len(data) for start, data, _ in self._held)
-        if held:
+        overlaps_held = any(
+            start < offset + len(payload) and offset < start + len(data) for start, data, _ in self._held
+        )
+        if overlaps_held:
             if now_ns - self._held_ns < HOLD_NS:
                 return Edited(keep=False, comment=HELD)
             self._give_up()
-            return self._go_on(place, payload)
-        return Edited(payload=self.patches.apply(place, payload))
+            return self._pass_with_held(offset, payload)
+        return Edited(payload=self.patches.apply(offset, payload))
 
     def _give_up(self) -> None:
         """Release the held segments with their incomplete message. The stream is joined again after it."""
-        self._let_go += sum(len(payload) for _, payload, _ in self._held)
+        self._released_unread += sum(len(payload) for _, payload, _ in self._held)
         self.tap.lose()
         self.scanner = None
 
-    def _too_early(self, seq: int, payload: bytes, now_ns: int, token: object) -> Edited:
+    def _handle_gap(self, seq: int, payload: bytes, now_ns: int, token: object) -> Edited:
         """Drop a segment after a gap: it comes again. After ``_RESYNC_NS``, join the stream here instead."""
-        if not self._ahead_ns:
-            self._ahead_ns = now_ns
+        if not self._gap_since_ns:
+            self._gap_since_ns = now_ns
         cutting = self.scanner is not None and self.scanner.cutting
-        if now_ns - self._ahead_ns < _RESYNC_NS or cutting:
+        if now_ns - self._gap_since_ns < _RESYNC_NS or cutting:
             return Edited(keep=False, comment="out of order: comes again in order")
+
         assert self._next_seq is not None
-        self._next_place += (seq - self._next_seq) & _MASK
+        self._next_offset += (seq - self._next_seq) & _SEQ_MASK
         self._next_seq = seq
-        self._ahead_ns = 0
+        self._gap_since_ns = 0
         self._give_up()
         return self.segment(seq, payload, now_ns, token)

@@ -100,5 +100,5 @@ def test_a_watch_that_gets_its_last_revision_again_went_back(responses, wrong, m
     watch = _MemberWatch(N1, "k", 2, "n1")
     for revisions in responses:
         events = [SimpleNamespace(type=0, kv=SimpleNamespace(mod_revision=one, key=b"k")) for one in revisions]
-        watch._take(SimpleNamespace(events=events))
+        watch._record_events(SimpleNamespace(events=events))
     assert len(watch.wrong) == wrong
