@@ -25,7 +25,7 @@ OUTCOMES = (
 )
 
 
-def _coded(text: bytes) -> str:
+def _encode_base64(text: bytes) -> str:
     return base64.b64encode(text).decode()
 
 
@@ -36,20 +36,24 @@ class AntietcdClient(HttpClient):
         super().__init__((address, PORT), timeout_s, OUTCOMES)
 
     def read(self, key: str) -> Any:
-        found = self.ask("POST", "/v3/kv/range", {"key": _coded(key.encode())}, read=True).get("kvs")
-        return orjson.loads(base64.b64decode(found[0]["value"])) if found else None
+        pairs = self.ask("POST", "/v3/kv/range", {"key": _encode_base64(key.encode())}, read=True).get("kvs")
+        return orjson.loads(base64.b64decode(pairs[0]["value"])) if pairs else None
 
     def write(self, key: str, value: Any) -> None:
-        self.ask("POST", "/v3/kv/put", {"key": _coded(key.encode()), "value": _coded(orjson.dumps(value))})
+        self.ask(
+            "POST", "/v3/kv/put", {"key": _encode_base64(key.encode()), "value": _encode_base64(orjson.dumps(value))}
+        )
 
     def cas(self, key: str, expected: Any, new: Any) -> None:
         """See ``Client``. The server decodes the key of a comparison from base64, but not its value."""
-        name = _coded(key.encode())
-        test: dict[str, Any] = {"key": name, "target": "VALUE", "value": orjson.dumps(expected).decode()}
+        encoded_key = _encode_base64(key.encode())
+        comparison: dict[str, Any] = {"key": encoded_key, "target": "VALUE", "value": orjson.dumps(expected).decode()}
         if expected is None:
-            test = {"key": name, "target": "VERSION", "version": 0}
-        put = {"request_put": {"key": name, "value": _coded(orjson.dumps(new))}}
-        if not self.ask("POST", "/v3/kv/txn", {"compare": [test], "success": [put], "failure": []}).get("succeeded"):
+            comparison = {"key": encoded_key, "target": "VERSION", "version": 0}
+        put = {"request_put": {"key": encoded_key, "value": _encode_base64(orjson.dumps(new))}}
+        if not self.ask("POST", "/v3/kv/txn", {"compare": [comparison], "success": [put], "failure": []}).get(
+            "succeeded"
+        ):
             raise Definite(f"{key} was not {expected!r}")
 
 
@@ -77,7 +81,7 @@ class AntietcdAdapter:
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. Peers and clients use the same port."""
-        found = program(self._server, "antietcd", self.name)
+        binary = program(self._server, "antietcd", self.name)
         data = folder / "data"
         data.mkdir(parents=True, exist_ok=True)
         settings = {
@@ -85,13 +89,13 @@ class AntietcdAdapter:
             "port": PORT,
             "node_id": node.name,
             "cluster_key": "raftmon",
-            "cluster": ",".join(f"{one.name}=http://{one.presented}:{PORT}" for one in topology.nodes),
+            "cluster": ",".join(f"{peer.name}=http://{peer.presented}:{PORT}" for peer in topology.nodes),
             "logs": "cluster",
             **({"data": data / "db.gz"} if self._persist else {}),
             **self._settings,
         }
-        words = (word for name, value in settings.items() for word in (f"--{name}", str(value)))
-        return NodeCommand((found, *words, *self._flags), data)
+        flags = (word for name, value in settings.items() for word in (f"--{name}", str(value)))
+        return NodeCommand((binary, *flags, *self._flags), data)
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
         """Whether the node answers a read."""
@@ -104,8 +108,8 @@ class AntietcdAdapter:
         return AntietcdClient(node.address, timeout_s)
 
     def leadership(self, node: Host, timeout_s: float) -> Leadership | None:
-        def asked(client: AntietcdClient) -> Leadership:
+        def read_leadership(client: AntietcdClient) -> Leadership:
             status = client.ask("POST", "/v3/maintenance/status", {}, read=True)
             return Leadership(status.get("raftState") == "leader", int(status.get("raftTerm") or 0))
 
-        return ask_client(AntietcdClient(node.address, timeout_s), asked)
+        return ask_client(AntietcdClient(node.address, timeout_s), read_leadership)

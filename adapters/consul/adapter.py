@@ -37,7 +37,7 @@ def packed(value: Any) -> str:
     return base64.b64encode(orjson.dumps(value)).decode()
 
 
-def _unpacked(entry: Mapping[str, Any] | None) -> Any:
+def _decode_value(entry: Mapping[str, Any] | None) -> Any:
     return orjson.loads(base64.b64decode(entry["Value"])) if entry and entry["Value"] else None
 
 
@@ -48,7 +48,7 @@ class ConsulClient(HttpClient):
         super().__init__((address, HTTP_PORT), timeout_s, OUTCOMES)
         self._reads = reads
 
-    def _got(self, method: str, path: str, body: Any = None, reads: str = _QUORUM) -> Any:
+    def _query(self, method: str, path: str, body: Any = None, reads: str = _QUORUM) -> Any:
         """Read, by default so that a quorum is asked: what depends on a value must not see an older one."""
         mode = "" if reads == "default" else f"?{reads}"
         return self.ask(method, f"/v1/{path}{mode}", body, read=True)
@@ -56,12 +56,12 @@ class ConsulClient(HttpClient):
     def _put(self, path: str, body: Any, **query: Any) -> Any:
         return self.ask("PUT", f"/v1/{path}?{urlencode(query)}", body)
 
-    def _entry(self, key: str, reads: str = _QUORUM) -> dict[str, Any] | None:
-        found = self._got("GET", f"kv/{quote(key)}", reads=reads)
-        return found[0] if found else None
+    def _read_entry(self, key: str, reads: str = _QUORUM) -> dict[str, Any] | None:
+        entries = self._query("GET", f"kv/{quote(key)}", reads=reads)
+        return entries[0] if entries else None
 
     def read(self, key: str) -> Any:
-        return _unpacked(self._entry(key, self._reads))
+        return _decode_value(self._read_entry(key, self._reads))
 
     def write(self, key: str, value: Any) -> None:
         if self._put(f"kv/{quote(key)}", value) is not True:
@@ -69,45 +69,47 @@ class ConsulClient(HttpClient):
 
     def cas(self, key: str, expected: Any, new: Any) -> None:
         """Read the value and its index, then write on condition that the index is still the same."""
-        entry = self._entry(key)
-        found = _unpacked(entry)
-        if found != expected or type(found) is not type(expected):
-            raise Definite(f"{key} was {found!r}, not {expected!r}", seen=found, has_seen=True)
+        entry = self._read_entry(key)
+        current = _decode_value(entry)
+        if current != expected or type(current) is not type(expected):
+            raise Definite(f"{key} was {current!r}, not {expected!r}", seen=current, has_seen=True)
         if self._put(f"kv/{quote(key)}", new, cas=entry["ModifyIndex"] if entry else 0) is not True:
             raise Definite(f"{key} was changed meanwhile")
 
-    def _entries(self, keys: Sequence[str], reads: str = _QUORUM) -> dict[str, dict[str, Any]]:
+    def _read_entries(self, keys: Sequence[str], reads: str = _QUORUM) -> dict[str, dict[str, Any]]:
         """Return the entries of the keys that exist, all at one time. ``get`` would fail if one did not exist."""
-        wanted = [{"KV": {"Verb": "get-tree", "Key": key}} for key in keys]
-        found = self._got("PUT", "txn", wanted, reads)["Results"] or ()
-        return {one["KV"]["Key"]: one["KV"] for one in found}
+        operations = [{"KV": {"Verb": "get-tree", "Key": key}} for key in keys]
+        results = self._query("PUT", "txn", operations, reads)["Results"] or ()
+        return {result["KV"]["Key"]: result["KV"] for result in results}
 
     def read_many(self, keys: Sequence[str]) -> dict[str, Any]:
-        entries = self._entries(keys, self._reads)
-        return {key: _unpacked(entries.get(key)) for key in keys}
+        entries = self._read_entries(keys, self._reads)
+        return {key: _decode_value(entries.get(key)) for key in keys}
 
     def transact(self, expected: Mapping[str, Any], writes: Mapping[str, Any]) -> None:
         """See ``Transactions``. The condition is that none of the expected keys has changed since it was read."""
-        entries = self._entries(list(expected)) if expected else {}
+        entries = self._read_entries(list(expected)) if expected else {}
         checks = []
         for key, value in expected.items():
             entry = entries.get(key)
-            if (found := _unpacked(entry)) != value:
-                raise Definite(f"{key} was {found!r}, not {value!r}")
+            if (current := _decode_value(entry)) != value:
+                raise Definite(f"{key} was {current!r}, not {value!r}")
             condition = (
                 {"Verb": "check-index", "Index": entry["ModifyIndex"]} if entry else {"Verb": "check-not-exists"}
             )
             checks.append({"KV": {**condition, "Key": key}})
+
         sets = [{"KV": {"Verb": "set", "Key": key, "Value": packed(value)}} for key, value in writes.items()]
         self._put("txn", checks + sets)
 
     def acquire(self, name: str, ttl_s: float) -> str:
         """See ``Lock``. The token is a session. Its time to live is at least 10 s, and Consul may double it."""
-        wanted = {"TTL": f"{max(_SHORTEST_TTL_S, ttl_s):.0f}s", "LockDelay": "0s", "NodeChecks": []}
+        settings = {"TTL": f"{max(_SHORTEST_TTL_S, ttl_s):.0f}s", "LockDelay": "0s", "NodeChecks": []}
         try:
-            session = str(self._put("session/create", wanted)["ID"])
+            session = str(self._put("session/create", settings)["ID"])
         except Indefinite as error:
             raise Definite(f"no session for {name}: {error}") from error
+
         if self._put(f"kv/{quote(name)}", "held", acquire=session) is not True:
             raise Definite(f"another client holds {name}")
         return session
@@ -117,8 +119,8 @@ class ConsulClient(HttpClient):
             raise Definite(f"{name} was not held any more")
 
     def write_held(self, key: str, value: Any, name: str, token: str) -> None:
-        held = {"KV": {"Verb": "check-session", "Key": name, "Session": token}}
-        self._put("txn", [held, {"KV": {"Verb": "set", "Key": key, "Value": packed(value)}}])
+        session_check = {"KV": {"Verb": "check-session", "Key": name, "Session": token}}
+        self._put("txn", [session_check, {"KV": {"Verb": "set", "Key": key, "Value": packed(value)}}])
 
 
 _SETTINGS: Mapping[str, Any] = {
@@ -162,11 +164,12 @@ class ConsulAdapter:
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. Servers elect a leader when all nodes of the topology have joined."""
-        found = program(self._server, "consul", self.name)
+        binary = program(self._server, "consul", self.name)
         data = folder / "data"
         data.mkdir(parents=True, exist_ok=True)
+
         settings = {**_SETTINGS, "performance": {"raft_multiplier": self._multiplier}}
-        words = [
+        flags = [
             f"-node={node.name}",
             f"-bind={node.address}",
             f"-client={node.address}",
@@ -177,8 +180,8 @@ class ConsulAdapter:
             *(f"-retry-join={other.presented}" for other in topology.nodes if other != node),
         ]
         if self._node_id == "given":
-            words.append(f"-node-id={uuid.uuid5(uuid.NAMESPACE_DNS, node.name)}")
-        return NodeCommand((found, "agent", "-server", *words, *self._flags), data)
+            flags.append(f"-node-id={uuid.uuid5(uuid.NAMESPACE_DNS, node.name)}")
+        return NodeCommand((binary, "agent", "-server", *flags, *self._flags), data)
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
         """See ``Adapter``. The server must answer a linearizable read."""
@@ -191,8 +194,8 @@ class ConsulAdapter:
         return ConsulClient(node.address, timeout_s, self._reads)
 
     def leadership(self, node: Host, timeout_s: float) -> Leadership | None:
-        def asked(client: ConsulClient) -> Leadership:
+        def read_leadership(client: ConsulClient) -> Leadership:
             raft = client.ask("GET", "/v1/agent/self", read=True)["Stats"]["raft"]
             return Leadership(raft["state"] == "Leader", int(raft["term"]))
 
-        return ask_client(ConsulClient(node.address, timeout_s), asked)
+        return ask_client(ConsulClient(node.address, timeout_s), read_leadership)

@@ -14,8 +14,9 @@ from raftmon.monitor.raft.message import LoggedOperation
 from raftmon.setup.plugins.names import by_name
 
 _COMMAND = 0  # any other entry is hashicorp/raft's own
-_TYPE = 0x7F
-_KEYS, _TRANSACTION = 2, 8
+_TYPE_MASK = 0x7F
+_KEYS = 2
+_TRANSACTION = 8
 _OTHERS = {0: "register", 1: "deregister", 3: "session", 5: "tombstone", 6: "coordinates", 9: "autopilot"}
 _EFFECTS = {
     "set": "write",
@@ -28,9 +29,10 @@ _EFFECTS = {
 }
 
 
-def _change(content: dict[bytes, Any], verb: bytes, *, alone: bool) -> LoggedOperation:
+def _parse_change(content: dict[bytes, Any], verb: bytes, *, alone: bool) -> LoggedOperation:
     """Return the change of one key; in a transaction it takes place only if all conditions hold."""
-    entry, name = content[b"DirEnt"], content[verb].decode()
+    entry = content[b"DirEnt"]
+    name = content[verb].decode()
     effect = _EFFECTS.get(name, "none")
     return LoggedOperation(
         "put" if name == "set" else name,
@@ -44,13 +46,16 @@ def operations(kind: int, data: bytes) -> Sequence[LoggedOperation] | None:
     """Return the operations of an entry, or None for hashicorp/raft's own entries; see ``with_entries``."""
     if kind != _COMMAND or not data:
         return None
-    what = data[0] & _TYPE
-    if what not in (_KEYS, _TRANSACTION):
-        return [LoggedOperation(_OTHERS.get(what, f"consul_{what}"), effect="none")]
+    message_type = data[0] & _TYPE_MASK
+    if message_type not in (_KEYS, _TRANSACTION):
+        return [LoggedOperation(_OTHERS.get(message_type, f"consul_{message_type}"), effect="none")]
+
     content, _ = load(data, 1)
-    if what == _KEYS:
-        return [_change(content, b"Op", alone=True)]
-    return [_change(one[b"KV"], b"Verb", alone=False) for one in content[b"Ops"] if one.get(b"KV")]
+    if message_type == _KEYS:
+        return [_parse_change(content, b"Op", alone=True)]
+    return [
+        _parse_change(operation[b"KV"], b"Verb", alone=False) for operation in content[b"Ops"] if operation.get(b"KV")
+    ]
 
 
 CODEC = with_entries(

@@ -41,7 +41,8 @@ _START = re.compile(
     rb"(?:GET|PUT|POST|DELETE|HEAD) /v1/"
     rb"(?:kv|txn|session|agent|catalog|health|status|event|operator|snapshot|acl|config)[/? ]"
 )
-_KEYS, _TRANSACTIONS = "/v1/kv/", "/v1/txn"
+_KEYS = "/v1/kv/"
+_TRANSACTIONS = "/v1/txn"
 _ELSEWHERE = ("dc", "ns", "partition", "peer")
 """Parameters that name another datacentre or namespace. It may be that of requests without them."""
 _ELSEWHERE_HEADERS = ("x-consul-namespace", "x-consul-partition")
@@ -80,17 +81,22 @@ def _get(command: _Command, response: Any) -> Iterator[Effect]:
         yield ObservedEffect(READ, command.key, text(response), may_be_late=late)
     for entry in response if isinstance(response, list) else ():
         if "\ufffd" not in entry["Key"]:  # JSON has this character in place of bytes that are not UTF-8
-            yield _entry(entry, late=late)
+            yield _read_effect(entry, late=late)
     if response == [] and "recurse" not in command.given:
         yield ObservedEffect(READ, command.key, may_be_late=late)
 
 
-def _entry(entry: Mapping[str, Any], *, late: bool) -> ObservedEffect:
+def _read_effect(entry: Mapping[str, Any], *, late: bool) -> ObservedEffect:
     if not entry["ModifyIndex"]:  # an empty entry of a transaction
-        return ObservedEffect(READ, _name(entry["Key"]), may_be_late=late)
+        return ObservedEffect(READ, _key_name(entry["Key"]), may_be_late=late)
     value = text(base64.b64decode(entry["Value"] or ""))
     return ObservedEffect(
-        READ, _name(entry["Key"]), value, version=int(entry["ModifyIndex"]), may_be_late=late, proof=_proof_of(entry)
+        READ,
+        _key_name(entry["Key"]),
+        value,
+        version=int(entry["ModifyIndex"]),
+        may_be_late=late,
+        proof=_proof_of(entry),
     )
 
 
@@ -101,14 +107,17 @@ def _proof_of(entry: Any) -> Proof:
 
 def _put(command: _Command, response: Any) -> Iterator[Effect]:
     """Set a key. With ``cas``, only if its ModifyIndex is that one, or if there is no such key (0)."""
-    new, index = text(command.value), command.given.get("cas")
+    new = text(command.value)
+    index = command.given.get("cas")
     if "acquire" in command.given:  # the end of the session may delete the key
         yield BroadEffect(Impact.EXPIRES, command.key)
     if "acquire" in command.given or "release" in command.given:
         index = None
+
     version = int(response["ModifyIndex"]) if isinstance(response, dict) else 0
-    before, expected = (0, None) if not int(index or 0) else command.known.get(command.key, (0, None))
-    if index is not None and before == int(index):
+    # The request is a cas only if the value at its index is known. Index 0 expects no value.
+    known_index, expected = command.known.get(command.key, (0, None)) if int(index or 0) else (0, None)
+    if index is not None and known_index == int(index):
         yield ObservedEffect(CAS, command.key, [expected, new], version=version)
     else:
         yield ObservedEffect(WRITE, command.key, new, version=version, proof=_proof_of(response))
@@ -138,7 +147,7 @@ _VERBS: dict[str, _Row] = {
 _READS = ("get", "get-or-empty", "get-tree")
 
 
-def _name(key: str) -> str:
+def _key_name(key: str) -> str:
     return key_of(key.encode())
 
 
@@ -171,13 +180,13 @@ class ConsulConversation(HttpConversation):
         known = self.capture.shared.setdefault(self.name, {}).setdefault(data_set, {})
         response = _parse_response(exchange) if outcome == OK else None
         if exchange.path == _TRANSACTIONS:
-            commands = _transaction(exchange, response, known)
+            commands = _parse_transaction(exchange, response, known)
         else:
             command = _Command(exchange.path.removeprefix(_KEYS), exchange.body, exchange.parameters, known)
             commands = [(_METHODS[exchange.method], command, response)]
 
-        for row, command, result in commands:
-            for effect in row(command, result):
+        for find_effects, command, result in commands:
+            for effect in find_effects(command, result):
                 if isinstance(effect, ObservedEffect) and effect.version > known.get(effect.key, (0,))[0]:
                     known[effect.key] = (effect.version, effect.value[1] if effect.f == CAS else effect.value)
                 yield effect
@@ -218,23 +227,35 @@ def _key_operations(body: bytes) -> Iterator[dict[str, Any]]:
             yield fields
 
 
-def _transaction(
+def _parse_transaction(
     exchange: Exchange, response: Any, known: dict[str, tuple[int, str | None]]
 ) -> list[tuple[_Row, _Command, Any]]:
     """Return the operations of a transaction, with the result of each. Deletes have none."""
     operations = list(_key_operations(exchange.body))
-    keys = Counter(one["Key"] for one in operations)
-    results = {one["KV"]["Key"]: one["KV"] for one in (response or {}).get("Results") or () if one.get("KV")}
-    writes = any(_VERBS[operation["Verb"]] in (_put, _delete) for operation in operations)
-    given = {"consistent": ""} if writes or "consistent" in exchange.parameters else {}
+    key_counts = Counter(operation["Key"] for operation in operations)
+    results = {
+        result["KV"]["Key"]: result["KV"] for result in (response or {}).get("Results") or () if result.get("KV")
+    }
+    has_writes = any(_VERBS[operation["Verb"]] in (_put, _delete) for operation in operations)
+    common_parameters = {"consistent": ""} if has_writes or "consistent" in exchange.parameters else {}
     if any(operation["Verb"] == "get-tree" for operation in operations):
         results = {}  # its entries look like the results of the other operations
-    found: list[tuple[_Row, _Command, Any]] = []
-    for one in operations:
-        key, verb = one["Key"], one["Verb"]
-        entry = results.get(key) if keys[key] == 1 else None  # else it is unknown whose result it is
-        own = {"cas": one.get("Index", 0)} if verb == "cas" else {"recurse": ""} if verb == "delete-tree" else {}
-        own |= {"acquire": ""} if verb == "lock" else {}
-        command = _Command(_name(key), base64.b64decode(one.get("Value") or ""), {**given, **own}, known)
-        found.append((_VERBS[verb], command, [entry] if entry and verb in _READS else entry))
-    return found
+
+    commands: list[tuple[_Row, _Command, Any]] = []
+    for operation in operations:
+        key = operation["Key"]
+        verb = operation["Verb"]
+        entry = results.get(key) if key_counts[key] == 1 else None  # else it is unknown whose result it is
+
+        # Give the operation the parameters of the equivalent request on one key.
+        parameters: dict[str, Any] = dict(common_parameters)
+        if verb == "cas":
+            parameters["cas"] = operation.get("Index", 0)
+        elif verb == "delete-tree":
+            parameters["recurse"] = ""
+        elif verb == "lock":
+            parameters["acquire"] = ""
+
+        command = _Command(_key_name(key), base64.b64decode(operation.get("Value") or ""), parameters, known)
+        commands.append((_VERBS[verb], command, [entry] if entry and verb in _READS else entry))
+    return commands

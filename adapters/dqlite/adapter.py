@@ -54,13 +54,14 @@ class DqliteAdapter:
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. The first node creates the cluster. Others join it, or any member once it is established."""
-        found = program(self._server, "dqlite-demo", self.name)
+        binary = program(self._server, "dqlite-demo", self.name)
         if not topology.transparent:
             raise InputError("dqlite listens on the address its peers know it by: give --transparent")
+
         data = folder / "data"
         data.mkdir(parents=True, exist_ok=True)
         command = [
-            found,
+            binary,
             "--api",
             f"{node.address}:{API_PORT}",
             "--db",
@@ -69,9 +70,11 @@ class DqliteAdapter:
             str(data),
             "--verbose",
         ]
-        others = [peer for peer in topology.nodes if peer != node] if topology.established else [topology.nodes[0]]
-        if node not in others:
-            command += ["--join", ",".join(f"{peer.address}:{PEER_PORT}" for peer in others)]
+        join_targets = (
+            [peer for peer in topology.nodes if peer != node] if topology.established else [topology.nodes[0]]
+        )
+        if node not in join_targets:
+            command += ["--join", ",".join(f"{peer.address}:{PEER_PORT}" for peer in join_targets)]
         return NodeCommand(tuple(command), data)
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
@@ -93,8 +96,8 @@ class DqliteAdapter:
         return DqliteClient((node.address, PEER_PORT), timeout_s, leader_reads=self._leader_reads)
 
     def move_leader(self, leader: Host, to: Host, timeout_s: float) -> str:
-        at = (leader.address, PEER_PORT)
-        dqlite.transfer(at, self._identity(leader, to, timeout_s), timeout_s)
+        address = (leader.address, PEER_PORT)
+        dqlite.transfer(address, self._find_node_id(leader, to, timeout_s), timeout_s)
         return f"{leader.name} handed its leadership to {to.name}"
 
     def members(self, through: Host, timeout_s: float) -> dict[str, str]:
@@ -108,18 +111,18 @@ class DqliteAdapter:
 
     def remove_member(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Members``. The leader, as reported by ``through``, removes the node."""
-        identity = self._identity(through, node, timeout_s)
+        identity = self._find_node_id(through, node, timeout_s)
         leader = ask_client(DqliteClient((through.address, PEER_PORT), timeout_s), DqliteClient.leader)
         if not leader:
             raise RaftmonError(f"{through.name} knows no leader that could remove {node.name}")
         host, _, port = leader.rpartition(":")
         dqlite.remove((host, int(port)), identity, timeout_s)
 
-    def _identity(self, through: Host, node: Host, timeout_s: float) -> int:
-        known = self.members(through, timeout_s)
-        if node.name not in known:
+    def _find_node_id(self, through: Host, node: Host, timeout_s: float) -> int:
+        members = self.members(through, timeout_s)
+        if node.name not in members:
             raise RaftmonError(f"{node.name} is no node of the cluster as {through.name} knows it")
-        return int(known[node.name])
+        return int(members[node.name])
 
     def snapshot(self, node: Host, timeout_s: float) -> str:
         """See ``Snapshot``. The node sends a dump of its database and its log."""
@@ -134,7 +137,7 @@ class DqliteAdapter:
         """See ``WriteAheadLog``. Closed segments of the log come first, then open ones with data."""
         closed = sorted(data.glob("*/[0-9]*-[0-9]*"))
         opened = sorted(data.glob("*/open-*"), key=lambda segment: int(segment.name.removeprefix("open-")))
-        return closed + [segment for segment in opened if _holds_something(segment)]
+        return closed + [segment for segment in opened if _has_entries(segment)]
 
     def leadership(self, node: Host, timeout_s: float) -> Leadership | None:
         """See ``Leader``. dqlite does not report the term, so it is 0."""
@@ -142,7 +145,7 @@ class DqliteAdapter:
         return None if leader is None else Leadership(leader == f"{node.address}:{PEER_PORT}", 0)
 
 
-def _holds_something(segment: Path) -> bool:
+def _has_entries(segment: Path) -> bool:
     """Whether there is data after the format number. libraft creates segments in advance."""
     with segment.open("rb") as file:
         return any(file.read(4096)[8:])

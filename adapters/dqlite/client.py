@@ -18,14 +18,39 @@ from raftmon.adapters.outcomes import Row, raise_outcome
 from raftmon.setup.errors import RaftmonError
 
 _VERSION = 1
-_LEADER, _CLIENT, _OPEN, _EXEC_SQL, _QUERY_SQL = 0, 1, 3, 8, 9
-_REMOVE, _DUMP, _CLUSTER, _TRANSFER = 14, 15, 16, 17
-_WITHOUT_ROLES, _WITH_ROLES = 0, 1
-_FAILURE, _NODE, _NODES, _RESULT, _ROWS, _EMPTY, _FILES = 0, 1, 3, 6, 7, 8, 9
+
+_WORD_BYTES = 8
+# Types of requests
+_LEADER = 0
+_CLIENT = 1
+_OPEN = 3
+_EXEC_SQL = 8
+_QUERY_SQL = 9
+_REMOVE = 14
+_DUMP = 15
+_CLUSTER = 16
+_TRANSFER = 17
+
+# Formats of the list of nodes
+_WITHOUT_ROLES = 0
+_WITH_ROLES = 1
+
+# Types of responses
+_FAILURE = 0
+_NODE = 1
+_NODES = 3
+_RESULT = 6
+_ROWS = 7
+_EMPTY = 8
+_FILES = 9
+
 _VOTER = 0
-_FLOAT, _TEXT, _NULL = 2, 3, 5
-_ROWS_DONE, _ROWS_PART = 0xFFFFFFFFFFFFFFFF, 0xEEEEEEEEEEEEEEEE
-_MAX_ANSWER = 64 << 20
+_FLOAT = 2
+_TEXT = 3
+_NULL = 5
+_ROWS_DONE = 0xFFFFFFFFFFFFFFFF
+_ROWS_PART = 0xEEEEEEEEEEEEEEEE
+_MAX_RESPONSE_BYTES = 64 << 20
 _BUSY = 5  # SQLITE_BUSY
 _BUSY_PAUSE_S = 0.002
 DATABASE = "raftmon"
@@ -45,7 +70,7 @@ def text(value: str) -> bytes:
     return data + bytes(-len(data) % 8)
 
 
-def _parameters(values: tuple[str, ...]) -> bytes:
+def _encode_parameters(values: tuple[str, ...]) -> bytes:
     """Encode a tuple of strings: count, types, then the values, each padded to words."""
     head = bytes([len(values)]) + bytes([_TEXT]) * len(values)
     return head + bytes(-len(head) % 8) + b"".join(map(text, values))
@@ -71,24 +96,28 @@ class DqliteConnection:
         if self.database is None:
             kind, body = self.ask(_OPEN, text(DATABASE) + struct.pack("<Q", 0) + text("volatile"), deadline)
             if kind == _FAILURE:
-                code, why = failure(body)
-                raise Definite(f"cannot open the database at {self.address[0]}: {code} {why}")
+                code, reason = failure(body)
+                raise Definite(f"cannot open the database at {self.address[0]}: {code} {reason}")
             self.database = int(struct.unpack_from("<I", body)[0])
         return self.database
 
     def ask(self, kind: int, body: bytes, deadline: float) -> tuple[int, bytes]:
         """Send a request, and return the type and body of its response. Raises OSError or ValueError (too long)."""
         self._socket.settimeout(max(0.001, deadline - time.monotonic()))
-        self._socket.sendall(struct.pack("<IBBH", len(body) // 8, kind, 0, 0) + body)
-        words, kind, _, _ = struct.unpack("<IBBH", self._take(8, deadline))
-        if words * 8 > _MAX_ANSWER:
-            raise ValueError(f"an answer of {words * 8} bytes")
-        return kind, self._take(words * 8, deadline)
+        # A header has the size of the body in words, its type, its schema, and two unused bytes.
+        self._socket.sendall(struct.pack("<IBBH", len(body) // _WORD_BYTES, kind, 0, 0) + body)
 
-    def _take(self, size: int, deadline: float) -> bytes:
+        words, response_kind, _, _ = struct.unpack("<IBBH", self._receive_exactly(_WORD_BYTES, deadline))
+        size = words * _WORD_BYTES
+        if size > _MAX_RESPONSE_BYTES:
+            raise ValueError(f"an answer of {size} bytes")
+        return response_kind, self._receive_exactly(size, deadline)
+
+    def _receive_exactly(self, size: int, deadline: float) -> bytes:
         while len(self._buffer) < size:
             self._buffer += received(self._socket, deadline)
-        taken, self._buffer = self._buffer[:size], self._buffer[size:]
+        taken = self._buffer[:size]
+        self._buffer = self._buffer[size:]
         return taken
 
     def close(self) -> None:
@@ -104,7 +133,7 @@ class DqliteClient:
         self._address = address
         self._timeout_s = timeout_s
         self._leader_reads = leader_reads
-        self._kept: DqliteConnection | None = None
+        self._connection: DqliteConnection | None = None
 
     def read(self, key: str) -> Any:
         deadline = time.monotonic() + self._timeout_s
@@ -148,17 +177,17 @@ class DqliteClient:
 
     def leader(self) -> str:
         """Return the leader's address as known to the node, or an empty string. Raises Definite without an answer."""
-        return _text_at(self._asked(_LEADER, 0, _NODE), 8)[0]
+        return _read_text(self._ask_own_node(_LEADER, 0, _NODE), 8)[0]
 
-    def _asked(self, request: int, word: int, wanted: int) -> bytes:
+    def _ask_own_node(self, request: int, argument: int, response_type: int) -> bytes:
         try:
-            return _ask(self._address, request, struct.pack("<Q", word), wanted, self._timeout_s)
+            return _ask(self._address, request, struct.pack("<Q", argument), response_type, self._timeout_s)
         except RaftmonError as error:
             raise Definite(str(error)) from error
 
     def execute(self, sql: str, values: tuple[str, ...], deadline: float) -> int:
         """Execute a statement, and return the number of changed rows."""
-        kind, body = self._do(_EXEC_SQL, sql, values, deadline, read=False)
+        kind, body = self._send_statement(_EXEC_SQL, sql, values, deadline, read=False)
         return int(struct.unpack_from("<QQ", body)[1]) if kind == _RESULT else 0
 
     def _select(self, key: str, deadline: float) -> Any:
@@ -167,13 +196,15 @@ class DqliteClient:
 
     def query(self, sql: str, values: tuple[str, ...], deadline: float) -> list[list[Any]]:
         """Return the rows of a SELECT."""
-        kind, body = self._do(_QUERY_SQL, sql, values, deadline, read=True)
+        kind, body = self._send_statement(_QUERY_SQL, sql, values, deadline, read=True)
         if kind != _ROWS:
             raise Definite(f"a query was answered with {kind}")
         return rows_in(body)
 
-    def _do(self, request: int, sql: str, values: tuple[str, ...], deadline: float, *, read: bool) -> tuple[int, bytes]:
-        connection = self._leading(deadline)
+    def _send_statement(
+        self, request: int, sql: str, values: tuple[str, ...], deadline: float, *, read: bool
+    ) -> tuple[int, bytes]:
+        connection = self._connect_to_leader(deadline)
         try:
             database = connection.open(deadline)
         except (OSError, ValueError, struct.error) as error:
@@ -182,29 +213,31 @@ class DqliteClient:
         except Definite:
             self.close()
             raise
-        body = struct.pack("<Q", database) + text(sql) + (_parameters(values) if values else bytes(8))
+
+        body = struct.pack("<Q", database) + text(sql) + (_encode_parameters(values) if values else bytes(8))
         try:
-            kind, answer = connection.ask(request, body, deadline)
-            while kind == _FAILURE and failure(answer)[0] == _BUSY and time.monotonic() + _BUSY_PAUSE_S < deadline:
+            kind, response = connection.ask(request, body, deadline)
+            while kind == _FAILURE and failure(response)[0] == _BUSY and time.monotonic() + _BUSY_PAUSE_S < deadline:
                 time.sleep(_BUSY_PAUSE_S)
-                kind, answer = connection.ask(request, body, deadline)
+                kind, response = connection.ask(request, body, deadline)
         except (OSError, ValueError, struct.error) as error:
             self.close()  # a late response must not be taken for that of the next request
             kind_of_error = Definite if read else Indefinite
             raise kind_of_error(f"sent, but no answer from {connection.address[0]}: {error}") from error
+
         if kind == _FAILURE:
             self.close()  # the next request finds the leader again
-            code, why = failure(answer)
-            raise_outcome(OUTCOMES, str(code), why, read=read, cause=OSError(str(code)))
-        return kind, answer
+            code, reason = failure(response)
+            raise_outcome(OUTCOMES, str(code), reason, read=read, cause=OSError(str(code)))
+        return kind, response
 
-    def _leading(self, deadline: float) -> DqliteConnection:
-        if self._kept is None:
+    def _connect_to_leader(self, deadline: float) -> DqliteConnection:
+        if self._connection is None:
             host, _, port = (self.leader() or self._leader_of_voters(deadline)).rpartition(":")
             if not host or not port.isdigit():
                 raise Definite(f"{self._address[0]} knows no leader, nothing was asked")
-            self._kept = DqliteConnection((host, int(port)), deadline)
-        return self._kept
+            self._connection = DqliteConnection((host, int(port)), deadline)
+        return self._connection
 
     def _leader_of_voters(self, deadline: float) -> str:
         """Return the leader's address as reported by the voters, if this node is a stand-by.
@@ -212,19 +245,22 @@ class DqliteClient:
         dqlite reports the leader only to voters, of which there are three. If this node is a voter, the result is
         empty: it knows no leader, and other nodes are not asked instead.
         """
-        roles = nodes_in(self._asked(_CLUSTER, _WITH_ROLES, _NODES), roles=True)
+        roles = nodes_in(self._ask_own_node(_CLUSTER, _WITH_ROLES, _NODES), roles=True)
         names = [name.rpartition(":") for name, role in roles.items() if role == _VOTER]
         voters = [(host, int(port)) for host, _, port in names]
-        for address in voters if self._address not in voters else ():
+        if self._address in voters:
+            return ""
+
+        for address in voters:
             with contextlib.suppress(Definite):
-                if named := DqliteClient(address, max(0.001, deadline - time.monotonic())).leader():
-                    return named
+                if leader := DqliteClient(address, max(0.001, deadline - time.monotonic())).leader():
+                    return leader
         return ""
 
     def close(self) -> None:
-        if self._kept is not None:
-            self._kept.close()
-            self._kept = None
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
 
 
 def rows_in(body: bytes) -> list[list[Any]]:
@@ -233,23 +269,33 @@ def rows_in(body: bytes) -> list[list[Any]]:
     It has the number of columns, their names, and for each row the types, of 4 bits each, and the values. Every part is
     padded to words.
     """
-    count, place = _word(body, 0), 8
-    for _ in range(count):
-        _, place = _text_at(body, place)
+    column_count = _read_word(body, 0)
+    offset = _WORD_BYTES
+    for _ in range(column_count):
+        _name, offset = _read_text(body, offset)
+
     rows: list[list[Any]] = []
-    while place < len(body) and _word(body, place) not in (_ROWS_DONE, _ROWS_PART):
-        types = [body[place + column // 2] >> column % 2 * 4 & 15 for column in range(count)]
-        place += (count + 15) // 16 * 8
-        row: list[Any] = []
-        for kind in types:
-            if kind == _TEXT:
-                value, place = _text_at(body, place)
-                row.append(value)
-                continue
-            row.append(None if kind == _NULL else struct.unpack_from("<d" if kind == _FLOAT else "<q", body, place)[0])
-            place += 8
+    while offset < len(body) and _read_word(body, offset) not in (_ROWS_DONE, _ROWS_PART):
+        # A row begins with the types of its columns. Each has four bits, so a word holds 16.
+        types = [(body[offset + column // 2] >> (column % 2 * 4)) & 0x0F for column in range(column_count)]
+        offset += (column_count + 15) // 16 * _WORD_BYTES
+
+        row = []
+        for column_type in types:
+            value, offset = _read_value(body, offset, column_type)
+            row.append(value)
         rows.append(row)
     return rows
+
+
+def _read_value(body: bytes, offset: int, column_type: int) -> tuple[Any, int]:
+    """Return the value of a column, and the offset after it."""
+    if column_type == _TEXT:
+        return _read_text(body, offset)
+    if column_type == _NULL:
+        return None, offset + _WORD_BYTES
+    (number,) = struct.unpack_from("<d" if column_type == _FLOAT else "<q", body, offset)
+    return number, offset + _WORD_BYTES
 
 
 def failure(body: bytes) -> tuple[int, str]:
@@ -279,54 +325,63 @@ def dump(address: Address, timeout_s: float) -> dict[str, bytes]:
 
 def nodes_in(body: bytes, *, roles: bool = False) -> dict[str, int]:
     """Return address -> id of each node in a NODES response, or -> role if it has these too. Raises RaftmonError."""
-    found, place = {}, 8
-    for _ in range(_word(body, 0)):
-        identity = _word(body, place)
-        name, place = _text_at(body, place + 8)
-        found[name] = _word(body, place) if roles else identity
-        place += 8 * roles
-    return found
+    by_address = {}
+    offset = _WORD_BYTES
+    node_count = _read_word(body, 0)
+    for _ in range(node_count):
+        node_id = _read_word(body, offset)
+        address, offset = _read_text(body, offset + _WORD_BYTES)
+        if roles:
+            by_address[address] = _read_word(body, offset)
+            offset += _WORD_BYTES
+        else:
+            by_address[address] = node_id
+    return by_address
 
 
 def files_in(body: bytes) -> dict[str, bytes]:
     """Parse a FILES response: count, then name, size and content of each file. Raises RaftmonError if truncated."""
-    found, place = {}, 8
-    for _ in range(_word(body, 0)):
-        name, place = _text_at(body, place)
-        size, place = _word(body, place), place + 8
-        found[name] = body[place : place + size]
-        place += size
-        if place > len(body):
+    files = {}
+    offset = _WORD_BYTES
+    for _ in range(_read_word(body, 0)):
+        name, offset = _read_text(body, offset)
+        size = _read_word(body, offset)
+        offset += _WORD_BYTES
+        files[name] = body[offset : offset + size]
+        offset += size
+        if offset > len(body):
             raise RaftmonError(f"dqlite's dump ends in the middle of {name}")
-    return found
+    return files
 
 
-def _word(body: bytes, place: int) -> int:
-    if place + 8 > len(body):
-        raise RaftmonError(f"an answer of dqlite is cut short at byte {place}")
-    return int(struct.unpack_from("<Q", body, place)[0])
+def _read_word(body: bytes, offset: int) -> int:
+    if offset + 8 > len(body):
+        raise RaftmonError(f"an answer of dqlite is cut short at byte {offset}")
+    return int(struct.unpack_from("<Q", body, offset)[0])
 
 
-def _text_at(body: bytes, place: int) -> tuple[str, int]:
-    """Return the string at offset ``place``, and the offset of the next word."""
-    end = body.find(b"\0", place)
+def _read_text(body: bytes, offset: int) -> tuple[str, int]:
+    """Return the string at ``offset``, and the offset of the next word."""
+    end = body.find(b"\0", offset)
     if end < 0:
-        raise RaftmonError(f"an answer of dqlite has a text without an end at byte {place}")
-    return body[place:end].decode("utf-8", "replace"), place + (end - place) // 8 * 8 + 8
+        raise RaftmonError(f"an answer of dqlite has a text without an end at byte {offset}")
+    words = (end - offset) // _WORD_BYTES + 1
+    return body[offset:end].decode("utf-8", "replace"), offset + words * _WORD_BYTES
 
 
-def _ask(address: Address, kind: int, body: bytes, wanted: int, timeout_s: float) -> bytes:
+def _ask(address: Address, kind: int, body: bytes, expected_type: int, timeout_s: float) -> bytes:
     deadline = time.monotonic() + timeout_s
     connection = DqliteConnection(address, deadline)
     try:
-        answered, response = connection.ask(kind, body, deadline)
+        response_type, response = connection.ask(kind, body, deadline)
     except (OSError, ValueError, struct.error) as error:
         raise RaftmonError(f"dqlite at {address[0]} did not answer: {error}") from error
     finally:
         connection.close()
-    if answered == _FAILURE:
-        code, why = failure(response)
-        raise RaftmonError(f"dqlite at {address[0]} refused: {why} ({code})")
-    if answered != wanted:
-        raise RaftmonError(f"dqlite at {address[0]} answered with {answered}, not {wanted}")
+
+    if response_type == _FAILURE:
+        code, reason = failure(response)
+        raise RaftmonError(f"dqlite at {address[0]} refused: {reason} ({code})")
+    if response_type != expected_type:
+        raise RaftmonError(f"dqlite at {address[0]} answered with {response_type}, not {expected_type}")
     return response

@@ -25,9 +25,15 @@ from raftmon.monitor.raft.message import Entry, LoggedOperation, RaftMessage
 _VERSION = struct.pack("<Q", 1)
 _CONNECT = 11
 _HIGHEST_REQUEST, _MOST_WORDS = 31, 1 << 16  # in a connection's first request
-_SHORTEST_HELLO, _LONGEST_ADDRESS = 32, 512
+_SHORTEST_HELLO = 32
+_LONGEST_ADDRESS = 512
 _ADDRESS = re.compile(rb"[\w.:\[\]%-]+:\d{1,5}")
 _APPEND, _APPEND_RESULT, _VOTE, _VOTE_RESULT, _SNAPSHOT, _TIMEOUT_NOW = range(1, 7)
+_PREAMBLE_BYTES = 16  # of a message: its type, and the size of its header
+_ENTRY_COUNT_OFFSET = 48  # in an append, after the term, the previous index and term, and the commit index
+_ENTRY_HEADERS_OFFSET = 56
+_ENTRY_HEADER = struct.Struct("<QB3xI")  # term, type, size of the data
+_COMMAND_ENTRY = 1
 _MAX_HEADER = 16 << 20
 # type -> (smallest, largest) size of the header, because fields were added at its end
 _HEADERS = {
@@ -49,7 +55,7 @@ def _begins(start: bytes, from_start: bool) -> bool | None:
         return False
     if len(start) < _SHORTEST_HELLO:
         return None if len(start) < 16 or not _is_request(start) else True
-    return _is_request(start) or _hello(start) > 0
+    return _is_request(start) or _hello_size(start) > 0
 
 
 def _is_request(start: bytes) -> bool:
@@ -57,68 +63,74 @@ def _is_request(start: bytes) -> bool:
     return bool(0 < words <= _MOST_WORDS and kind <= _HIGHEST_REQUEST and not unused)
 
 
-def _hello(data: bytes | bytearray, place: int = 0) -> int:
+def _hello_size(data: bytes | bytearray, offset: int = 0) -> int:
     """Return the size of the beginning in libraft's own transport: version, id, size of the address, address; or 0."""
-    if len(data) - place < _SHORTEST_HELLO or data[place : place + 8] != _VERSION:
+    if len(data) - offset < _SHORTEST_HELLO or data[offset : offset + 8] != _VERSION:
         return 0
-    size = int.from_bytes(data[place + 16 : place + 24], "little")
-    address = bytes(data[place + 24 : place + 24 + size]).rstrip(b"\0")
-    whole = 0 < size <= _LONGEST_ADDRESS and not size % 8 and size - len(address) <= 8
-    return 24 + size if whole and _ADDRESS.fullmatch(address) else 0
+    size = int.from_bytes(data[offset + 16 : offset + 24], "little")
+    address = bytes(data[offset + 24 : offset + 24 + size]).rstrip(b"\0")
+    is_padded_address = 0 < size <= _LONGEST_ADDRESS and not size % 8 and size - len(address) <= 8
+    return 24 + size if is_padded_address and _ADDRESS.fullmatch(address) else 0
 
 
-def _header(data: bytes | bytearray, place: int = 0) -> tuple[int, int]:
-    """Return the type of the message at ``place``, and the size of its header. Raises Malformed."""
-    kind, size = struct.unpack_from("<QQ", data, place)
-    low, high = _HEADERS.get(kind, (1, 0))
-    if not low <= size <= high or size % 8:
+def _read_preamble(data: bytes | bytearray, offset: int = 0) -> tuple[int, int]:
+    """Return the type of the message at ``offset``, and the size of its header. Raises Malformed."""
+    kind, size = struct.unpack_from("<QQ", data, offset)
+    smallest, largest = _HEADERS.get(kind, (1, 0))
+    if not smallest <= size <= largest or size % 8:
         raise Malformed("no message of libraft")
     return kind, size
 
 
-def _begins_message(data: bytes | bytearray, place: int = 0) -> bool:
+def _begins_message(data: bytes | bytearray, offset: int = 0) -> bool:
     try:
-        return len(data) - place >= 24 and _header(data, place)[0] > 0
+        return len(data) - offset >= 24 and _read_preamble(data, offset)[0] > 0
     except Malformed:
         return False
 
 
-def _size(data: bytes | bytearray, place: int = 0) -> int | None:
-    """Return the size of the message at ``place`` with its entries. None if its header is incomplete."""
-    kind, size = _header(data, place)
+def _message_size(data: bytes | bytearray, offset: int = 0) -> int | None:
+    """Return the size of the message at ``offset`` with its entries. None if its header is incomplete."""
+    kind, header_size = _read_preamble(data, offset)
+    size = _PREAMBLE_BYTES + header_size
     if kind != _APPEND:
-        return 16 + size
-    if len(data) - place < 16 + size:
+        return size
+    if len(data) - offset < size:
         return None
-    count = int.from_bytes(data[place + 48 : place + 56], "little")
-    if 40 + 16 * count > size:
+
+    entry_count = int.from_bytes(data[offset + _ENTRY_COUNT_OFFSET : offset + _ENTRY_HEADERS_OFFSET], "little")
+    if _ENTRY_HEADERS_OFFSET + entry_count * _ENTRY_HEADER.size > size:
         raise Malformed("more entries than the header holds")
-    heads = range(place + 56, place + 56 + 16 * count, 16)
-    return 16 + size + sum(int.from_bytes(data[at + 12 : at + 16], "little") for at in heads)
+    for number in range(entry_count):
+        _, _, data_size = _ENTRY_HEADER.unpack_from(data, offset + _ENTRY_HEADERS_OFFSET + number * _ENTRY_HEADER.size)
+        size += data_size
+    return size
 
 
 def _snapshot_size(data: bytes | bytearray) -> int:
     """Return the size of the snapshot after a message. The configuration precedes it in the header."""
-    at = 56 + int.from_bytes(data[48:56], "little")
-    at += -at % 8
-    return int.from_bytes(data[at : at + 8], "little")
+    offset = 56 + int.from_bytes(data[48:56], "little")
+    offset += -offset % 8
+    return int.from_bytes(data[offset : offset + 8], "little")
 
 
 def _unit(data: bytes | bytearray) -> int | None:
     """See ``Codec.unit``. A unit is a message with its payload, or the beginning of a connection between nodes."""
-    if len(data) < 16:
+    if len(data) < _PREAMBLE_BYTES:
         return None
-    if (hello := _hello(data)) > 0:
-        return hello
+    if (hello_size := _hello_size(data)) > 0:
+        return hello_size
+
     kind, size = struct.unpack_from("<QQ", data)
     if kind == 1 and size >= 1 << 32:  # the version, then the header of a request: its size in words and its type
         if data[12] != _CONNECT:
             raise Malformed("a client's connection")
         return 16 + 8 * int.from_bytes(data[8:12], "little")
-    stop = _size(data)
-    if kind != _SNAPSHOT or stop is None:
-        return stop
-    return stop + _snapshot_size(data) if len(data) >= stop else None
+
+    message_size = _message_size(data)
+    if kind != _SNAPSHOT or message_size is None:
+        return message_size
+    return message_size + _snapshot_size(data) if len(data) >= message_size else None
 
 
 _FORGED = {
@@ -134,19 +146,19 @@ def _forge(kind: str, fields: Mapping[str, int], _like: bytes) -> bytes:
     """See ``Codec.forge``. A vote is granted unless ``reject`` is set."""
     if kind not in _FORGED:
         raise Malformed(f"of dqlite {', '.join(_FORGED)} can be forged")
-    number, names = _FORGED[kind]
+    message_type, names = _FORGED[kind]
     values = {**fields, "grant": not fields["reject"]}
     words = [int(values.get(name, 0)) for name in names]
-    return struct.pack(f"<{2 + len(words)}Q", number, 8 * len(words), *words)
+    return struct.pack(f"<{2 + len(words)}Q", message_type, 8 * len(words), *words)
 
 
 def _read_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     """Return a command's operation from its second byte: open, frames, undo, checkpoint (dqlite's command.h)."""
-    if kind != 1 or len(data) < 2:
+    if kind != _COMMAND_ENTRY or len(data) < 2:
         return (LoggedOperation(_ENTRY_NAMES.get(kind, f"entry_{kind}"), value=data),)
     names = {1: "open", 2: "frames", 3: "undo", 4: "checkpoint"}
-    key = data[8:].split(b"\0", 1)[0][:100]
-    return (LoggedOperation(names.get(data[1], "command"), key, data),)
+    database_name = data[8:].split(b"\0", 1)[0][:100]
+    return (LoggedOperation(names.get(data[1], "command"), database_name, data),)
 
 
 class DqliteTap(FramedTap):
@@ -160,7 +172,7 @@ class DqliteTap(FramedTap):
         self._flow = flow
         self._terms = {} if terms is None else terms
         self._dials = dials
-        self._begun = joined
+        self._has_handshake = joined
         self._foreign = False
 
     def data(self, payload: bytes, mark: int) -> None:
@@ -171,44 +183,50 @@ class DqliteTap(FramedTap):
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
         """See ``FramedTap``. Messages begin at multiples of 8 bytes, and usually at the beginning of a segment."""
-        for at in range(place, min(len(data), place + 4096), 8):
-            if _begins_message(data, at):
-                return at
+        for offset in range(place, min(len(data), place + 4096), 8):
+            if _begins_message(data, offset):
+                return offset
         return -1
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
-        have = len(data) - place
-        if not self._begun:
-            if have < 16:
-                return MORE
-            if data[place : place + 8] != _VERSION:
-                raise Malformed("another version of dqlite's protocol")
-            if (hello := _hello(data, place)) > 0:
-                return place + hello
-            stop = place + 16 + 8 * int.from_bytes(data[place + 8 : place + 12], "little")
-            if data[place + 12] != _CONNECT:
-                stop = len(data)  # a client
-            return stop if stop <= len(data) else MORE
-        if have < 16:
+        available = len(data) - place
+        if available < _PREAMBLE_BYTES:
             return MORE
-        size = _size(data, place)
+        if not self._has_handshake:
+            return self._end_of_handshake(data, place)
+
+        size = _message_size(data, place)
         if size is not None and size > self.max_message:
             raise Malformed("a message beyond all bounds")
-        return MORE if size is None or have < size else place + size
+        return MORE if size is None or available < size else place + size
+
+    def _end_of_handshake(self, data: bytes | bytearray, offset: int) -> int:
+        """Return the end of a connection's first unit: libraft's hello, or dqlite's version and a request."""
+        if data[offset : offset + len(_VERSION)] != _VERSION:
+            raise Malformed("another version of dqlite's protocol")
+        if (hello_size := _hello_size(data, offset)) > 0:
+            return offset + hello_size
+
+        body_words, request_type = struct.unpack_from("<IB", data, offset + len(_VERSION))
+        if request_type != _CONNECT:  # a client
+            return len(data)
+        end: int = offset + _PREAMBLE_BYTES + 8 * body_words
+        return end if end <= len(data) else MORE
 
     def take(self, raw: bytes, first: int, mark: int) -> int:
-        if not self._begun:
-            self._begin(raw)
+        if not self._has_handshake:
+            self._read_handshake(raw)
             return 0
+
         kind, size = struct.unpack_from("<QQ", raw)
         words = (*struct.unpack_from(f"<{min(size // 8, 8)}Q", raw, 16), 0, 0, 0)  # older versions lack the last ones
-        fields = _append(words, raw) if kind == _APPEND else _READERS[kind](words)
+        fields = _read_append(words, raw) if kind == _APPEND else _READERS[kind](words)
         message = made_message(self.out, self.channel, fields.pop("kind"), raw, first, mark, term=words[0], **fields)
-        self._judge(kind, message)
+        self._infer_rejection(kind, message)
         self.out.message(message)
         return _snapshot_size(raw) if kind == _SNAPSHOT else 0
 
-    def _judge(self, kind: int, message: RaftMessage) -> None:
+    def _infer_rejection(self, kind: int, message: RaftMessage) -> None:
         """Find out whether a response to an append is a refusal, if it does not say so.
 
         A refusal contains the index of the entry before the refused append. If that is 0, the response looks like an
@@ -219,29 +237,31 @@ class DqliteTap(FramedTap):
         elif kind == _APPEND_RESULT and not message.reject:
             message.reject = message.term > self._terms.get((message.target, message.source), message.term)
 
-    def _begin(self, raw: bytes) -> None:
+    def _read_handshake(self, raw: bytes) -> None:
         """Process the dialer's id and address, which CONNECT may hold, or a client's first request."""
-        self._begun = True
-        hello = _hello(raw)
+        self._has_handshake = True
+        hello = _hello_size(raw)
         if not hello and (raw[12] != _CONNECT or len(raw) < 32):
             self._foreign = self.peer._foreign = True
             self.out.taps.foreign += len(raw)
             return
+
+        # The address is the fourth word in both forms. CONNECT has its header before the id, a hello a size after it.
         address = raw[24:].split(b"\0", 1)[0].decode("utf-8", "replace")[:200]
         name = self.channel.source = self.peer.channel.target = self.out.directory.claimed(address, self._flow.source)
         own_id = raw[8:16] if hello else raw[16:24]
         self.out.directory.incarnations.identify(name, own_id, self.channel.opened_ns)
 
 
-def _append(words: tuple[int, ...], raw: bytes) -> dict[str, Any]:
+def _read_append(words: tuple[int, ...], raw: bytes) -> dict[str, Any]:
     _, index, log_term, commit, count = words[:5]
-    place = 16 + int.from_bytes(raw[8:16], "little")
+    offset = _PREAMBLE_BYTES + int.from_bytes(raw[8:_PREAMBLE_BYTES], "little")  # the entries' data follow the header
     entries = []
     for number in range(count):
-        at = 56 + 16 * number
-        term, size = int.from_bytes(raw[at : at + 8], "little"), int.from_bytes(raw[at + 12 : at + 16], "little")
-        entries.append(Entry(term, index + 1 + number, raw[place : place + size], raw[at + 8], _read_operations))
-        place += size
+        term, entry_type, size = _ENTRY_HEADER.unpack_from(raw, _ENTRY_HEADERS_OFFSET + number * _ENTRY_HEADER.size)
+        entries.append(Entry(term, index + 1 + number, raw[offset : offset + size], entry_type, _read_operations))
+        offset += size
+
     kind = "MsgApp" if entries else "MsgHeartbeat"
     return {"kind": kind, "index": index, "log_term": log_term, "commit": commit, "entries": entries}
 
@@ -292,7 +312,7 @@ def _write_fields(unit: bytes, values: Mapping[int, int]) -> bytes:
     """See ``UnitRewriter.write``. A location is the number of a word in the header, after its type and size."""
     rewritten = bytearray(unit)
     for word, value in values.items():
-        struct.pack_into("<Q", rewritten, 16 + 8 * word, value)
+        struct.pack_into("<Q", rewritten, _PREAMBLE_BYTES + 8 * word, value)
     return bytes(rewritten)
 
 

@@ -39,7 +39,8 @@ class DqliteRequests:
     """A connection to the leader, for one table."""
 
     def __init__(self, host: Host, table: str) -> None:
-        self._client, self._table = DqliteClient((host.address, PEER_PORT), _ASK_S), table
+        self._client = DqliteClient((host.address, PEER_PORT), _ASK_S)
+        self._table = table
 
     def close(self) -> None:
         """Close the connection."""
@@ -51,7 +52,7 @@ class DqliteRequests:
         values = tuple(str(arguments[name]) for name in ("row", "value", "bytes") if name in arguments)
         try:
             if request == "select":
-                return self._selected(deadline)
+                return self._select_rows(deadline)
             statement = _STATEMENTS[request].format(self._table)
             return self._client.execute(statement, values[: statement.count("?")], deadline)
         except (Definite, Indefinite) as error:
@@ -63,7 +64,7 @@ class DqliteRequests:
         """Execute a statement without values."""
         self._client.execute(statement, (), time.monotonic() + _ASK_S)
 
-    def _selected(self, deadline: float) -> dict[str, Any]:
+    def _select_rows(self, deadline: float) -> dict[str, Any]:
         self._client.fence(deadline)
         rows = self._client.query(f"SELECT id, v, n FROM {self._table}", (), deadline)
         return {str(row): [value, n] for row, value, n in rows}
@@ -102,16 +103,18 @@ class DqliteDeclaration(SqlTables):
         with temporary_folder("raftmon-dqlite-") as folder:
             for file, data in dump((host.address, PEER_PORT), _ASK_S).items():
                 Path(folder, file).write_bytes(data)
-            with contextlib.closing(sqlite3.connect(Path(folder, DATABASE))) as held:
-                tables = {row[0] for row in held.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
-                return {name: _cells(held, name) if name in tables else None for name in names}
+            with contextlib.closing(sqlite3.connect(Path(folder, DATABASE))) as database:
+                tables = {row[0] for row in database.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
+                return {name: _read_cells(database, name) if name in tables else None for name in names}
 
 
-def _cells(held: sqlite3.Connection, name: str) -> dict[str, tuple[Any, Any]]:
-    cursor = held.execute(f"SELECT * FROM {name}")
+def _read_cells(database: sqlite3.Connection, name: str) -> dict[str, tuple[Any, Any]]:
+    cursor = database.execute(f"SELECT * FROM {name}")
     columns = sorted(column[0] for column in cursor.description)
-    size = held.execute(f"SELECT count(*), sum(length(data)) FROM {name}more").fetchone()
-    return {str(row): ([value, n], more) for row, value, n, *more in cursor} | {"columns": (columns, list(size))}
+    size = database.execute(f"SELECT count(*), sum(length(data)) FROM {name}more").fetchone()
+    return {str(row): ([value, counter], other_columns) for row, value, counter, *other_columns in cursor} | {
+        "columns": (columns, list(size))
+    }
 
 
 API = DqliteDeclaration()

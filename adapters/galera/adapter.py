@@ -51,7 +51,7 @@ mkdir {folder}/started 2>/dev/null && exec {server}
 position=$({server} --wsrep-recover 2>&1 | sed -n 's/.*WSREP: Recovered position: *//p' | tail -n 1)
 exec {server} --wsrep-start-position="$position"
 """
-_TIMES = (
+_TIMEOUTS = (
     "evs.keepalive_period=PT0.2S;evs.inactive_check_period=PT0.2S;evs.suspect_timeout=PT1S;evs.inactive_timeout=PT4S;"
     "evs.install_timeout=PT4S;gmcast.peer_timeout=PT2S;gmcast.time_wait=PT1S"
 )
@@ -84,30 +84,33 @@ class GaleraAdapter:
         wait = given.number("sync_wait", None, most=15)
         self._flush = given.number("flush", 1, most=2)
         given.done()
+
         self._sync_wait = _ALL_STATEMENTS if wait is None else int(wait)
-        self._untold = wait is None
+        self._has_default_sync_wait = wait is None
         self.promises = {} if wait else _PROMISES
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. The data of a new node are copied immediately. A script starts the server."""
-        found = shutil.which(self._server or "mariadbd")
-        root = Path(found).resolve().parent if found else None
-        if found is None or root is None or not (root / "template").is_dir():
-            given = f"{self._server!r} is none" if self._server else "there is none"
-            raise InputError(f"galera needs the launcher that `raftmon servers install galera` makes: {given}")
+        launcher = shutil.which(self._server or "mariadbd")
+        root = Path(launcher).resolve().parent if launcher else None
+        if launcher is None or root is None or not (root / "template").is_dir():
+            problem = f"{self._server!r} is none" if self._server else "there is none"
+            raise InputError(f"galera needs the launcher that `raftmon servers install galera` makes: {problem}")
+
         data = folder / "data"
         if not (data / "grastate.dat").exists():
             shutil.copytree(root / "template", data, dirs_exist_ok=True)
             (data / "grastate.dat").write_text(_STATE)
             (data / "gvwstate.dat").write_text(_last_view(node, topology))
-        server = shlex.join([found, *self._settings(node, topology, root, folder), *self._flags])
-        path = folder / "start.sh"
-        path.write_text(_START.format(folder=shlex.quote(str(folder)), server=server))
-        tools = f"{root}/usr/bin:{root}/usr/sbin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-        return NodeCommand(("/bin/sh", str(path)), data, {"PATH": tools})
+
+        server = shlex.join([launcher, *self._settings(node, topology, root, folder), *self._flags])
+        script = folder / "start.sh"
+        script.write_text(_START.format(folder=shlex.quote(str(folder)), server=server))
+        search_path = f"{root}/usr/bin:{root}/usr/sbin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+        return NodeCommand(("/bin/sh", str(script)), data, {"PATH": search_path})
 
     def _settings(self, node: Host, topology: Topology, root: Path, folder: Path) -> list[str]:
-        peers = ",".join(one.presented for one in topology.nodes)
+        peers = ",".join(peer.presented for peer in topology.nodes)
         return [
             "--no-defaults",
             "--user=root",
@@ -136,14 +139,14 @@ class GaleraAdapter:
             f"--wsrep-node-name={node.name}",
             "--wsrep-sst-method=mariabackup",
             "--wsrep-sst-auth=root:root",  # else newer releases create a user, which --skip-grant-tables forbids
-            f"--wsrep-provider-options=gcache.size=64M;{_TIMES}",
+            f"--wsrep-provider-options=gcache.size=64M;{_TIMEOUTS}",
         ]
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
         """See ``Adapter``. The node must be synced with the primary component, and have the table of registers."""
         del topology
 
-        def asked(left_s: float) -> bool:
+        def is_synced(left_s: float) -> bool:
             try:
                 if _status(node, left_s)["wsrep_local_state_comment"] != "Synced":
                     return False
@@ -152,7 +155,7 @@ class GaleraAdapter:
                 return False
             return True
 
-        return ask_until(asked, timeout_s, _ASK_AGAIN_S)
+        return ask_until(is_synced, timeout_s, _ASK_AGAIN_S)
 
     def connect(self, node: Host, timeout_s: float) -> Client:
         """See ``Adapter``. The client uses only this node."""
@@ -165,7 +168,7 @@ class GaleraAdapter:
     def use_folder(self, path: Path) -> None:
         """See ``Adapter``. Client hosts' reads do not wait, which is the default, unless ``sync_wait`` is given."""
         del path
-        if self._untold:
+        if self._has_default_sync_wait:
             self._sync_wait = 0
 
     def leadership(self, node: Host, timeout_s: float) -> Leadership | None:
@@ -175,13 +178,12 @@ class GaleraAdapter:
         """
         try:
             status = _status(node, timeout_s)
-            first = status["wsrep_cluster_status"] == "Primary" and status["wsrep_local_index"] == "0"
+            is_first_member = status["wsrep_cluster_status"] == "Primary" and status["wsrep_local_index"] == "0"
             view = int(status["wsrep_cluster_conf_id"])
         except _FAILURES:
             return None
-        return Leadership(
-            first, view if view < 2**63 else 0
-        )  # outside of the primary component it is the largest number
+        # Outside of the primary component, the view is the largest unsigned number.
+        return Leadership(is_first_member, view if view < 2**63 else 0)
 
     def applied_index(self, node: Host, timeout_s: float) -> int | None:
         """See ``Inspect``. The index is the number of the last transaction that the node committed."""
@@ -194,8 +196,8 @@ class GaleraAdapter:
         """See ``Inspect``. Instead of a revision, each row has the number of values it has had."""
         query = "SELECT k, n, v FROM raftmon.registers WHERE k > %s ORDER BY k LIMIT %s"
         try:
-            found = rows(node.address, timeout_s, query, (after, limit))
-            return {key: [count, value] for key, count, value in found}
+            registers = rows(node.address, timeout_s, query, (after, limit))
+            return {key: [count, value] for key, count, value in registers}
         except _FAILURES as error:
             raise RaftmonError(f"{node.name} did not tell its rows: {error}") from error
 
@@ -210,10 +212,10 @@ class GaleraAdapter:
 
 def _last_view(node: Host, topology: Topology) -> str:
     """Return ``gvwstate.dat`` for a node of a primary component that had all nodes."""
-    names = {one.name: f"{number:08x}-6d6f-11ee-8000-7261ffe06d6f" for number, one in enumerate(topology.nodes, 1)}
-    members = "".join(f"member: {name} 0\n" for name in names.values())
-    first = next(iter(names.values()))
-    return f"my_uuid: {names[node.name]}\n#vwbeg\nview_id: 3 {first} 1\nbootstrap: 0\n{members}#vwend\n"
+    uuids = {peer.name: f"{number:08x}-6d6f-11ee-8000-7261ffe06d6f" for number, peer in enumerate(topology.nodes, 1)}
+    members = "".join(f"member: {uuid} 0\n" for uuid in uuids.values())
+    first_uuid = next(iter(uuids.values()))
+    return f"my_uuid: {uuids[node.name]}\n#vwbeg\nview_id: 3 {first_uuid} 1\nbootstrap: 0\n{members}#vwend\n"
 
 
 def _status(node: Host, timeout_s: float) -> dict[str, str]:

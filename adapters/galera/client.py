@@ -86,13 +86,13 @@ class GaleraClient:
             cursor.execute(f"SELECT v, n FROM {_TABLE} WHERE k = %s", (key,))
             return cursor.fetchone()
 
-        row = self._do(work, read=True)
+        row = self._run_with_cursor(work, read=True)
         self.key_version = 0 if row is None else int(row[1])
         return None if row is None else orjson.loads(row[0])
 
     def write(self, key: str, value: Any) -> None:
         """See ``Client``. Insert the row, or update it."""
-        self._do(lambda cursor: self._changed(cursor, _PUT, (key, _text(value))))
+        self._run_with_cursor(lambda cursor: self._execute_change(cursor, _PUT, (key, _encode(value))))
 
     def cas(self, key: str, expected: Any, new: Any) -> None:
         """See ``Client``. This is an ``UPDATE`` that depends on the value, or an ``INSERT`` if None is expected."""
@@ -100,26 +100,26 @@ class GaleraClient:
         def work(cursor: Cursor) -> bool:
             if expected is not None:
                 query = f"UPDATE {_TABLE} SET v = %s, n = LAST_INSERT_ID(n + 1) WHERE k = %s AND v = %s"
-                return self._changed(cursor, query, (_text(new), key, _text(expected)))
+                return self._execute_change(cursor, query, (_encode(new), key, _encode(expected)))
             try:
-                return self._changed(
-                    cursor, f"INSERT INTO {_TABLE} VALUES (%s, %s, LAST_INSERT_ID(1))", (key, _text(new))
+                return self._execute_change(
+                    cursor, f"INSERT INTO {_TABLE} VALUES (%s, %s, LAST_INSERT_ID(1))", (key, _encode(new))
                 )
             except pymysql.IntegrityError as error:
                 if error.args[0] != _DUPLICATE:
                     raise
                 return False
 
-        if not self._do(work):
+        if not self._run_with_cursor(work):
             raise Definite(f"{key} was not {expected!r}")
 
     def read_many(self, keys: Sequence[str]) -> dict[str, Any]:
         """See ``Transactions``. A single ``SELECT`` sees one snapshot."""
 
         def work(cursor: Cursor) -> dict[str, Any]:
-            return _held(cursor, keys)
+            return _select_values(cursor, keys)
 
-        return self._do(work, read=True)
+        return self._run_with_cursor(work, read=True)
 
     def transact(self, expected: Mapping[str, Any], writes: Mapping[str, Any]) -> None:
         """See ``Transactions``. Lock and compare the rows, write, and commit."""
@@ -127,40 +127,42 @@ class GaleraClient:
         def work(cursor: Cursor) -> str:
             try:
                 cursor.execute("BEGIN")
-                held = _held(cursor, sorted({*expected, *writes}), " FOR UPDATE")
-                different = next((key for key, value in expected.items() if held[key] != value), "")
-                for key, value in () if different else writes.items():
-                    cursor.execute(_PUT, (key, _text(value)))
-                if different:
+                current = _select_values(cursor, sorted({*expected, *writes}), " FOR UPDATE")
+                mismatched_key = next((key for key, value in expected.items() if current[key] != value), "")
+                if mismatched_key:
                     cursor.execute("ROLLBACK")
-                    return different
+                    return mismatched_key
+                for key, value in writes.items():
+                    cursor.execute(_PUT, (key, _encode(value)))
             except (pymysql.Error, OSError) as error:
                 self.close()  # this rolls back
                 raise Definite(f"before the commit: {error}") from error
             cursor.execute("COMMIT")
             return ""
 
-        if different := self._do(work):
-            raise Definite(f"{different} was not {expected[different]!r}")
+        if mismatched_key := self._run_with_cursor(work):
+            raise Definite(f"{mismatched_key} was not {expected[mismatched_key]!r}")
 
     def close(self) -> None:
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             connection._force_close()  # type: ignore[attr-defined]  # a normal close may wait for a node that is gone
 
-    def _changed(self, cursor: Cursor, query: str, values: Sequence[Any]) -> bool:
+    def _execute_change(self, cursor: Cursor, query: str, values: Sequence[Any]) -> bool:
         """Execute a statement, and return whether it changed a row. Store the row's count in ``key_version``."""
-        done = cursor.execute(query, values) > 0
-        self.key_version = int(cursor.lastrowid or 0) if done else 0
-        return done
+        changed = cursor.execute(query, values) > 0
+        self.key_version = int(cursor.lastrowid or 0) if changed else 0
+        return changed
 
-    def _do(self, work: Callable[[Cursor], _T], *, read: bool = False) -> _T:
+    def _run_with_cursor(self, work: Callable[[Cursor], _T], *, read: bool = False) -> _T:
         """Return ``work(cursor)``. Raises Definite if certainly nothing was changed, else Indefinite."""
         if self._connection is None:
             try:
                 self._connection = connected(self._address, self._timeout_s, self._sync_wait)
             except (pymysql.Error, OSError) as error:
                 raise Definite(f"not connected, nothing was sent: {error}") from error
+
         try:
             with self._connection.cursor() as cursor:
                 return work(cursor)
@@ -173,11 +175,11 @@ class GaleraClient:
             raise (Definite if read else Indefinite)(f"{type(error).__name__}: {error}") from error
 
 
-def _text(value: Any) -> str:
+def _encode(value: Any) -> str:
     return orjson.dumps(value).decode()
 
 
-def _held(cursor: Cursor, keys: Sequence[str], how: str = "") -> dict[str, Any]:
-    cursor.execute(f"SELECT k, v FROM {_TABLE} WHERE k IN %s{how}", (tuple(keys),))
+def _select_values(cursor: Cursor, keys: Sequence[str], lock_clause: str = "") -> dict[str, Any]:
+    cursor.execute(f"SELECT k, v FROM {_TABLE} WHERE k IN %s{lock_clause}", (tuple(keys),))
     rows = dict(cursor.fetchall())
     return {key: orjson.loads(rows[key]) if key in rows else None for key in keys}

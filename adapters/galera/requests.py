@@ -14,9 +14,11 @@ from raftmon.adapters.galera.client import connected
 from raftmon.search import ANY, ApiObject, NotDone, RequestKind
 from raftmon.setup.topology import Host
 
-_ASK_S, _WAITS_FOR_ALL = 5.0, 7
+_ASK_S = 5.0
+_WAITS_FOR_ALL = 7
 _DATABASE = "raftmon_search"
-_EXISTS, _NOT_TRUNCATED = 1062, 4137
+_EXISTS = 1062
+_NOT_TRUNCATED = 4137
 _REFUSED = (_EXISTS, 4119, 4135, _NOT_TRUNCATED)
 """The row exists. A table with versions cannot be altered, cannot get them again, and cannot be truncated."""
 _ROLLED_BACK = (1213, 1205, 1047)
@@ -75,8 +77,13 @@ class GaleraRequests:
             return ["no", error.args[0]]
 
 
-def _statement(request: str, a: Mapping[str, Any]) -> str:
-    return _STATEMENTS[request] + (a["column"] + _IN_KEY * a["key"] if request == "add_column" else "")
+def _statement(request: str, arguments: Mapping[str, Any]) -> str:
+    statement = _STATEMENTS[request]
+    if request == "add_column":
+        statement += arguments["column"]
+        if arguments["key"]:
+            statement += _IN_KEY
+    return statement
 
 
 def _line(request: str, a: Mapping[str, Any], _times: int) -> str:
@@ -86,7 +93,8 @@ def _line(request: str, a: Mapping[str, Any], _times: int) -> str:
 class GaleraDeclaration(SqlTables):
     """A state also has whether the table keeps the versions of its rows."""
 
-    exists, replaced = _EXISTS, 2
+    exists = _EXISTS
+    replaced = 2
     requests = {
         **SqlTables.requests,
         "add_column": RequestKind(1, {"column": _COLUMNS, "key": [False, True]}, private=True),
@@ -125,16 +133,18 @@ class GaleraDeclaration(SqlTables):
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]] | None]:
         """Return the rows and the columns of one node's tables."""
         with contextlib.closing(GaleraRequests(host, "", sync_wait=0)) as client:
-            there = {row[0] for row in client.run(f"SHOW TABLES IN {_DATABASE}")[1]}
-            found: dict[str, dict[str, tuple[Any, Any]] | None] = dict.fromkeys(names)
-            for name in there & set(names):
+            existing = {row[0] for row in client.run(f"SHOW TABLES IN {_DATABASE}")[1]}
+            tables: dict[str, dict[str, tuple[Any, Any]] | None] = dict.fromkeys(names)
+            for name in existing & set(names):
                 client.table = f"{_DATABASE}.{name}"
                 columns = [row[0] for row in client.run("SHOW COLUMNS FROM {}")[1]]
                 with_versions = "SYSTEM VERSIONING" in client.run("SHOW CREATE TABLE {}")[1][0][1]
                 rows = client.run(f"SELECT *{', ROW_START' * with_versions} FROM {{}}")[1]
-                cells = {str(row): ([value, n], str(more)) for row, value, n, *more in rows}
-                found[name] = {**cells, "columns": (sorted(columns), None)}
-            return found
+                cells = {
+                    str(row): ([value, counter], str(other_columns)) for row, value, counter, *other_columns in rows
+                }
+                tables[name] = {**cells, "columns": (sorted(columns), None)}
+            return tables
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
         """Apply a statement to the state, and return the documented response."""

@@ -69,7 +69,7 @@ class HashicorpRaftAdapter(LineAdapter):
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. Peers use presented addresses, and each node listens on its real one."""
-        found = program(self._server, "raftkv", self.name)
+        binary = program(self._server, "raftkv", self.name)
         data = folder / "data"
         config = {
             "name": node.name,
@@ -81,13 +81,15 @@ class HashicorpRaftAdapter(LineAdapter):
             "join": topology.established,
             **self._raft,
         }
-        return NodeCommand((found, configured(folder, "config.json", config)), data)
+        return NodeCommand((binary, configured(folder, "config.json", config)), data)
 
     def move_leader(self, leader: Host, to: Host, timeout_s: float) -> str:
         """See ``MoveLeader``. This is ``LeadershipTransferToServer``."""
         self._ask(leader, {"op": "transfer", "key": to.name}, timeout_s)
-        found = self.leadership(to, timeout_s)
-        leads = f"leads in term {found.term}" if found is not None and found.leads else "does not lead yet"
+        leadership = self.leadership(to, timeout_s)
+        leads = (
+            f"leads in term {leadership.term}" if leadership is not None and leadership.leads else "does not lead yet"
+        )
         return f"{leader.name} handed its leadership over; {to.name} {leads}"
 
     def snapshot(self, node: Host, timeout_s: float) -> str:
@@ -123,5 +125,5 @@ class HashicorpRaftAdapter(LineAdapter):
         except RaftmonError as error:
             if "UNKNOWN_OPERATION" not in str(error):
                 raise
-            again = "build it again with `raftmon servers install hashicorp-raft --again`"
-            raise RaftmonError(f"{node.name} runs a raftkv that is too old for {request['op']}: {again}") from error
+            advice = "build it again with `raftmon servers install hashicorp-raft --again`"
+            raise RaftmonError(f"{node.name} runs a raftkv that is too old for {request['op']}: {advice}") from error

@@ -24,8 +24,10 @@ from raftmon.adapters.polling import ask_until
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Host, Topology
 
-_METADATA, _INIT_PRODUCER_ID, DESCRIBE_QUORUM = 3, 22, 55
-_LARGEST = 1 << 24
+_METADATA = 3
+_INIT_PRODUCER_ID = 22
+DESCRIBE_QUORUM = 55
+_MAX_RESPONSE_BYTES = 1 << 24
 METADATA_LOG = b"\x02\x13__cluster_metadata\x02" + bytes(7)
 """The cluster's metadata in a request: a list of one topic with one partition."""
 _REPLICAS = "[ node:i directory:u/2 end:q fetched:q/1 caught_up:q/1 ]"
@@ -50,13 +52,16 @@ def ask_node(
     with socket.create_connection((address, port), timeout_s) as connection:
         connection.settimeout(timeout_s)
         name = b"raftmon"
+        # The header has the API key, its version, a correlation id, the client's name, and no tagged fields.
         request = struct.pack(">hhih", api, version, 1, len(name)) + name + b"\0" + body
         connection.sendall(struct.pack(">i", len(request)) + request)
+
         with connection.makefile("rb") as file:
             size = int.from_bytes(file.read(4), "big")
-            if not 4 < size < _LARGEST:
+            if not 4 < size < _MAX_RESPONSE_BYTES:
                 raise ValueError("no answer")
             reader = Reader(file.read(size), 4)  # after the request's number
+
     try:
         reader.tags()
         return reader.read(layout, version)
@@ -86,11 +91,12 @@ def gives_producer_ids(address: str, port: int, timeout_s: float) -> bool:
 
 def quorum_leader(address: str, port: int, timeout_s: float) -> tuple[int, int]:
     """Return (number of the metadata log's leader, its epoch). Others refuse. Raises OSError or ValueError."""
-    found = ask_node(address, port, DESCRIBE_QUORUM, 0, METADATA_LOG, QUORUM, timeout_s)
-    if found["error"] or not found["topics"]:
+    response = ask_node(address, port, DESCRIBE_QUORUM, 0, METADATA_LOG, QUORUM, timeout_s)
+    if response["error"] or not response["topics"]:
         raise ValueError("refused")
-    part = found["topics"][0]["parts"][0]
-    return -1 if part["error"] else part["leader"], part["epoch"]
+    partition = response["topics"][0]["parts"][0]
+    leader = -1 if partition["error"] else partition["leader"]
+    return leader, partition["epoch"]
 
 
 class KafkaNative:
@@ -104,19 +110,21 @@ class KafkaNative:
 
     def admin(self, **settings: Any) -> Any:
         """Return an ``AdminClient``."""
-        return self._kept(imported("confluent_kafka.admin", self._libraries).AdminClient(self._with(settings)))
+        return self._keep_alive(
+            imported("confluent_kafka.admin", self._libraries).AdminClient(self._merge_settings(settings))
+        )
 
     def producer(self, **settings: Any) -> Any:
         """Return a ``Producer``."""
-        return self._kept(self.module.Producer(self._with(settings)))
+        return self._keep_alive(self.module.Producer(self._merge_settings(settings)))
 
     def consumer(self, group: str, **settings: Any) -> Any:
         """Return a ``Consumer`` of a group, which reads from the beginning unless ``auto_offset_reset`` says more."""
-        wanted = {"group_id": group, "auto_offset_reset": "earliest", **settings}
-        return self._kept(self.module.Consumer(self._with(wanted)))
+        consumer_settings = {"group_id": group, "auto_offset_reset": "earliest", **settings}
+        return self._keep_alive(self.module.Consumer(self._merge_settings(consumer_settings)))
 
-    def _kept(self, client: Any) -> Any:
-        """Keep a client: one that nothing names any more would end before its answers have come."""
+    def _keep_alive(self, client: Any) -> Any:
+        """Keep a reference to a client, because it would otherwise be freed before its responses arrive."""
         self._clients.append(client)
         return client
 
@@ -127,17 +135,21 @@ class KafkaNative:
         """
         self._clients.clear()
 
-    def _with(self, settings: dict[str, Any]) -> dict[str, Any]:
+    def _merge_settings(self, settings: dict[str, Any]) -> dict[str, Any]:
         return {**self._common, **{name.replace("_", "."): value for name, value in settings.items()}}
 
 
-_UPDATE_FEATURES, _DESCRIBE_CLUSTER, _ADD_VOTER, _REMOVE_VOTER = 57, 60, 80, 81
-_FEATURE, _UPGRADE = b"kraft.version", 1
+_UPDATE_FEATURES = 57
+_DESCRIBE_CLUSTER = 60
+_ADD_VOTER = 80
+_REMOVE_VOTER = 81
+_FEATURE = b"kraft.version"
+_UPGRADE = 1
 _DYNAMIC = 1
-_UNKNOWN = bytes(16)
+_UNKNOWN_DIRECTORY = bytes(16)
 """The directory of each voter as long as they are fixed."""
-_DONE = "throttle:i error:h message:s"
-_CLUSTER = f"{_DONE} type:b cluster:s leader:i nodes:[ node:i host:s port:i rack:s ] allowed:i"
+_STATUS_LAYOUT = "throttle:i error:h message:s"
+_CLUSTER = f"{_STATUS_LAYOUT} type:b cluster:s leader:i nodes:[ node:i host:s port:i rack:s ] allowed:i"
 Controller = tuple[str, int]
 """The address and port of a controller, as its peers know it."""
 
@@ -152,63 +164,72 @@ class Quorum:
     def __init__(self, controller: Controller, timeout_s: float) -> None:
         self._timeout_s = timeout_s
         self._leader = controller
-        found = self._ask(_DESCRIBE_CLUSTER, 1, b"\0\x02\0", _CLUSTER)  # 2: its controllers
-        leaders = [(one["host"].decode(), one["port"]) for one in found["nodes"] if one["node"] == found["leader"]]
+        cluster = self._ask(_DESCRIBE_CLUSTER, 1, b"\0\x02\0", _CLUSTER)  # 2: its controllers
+        leaders = [
+            (node["host"].decode(), node["port"]) for node in cluster["nodes"] if node["node"] == cluster["leader"]
+        ]
         if not leaders:
             raise RaftmonError("the cluster's metadata have no leader")
         self._leader = leaders[0]
 
-    def _ask(self, api: int, version: int, body: bytes, layout: str = _DONE) -> dict[str, Any]:
+    def _ask(self, api: int, version: int, body: bytes, layout: str = _STATUS_LAYOUT) -> dict[str, Any]:
         try:
-            found = ask_node(*self._leader, api, version, body, layout, self._timeout_s)
+            response = ask_node(*self._leader, api, version, body, layout, self._timeout_s)
         except (OSError, ValueError) as error:
             raise RaftmonError(f"the controller {self._leader[0]} does not answer: {error!r}") from error
-        _check(found)
-        return found
+        _raise_if_error(response)
+        return response
 
     def replicas(self) -> tuple[dict[int, bytes], dict[int, bytes]]:
         """Return the voters, and the nodes that only copy the log: number -> id of the directory with the log."""
-        found = self._ask(DESCRIBE_QUORUM, 2, METADATA_LOG, QUORUM)
-        part = found["topics"][0]["parts"][0]
-        _check(part)
-        voters, others = ({one["node"]: one["directory"] for one in part[name]} for name in ("voters", "observers"))
-        return voters, others
+        response = self._ask(DESCRIBE_QUORUM, 2, METADATA_LOG, QUORUM)
+        partition = response["topics"][0]["parts"][0]
+        _raise_if_error(partition)
+        voters = {replica["node"]: replica["directory"] for replica in partition["voters"]}
+        observers = {replica["node"]: replica["directory"] for replica in partition["observers"]}
+        return voters, observers
 
     def add(self, number: int, controller: Controller) -> None:
         """Give a vote to a running node that has copied the log."""
-        directory = self._changeable()[1].get(number)
+        _, observers = self._enable_voter_changes()
+        directory = observers.get(number)
         if directory is None:
             raise RaftmonError(f"node {number} has not copied the cluster's metadata yet")
+
         host, port = controller
-        listener = b"\x02" + compact_text(b"CONTROLLER") + compact_text(host.encode()) + struct.pack(">Hx", port)
-        voter = struct.pack(">ii", round(self._timeout_s * 1000), number) + directory + listener
+        listener = compact_text(b"CONTROLLER") + compact_text(host.encode()) + struct.pack(">Hx", port)
+        voter = struct.pack(">ii", round(self._timeout_s * 1000), number) + directory + compact_list([listener])
         self._ask(_ADD_VOTER, 0, b"\0" + voter + b"\0")  # \0: no cluster's id
 
     def remove(self, number: int) -> None:
         """Take the vote of a node."""
-        directory = self._changeable()[0].get(number)
+        voters, _ = self._enable_voter_changes()
+        directory = voters.get(number)
         if directory is None:
             raise RaftmonError(f"node {number} has no vote")
         self._ask(_REMOVE_VOTER, 0, b"\0" + struct.pack(">i", number) + directory + b"\0")
 
-    def _changeable(self) -> tuple[dict[int, bytes], dict[int, bytes]]:
+    def _enable_voter_changes(self) -> tuple[dict[int, bytes], dict[int, bytes]]:
         """Return ``replicas`` of a quorum that can change. One that was formatted with fixed voters is upgraded."""
-        update = b"\x02" + compact_text(_FEATURE) + struct.pack(">hb", _DYNAMIC, _UPGRADE) + b"\0"
-        body = struct.pack(">i", round(self._timeout_s * 1000)) + update + b"\0\0"
-        for feature in self._ask(_UPDATE_FEATURES, 1, body, f"{_DONE} results:[ name:s error:h message:s ]")["results"]:
-            _check(feature)
-        found = self.replicas()
-        if _UNKNOWN in found[0].values():
+        update = compact_text(_FEATURE) + struct.pack(">hb", _DYNAMIC, _UPGRADE) + b"\0"
+        body = struct.pack(">i", round(self._timeout_s * 1000)) + compact_list([update]) + b"\0\0"
+        for feature in self._ask(_UPDATE_FEATURES, 1, body, f"{_STATUS_LAYOUT} results:[ name:s error:h message:s ]")[
+            "results"
+        ]:
+            _raise_if_error(feature)
+
+        voters, observers = self.replicas()
+        if _UNKNOWN_DIRECTORY in voters.values():
             raise RaftmonError("the voters of this cluster are fixed, which only Kafka 4.1 and newer can change")
-        return found
+        return voters, observers
 
 
-def _check(found: Mapping[str, Any]) -> None:
-    if found["error"]:
-        raise RaftmonError(f"Kafka's error {found['error']}: {found['message'].decode(errors='replace')}")
+def _raise_if_error(response: Mapping[str, Any]) -> None:
+    if response["error"]:
+        raise RaftmonError(f"Kafka's error {response['error']}: {response['message'].decode(errors='replace')}")
 
 
-def _size(count: int) -> bytes:
+def _encode_compact_size(count: int) -> bytes:
     """Encode the size of a compact string or list, which is one more than ``count`` and less than 16,384."""
     high, low = divmod(count + 1, 128)
     return bytes([low | 128, high] if high else [low])
@@ -216,12 +237,12 @@ def _size(count: int) -> bytes:
 
 def compact_text(data: bytes) -> bytes:
     """Encode a string of a request."""
-    return _size(len(data)) + data
+    return _encode_compact_size(len(data)) + data
 
 
 def compact_list(items: Sequence[bytes]) -> bytes:
     """Encode a list of a request."""
-    return _size(len(items)) + b"".join(items)
+    return _encode_compact_size(len(items)) + b"".join(items)
 
 
 CLIENT_PORT = 9092
@@ -233,9 +254,9 @@ _ASK_AGAIN_S = 0.2
 _LONGEST_CALL_S = 2.0
 _CONTROLLER, _PARTITION = "controller", "partition"  # the latter stands for the first log
 _ALL = "all"
-_TWICE = {"kafka": "kafka:duplicates=allowed"}
+_AT_LEAST_ONCE = {"kafka": "kafka:duplicates=allowed"}
 """What a producer promises that is not idempotent: each record at least once."""
-_WORDS = {
+_CLIENT_CHOICES = {
     "acks": (_ALL, "1", "0"),
     "client": ("librdkafka", "java"),
     "isolation": ("read_committed", "read_uncommitted"),
@@ -279,7 +300,8 @@ class KafkaAdapter:
         self._log_dirs = int(given.number("log_dirs", 1, least=1, most=9) or 1)
         self._extra = given.text("extra", "") or ""
         self._logs = int(given.number("logs", 2, least=1, most=1000) or 1)
-        chosen = {name: given.choice(name, *words) for name, words in _WORDS.items()}
+
+        chosen = {name: given.choice(name, *words) for name, words in _CLIENT_CHOICES.items()}
         self._reads = chosen["reads"]
         self._client = {
             **chosen,
@@ -290,14 +312,15 @@ class KafkaAdapter:
             raise InputError(
                 f"kafka: idempotent=true needs acks=all, not acks={chosen['acks']}: leave one of the two options out"
             )
-        self.promises = {} if self._client["idempotent"] else _TWICE
-        leads = given.choice("leads", _PARTITION, _CONTROLLER, *self._names())
+        self.promises = {} if self._client["idempotent"] else _AT_LEAST_ONCE
+
+        leads = given.choice("leads", _PARTITION, _CONTROLLER, *self._log_names())
         self._leads = FIRST_LOG if leads == _PARTITION else leads
         given.done()
         if any("=" not in part for part in self._extra.split(";") if part):
             raise InputError(f"kafka: extra={self._extra!r} is not understood: write setting=value;setting=value")
 
-    def _names(self) -> list[str]:
+    def _log_names(self) -> list[str]:
         return [*(f"k{number}" for number in range(self._logs)), REGISTERS]
 
     def _launcher(self) -> Path:
@@ -305,14 +328,17 @@ class KafkaAdapter:
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """``server.properties`` goes to the node's folder; new storage is formatted as ``kafka-storage`` does."""
-        launcher, data = self._launcher(), folder / "data"
+        launcher = self._launcher()
+        data = folder / "data"
         if "," in str(data):
             raise InputError(f"Kafka takes no comma in the path of its data, {data}: choose another --name or --store")
+
         data.mkdir(parents=True, exist_ok=True)
         settings = folder / "server.properties"
         log_dirs = [data] if self._log_dirs == 1 else [data / str(number) for number in range(self._log_dirs)]
         lines = [f"{name}={value}\n" for name, value in self._settings(node, topology, log_dirs).items()]
         settings.write_text("".join(lines))
+
         for number, log_dir in enumerate(log_dirs):
             _format_storage(log_dir, launcher.parent, node.index, topology.established, further=number > 0)
         heap = f"-Xmx{self._heap_mb}m -XX:+UseSerialGC -XX:TieredStopAtLevel=1"
@@ -356,24 +382,27 @@ class KafkaAdapter:
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
         """See ``Adapter``. Missing logs are created. Each needs enough replicas, and producers need their ids."""
         native = self.native(node, _LONGEST_CALL_S)
-        kafka, admin = native.module, native.admin(reconnect_backoff_max_ms=200)
-        names = self._names()
+        kafka = native.module
+        admin = native.admin(reconnect_backoff_max_ms=200)
+        names = self._log_names()
         replicas = [host.index for host in topology.nodes]
 
         def serves(left_s: float) -> bool:
             try:
-                seen = admin.list_topics(timeout=min(left_s, _LONGEST_CALL_S))
-                if len(seen.brokers) < len(replicas):
+                metadata = admin.list_topics(timeout=min(left_s, _LONGEST_CALL_S))
+                if len(metadata.brokers) < len(replicas):
                     return False
-                missing = [name for name in names if name not in seen.topics]
-                new = [kafka.admin.NewTopic(name, 1, replica_assignment=[replicas]) for name in missing]
-                for made in admin.create_topics(new).values() if new else ():
-                    made.exception(_LONGEST_CALL_S)  # another node may have been asked, too
-                logs = [seen.topics[name].partitions.get(0) for name in names if name not in missing]
+                missing = [name for name in names if name not in metadata.topics]
+                if missing:
+                    topics = [kafka.admin.NewTopic(name, 1, replica_assignment=[replicas]) for name in missing]
+                    for creation in admin.create_topics(topics).values():
+                        creation.exception(_LONGEST_CALL_S)  # only wait: another node may have created the topic
+                logs = [metadata.topics[name].partitions.get(0) for name in names if name not in missing]
             except (kafka.KafkaException, TimeoutError):
                 return False
-            enough = min(self._min_isr or 1, len(replicas))
-            if missing or any(log is None or log.leader <= 0 or len(log.isrs) < enough for log in logs):
+
+            min_in_sync = min(self._min_isr or 1, len(replicas))
+            if missing or any(log is None or log.leader <= 0 or len(log.isrs) < min_in_sync for log in logs):
                 return False
             with contextlib.suppress(OSError, ValueError):  # later, the controller may be away
                 return gives_producer_ids(node.address, CLIENT_PORT, _LONGEST_CALL_S)
@@ -385,20 +414,20 @@ class KafkaAdapter:
         return str(self._launcher().parent / LIBRARIES)
 
     def connect(self, node: Host, timeout_s: float) -> Client:
-        """A client that asks this node for the leader first; it goes on where the cluster's answers send it."""
+        """See ``Adapter``. The client starts at this node, and then connects to the leaders of the partitions."""
         from raftmon.adapters.kafka.java import JavaClient
         from raftmon.adapters.kafka.librdkafka import Librdkafka
 
-        made = JavaClient if self._client["client"] == "java" else Librdkafka
+        library = JavaClient if self._client["client"] == "java" else Librdkafka
         options = {**self._client, "release": str(self._launcher().parent), "libraries": self._libraries()}
-        return KafkaClient(made(f"{node.address}:{CLIENT_PORT}", timeout_s, options), timeout_s, self._reads)
+        return KafkaClient(library(f"{node.address}:{CLIENT_PORT}", timeout_s, options), timeout_s, self._reads)
 
     def native(self, node: Host, timeout_s: float) -> KafkaNative:
-        """confluent-kafka's clients, which ask that node first; ``Native``."""
+        """See ``Native``. These are confluent-kafka's clients, with this node as their bootstrap server."""
         return KafkaNative(f"{node.address}:{CLIENT_PORT}", timeout_s, self._libraries())
 
     def leadership(self, node: Host, timeout_s: float) -> Leadership | None:
-        """Whether the node says that it leads the log that ``leads`` names, or the metadata, and in which epoch."""
+        """See ``Leader``. The option ``leads`` selects a partition or the metadata log. The term is its epoch."""
         try:
             if self._leads == _CONTROLLER:
                 leader, epoch = quorum_leader(node.address, PEER_PORT, timeout_s)
@@ -436,13 +465,15 @@ def _format_storage(data: Path, release: Path, number: int, joins: bool, *, furt
     """
     if (data / "meta.properties").exists():
         return
-    first = release / FIRST_METADATA
-    if not first.is_dir():
+    template = release / FIRST_METADATA
+    if not template.is_dir():
         raise InputError(f"{release} has no {FIRST_METADATA}: run `raftmon servers install kafka --again`")
-    directory = b"raftmon" + secrets.token_bytes(9) if joins or further else f"raftmon-node-{number:03}".encode()
-    identity = base64.urlsafe_b64encode(directory).decode().rstrip("=")
-    meta = f"version=1\ncluster.id={CLUSTER}\nnode.id={number}\ndirectory.id={identity}\n"
-    files = {path.relative_to(first): path.read_bytes() for path in first.rglob("*") if path.is_file()}
+
+    directory_id = b"raftmon" + secrets.token_bytes(9) if joins or further else f"raftmon-node-{number:03}".encode()
+    encoded_id = base64.urlsafe_b64encode(directory_id).decode().rstrip("=")
+    meta = f"version=1\ncluster.id={CLUSTER}\nnode.id={number}\ndirectory.id={encoded_id}\n"
+
+    files = {path.relative_to(template): path.read_bytes() for path in template.rglob("*") if path.is_file()}
     for name, content in {**({} if further else files), Path("meta.properties"): meta.encode()}.items():
         (data / name).parent.mkdir(parents=True, exist_ok=True)
         with (data / name).open("wb") as file:  # synced: the power may be cut

@@ -49,10 +49,19 @@ from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.directory import same_host
 from raftmon.monitor.raft.message import Entry, LoggedOperation
 
-_COMPRESSED, _CONTROL = 7, 32
+_COMPRESSED = 7
+_CONTROL = 32
 _CONTROLS = 100  # an entry's type is this and the control record's own; 0 for all others
 _NEW_LEADER = _CONTROLS + 2
-_TOPIC, _PARTITION, _CHANGE = 2, 3, 5
+_TOPIC = 2
+_PARTITION = 3
+_CHANGE = 5
+# The tagged fields of a PartitionChangeRecord
+_IN_SYNC_TAG = 0
+_LEADER_TAG = 1
+_RECOVERY_TAG = 5
+_ELIGIBLE_TAG = 6
+
 _NAMES = {
     0: "RegisterBroker", 1: "UnregisterBroker", _TOPIC: "Topic", _PARTITION: "Partition", 4: "Config",
     _CHANGE: "PartitionChange", 7: "FenceBroker", 8: "UnfenceBroker", 9: "RemoveTopic", 12: "FeatureLevel",
@@ -77,11 +86,11 @@ class Metadata:
     asked: bool = False
 
     def name(self, topic: bytes, number: int) -> str:
-        """``k0-0``; by the topic's id where its beginning was not seen."""
+        """Return a partition's name, such as ``k0-0``. It has the topic's id if the topic's creation was not seen."""
         return f"{self.names.get(topic, topic.hex())}-{number}"
 
     def take(self, entries: Sequence[Entry], commit: int) -> dict[str, Any] | None:
-        """What a message of the metadata log makes known of partitions, for its ``extra``; None: nothing.
+        """Apply a message of the metadata log. Return the changes of partitions for its ``extra``, or None.
 
         Only what is committed counts, once and in order. ``gap`` says that entries before were not seen, ``pending``
         names the partitions of which later entries speak.
@@ -90,40 +99,50 @@ class Metadata:
             if entry.index > self.applied:
                 known = self.waiting.get(entry.index)
                 if known is not None and known.term != entry.term:  # it and all behind it were never committed
-                    self.waiting = {index: one for index, one in self.waiting.items() if index < entry.index}
+                    self.waiting = {index: kept for index, kept in self.waiting.items() if index < entry.index}
                 self.waiting[entry.index] = entry
+
         if not self.waiting or commit <= self.applied:
             return None
-        ready = [self.waiting.pop(index) for index in sorted(self.waiting) if index <= commit]
-        if not ready:
+        committed = [self.waiting.pop(index) for index in sorted(self.waiting) if index <= commit]
+        if not committed:
             return None
-        gap = ready[0].index != self.applied + 1 or ready[-1].index - ready[0].index + 1 != len(ready)
-        self.applied = ready[-1].index
-        said = [one for entry in ready if (one := self._said(entry)) is not None]
-        if not (said or gap or self.asked):
-            return None
-        self.asked = False
-        pending = [one["partition"] for entry in self.waiting.values() if (one := self._said(entry)) is not None]
-        return {"partitions": said, "gap": gap, "pending": pending}
 
-    def _said(self, entry: Entry) -> dict[str, Any] | None:
-        """What one entry says of a partition; nodes by name, None where that is not known."""
+        gap = committed[0].index != self.applied + 1 or committed[-1].index - committed[0].index + 1 != len(committed)
+        self.applied = committed[-1].index
+        changes = [change for entry in committed if (change := self._read_partition_change(entry)) is not None]
+        if not (changes or gap or self.asked):
+            return None
+
+        self.asked = False
+        pending = [
+            change["partition"]
+            for entry in self.waiting.values()
+            if (change := self._read_partition_change(entry)) is not None
+        ]
+        return {"partitions": changes, "gap": gap, "pending": pending}
+
+    def _read_partition_change(self, entry: Entry) -> dict[str, Any] | None:
+        """Return the change of a partition in an entry, or None. The name of a new topic is remembered."""
         if entry.type or not entry.data:
             return None
         try:
             reader = Reader(entry.data)
-            number = _kind(reader)
-            if number == _TOPIC:
+            record_type = _read_record_type(reader)
+            if record_type == _TOPIC:
                 name = reader.take(reader.varint() - 1).decode()
                 if len(self.names) < _MOST_NAMES:
                     self.names[reader.take(16)] = name
-            return self._partition(reader, number, entry.index) if number in (_PARTITION, _CHANGE) else None
+            return (
+                self._read_partition(reader, record_type, entry.index) if record_type in (_PARTITION, _CHANGE) else None
+            )
         except (IndexError, struct.error, ValueError):
             return None
 
-    def _partition(self, reader: Reader, number: int, index: int) -> dict[str, Any]:
-        part, topic = reader.number(">i"), reader.take(16)
-        if number == _PARTITION:
+    def _read_partition(self, reader: Reader, record_type: int, index: int) -> dict[str, Any]:
+        partition = reader.number(">i")
+        topic = reader.take(16)
+        if record_type == _PARTITION:
             reader.numbers()  # replicas
             in_sync: list[int] | None = reader.numbers()
             reader.numbers()  # replicas that are taken away
@@ -132,75 +151,76 @@ class Metadata:
             epoch: int | None = reader.number(">i")
             eligible: list[int] | None = []
             tags = {}
-        else:  # it tells no epoch: the next one where it names a leader
+        else:  # a change has no epoch; if it names a leader, the next epoch begins
             tags = reader.tags()
-            in_sync = Reader(tags[0]).numbers() if 0 in tags else None
-            eligible = Reader(tags[6]).numbers() if 6 in tags else None
-            leader = int.from_bytes(tags[1], "big", signed=True) if 1 in tags else None
+            in_sync = Reader(tags[_IN_SYNC_TAG]).numbers() if _IN_SYNC_TAG in tags else None
+            eligible = Reader(tags[_ELIGIBLE_TAG]).numbers() if _ELIGIBLE_TAG in tags else None
+            leader = int.from_bytes(tags[_LEADER_TAG], "big", signed=True) if _LEADER_TAG in tags else None
             epoch = None
+
         return {
-            "partition": self.name(topic, part),
+            "partition": self.name(topic, partition),
             "index": index,
             "names_leader": leader is not None,
             "leader": None if leader is None else self.nodes.get(leader),
             "epoch": epoch,
             "in_sync": None if in_sync is None else [self.nodes.get(node) for node in in_sync],
             "eligible": None if eligible is None else [self.nodes.get(node) for node in eligible],
-            "recovering": tags.get(5) == b"\1",  # the leader may lack records that were committed
+            "recovering": tags.get(_RECOVERY_TAG) == b"\1",  # the leader may lack records that were committed
         }
 
 
-def _kind(reader: Reader) -> int:
-    """A metadata record's number; its frame and its version are passed over."""
-    reader.varint()
-    number = reader.varint()
-    reader.varint()
-    return number
+def _read_record_type(reader: Reader) -> int:
+    """Return the type of a metadata record."""
+    reader.varint()  # the version of its frame
+    record_type = reader.varint()
+    reader.varint()  # the version of the record
+    return record_type
 
 
-def _metadata(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
+def _metadata_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     if kind:
         return (LoggedOperation("noop" if kind == _NEW_LEADER else "control", value=data),)
     try:
         reader = Reader(data)
-        number = _kind(reader)
-        key = reader.take(reader.varint() - 1) if number == _TOPIC else b""
-        return (LoggedOperation(_NAMES.get(number, f"record {number}"), key=key, value=data),)
+        record_type = _read_record_type(reader)
+        key = reader.take(reader.varint() - 1) if record_type == _TOPIC else b""
+        return (LoggedOperation(_NAMES.get(record_type, f"record {record_type}"), key=key, value=data),)
     except (IndexError, struct.error, ValueError):
         return (LoggedOperation("opaque", value=data),)
 
 
-def _record(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
+def _record_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     ends = {_CONTROLS: "abort", _CONTROLS + 1: "commit"}
     return (LoggedOperation(ends.get(kind, "control") if kind else "record", value=data),)
 
 
 def entries_of(data: bytes, *, metadata: bool) -> list[Entry]:
     """Return the entries of record batches. A compressed one is one entry. Partitions' terms are the epoch + 1."""
-    reads = _metadata if metadata else _record
-    found: list[Entry] = []
+    read_operations = _metadata_operations if metadata else _record_operations
+    entries: list[Entry] = []
     for batch in batches(data):
         term = batch.epoch if metadata else batch.epoch + 1
         if batch.attributes & _COMPRESSED:
-            found.append(Entry(term, batch.end, batch.raw))
+            entries.append(Entry(term, batch.end, batch.raw))
             continue
         for offset, key, value in records_in(Reader(batch.raw, BATCH_HEAD), batch):
-            control = batch.attributes & _CONTROL and key is not None and len(key) >= 4
-            kind = _CONTROLS + struct.unpack_from(">h", key or b"", 2)[0] if control else 0
-            found.append(Entry(term, offset + 1, value or b"", kind, reads))
-    return found
+            is_control = batch.attributes & _CONTROL and key is not None and len(key) >= 4
+            kind = _CONTROLS + struct.unpack_from(">h", key or b"", 2)[0] if is_control else 0
+            entries.append(Entry(term, offset + 1, value or b"", kind, read_operations))
+    return entries
 
 
 _LOG = (b"__cluster_metadata", bytes(15) + b"\x01")
 """How requests name the metadata log: by its name, or by its id."""
 _MOST_WAITING = 1000
-_START = 14
-_FITTING = bytes((0, 0, 0, 99, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9))
-"""Begins a request; so does what it completes, if its own bytes do not rule that out."""
+_REQUEST_HEADER_BYTES = 14
+_SAMPLE_HEADER = bytes((0, 0, 0, 99, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9))
+"""A valid header of a request, which completes one that is cut off."""
 _NAME = re.compile(rb"[ -~]*")
 _DIVERGES, _SNAPSHOT = 0, 2  # tags of a partition in a Fetch's answer
 _REPLICA = 1  # tag of a Fetch
-_SIZE = 4
+_INT_BYTES = 4
 _IN_ORDER = "every request waits for its answer"
 _Parts = dict[str, dict[str, Any]]
 
@@ -223,15 +243,15 @@ class KafkaTap(LengthPrefixedTap):
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
         """See ``FramedTap``: where a request begins, or a response with the number of a request that was seen."""
-        number = data[place + _SIZE : place + 2 * _SIZE]
-        if len(number) == _SIZE and int.from_bytes(number, "big") in self.peer.asked:
+        correlation_id = data[place + _INT_BYTES : place + 2 * _INT_BYTES]
+        if len(correlation_id) == _INT_BYTES and int.from_bytes(correlation_id, "big") in self.peer.asked:
             return place
         if self.peer.asked:
             return -1  # this direction has the responses
 
-        for at in range(place, min(len(data) - _START + 1, place + (1 << 16))):
-            if begins_request(data[at : at + _START]):
-                return at
+        for offset in range(place, min(len(data) - _REQUEST_HEADER_BYTES + 1, place + (1 << 16))):
+            if begins_request(data[offset : offset + _REQUEST_HEADER_BYTES]):
+                return offset
         return -1
 
     def lost(self) -> None:
@@ -242,56 +262,62 @@ class KafkaTap(LengthPrefixedTap):
             tap.agreed.clear()
 
     def read(self, content: bytes, raw: bytes, first: int, mark: int) -> None:
-        """See ``CodecTap``; answers to what is not read here are passed over."""
+        """See ``CodecTap``. Responses to requests that do not replicate anything are skipped."""
         if int.from_bytes(content[:4], "big") in self.peer.asked:
-            self._answer(Reader(content), raw, first, mark)
-        elif len(raw) >= _START and begins_request(raw[:_START]):
-            self._request(Reader(content), raw, first, mark)
+            self._read_response(Reader(content), raw, first, mark)
+        elif len(raw) >= _REQUEST_HEADER_BYTES and begins_request(raw[:_REQUEST_HEADER_BYTES]):
+            self._read_request(Reader(content), raw, first, mark)
 
     def _groups(self, body: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
-        """(its group, what is said of it) of each partition; the cluster's metadata are the group without a name."""
+        """Yield (group, fields) for each partition of a message. The group of the metadata log has an empty name."""
         for topic in body["topics"]:
             for part in topic["parts"]:
                 yield "" if topic["topic"] in _LOG else self._metadata.name(topic["topic"], part["part"]), part
 
-    def _request(self, reader: Reader, raw: bytes, first: int, mark: int) -> None:
-        api, version, number = struct.unpack_from(">hhi", reader.data)
+    def _read_request(self, reader: Reader, raw: bytes, first: int, mark: int) -> None:
+        api, version, correlation_id = struct.unpack_from(">hhi", reader.data)
         if api not in LAYOUTS or version < LAYOUTS[api][0]:
             return
+
         reader.place = 8
         reader.take(max(0, reader.number(">h")))  # the client's name
         reader.tags()
         body = reader.read(LAYOUTS[api][1], version)
         parts = dict(self._groups(body))
-        number_of_node = _sender(api, body, parts)
-        if number_of_node < 0:
+
+        node_id = _sender(api, body, parts)
+        if node_id < 0:
             return  # a consumer's
         self.speaks(f"{self.flow.source}:{self.flow.target_port}")  # who dials listens on the same port
         # Without names, a node has one address as a broker and another as a controller. It keeps the first.
-        known_as = self._metadata.nodes.get(number_of_node)
+        known_as = self._metadata.nodes.get(node_id)
         if self.channel.source is not None and not same_host(known_as, self.channel.source):
-            self._metadata.nodes[number_of_node] = self.channel.source
+            self._metadata.nodes[node_id] = self.channel.source
+
         for group, part in parts.items():
-            self._asks(api, group, part, raw, first, mark)
+            self._emit_request(api, group, part, raw, first, mark)
         if api == FETCH:
-            parts = self._in_session(body, parts)
-        self.asked[number] = (api, version, parts)
+            parts = self._update_fetch_session(body, parts)
+        self.asked[correlation_id] = (api, version, parts)
         while len(self.asked) > _MOST_WAITING:
             self.asked.popitem(last=False)
 
-    def _asks(self, api: int, group: str, part: dict[str, Any], raw: bytes, first: int, mark: int) -> None:
-        term = max(0, part["epoch"] + bool(group))
+    def _emit_request(self, api: int, group: str, part: dict[str, Any], raw: bytes, first: int, mark: int) -> None:
+        term = max(0, part["epoch"] + bool(group))  # a partition's term is its epoch plus one
         if api == VOTE:
-            kind, log_term = "MsgPreVote" if part.get("pre") else "MsgVote", max(0, part["log_term"])
+            kind = "MsgPreVote" if part.get("pre") else "MsgVote"
+            log_term = max(0, part["log_term"])
             self.emit(kind, raw, first, mark, term=term, index=part["end"], log_term=log_term)
         elif api in (BEGIN_EPOCH, END_EPOCH):
             self.emit("MsgHeartbeat" if api == BEGIN_EPOCH else "MsgTimeoutNow", raw, first, mark, term=term)
         elif api == FETCH:
-            agreed = self.agreed.get(group, (0, -1))
-            if agreed[0] == term and part["offset"] <= agreed[1]:
+            # A fetch acknowledges the log up to its offset, if the leader has confirmed that both logs agree so far.
+            agreed_term, agreed_index = self.agreed.get(group, (0, -1))
+            if agreed_term == term and part["offset"] <= agreed_index:
                 self.emit("MsgAppResp", raw, first, mark, term=term, index=part["offset"], group=group)
 
-    def _in_session(self, body: dict[str, Any], parts: _Parts) -> _Parts:
+    def _update_fetch_session(self, body: dict[str, Any], parts: _Parts) -> _Parts:
+        """Return all partitions that a fetch requests. Within a session, a request lists only the changes."""
         if not body["session"]:
             self.session = dict(parts)
             return parts
@@ -301,25 +327,25 @@ class KafkaTap(LengthPrefixedTap):
         self.session.update(parts)
         return dict(self.session)
 
-    def _answer(self, reader: Reader, raw: bytes, first: int, mark: int) -> None:
-        api, version, asked = self.peer.asked.pop(reader.number(">i"))
+    def _read_response(self, reader: Reader, raw: bytes, first: int, mark: int) -> None:
+        api, version, requests = self.peer.asked.pop(reader.number(">i"))
         reader.tags()
         for group, part in self._groups(reader.read(LAYOUTS[api][2], version)):
-            asks = asked.get(group)
-            if asks is None:
+            request = requests.get(group)
+            if request is None:
                 if api == FETCH and group and not part["error"]:
                     self._emit_unrequested(group, part, raw, first, mark)
                 continue
             if api == VOTE:
-                kind = "MsgPreVoteResp" if asks.get("pre") else "MsgVoteResp"
+                kind = "MsgPreVoteResp" if request.get("pre") else "MsgVoteResp"
                 self.emit(kind, raw, first, mark, term=max(0, part["epoch"]), reject=not part["granted"])
             elif api == BEGIN_EPOCH:
                 self.emit("MsgHeartbeatResp", raw, first, mark, term=max(0, part["epoch"]))
             elif api == FETCH_SNAPSHOT and not part["error"]:
                 snapshot = {"snapshot_index": part["snapshot"]["end"], "snapshot_term": part["snapshot"]["epoch"]}
-                self.emit("MsgSnap", raw, first, mark, term=max(0, asks["epoch"]), **snapshot)
+                self.emit("MsgSnap", raw, first, mark, term=max(0, request["epoch"]), **snapshot)
             elif api == FETCH and not part["error"] and _SNAPSHOT not in part["tags"]:
-                self._copied(group, asks, part, raw, first, mark)
+                self._emit_fetch_response(group, request, part, raw, first, mark)
 
     def _emit_unrequested(self, group: str, part: dict[str, Any], raw: bytes, first: int, mark: int) -> None:
         """Emit the append to a partition that the follower last named before the connection was joined.
@@ -330,38 +356,41 @@ class KafkaTap(LengthPrefixedTap):
             index = entries[0].index - 1
             self.emit("MsgApp", raw, first, mark, term=0, index=index, entries=entries, group=group)
 
-    def _copied(
-        self, group: str, asks: dict[str, Any], part: dict[str, Any], raw: bytes, first: int, mark: int
+    def _emit_fetch_response(
+        self, group: str, request: dict[str, Any], part: dict[str, Any], raw: bytes, first: int, mark: int
     ) -> None:
-        later = bool(group)
-        fields: dict[str, Any] = {"term": max(0, asks["epoch"] + later), "group": group}
+        """Emit the response to a follower's fetch as a truncation, an append or a heartbeat."""
+        term_offset = 1 if group else 0  # a partition's epochs begin at 0
+        fields: dict[str, Any] = {"term": max(0, request["epoch"] + term_offset), "group": group}
         if _DIVERGES in part["tags"]:
             _epoch, end = struct.unpack_from(">iq", part["tags"][_DIVERGES])
-            last = max(0, asks["last_epoch"] + later)
-            self.emit("MsgTrunc", raw, first, mark, index=max(0, end), log_term=last, **fields)
+            log_term = max(0, request["last_epoch"] + term_offset)
+            self.emit("MsgTrunc", raw, first, mark, index=max(0, end), log_term=log_term, **fields)
             return
-        came = entries_of(part["records"], metadata=not group)
-        if not group and (said := self._metadata.take(came, part["high"])) is not None:
-            fields["extra"] = said
-        elif group and asks["offset"] < part["high"]:
-            fields["extra"] = {"lacks": asks["offset"] + 1}
+
+        entries = entries_of(part["records"], metadata=not group)
+        if not group and (changes := self._metadata.take(entries, part["high"])) is not None:
+            fields["extra"] = changes
+        elif group and request["offset"] < part["high"]:
+            fields["extra"] = {"lacks": request["offset"] + 1}
             self._metadata.asked = True  # they may say that the follower had left the in-sync set
-        self.peer.agreed[group] = (fields["term"], came[-1].index if came else asks["offset"])
+
+        self.peer.agreed[group] = (fields["term"], entries[-1].index if entries else request["offset"])
         self.emit(
-            "MsgApp" if came else "MsgHeartbeat",
+            "MsgApp" if entries else "MsgHeartbeat",
             raw,
             first,
             mark,
-            index=asks["offset"],
-            log_term=max(0, asks["last_epoch"] + later),
+            index=request["offset"],
+            log_term=max(0, request["last_epoch"] + term_offset),
             commit=max(0, part["high"]),
-            entries=came,
+            entries=entries,
             **fields,
         )
 
 
 def _sender(api: int, body: dict[str, Any], parts: _Parts) -> int:
-    """The number of the node that sent a request; -1 for a consumer."""
+    """Return the id of the node that sent a request, or -1 for a consumer."""
     if api == FETCH:
         return int.from_bytes(body["tags"].get(_REPLICA, b"\xff")[:4], "big", signed=True)
     if api == FETCH_SNAPSHOT:
@@ -372,28 +401,31 @@ def _sender(api: int, body: dict[str, Any], parts: _Parts) -> int:
 
 def _begins(start: bytes, from_start: bool) -> bool | None:
     """Whether this is a request's header with the client's name, which must be text."""
-    name = start[_START : _START + int.from_bytes(start[_START - 2 : _START], "big")]
-    if not begins_request(start[:_START] + _FITTING[len(start) :]) or not _NAME.fullmatch(name):
+    name_size = int.from_bytes(start[_REQUEST_HEADER_BYTES - 2 : _REQUEST_HEADER_BYTES], "big")
+    name = start[_REQUEST_HEADER_BYTES : _REQUEST_HEADER_BYTES + name_size]
+    header = start[:_REQUEST_HEADER_BYTES] + _SAMPLE_HEADER[len(start) :]  # missing bytes are assumed to be valid
+    if not begins_request(header) or not _NAME.fullmatch(name):
         return False
-    whole = len(start) > _START and len(name) == int.from_bytes(start[_START - 2 : _START], "big")
-    return whole or None
+
+    is_complete = len(start) > _REQUEST_HEADER_BYTES and len(name) == name_size
+    return True if is_complete else None
 
 
 _framed = unit_of(KafkaTap)
 
 
 def _unit(data: bytes | bytearray) -> int | None:
-    """See ``Codec.unit``: a request or an answer, behind its size; each has a number at least."""
+    """See ``Codec.unit``. A unit is a request or a response. It has at least a size and a correlation id."""
     size = _framed(data)
-    if size is not None and size < 2 * _SIZE:
+    if size is not None and size < 2 * _INT_BYTES:
         raise Malformed("no size of a message of Kafka's")
     return size
 
 
 def _unit_begins(segment: bytes) -> bool:
     """Whether a segment begins with a request, or is an answer as a whole."""
-    return (len(segment) >= _START and begins_request(segment[:_START])) or (
-        len(segment) > 2 * _SIZE and int.from_bytes(segment[:_SIZE], "big") == len(segment) - _SIZE
+    return (len(segment) >= _REQUEST_HEADER_BYTES and begins_request(segment[:_REQUEST_HEADER_BYTES])) or (
+        len(segment) > 2 * _INT_BYTES and int.from_bytes(segment[:_INT_BYTES], "big") == len(segment) - _INT_BYTES
     )
 
 

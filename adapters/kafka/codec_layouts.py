@@ -18,7 +18,11 @@ from typing import Any, NamedTuple
 
 BATCH_HEAD = 61  # of a record batch, up to its first record
 CONTROL = 32  # the attribute of a batch that ends a transaction
-FETCH, VOTE, BEGIN_EPOCH, END_EPOCH, FETCH_SNAPSHOT = 1, 52, 53, 54, 59
+FETCH = 1
+VOTE = 52
+BEGIN_EPOCH = 53
+END_EPOCH = 54
+FETCH_SNAPSHOT = 59
 _ENDPOINTS = "endpoints:[ name:s host:s port:h ]"
 _EPOCHS = "error:h topics:[ topic:s parts:[ part:i error:h leader:i epoch:i ] ]"
 
@@ -71,34 +75,38 @@ FETCHED = (
 """The response to a consumer's fetch."""
 
 _NUMBERS = {"b": ">b", "h": ">h", "i": ">i", "q": ">q"}
-_HIGHEST_API, _HIGHEST_VERSION, _LONGEST_NAME = 95, 22, 200
+_HIGHEST_API = 95
+_HIGHEST_VERSION = 22
+_LONGEST_NAME = 200
 _Field = tuple[str, str, int, int, tuple[Any, ...]]  # name, type, first and last version, the fields of a structure
 
 
 def begins_request(start: bytes | bytearray) -> bool:
     """Whether these 14 bytes begin a request: size, its kind and version, its number, size of the client's name."""
-    size, api, version, _number, name = struct.unpack(">ihhih", start)
-    sized = 10 < size < 1 << 27 and 0 < name < _LONGEST_NAME
-    return bool(sized and 0 <= api < _HIGHEST_API and 0 <= version < _HIGHEST_VERSION)
+    size, api, version, _number, name_size = struct.unpack(">ihhih", start)
+    has_plausible_sizes = 10 < size < 1 << 27 and 0 < name_size < _LONGEST_NAME
+    return bool(has_plausible_sizes and 0 <= api < _HIGHEST_API and 0 <= version < _HIGHEST_VERSION)
 
 
 @functools.cache
-def _fields(text: str) -> tuple[_Field, ...]:
+def _parse_layout(text: str) -> tuple[_Field, ...]:
+    """Parse a layout. Its words are ``name:type/first-last``, with the versions that have the field."""
     words = text.split()
 
-    def structure() -> tuple[_Field, ...]:
-        found: list[_Field] = []
+    def parse_structure() -> tuple[_Field, ...]:
+        fields: list[_Field] = []
         while words:
             word = words.pop(0)
             if word in ("]", "}"):
                 break
             name, _, kind = word.partition(":")
-            kind, _, since = kind.partition("/")
-            first, _, last = since.partition("-")
-            found.append((name, kind, int(first or 0), int(last or 99), structure() if kind in "[{" else ()))
-        return tuple(found)
+            kind, _, versions = kind.partition("/")
+            first, _, last = versions.partition("-")
+            inner = parse_structure() if kind in "[{" else ()
+            fields.append((name, kind, int(first or 0), int(last or 99), inner))
+        return tuple(fields)
 
-    return structure()
+    return parse_structure()
 
 
 class Reader:
@@ -110,13 +118,13 @@ class Reader:
         self._compact = compact
 
     def number(self, form: str) -> int:
-        """A number in the form of ``struct``."""
+        """Read a number with this format of ``struct``."""
         value: int = struct.unpack_from(form, self.data, self.place)[0]
         self.place += struct.calcsize(form)
         return value
 
     def varint(self) -> int:
-        """An unsigned number of variable length."""
+        """Read an unsigned varint."""
         value = shift = 0
         while True:
             byte = self.data[self.place]
@@ -129,54 +137,54 @@ class Reader:
                 raise ValueError("a number without end")
 
     def signed(self) -> int:
-        """A signed one, as records have them."""
+        """Read a signed varint in zigzag encoding, as records have them."""
         value = self.varint()
         return (value >> 1) ^ -(value & 1)
 
     def take(self, size: int) -> bytes:
-        """So many bytes."""
+        """Read ``size`` bytes."""
         if size < 0 or self.place + size > len(self.data):
             raise ValueError("cut short")
         self.place += size
         return self.data[self.place - size : self.place]
 
     def numbers(self) -> list[int]:
-        """A list of numbers of 4 bytes: nodes, partitions."""
+        """Read a list of 32-bit integers."""
         return [self.number(">i") for _ in range(self.size(">i"))]
 
     def size(self, form: str) -> int:
-        """The size of a list or text; -1 for null."""
+        """Read the size of a list or a string, which is -1 for null."""
         return self.varint() - 1 if self._compact else self.number(form)
 
     def tags(self) -> dict[int, bytes]:
-        """Tagged fields by their number."""
+        """Read the tagged fields, by their numbers."""
         if not self._compact:
             return {}
         return {self.varint(): self.take(self.varint()) for _ in range(self.varint())}
 
     def read(self, layout: str, version: int) -> dict[str, Any]:
-        """A structure of this layout."""
-        return self._structure(_fields(layout), version)
+        """Read a structure with this layout."""
+        return self._read_structure(_parse_layout(layout), version)
 
-    def _structure(self, fields: tuple[_Field, ...], version: int) -> dict[str, Any]:
-        found: dict[str, Any] = {}
+    def _read_structure(self, fields: tuple[_Field, ...], version: int) -> dict[str, Any]:
+        values: dict[str, Any] = {}
         for name, kind, since, until, inner in fields:
             if not since <= version <= until:
                 continue
             if kind == "[":
-                found[name] = [self._structure(inner, version) for _ in range(self.size(">i"))]
+                values[name] = [self._read_structure(inner, version) for _ in range(self.size(">i"))]
             elif kind == "{":
-                found[name] = self._structure(inner, version)
-            elif kind == "u":
-                found[name] = self.take(16)
+                values[name] = self._read_structure(inner, version)
+            elif kind == "u":  # a UUID
+                values[name] = self.take(16)
             elif kind == "n":
-                found[name] = self.numbers()
-            elif kind in "sa":
-                found[name] = self.take(max(0, self.size(">h" if kind == "s" else ">i")))
+                values[name] = self.numbers()
+            elif kind in "sa":  # a string, or an array of bytes
+                values[name] = self.take(max(0, self.size(">h" if kind == "s" else ">i")))
             else:
-                found[name] = self.number(_NUMBERS[kind])
-        found["tags"] = self.tags()
-        return found
+                values[name] = self.number(_NUMBERS[kind])
+        values["tags"] = self.tags()
+        return values
 
 
 class Batch(NamedTuple):
@@ -192,25 +200,33 @@ class Batch(NamedTuple):
 
 def batches(data: bytes) -> Iterator[Batch]:
     """Yield record batches. The last one may be incomplete, and is left out then. Raises ValueError."""
-    place = 0
-    while place + BATCH_HEAD <= len(data):
-        base, size, epoch, magic, _crc, attributes, last = struct.unpack_from(">qiibIhi", data, place)
+    offset = 0
+    while offset + BATCH_HEAD <= len(data):
+        base, size, epoch, magic, _crc, attributes, last_offset_delta = struct.unpack_from(">qiibIhi", data, offset)
+        # The size does not count the first 12 bytes: the base offset, and the size itself.
         if magic != 2 or size < BATCH_HEAD - 12:
             raise ValueError("no record batch of version 2")
-        start, place = place, place + 12 + size
-        if place > len(data):
+        start = offset
+        offset = offset + 12 + size
+        if offset > len(data):
             return
-        number = struct.unpack_from(">i", data, start + BATCH_HEAD - 4)[0]
-        yield Batch(base, base + last + 1, epoch, attributes, number, data[start:place])
+        record_count = struct.unpack_from(">i", data, start + BATCH_HEAD - 4)[0]
+        yield Batch(base, base + last_offset_delta + 1, epoch, attributes, record_count, data[start:offset])
+
+
+def _read_nullable_bytes(reader: Reader) -> bytes | None:
+    size = reader.signed()
+    return None if size < 0 else reader.take(size)
 
 
 def records_in(reader: Reader, batch: Batch) -> Iterator[tuple[int, bytes | None, bytes | None]]:
     """Yield (offset, key, value) of the records of a batch."""
     for _ in range(batch.records):
-        stop = reader.signed() + reader.place
-        reader.take(1)
+        record_end = reader.signed() + reader.place
+        reader.take(1)  # attributes
         reader.signed()  # time
         offset = batch.base + reader.signed()
-        key, value = (None if (size := reader.signed()) < 0 else reader.take(size) for _ in range(2))
+        key = _read_nullable_bytes(reader)
+        value = _read_nullable_bytes(reader)
         yield offset, key, value
-        reader.place = stop
+        reader.place = record_end

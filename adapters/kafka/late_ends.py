@@ -11,7 +11,8 @@ from raftmon.rules import Action, Context, PacketView, delay
 LATE = "a commit is late"
 _END_TXN = b"\0\x1a\0"  # the request's number, and the upper half of its version
 _FLEXIBLE = 3  # from that version on, tagged fields stand at the end
-_STILL_NS, _SHARE = 3_000_000_000, 0.3
+_STALL_NS = 3_000_000_000
+_STALL_PROBABILITY = 0.3
 
 
 class LateCommits:
@@ -21,23 +22,24 @@ class LateCommits:
 
     def configure(self, context: Context) -> None:
         """Called before the first packet."""
-        self._random, self._note = context.random, context.note
-        self._until: dict[object, int] = {}
-        self._asked: set[tuple[object, object]] = set()
+        self._random = context.random
+        self._note = context.note
+        self._stalled_until_ns: dict[object, int] = {}
+        self._seen_commits: set[tuple[object, object]] = set()
 
     def packet(self, view: PacketView) -> Action | None:
-        """A retransmission is not asked again."""
-        where = view.connection
-        if _commits(view.payload) and (where, view.seq) not in self._asked:
-            self._asked.add((where, view.seq))
-            if where not in self._until and self._random.random() < _SHARE:
-                self._until[where] = view.now_ns + _STILL_NS
+        """Stall a connection at a randomly chosen commit. A retransmitted commit gets no second chance."""
+        connection = view.connection
+        if _is_commit(view.payload) and (connection, view.seq) not in self._seen_commits:
+            self._seen_commits.add((connection, view.seq))
+            if connection not in self._stalled_until_ns and self._random.random() < _STALL_PROBABILITY:
+                self._stalled_until_ns[connection] = view.now_ns + _STALL_NS
                 self._note(f"{view.source}->{view.target}: {LATE}")
-        left_ns = self._until.get(where, 0) - view.now_ns
+        left_ns = self._stalled_until_ns.get(connection, 0) - view.now_ns
         return delay(left_ns / 1e6) if left_ns > 0 else None
 
 
-def _commits(payload: bytes) -> bool:
+def _is_commit(payload: bytes) -> bool:
     """Whether a packet is a whole request that ends a transaction, and commits it."""
     if payload[4:7] != _END_TXN:
         return False

@@ -14,8 +14,8 @@ from typing import Any
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.kafka.client import OPEN_MS, imported
 
-_MOST = 500
-_LOOK_S = 0.05
+_MAX_BATCH = 500
+_POLL_S = 0.05
 _TRANSACTION_S = 8.0
 _LONGEST_MS = 900_000  # librdkafka refuses more
 
@@ -31,11 +31,11 @@ class Librdkafka:
         self._producer: Any = None
         self._transactional: Any = None
         self._consumer: Any = None
-        self._next: tuple[str, int] | None = None  # what the consumer reads next
+        self._position: tuple[str, int] | None = None  # what the consumer reads next
         # The end of the log, which librdkafka reports once. Markers of transactions may follow the last record.
-        self._told_end: int | None = None
+        self._reported_end: int | None = None
 
-    def _made(self, kind: Any, **settings: Any) -> Any:
+    def _create_client(self, client_class: Any, **settings: Any) -> Any:
         """Return a producer or a consumer. Settings are librdkafka's, with ``_`` for each dot."""
         common = {
             "bootstrap_servers": self._address,
@@ -46,24 +46,27 @@ class Librdkafka:
             "topic_metadata_refresh_fast_interval_ms": 50,
             "topic_metadata_refresh_interval_ms": 1000,
         }
-        wanted = {name.replace("_", "."): value for name, value in {**common, **settings}.items()}
-        return kind({"log_level": 0, **wanted})
+        config = {name.replace("_", "."): value for name, value in {**common, **settings}.items()}
+        return client_class({"log_level": 0, **config})
 
     def send(self, log: str, data: bytes) -> int:
         """Append one record; returns its offset. Raises Definite or Indefinite."""
         if self._producer is None:
-            once = {"enable_idempotence": True} if self._options["idempotent"] else {"message_send_max_retries": 0}
-            self._producer = self._made(
+            no_duplicates = (
+                {"enable_idempotence": True} if self._options["idempotent"] else {"message_send_max_retries": 0}
+            )
+            self._producer = self._create_client(
                 self._kafka.Producer,
-                **once,
+                **no_duplicates,
                 acks=self._options["acks"],
                 linger_ms=0,
                 message_timeout_ms=round(self._timeout_s * 1000),
                 request_timeout_ms=min(_LONGEST_MS, max(1, round(self._timeout_s * 900))),
             )
+
         try:
-            # librdkafka looks once a second
-            error, message = self._delivered(self._producer, log, data, self._timeout_s + 0.5)
+            # librdkafka checks for timeouts only once per second.
+            error, message = self._produce_and_wait(self._producer, log, data, self._timeout_s + 0.5)
         except Definite:
             self._producer = None  # after a fatal error it takes nothing any more
             raise
@@ -71,28 +74,29 @@ class Librdkafka:
             raise Indefinite(f"{error.name()}: {error.str()}") from self._kafka.KafkaException(error)
         return int(message.offset())
 
-    def _delivered(self, producer: Any, log: str, data: bytes, most_s: float) -> tuple[Any, Any]:
-        """(error, message) of one record. Raises Indefinite where librdkafka says nothing in time."""
-        delivered: list[tuple[Any, Any]] = []
+    def _produce_and_wait(self, producer: Any, log: str, data: bytes, timeout_s: float) -> tuple[Any, Any]:
+        """Send one record, and return (error, message) of its delivery report. Raises Indefinite without one."""
+        reports: list[tuple[Any, Any]] = []
         try:
-            producer.produce(log, data, partition=0, on_delivery=lambda *one: delivered.append(one))
+            producer.produce(log, data, partition=0, on_delivery=lambda *report: reports.append(report))
         except (self._kafka.KafkaException, BufferError) as error:
             raise Definite(f"never sent: {error}") from error
-        until = time.monotonic() + most_s
-        while not delivered:
-            if time.monotonic() > until:
+
+        deadline = time.monotonic() + timeout_s
+        while not reports:
+            if time.monotonic() > deadline:
                 raise Indefinite("no answer")
-            producer.poll(_LOOK_S)
-        return delivered[0]
+            producer.poll(_POLL_S)
+        return reports[0]
 
     def transaction(self, name: str, records: Sequence[tuple[str, bytes]], commit: bool) -> list[int]:
         """See ``Library``. Raises Definite if the transaction was aborted, and Indefinite if that is unknown."""
         failures = (self._kafka.KafkaException, Indefinite)
-        producer = self._begun(name)
+        producer = self._begin_transaction(name)
         offsets = []
         try:
             for log, data in records:
-                error, message = self._delivered(producer, log, data, _TRANSACTION_S)
+                error, message = self._produce_and_wait(producer, log, data, _TRANSACTION_S)
                 if error is not None:
                     commit = False
                     break
@@ -106,18 +110,18 @@ class Librdkafka:
             raise Indefinite(f"a transaction of {name}: {error}") from error
         raise Definite("aborted")
 
-    def _begun(self, name: str) -> Any:
+    def _begin_transaction(self, name: str) -> Any:
         try:
             if self._transactional is None:
-                made = self._made(
+                producer = self._create_client(
                     self._kafka.Producer,
                     transactional_id=name,
                     linger_ms=0,
                     transaction_timeout_ms=OPEN_MS,
                     message_timeout_ms=OPEN_MS - 1000,
                 )
-                made.init_transactions(_TRANSACTION_S)
-                self._transactional = made
+                producer.init_transactions(_TRANSACTION_S)
+                self._transactional = producer
             self._transactional.begin_transaction()
         except self._kafka.KafkaException as error:
             self._transactional = None
@@ -126,34 +130,37 @@ class Librdkafka:
 
     def fetch(self, log: str, offset: int, timeout_s: float) -> tuple[list[tuple[int, bytes]], bool]:
         """See ``Library``. If the time was too short, there are neither records nor an end. Raises Definite."""
-        found: list[tuple[int, bytes]] = []
-        ended = False
-        until = time.monotonic() + timeout_s
+        records: list[tuple[int, bytes]] = []
+        at_end = False
+        deadline = time.monotonic() + timeout_s
         try:
-            consumer = self._at(log, offset)
-            while not found and not ended and time.monotonic() < until:
-                first = consumer.poll(_LOOK_S)
-                ended = first is None and self._told_end is not None and self.end(log) <= self._told_end
-                for message in [first, *consumer.consume(_MOST, 0)] if first is not None else ():
+            consumer = self._position_consumer(log, offset)
+            while not records and not at_end and time.monotonic() < deadline:
+                first = consumer.poll(_POLL_S)
+                if first is None:  # librdkafka reports the end only once, so check that it is still the end
+                    at_end = self._reported_end is not None and self.end(log) <= self._reported_end
+                    continue
+                for message in [first, *consumer.consume(_MAX_BATCH, 0)]:
                     error = message.error()
-                    ended = error is not None  # records may follow an end, if they came just now
-                    self._told_end = message.offset() if ended else None
+                    at_end = error is not None  # records may follow an end, if they came just now
+                    self._reported_end = message.offset() if at_end else None
                     if error is None:
-                        found.append((message.offset(), message.value()))
+                        records.append((message.offset(), message.value()))
                     elif error.code() != self._kafka.KafkaError._PARTITION_EOF:
                         raise Definite(f"{error.name()}: {error.str()}")
         except (self._kafka.KafkaException, RuntimeError) as error:
-            self._forget()
+            self._drop_consumer()
             raise Definite(str(error)) from error
         except Definite:
-            self._forget()
+            self._drop_consumer()
             raise
-        self._next = (log, found[-1][0] + 1 if found else offset)
-        return found, ended
 
-    def _at(self, log: str, offset: int) -> Any:
+        self._position = (log, records[-1][0] + 1 if records else offset)
+        return records, at_end
+
+    def _position_consumer(self, log: str, offset: int) -> Any:
         if self._consumer is None:
-            self._consumer = self._made(
+            self._consumer = self._create_client(
                 self._kafka.Consumer,
                 group_id="raftmon",  # asked for, and never joined
                 enable_auto_commit=False,
@@ -164,32 +171,38 @@ class Librdkafka:
                 enable_partition_eof=True,
                 check_crcs=True,
             )
-        if self._next != (log, offset):
-            self._told_end = None
+
+        if self._position != (log, offset):
+            self._reported_end = None
             self._consumer.assign([self._kafka.TopicPartition(log, 0, offset)])
-            self._next = (log, offset)
+            self._position = (log, offset)
         return self._consumer
 
     def end(self, log: str) -> int:
-        """The offset behind the last committed record, as the leader says. Raises Definite."""
-        offset = self._next[1] if self._next is not None and self._next[0] == log else 0
+        """See ``Library``. Raises Definite."""
+        offset = self._position[1] if self._position is not None and self._position[0] == log else 0
         try:
-            consumer = self._at(log, offset)
+            consumer = self._position_consumer(log, offset)
             partition = self._kafka.TopicPartition(log, 0)
             return int(consumer.get_watermark_offsets(partition, timeout=self._timeout_s, cached=False)[1])
         except self._kafka.KafkaException as error:
             raise Definite(str(error)) from error
 
-    def _forget(self) -> None:
-        consumer, self._consumer, self._next, self._told_end = self._consumer, None, None, None
+    def _drop_consumer(self) -> None:
+        consumer = self._consumer
+        self._consumer = None
+        self._position = None
+        self._reported_end = None
         if consumer is not None:
             with contextlib.suppress(self._kafka.KafkaException, RuntimeError):
                 consumer.close()
 
     def close(self) -> None:
         """Give up what is under way. Never raises."""
-        self._forget()
-        producer, self._producer, self._transactional = self._producer, None, None
+        self._drop_consumer()
+        producer = self._producer
+        self._producer = None
+        self._transactional = None
         if producer is not None:
             producer.purge()
             producer.flush(0)

@@ -8,7 +8,7 @@ from raftmon.driver.scenarios.scenario import CouldNotSetUp
 from raftmon.driver.scenarios.stage import Stage
 
 LOST = ("lost-write", "inconsistent-offsets")
-"""What a lost end of a log is called: nothing is where it was acknowledged, or something else."""
+"""The anomalies of a log that lost its end: an acknowledged offset has no record, or another one."""
 _ASK_S = 2.0
 
 
@@ -22,10 +22,10 @@ def state_at(stage: Stage, node: str) -> LogState | None:
 
 def found_in_logs(stage: Stage, *names: str) -> str | None:
     """Return the checker's sentence about these anomalies, or None. Raises CouldNotSetUp if logs were not read."""
-    judged = next(one for one in stage.judge("log") if one.checker == "kafka")
-    if set(judged.details.get("anomalies", {})) & set(names):
-        return judged.sentence
-    read = stage.cluster.final_reads
-    if judged.valid is not Valid.YES or read is None or read.unread:
-        raise CouldNotSetUp(f"the logs were not read to their ends: {judged.sentence}")
+    result = next(candidate for candidate in stage.judge("log") if candidate.checker == "kafka")
+    if set(result.details.get("anomalies", {})) & set(names):
+        return result.sentence
+    final_reads = stage.cluster.final_reads
+    if result.valid is not Valid.YES or final_reads is None or final_reads.unread:
+        raise CouldNotSetUp(f"the logs were not read to their ends: {result.sentence}")
     return None

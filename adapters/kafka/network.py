@@ -12,7 +12,7 @@ from raftmon.setup.errors import RaftmonError
 
 
 class KafkaNetwork(InOrderNetwork):
-    """Kafka, whose answers are understood with their requests, too. Taken are those of the registers' log alone."""
+    """Controls the messages that replicate the registers' log. They stay in order, as responses need their requests."""
 
     ask_again_s = 5.0  # each client begins by reading that log
 
@@ -20,15 +20,17 @@ class KafkaNetwork(InOrderNetwork):
         super().__init__(cluster)
         groups: set[str] = set()
 
-        def note(one: TakenMessage) -> None:
-            if one.kind == "MsgApp" and one.entries and one.group:  # the cluster's metadata have no name
-                groups.add(one.group)
+        def note(message: TakenMessage) -> None:
+            if message.kind == "MsgApp" and message.entries and message.group:  # the cluster's metadata have no name
+                groups.add(message.group)
 
+        # Write a register, to learn from the resulting append which group replicates the registers.
         deadline = time.monotonic() + EVEN_S
         while not groups:  # partitions have no leader until the brokers are known again
             if time.monotonic() > deadline:
                 raise RaftmonError(f"no log of Kafka's took a write within {EVEN_S:g} s")
-            with contextlib.closing(self._asked(self.nodes[0], self.nodes[0], "write", MARK, 0)) as first:
-                self._pump(first.poll, self.ask_again_s, note)
+            with contextlib.closing(self._asked(self.nodes[0], self.nodes[0], "write", MARK, 0)) as write:
+                self._pump(write.poll, self.ask_again_s, note)
+
         self._taken.close()
         self._taken = TakenMessages(cluster.folder.control_socket, "search", groups.pop(), in_order=True)

@@ -18,7 +18,11 @@ from raftmon.search import ANY, Api, ApiObject, Call, NotDone, RequestKind, wait
 from raftmon.setup.topology import Host, Topology
 from raftmon.setup.util.waiting import attempt, eventually
 
-_SEND_S, _CHANGE_S, _CREATE_S, _READ_S, _MOVE_S = 15.0, 10.0, 15.0, 8.0, 1.0
+_SEND_S = 15.0
+_CHANGE_S = 10.0
+_CREATE_S = 15.0
+_READ_S = 8.0
+_MOVE_S = 1.0
 _NEVER_MS = 60_000
 """Records do not expire one by one: a later one could then be there without an earlier one. ``close`` ends all."""
 _PAUSE_S = 0.1
@@ -34,8 +38,11 @@ class KafkaRequests:
     """
 
     def __init__(self, native: Any, host: Host, target: ApiObject) -> None:
-        self._topic, self._kafka, self._kept = target.name, native.module, target.kept
-        self._host, self._hosts = host, target.hosts
+        self._topic = target.name
+        self._kafka = native.module
+        self._kept = target.kept
+        self._host = host
+        self._hosts = target.hosts
         self._producer = native.producer(enable_idempotence=True, linger_ms=0, message_timeout_ms=_NEVER_MS, acks="all")
         self._admin = native.admin()
         self._native = native
@@ -59,26 +66,28 @@ class KafkaRequests:
     def ask_many(self, calls: Sequence[Call]) -> Iterator[Any]:
         """Send several records at once, and yield their offsets; other requests follow one after the other."""
         if calls[0][0] == "send":
-            yield from self._sent(self._producer, [arguments["value"] for _, arguments in calls])
+            yield from self._send_records(self._producer, [arguments["value"] for _, arguments in calls])
             return
         for request, arguments in calls:
             try:
                 yield getattr(self, f"_{request}")(arguments)
             except Exception:
                 if request not in ("elect", "reassign", "move"):
-                    self._happened("late")
+                    self._report_event("late")
                 raise
 
-    def _happened(self, event: str) -> None:
+    def _report_event(self, event: str) -> None:
         """Have the model learn of an event, which also concerns a new topic of this name."""
         self._kept[event] = True
         self._kept.setdefault("happened", []).append(event)
 
-    def _sent(self, producer: Any, values: Sequence[str]) -> Iterator[int | None]:
+    def _send_records(self, producer: Any, values: Sequence[str]) -> Iterator[int | None]:
         """Yield the offsets of records: None if the leader knows only that it has the record already."""
         delivered: list[Any] = []
         for value in values:
-            producer.produce(self._topic, value, value, partition=0, on_delivery=lambda *one: delivered.append(one))
+            producer.produce(
+                self._topic, value, value, partition=0, on_delivery=lambda *report: delivered.append(report)
+            )
         producer.flush(_SEND_S)
         for error, message in delivered:
             if error is not None:
@@ -89,19 +98,21 @@ class KafkaRequests:
 
     def _transaction(self, arguments: Mapping[str, Any]) -> list[int | None]:
         """Return the offsets of the records. Control records follow them, the last ones after the response."""
-        self._happened("marked")
+        self._report_event("marked")
         if self._transactional is None:
             producer = self._native.producer(
                 transactional_id=self._topic, linger_ms=0, transaction_timeout_ms=_OPEN_MS, message_timeout_ms=_OPEN_MS
             )
             producer.init_transactions(_SEND_S)
             self._transactional = producer
+
         producer = self._transactional
         producer.begin_transaction()
-        offsets = list(self._sent(producer, arguments["values"]))
+        offsets = list(self._send_records(producer, arguments["values"]))
         if arguments["group"]:
-            group = self._member().consumer_group_metadata()
+            group = self._get_consumer().consumer_group_metadata()
             producer.send_offsets_to_transaction(self._position(arguments), group, _SEND_S)
+
         if arguments["end"] == "leave":  # the next producer aborts it, or the brokers do
             self._transactional = None
         else:
@@ -110,12 +121,12 @@ class KafkaRequests:
 
     def _commit(self, arguments: Mapping[str, Any]) -> str:
         """Commit an offset for the topic's group, which no consumer has joined."""
-        for place in self._member().commit(offsets=self._position(arguments), asynchronous=False):
-            if place.error is not None:
-                raise RuntimeError(str(place.error))
+        for partition in self._get_consumer().commit(offsets=self._position(arguments), asynchronous=False):
+            if partition.error is not None:
+                raise RuntimeError(str(partition.error))
         return "done"
 
-    def _member(self) -> Any:
+    def _get_consumer(self) -> Any:
         if self._consumer is None:
             self._consumer = self._native.consumer(
                 self._topic, enable_auto_commit=False, session_timeout_ms=round(_CHANGE_S * 1000)
@@ -126,19 +137,20 @@ class KafkaRequests:
         return [self._kafka.TopicPartition(self._topic, 0, arguments["offset"])]
 
     def _retain(self, arguments: Mapping[str, Any]) -> str:
-        kafka, retention_ms = self._kafka.admin, arguments["retention_ms"]
+        kafka = self._kafka.admin
+        retention_ms = arguments["retention_ms"]
         operation = kafka.AlterConfigOpType.DELETE if retention_ms is None else kafka.AlterConfigOpType.SET
         value = None if retention_ms is None else str(retention_ms)
         entry = kafka.ConfigEntry("retention.ms", value, incremental_operation=operation)
-        wanted = kafka.ConfigResource(kafka.ResourceType.TOPIC, self._topic, incremental_configs=[entry])
-        next(iter(self._admin.incremental_alter_configs([wanted]).values())).result(_CHANGE_S)
+        resource = kafka.ConfigResource(kafka.ResourceType.TOPIC, self._topic, incremental_configs=[entry])
+        next(iter(self._admin.incremental_alter_configs([resource]).values())).result(_CHANGE_S)
         return "done"
 
     def _delete_records(self, arguments: Mapping[str, Any]) -> Any:
         """Return the topic's first offset after it, or ``["no", error]`` if there is no such offset."""
-        place = self._kafka.TopicPartition(self._topic, 0, arguments["offset"])
+        partition = self._kafka.TopicPartition(self._topic, 0, arguments["offset"])
         try:
-            return int(self._admin.delete_records([place])[place].result(_CHANGE_S).low_watermark)
+            return int(self._admin.delete_records([partition])[partition].result(_CHANGE_S).low_watermark)
         except self._kafka.KafkaException as error:
             if error.args[0].code() == self._kafka.KafkaError.OFFSET_OUT_OF_RANGE:
                 return ["no", error.args[0].name()]
@@ -146,8 +158,8 @@ class KafkaRequests:
 
     def _elect(self, _arguments: Mapping[str, Any]) -> str:
         """Have the first replica lead again, if it is in sync."""
-        place = self._kafka.TopicPartition(self._topic, 0)
-        self._admin.elect_leaders(self._kafka.ElectionType.PREFERRED, [place]).result(_CHANGE_S)
+        partition = self._kafka.TopicPartition(self._topic, 0)
+        self._admin.elect_leaders(self._kafka.ElectionType.PREFERRED, [partition]).result(_CHANGE_S)
         return "done"
 
     def _reassign(self, arguments: Mapping[str, Any]) -> int:
@@ -163,7 +175,8 @@ class KafkaRequests:
         if self._kept.get("late"):
             raise RuntimeError("an earlier change may still be carried out, on the new topic")
         if self._kept.get("marked"):
-            self._happened("marked")  # the old topic's last control records may get there, too
+            self._report_event("marked")  # the old topic's last control records may get there, too
+
         new = self._kafka.admin.NewTopic(self._topic, 1, replica_assignment=[list(brokers)], config=dict(config))
         deadline = time.monotonic() + _CREATE_S
         while True:
@@ -185,12 +198,13 @@ def _cells(records: Iterable[tuple[int, str]]) -> dict[str, Any]:
     offsets = defaultdict(list)
     for offset, value in records:
         offsets[value].append(offset)
-    return {value: found if len(found) > 1 else found[0] for value, found in offsets.items()}
+    return {value: occurrences if len(occurrences) > 1 else occurrences[0] for value, occurrences in offsets.items()}
 
 
 _ASK_S = 4.0
 _SHORT_MS = 2000
-_GROUP, _SETTINGS = "group", "settings"
+_GROUP = "group"
+_SETTINGS = "settings"
 _TIMERS = {
     "log.retention.check.interval.ms": 500,
     "log.initial.task.delay.ms": 500,
@@ -204,14 +218,14 @@ def _settings(shape: Mapping[str, Any]) -> dict[str, str]:
     return {name.replace("_", "."): str(value) for name, value in shape.items() if value is not None}
 
 
-def _created(shape: Mapping[str, Any]) -> str:
+def _create_line(shape: Mapping[str, Any]) -> str:
     settings = _settings(shape)
     return f"create(s{', **' + repr(settings) if settings else ''})"
 
 
 def _line(request: str, a: Mapping[str, Any], _times: int) -> str | None:
     if request == RECREATE:
-        return f"ADMIN.delete_topics([s])[s].result(); time.sleep(1); {_created(a)}"
+        return f"ADMIN.delete_topics([s])[s].result(); time.sleep(1); {_create_line(a)}"
     return "send(s)" if request == "send" else None
 
 
@@ -220,7 +234,7 @@ SCRIPT = ApiScript(
     "java and the folder of a Kafka release in PATH, and confluent-kafka; it uses the ports 1909x and 1919x of "
     "127.0.0.1",
     _line,
-    _created,
+    _create_line,
     lambda state: len(state["records"]),
     flags=lambda options: options["extra"].split(";"),
 )
@@ -297,21 +311,22 @@ class KafkaDeclaration(Api):
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
         """Return the records and settings of the broker's own replicas, and the offsets of their groups."""
         broker = Broker(host, _ASK_S)
-        own = sorted(broker.in_sync().keys() & set(names))
+        topics = sorted(broker.in_sync().keys() & set(names))
         # A transaction may still be open, and the groups' coordinator may still load their offsets.
         records, offsets = eventually(
-            lambda: (broker.records(own), broker.group_offsets(own)),
+            lambda: (broker.records(topics), broker.group_offsets(topics)),
             f"{host.name} has its records ready",
             _READ_S,
             _PAUSE_S,
             (OSError, ValueError),
         )
-        found = {name: _cells(own_records) for name, own_records in records.items()}
-        for name, settings in broker.settings(found).items():
-            found[name][_SETTINGS] = settings
+
+        contents = {name: _cells(topic_records) for name, topic_records in records.items()}
+        for name, settings in broker.settings(contents).items():
+            contents[name][_SETTINGS] = settings
             if name in offsets:
-                found[name][_GROUP] = offsets[name]
-        return {name: {cell: (value, None) for cell, value in cells.items()} for name, cells in found.items()}
+                contents[name][_GROUP] = offsets[name]
+        return {name: {cell: (value, None) for cell, value in cells.items()} for name, cells in contents.items()}
 
     def begin(self, shape: Mapping[str, Any]) -> dict[str, Any]:
         """Return the state of an empty topic."""
@@ -327,25 +342,26 @@ class KafkaDeclaration(Api):
 
     def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
         """Choose the values of records, and offsets."""
-        a = dict(arguments)
+        filled = dict(arguments)
         if request == "send":
-            a["value"] = f"{number:05}"
+            filled["value"] = f"{number:05}"
         if request == "transaction":
-            a["values"] = [f"{number:05}.{index}" for index in range(a["count"])]
+            filled["values"] = [f"{number:05}.{index}" for index in range(filled["count"])]
         if request in ("transaction", "commit"):
-            a["offset"] = number
+            filled["offset"] = number
         if request == "delete_records":
-            there = [*range(state["deleted"], state["next"]), state["next"]]
-            a["offset"] = {"middle": there[len(there) // 2], "last": there[-2:][0], "end": there[-1]}[a["before"]]
-        return a
+            offsets = [*range(state["deleted"], state["next"]), state["next"]]
+            choices = {"middle": offsets[len(offsets) // 2], "last": offsets[-2:][0], "end": offsets[-1]}
+            filled["offset"] = choices[filled["before"]]
+        return filled
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
         """Apply a request to the state, and return the documented response."""
         if request == "send":
-            state["records"][arguments["value"]] = place = _place(state, response)
-            return ANY if response is None else place
+            state["records"][arguments["value"]] = offset = _assign_offset(state, response)
+            return ANY if response is None else offset
         if request == "transaction":
-            return _transacted(state, arguments, response)
+            return _apply_transaction(state, arguments, response)
         if request == "delete_records" and not isinstance(response, list):  # else there is no such offset
             state["deleted"] = max(state["deleted"], arguments["offset"])
             return ANY if response is None else max(response, arguments["offset"])
@@ -363,34 +379,35 @@ class KafkaDeclaration(Api):
 
     def fading(self, state: dict[str, Any], now_s: float) -> list[str]:
         """Return the records that were deleted, or all if a short retention may have removed them."""
-        return [
-            value
-            for value, offset in state["records"].items()
-            if state["short"] or (state["deleted"] if offset == ANY else offset < state["deleted"])
-        ]
+
+        def may_be_deleted(offset: Any) -> bool:
+            return bool(state["deleted"] if offset == ANY else offset < state["deleted"])
+
+        return [value for value, offset in state["records"].items() if state["short"] or may_be_deleted(offset)]
 
     def shown(self, state: dict[str, Any]) -> dict[str, Any]:
         """Return the offset of each record by its value, that of the group, and the settings."""
         return {**state["records"], **state["group"], _SETTINGS: state["settings"]}
 
 
-def _transacted(state: dict[str, Any], arguments: Mapping[str, Any], response: Any) -> list[Any]:
-    state["exact"] = False
-    places = [_place(state, offset) for offset in response or [None] * arguments["count"]]
+def _apply_transaction(state: dict[str, Any], arguments: Mapping[str, Any], response: Any) -> list[Any]:
+    """Apply a transaction to the state, and return the offsets of its records."""
+    state["exact"] = False  # control records take offsets, too
+    offsets = [_assign_offset(state, offset) for offset in response or [None] * arguments["count"]]
     if arguments["end"] == "commit":
-        state["records"].update(zip(arguments["values"], places, strict=True))
+        state["records"].update(zip(arguments["values"], offsets, strict=True))
         if arguments["group"]:
             state["group"] = {_GROUP: arguments["offset"]}
-    return places
+    return offsets
 
 
-def _place(state: dict[str, Any], offset: int | None) -> Any:
+def _assign_offset(state: dict[str, Any], offset: int | None) -> Any:
     """Return the offset that a new record must have; ``ANY`` if neither the model nor the response has it."""
     if offset is None and not state["exact"]:
         return ANY
-    place: int = state["next"] if offset is None or state["exact"] else max(offset, state["next"])
-    state["next"] = place + 1
-    return place
+    expected: int = state["next"] if offset is None or state["exact"] else max(offset, state["next"])
+    state["next"] = expected + 1
+    return expected
 
 
 API = KafkaDeclaration()

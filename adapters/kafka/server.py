@@ -73,15 +73,18 @@ def kafka_release(folder: Path, name: str, version: str, java: Path, main: str) 
     launcher.chmod(0o755)
     (folder / JAVA).symlink_to(java.parents[1])
     (folder / "log4j2.yaml").write_text(_LOGGING)
+
     libraries = folder / LIBRARIES
     libraries.mkdir()
     for requirement in _WHEELS:
         wheel(libraries, requirement)
+
     with temporary_folder(".build-", folder) as work:
-        data, settings = work / "data", work / "server.properties"
+        data = work / "data"
+        settings = work / "server.properties"
         ports = dict(zip(("broker", "controller"), _free_ports(2), strict=True))
         settings.write_text(_ALONE % {"data": data, **ports})
-        words: list[str | Path] = [
+        format_command: list[str | Path] = [
             "env",
             "MAIN=kafka.tools.StorageTool",
             launcher,
@@ -91,19 +94,20 @@ def kafka_release(folder: Path, name: str, version: str, java: Path, main: str) 
             "-c",
             settings,
         ]
-        step(words, f"make the first metadata of {name} {version}", work)
-        first = folder / FIRST_METADATA
-        shutil.copytree(data, first, ignore=shutil.ignore_patterns("meta.properties", "*.lock"))
+        step(format_command, f"make the first metadata of {name} {version}", work)
+        template = folder / FIRST_METADATA
+        shutil.copytree(data, template, ignore=shutil.ignore_patterns("meta.properties", "*.lock"))
+
         announce(f"starting {name} {version} once, so that it starts faster later")
         _archive_classes(launcher, settings, work / "log")
 
 
 def _free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as held:
-        sockets = [held.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [one.getsockname()[1] for one in sockets]
+    with contextlib.ExitStack() as stack:
+        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
+        for listener in sockets:
+            listener.bind(("127.0.0.1", 0))
+        return [listener.getsockname()[1] for listener in sockets]
 
 
 def _archive_classes(launcher: Path, settings: Path, log: Path) -> None:
@@ -113,6 +117,7 @@ def _archive_classes(launcher: Path, settings: Path, log: Path) -> None:
         server = subprocess.Popen(
             [launcher, settings], env=environment, stdout=out, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL
         )
+
     try:
         deadline = time.monotonic() + _LONGEST_START_S
         while _STARTED not in log.read_bytes() and server.poll() is None and time.monotonic() < deadline:
@@ -125,6 +130,9 @@ def _archive_classes(launcher: Path, settings: Path, log: Path) -> None:
         if server.poll() is None:
             server.kill()
             server.wait()
+
     if _STARTED not in log.read_bytes():
-        words = log.read_bytes().decode(errors="replace").strip().splitlines()[-1:]
-        raise RaftmonError(f"the server that was fetched does not start: {' '.join(words)[:400] or 'it said nothing'}")
+        last_line = log.read_bytes().decode(errors="replace").strip().splitlines()[-1:]
+        raise RaftmonError(
+            f"the server that was fetched does not start: {' '.join(last_line)[:400] or 'it said nothing'}"
+        )

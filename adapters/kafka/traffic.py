@@ -30,10 +30,16 @@ from raftmon.driver.histories.byte_text import text
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
-_PRODUCE, _FETCH, _METADATA, _DELETE_TOPICS = 0, 1, 3, 20
+_PRODUCE = 0
+_FETCH = 1
+_METADATA = 3
+_DELETE_TOPICS = 20
 _NO_ID = bytes(16)
 _LOOPBACK = ("127.0.0.1", "[::1]")
-_HEAD = 14  # of a request, up to the client's name
+_HEADER_BYTES = 14  # of a request, up to the client's name
+_COMPRESSION_BITS = 7  # of a batch's attributes
+_CLIENT_NAME_OFFSET = 10  # in a request without its size
+_REPLICA_STATE_TAG = 1  # of a Fetch
 _LARGEST = 1 << 27
 
 
@@ -88,7 +94,7 @@ class _Batches(NamedTuple):
     unread: int
 
 
-_UNPACK: dict[int, Callable[[bytes], bytes]] = {
+_DECOMPRESSORS: dict[int, Callable[[bytes], bytes]] = {
     1: lambda data: zlib.decompressobj(31).decompress(data, _LARGEST),
     3: lz4.frame.decompress,
     4: lambda data: zstandard.ZstdDecompressor().decompressobj().decompress(data),
@@ -98,26 +104,28 @@ _UNPACK: dict[int, Callable[[bytes], bytes]] = {
 
 def read_batches(data: bytes) -> _Batches:
     """Read record batches of version 2. An incomplete last one is left out."""
-    found: list[Record] = []
+    records: list[Record] = []
     next_offset = unread = 0
     for batch in batches(data):
         next_offset = batch.end
-        packing = batch.attributes & 7
+        compression = batch.attributes & _COMPRESSION_BITS
         if batch.attributes & CONTROL:
             continue
-        if packing and packing not in _UNPACK:
+        if compression and compression not in _DECOMPRESSORS:
             unread += batch.records
             continue
+
         body = batch.raw[BATCH_HEAD:]
-        reader = Reader(_UNPACK[packing](body) if packing else body)
-        found += (Record(offset, text(key), text(value)) for offset, key, value in records_in(reader, batch))
-    return _Batches(found, next_offset, unread)
+        reader = Reader(_DECOMPRESSORS[compression](body) if compression else body)
+        records += (Record(offset, text(key), text(value)) for offset, key, value in records_in(reader, batch))
+    return _Batches(records, next_offset, unread)
 
 
 class KafkaConversation(SizedConversation):
     """One producer or consumer, or both. Requests and responses have numbers, so only missing ones are lost."""
 
-    name, max_message = "kafka", _LARGEST
+    name = "kafka"
+    max_message = _LARGEST
 
     def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(capture, client, server, joined=joined)
@@ -129,71 +137,77 @@ class KafkaConversation(SizedConversation):
     @staticmethod
     def recognises(payload: bytes, *, from_start: bool) -> bool:
         """See ``Conversation``. The first packet must have a complete header with a client's name."""
-        if len(payload) < _HEAD or not begins_request(payload[:_HEAD]):
+        if len(payload) < _HEADER_BYTES or not begins_request(payload[:_HEADER_BYTES]):
             return False
-        size, api, _version, _number, name = struct.unpack_from(">ihhih", payload)
-        client = payload[_HEAD : _HEAD + name]
+        size, api, _version, _number, name_size = struct.unpack_from(">ihhih", payload)
+        client_name = payload[_HEADER_BYTES : _HEADER_BYTES + name_size]
         return (
             (from_start or api in COMMANDS)
-            and len(client) == name
-            and client.isascii()
-            and client.decode().isprintable()
+            and len(client_name) == name_size
+            and client_name.isascii()
+            and client_name.decode().isprintable()
             and (size + 4 == len(payload) or api in COMMANDS)
         )
 
     def resumes(self, side: int, payload: bytes) -> bool:
         if side == CLIENT:
-            return len(payload) >= _HEAD and begins_request(payload[:_HEAD])
+            return len(payload) >= _HEADER_BYTES and begins_request(payload[:_HEADER_BYTES])
         return len(payload) >= 8 and int.from_bytes(payload[4:8], "big") in self._waiting
 
     def take(self, side: int, message: Any, first: Any, last: Any) -> None:
         if side == CLIENT:
-            self._request(message, self.capture.time_ns(last))
+            self._read_request(message, self.capture.time_ns(last))
         else:
-            number = int.from_bytes(message[:4], "big")
-            if number in self._waiting:
-                self._response(self._answered(number), message, self.capture.time_ns(first))
+            correlation_id = int.from_bytes(message[:4], "big")
+            if correlation_id in self._waiting:
+                self._read_response(self._pop_request(correlation_id), message, self.capture.time_ns(first))
 
     def close(self) -> None:
         while self._waiting:
             self.unanswered()
-            self._unacknowledged(self._answered(next(iter(self._waiting))))
+            self._record_unacknowledged(self._pop_request(next(iter(self._waiting))))
 
-    def _answered(self, number: int) -> _Request:
-        request = self._waiting.pop(number)
+    def _pop_request(self, correlation_id: int) -> _Request:
+        request = self._waiting.pop(correlation_id)
         self.capture.buffers.used -= request.size
         return request
 
-    def _request(self, data: bytes, call_ns: int) -> None:
-        api, version, number, size = struct.unpack_from(">hhih", data)
-        command = COMMANDS.get(api)
+    def _read_request(self, data: bytes, call_ns: int) -> None:
+        api, version, correlation_id, name_size = struct.unpack_from(">hhih", data)
+        body_offset = _CLIENT_NAME_OFFSET + max(0, name_size)
         if api == _DELETE_TOPICS:
-            self._delete(version, data, 10 + max(0, size), call_ns)
-        elif command is not None:
-            if not _OLDEST.get(api, 0) <= version <= command.newest:
-                raise Malformed(f"version {version} of request {api} is not known")
-            reader = Reader(data, 10 + max(0, size), compact=version >= command.compact)
-            reader.tags()
-            request = _Request(
-                api, version, reader.read(command.request, version) if command.request else {}, call_ns, len(data)
-            )
-            if api == _PRODUCE and not request.content["acks"]:  # there will be no response
-                self._unacknowledged(request)
-                return
-            self._waiting[number] = request
-            buffers = self.capture.buffers
-            buffers.used += request.size
-            while buffers.used > buffers.limit and self._waiting:
-                self._unacknowledged(self._answered(next(iter(self._waiting))))
+            self._record_deletion(version, data, body_offset, call_ns)
+            return
 
-    def _delete(self, version: int, data: bytes, place: int, call_ns: int) -> None:
+        command = COMMANDS.get(api)
+        if command is None:
+            return
+        if not _OLDEST.get(api, 0) <= version <= command.newest:
+            raise Malformed(f"version {version} of request {api} is not known")
+
+        reader = Reader(data, body_offset, compact=version >= command.compact)
+        reader.tags()
+        content = reader.read(command.request, version) if command.request else {}
+        request = _Request(api, version, content, call_ns, len(data))
+        if api == _PRODUCE and not content["acks"]:  # there will be no response
+            self._record_unacknowledged(request)
+            return
+
+        self._waiting[correlation_id] = request
+        buffers = self.capture.buffers
+        buffers.used += request.size
+        while buffers.used > buffers.limit and self._waiting:
+            oldest_id = next(iter(self._waiting))
+            self._record_unacknowledged(self._pop_request(oldest_id))
+
+    def _record_deletion(self, version: int, data: bytes, offset: int, call_ns: int) -> None:
         """Note which topics are deleted, or that it may be any."""
         command = COMMANDS[_DELETE_TOPICS]
         if version > command.newest:
             self._logs.delete("", call_ns)
             return
         try:
-            reader = Reader(data, place, compact=version >= command.compact)
+            reader = Reader(data, offset, compact=version >= command.compact)
             reader.tags()
             content = reader.read(command.request, version)
             for topic in content.get("names") or content["topics"]:
@@ -202,7 +216,7 @@ class KafkaConversation(SizedConversation):
         except (ValueError, struct.error, IndexError, KeyError):
             self._logs.delete("", call_ns)
 
-    def _response(self, request: _Request, data: bytes, end_ns: int) -> None:
+    def _read_response(self, request: _Request, data: bytes, end_ns: int) -> None:
         command = COMMANDS[request.api]
         reader = Reader(data, 4, compact=request.version >= command.compact)
         reader.tags()
@@ -210,9 +224,9 @@ class KafkaConversation(SizedConversation):
         if request.api == _METADATA:
             self._learn_cluster(content)
         elif request.api == _PRODUCE:
-            self._produced(request, content, end_ns)
+            self._record_produce(request, content, end_ns)
         else:
-            self._fetched(request, content, end_ns)
+            self._record_fetch(request, content, end_ns)
 
     def _learn_cluster(self, metadata: dict[str, Any]) -> None:
         """Note the brokers and the topics' ids of a Metadata response."""
@@ -231,7 +245,7 @@ class KafkaConversation(SizedConversation):
                 self._logs.topic_names[TOPIC_ID + topic["id"].hex()] = topic["topic"].decode()
                 self._cluster_by_id[topic["id"]] = cluster
 
-    def _parts(self, content: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
+    def _partitions_of(self, content: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
         """Yield the partitions of a message, each with the name of its log."""
         for topic in content.get("topics", ()):
             name = topic["topic"].decode() if "topic" in topic else TOPIC_ID + topic["id"].hex()
@@ -240,38 +254,40 @@ class KafkaConversation(SizedConversation):
             for part in topic["parts"]:
                 yield f"{name}-{part['part']}", part
 
-    def _sent(self, request: _Request) -> Iterator[tuple[str, list[Record]]]:
-        for log, part in self._parts(request.content):
+    def _records_of(self, request: _Request) -> Iterator[tuple[str, list[Record]]]:
+        for log, part in self._partitions_of(request.content):
             batches = read_batches(part["records"])
             self._logs.unread += batches.unread
             yield log, batches.records
 
-    def _unacknowledged(self, request: _Request) -> None:
+    def _record_unacknowledged(self, request: _Request) -> None:
         if request.api == _PRODUCE:
-            for log, records in self._sent(request):
+            for log, records in self._records_of(request):
                 self._logs.sent(self.client, log, records, request.call_ns)
 
-    def _produced(self, request: _Request, content: dict[str, Any], end_ns: int) -> None:
-        results = dict(self._parts(content))
-        for log, records in self._sent(request):
+    def _record_produce(self, request: _Request, content: dict[str, Any], end_ns: int) -> None:
+        results = dict(self._partitions_of(content))
+        for log, records in self._records_of(request):
             result = results.get(log)
             # Only ``acks=all`` promises that a record stays. After an error, it may be there all the same.
             if result is None or result["error"] or result["offset"] < 0 or request.content["acks"] != -1:
                 self._logs.sent(self.client, log, records, request.call_ns)
             else:
-                placed = [one._replace(offset=result["offset"] + number) for number, one in enumerate(records)]
+                placed = [record._replace(offset=result["offset"] + index) for index, record in enumerate(records)]
                 self._logs.sent(self.client, log, placed, request.call_ns, end_ns)
 
-    def _fetched(self, request: _Request, content: dict[str, Any], end_ns: int) -> None:
-        if request.content.get("replica", -1) >= 0 or 1 in request.content["tags"]:
+    def _record_fetch(self, request: _Request, content: dict[str, Any], end_ns: int) -> None:
+        if request.content.get("replica", -1) >= 0 or _REPLICA_STATE_TAG in request.content["tags"]:
             return  # another broker, which also gets records that are not committed
-        self._offsets.update((log, part["offset"]) for log, part in self._parts(request.content))
-        for log, part in self._parts(content):
+
+        self._offsets.update((log, part["offset"]) for log, part in self._partitions_of(request.content))
+        for log, part in self._partitions_of(content):
             batches = read_batches(part["records"])
             self._logs.unread += batches.unread
             if part["error"] or not batches.next_offset:
                 continue
+
             begin = self._offsets.get(log)
-            records = [one for one in batches.records if begin is None or one.offset >= begin]
-            known = None if batches.unread else begin
-            self._logs.polled(self.client, log, records, known, batches.next_offset, request.call_ns, end_ns)
+            records = [record for record in batches.records if begin is None or record.offset >= begin]
+            complete_from = None if batches.unread else begin
+            self._logs.polled(self.client, log, records, complete_from, batches.next_offset, request.call_ns, end_ns)

@@ -50,28 +50,29 @@ class MemoryRegister:
         self._lock = threading.Lock()
         self._versions: dict[str, deque[Version]] = {}
 
-    def _of(self, key: str) -> deque[Version]:
+    def _versions_of(self, key: str) -> deque[Version]:
         return self._versions.setdefault(key, deque([Version(None, 0, 0)], maxlen=KEPT))
 
     def read(self, key: str) -> Any:
         """Return the current value of the key."""
         with self._lock:
-            return self._of(key)[-1].value
+            return self._versions_of(key)[-1].value
 
     def write(self, key: str, value: Any, called_ns: int) -> Version:
         """Set the key, and return the new version."""
         with self._lock:
-            self._of(key).append(Version(value, called_ns))
-            return self._of(key)[-1]
+            self._versions_of(key).append(Version(value, called_ns))
+            return self._versions_of(key)[-1]
 
     def cas(self, key: str, expected: Any, new: Any, called_ns: int) -> tuple[Version | None, Any]:
         """Set the key if its value is ``expected``. Return the new version or None, and the previous value."""
         with self._lock:
-            versions = self._of(key)
+            versions = self._versions_of(key)
             seen = versions[-1].value
-            if seen == expected:
-                versions.append(Version(new, called_ns))
-            return (versions[-1] if seen == expected else None), seen
+            if seen != expected:
+                return None, seen
+            versions.append(Version(new, called_ns))
+            return versions[-1], seen
 
     def stale(self, key: str, before_ns: int) -> Version | None:
         """Return the newest version that was certainly replaced before ``before_ns``, or None.
@@ -80,7 +81,7 @@ class MemoryRegister:
         this one's response, and had its own response before ``before_ns``.
         """
         with self._lock:
-            versions = self._of(key)
+            versions = self._versions_of(key)
             for older in range(len(versions) - 2, -1, -1):
                 ended_ns = versions[older].answered_ns
                 for newer in range(older + 1, len(versions)):
@@ -104,7 +105,9 @@ class Liar:
     """Decides when to lie, and logs its lies as JSON: time_ns, lie, process, key, value. Thread-safe."""
 
     def __init__(self, lies: Iterable[str], probability: float, random: Random) -> None:
-        self._lies, self._probability, self._random = frozenset(lies), probability, random
+        self._lies = frozenset(lies)
+        self._probability = probability
+        self._random = random
         self._lock = threading.Lock()
         self._phantoms = 0
         self._descriptor = -1
@@ -157,9 +160,11 @@ class MemoryAdapter:
         seed = given.text("lie_seed", "0")
         log = given.text("lies_log", None)
         given.done()
+
         for lie in lies:
             if lie not in LIES:
                 raise InputError(f"the system memory knows no lie {lie!r}; it knows {', '.join(LIES)}")
+
         self._latency_s = float(latency_ms or 0) / 1e3
         self._seed = seed
         self._register = MemoryRegister()
@@ -209,6 +214,7 @@ class MemoryClient:
         called_ns = time.monotonic_ns()
         self._wait()
         value = self._register.read(key)
+
         if self._liar.wants("stale-read"):
             stale = self._register.stale(key, called_ns - MARGIN_NS)
             if stale is not None:
@@ -217,6 +223,7 @@ class MemoryClient:
         elif self._liar.wants("phantom-read"):
             value = self._liar.phantom()
             self._liar.log("phantom-read", self.process, key, value)
+
         self._wait()
         return value
 
@@ -230,12 +237,14 @@ class MemoryClient:
             return
         if self._liar.wants("timeout-lost"):
             raise Indefinite("timed out (it did not happen)")
+
         version = self._register.write(key, value, called_ns)
         if self._liar.wants("timeout-applied"):
             raise Indefinite("timed out (it did happen)")
         if self._liar.wants("false-fail"):
             self._liar.log("false-fail", self.process, key, value)
             raise Definite("refused (it did happen)")
+
         self._wait()
         version.answered_ns = time.monotonic_ns()
 
@@ -245,12 +254,14 @@ class MemoryClient:
         self._wait()
         if self._liar.wants("timeout-lost"):
             raise Indefinite("timed out (it did not happen)")
+
         version, seen = self._register.cas(key, expected, new, called_ns)
         if version is None and self._liar.wants("dirty-cas"):
             version = self._register.write(key, new, called_ns)
             self._liar.log("dirty-cas", self.process, key, [expected, new], found=seen)
         elif version is not None and self._liar.wants("timeout-applied"):
             raise Indefinite("timed out (it did happen)")
+
         self._wait()
         if version is None:
             raise Definite(f"{key} was {seen!r}, not {expected!r}", seen=seen, has_seen=True)
