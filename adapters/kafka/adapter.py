@@ -456,12 +456,11 @@ def _quorum(through: Host, timeout_s: float) -> Quorum:
 
 
 def _format_storage(data: Path, release: Path, number: int, joins: bool, *, further: bool) -> None:
-    """What ``kafka-storage format`` does, without the seconds that a Java machine takes for it: put the cluster's first
-    metadata, and who this node is, into ``data``, unless it was done before.
+    """Format a log directory as ``kafka-storage format`` does, without starting a JVM. A formatted one is left alone.
 
-    A node that ``joins`` has another directory than any before it, by which the voters know it from its predecessor.
-    ``release`` is the folder of the release, which made those metadata when it was installed. Raises InputError where
-    that has none. A ``further`` log directory gets no metadata.
+    The initial metadata are copied from the folder ``release``, unless this is a ``further`` directory of the node.
+    A node that ``joins`` gets a random directory id, by which the voters distinguish it from its predecessor.
+    Raises InputError if the release has no initial metadata.
     """
     if (data / "meta.properties").exists():
         return

@@ -29,11 +29,14 @@ _T = TypeVar("_T")
 PEER_PORT = 6222
 MONITOR_PORT = 8222
 _MOST_REPLICAS = 5
-_ASK_AGAIN_S, _PAUSE_S, _DROPPED_S, _CHANGES_S = 0.1, 0.05, 1.0, 2.0
+_ASK_AGAIN_S = 0.1
+_PAUSE_S = 0.05
+_DROPPED_S = 1.0
+_CHANGES_S = 2.0
 _TOO_PRECISE = re.compile(r"(\.\d{1,6})\d*")  # nanoseconds, which Python does not read
 _AT_LEAST_ONCE = dict.fromkeys(("deliveries", "delivery-order"), "total-queue")
 """A consumer whose leader changes may deliver a message again, out of order and without a mark."""
-_FIRST = ("q0", "k0")
+_FIRST_STREAMS = ("q0", "k0")
 """The first queue and the first log of a workload."""
 _SYNC = re.compile(r"always|\d+(ms|s|m|h)")
 
@@ -64,6 +67,7 @@ class NatsAdapter:
                 f"the nats option sync_interval is {self._sync_interval!r}: give always, or a time such as 10s"
             )
         given.done()
+
         self.raft_traits = RaftTraits(
             election_timeout_s=(4.0, 9.0),
             check_quorum=True,
@@ -76,7 +80,7 @@ class NatsAdapter:
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """The server's configuration goes to ``nats.conf`` in its folder; peers are routes to presented addresses."""
-        found = program(self._server, "nats-server", self.name)
+        binary = program(self._server, "nats-server", self.name)
         data = folder / "data"
         # JetStream takes the number of routes for the size of its first Raft group. An even cluster must name itself
         # too, or half of it would be a majority; an odd one's majority is the same, without a route to itself.
@@ -98,8 +102,9 @@ class NatsAdapter:
                 "no_advertise": True,
                 "routes": [f"nats-route://{peer.presented}:{PEER_PORT}" for peer in peers],
             }
+
         path = configured(folder, "nats.conf", config)  # its format takes JSON
-        return NodeCommand((found, "--config", path, *self._flags), data)
+        return NodeCommand((binary, "--config", path, *self._flags), data)
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
         """See ``Adapter``. The bucket must be readable through the node. The first node that is asked creates it."""
@@ -120,40 +125,43 @@ class NatsAdapter:
         return native(f"nats://{node.address}:{CLIENT_PORT}", timeout_s)
 
     def log_files(self, data: Path) -> list[Path]:
-        """The blocks of the Raft log of the bucket's stream; ``WriteAheadLog``."""
+        """See ``WriteAheadLog``. The files are the blocks of the streams' Raft logs."""
         blocks = (data / "jetstream" / "$SYS" / "_js_").glob("S-*/msgs/*.blk")
         return sorted(blocks, key=lambda block: int(block.stem) if block.stem.isdigit() else 0)
 
     def leadership(self, node: Host, timeout_s: float) -> Leadership | None:
         """See ``Leader``. This is the leader of the first queue or log, else of the bucket. There is no term (0)."""
-        status = http_json(_monitor(node), "/jsz?accounts=true&streams=true", timeout_s)
+        status = http_json(_monitoring_address(node), "/jsz?accounts=true&streams=true", timeout_s)
         if status is None:
             return None
-        streams = [one for account in status.get("account_details", []) for one in account.get("stream_detail", [])]
-        leaders = {one.get("name"): one.get("cluster", {}).get("leader") for one in streams}
-        first = next((name for name in _FIRST if name in leaders), None)
-        found = [leaders[first]] if first else leaders.values()
-        return Leadership(node.name in found, 0)
+
+        streams = [
+            stream for account in status.get("account_details", []) for stream in account.get("stream_detail", [])
+        ]
+        leaders = {stream.get("name"): stream.get("cluster", {}).get("leader") for stream in streams}
+        workload_stream = next((name for name in _FIRST_STREAMS if name in leaders), None)
+        relevant_leaders = [leaders[workload_stream]] if workload_stream else leaders.values()
+        return Leadership(node.name in relevant_leaders, 0)
 
     def node_time(self, node: Host, timeout_s: float) -> float | None:
-        """``now`` of its monitoring endpoint ``/varz``; ``NodeClock``."""
-        status = http_json(_monitor(node), "/varz", timeout_s)
+        """See ``NodeClock``. The time is ``now`` of the monitoring endpoint ``/varz``."""
+        status = http_json(_monitoring_address(node), "/varz", timeout_s)
         if status is None or "now" not in status:
             return None
         return datetime.fromisoformat(_TOO_PRECISE.sub(r"\1", status["now"])).timestamp()
 
     def move_leader(self, leader: Host, to: Host, timeout_s: float) -> str:
         """See ``MoveLeader``. The stream's leader steps down, and JetStream elects the next one."""
-        before = _awaited(leader, _leader, timeout_s)
-        with _asked(leader, timeout_s) as ask:
+        old_leader = _poll_stream(leader, _get_leader, timeout_s)
+        with _open_stream_api(leader, timeout_s) as ask:
             ask("LEADER.STEPDOWN")
-        now = _awaited(leader, _leader, timeout_s)
-        return f"{before or leader.name} stepped down as leader of the stream; {now or 'no server'} leads"
+        new_leader = _poll_stream(leader, _get_leader, timeout_s)
+        return f"{old_leader or leader.name} stepped down as leader of the stream; {new_leader or 'no server'} leads"
 
     def members(self, through: Host, timeout_s: float) -> dict[str, str]:
         """See ``Members``. The members are the servers that hold the bucket's stream."""
-        with _asked(through, timeout_s) as ask:
-            return {name: name for name in _peers(ask)}
+        with _open_stream_api(through, timeout_s) as ask:
+            return {name: name for name in _list_peers(ask)}
 
     def add_member(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Members``. The stream gets one replica more, on a server that holds none. JetStream chooses which.
@@ -161,15 +169,16 @@ class NatsAdapter:
         A stream that lost a peer still has the previous number of replicas in its configuration, which is lowered
         first. Its leader may not know all others yet, so it is lowered by one at most, or peers would be removed.
         """
-        with _asked(through, timeout_s) as ask:
+        with _open_stream_api(through, timeout_s) as ask:
             info = ask("INFO")
-            config, cluster = info["config"], info.get("cluster") or {}
-            held = max(1 + len(cluster.get("replicas") or ()), config["num_replicas"] - 1)
-            for replicas in (held, held + 1):
+            config = info["config"]
+            cluster = info.get("cluster") or {}
+            current_replicas = max(1 + len(cluster.get("replicas") or ()), config["num_replicas"] - 1)
+            for replicas in (current_replicas, current_replicas + 1):
                 if config["num_replicas"] != replicas:
                     config["num_replicas"] = replicas
                     ask("UPDATE", config)
-        _awaited(through, lambda ask: len(_peers(ask)) > held, _CHANGES_S)
+        _poll_stream(through, lambda ask: len(_list_peers(ask)) > current_replicas, _CHANGES_S)
 
     def remove_member(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Members``. The server leaves the stream's Raft group, and JetStream replaces it if it has another one.
@@ -177,46 +186,46 @@ class NatsAdapter:
         If it has none, it answers with an error (10075, peer remap failed). nats-server 2.9 removes the server all the
         same. Newer releases do so only after the stream has one replica less.
         """
-        with _asked(through, timeout_s) as ask:
+        with _open_stream_api(through, timeout_s) as ask:
 
-            def gone() -> bool:
-                return bool(_awaited(through, lambda ask: node.name not in _peers(ask), _CHANGES_S))
+            def has_left() -> bool:
+                return bool(_poll_stream(through, lambda ask: node.name not in _list_peers(ask), _CHANGES_S))
 
             try:
                 ask("PEER.REMOVE", {"peer": node.name})
             except Definite:
-                if gone():
+                if has_left():
                     return
                 config = ask("INFO")["config"]
                 ask("UPDATE", {**config, "num_replicas": config["num_replicas"] - 1})
-                if not gone():
+                if not has_left():
                     ask("PEER.REMOVE", {"peer": node.name})
-                    if not gone():
+                    if not has_left():
                         raise
 
 
 @contextlib.contextmanager
-def _asked(through: Host, timeout_s: float) -> Iterator[Callable[..., dict[str, Any]]]:
+def _open_stream_api(through: Host, timeout_s: float) -> Iterator[Callable[..., dict[str, Any]]]:
     """Yield ``ask(request, body=None)``, for requests about the bucket's stream. See ``NatsClient.api``."""
     with contextlib.closing(NatsClient(through, timeout_s)) as client:
         yield lambda request, body=None: client.api(f"STREAM.{request}.{STREAM}", body, read=request == "INFO")
 
 
-def _awaited(through: Host, read: Callable[[Callable[..., dict[str, Any]]], _T], timeout_s: float) -> _T | None:
+def _poll_stream(through: Host, read: Callable[[Callable[..., dict[str, Any]]], _T], timeout_s: float) -> _T | None:
     """Return the first true result of ``read(ask)``. A stream drops or refuses requests while it elects a leader."""
-    with _asked(through, _DROPPED_S) as ask:
+    with _open_stream_api(through, _DROPPED_S) as ask:
         return until(lambda: attempt(lambda: read(ask), not_yet=(Definite,))[0], timeout_s, _PAUSE_S)
 
 
-def _peers(ask: Callable[..., dict[str, Any]]) -> list[str]:
+def _list_peers(ask: Callable[..., dict[str, Any]]) -> list[str]:
     cluster = ask("INFO").get("cluster") or {}
     leader = [cluster["leader"]] if cluster.get("leader") else []
-    return leader + [one["name"] for one in cluster.get("replicas") or ()]
+    return leader + [replica["name"] for replica in cluster.get("replicas") or ()]
 
 
-def _leader(ask: Callable[..., dict[str, Any]]) -> str:
+def _get_leader(ask: Callable[..., dict[str, Any]]) -> str:
     return (ask("INFO").get("cluster") or {}).get("leader") or ""
 
 
-def _monitor(node: Host) -> str:
+def _monitoring_address(node: Host) -> str:
     return f"{node.address}:{MONITOR_PORT}"

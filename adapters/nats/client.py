@@ -30,8 +30,8 @@ STREAM = f"KV_{BUCKET}"
 _CONSUMER = "takers"
 _ACK_WAIT_NS = 2_000_000_000
 """After this time a message that was not acknowledged is delivered again."""
-_LOOK_AGAIN_S = 0.05
-_AT_ONCE = 50  # records per poll
+_POLL_S = 0.05
+_POLL_BATCH = 50  # records per poll
 _BUCKET = {
     "name": STREAM,
     "subjects": [f"$KV.{BUCKET}.>"],
@@ -61,36 +61,39 @@ class NatsClient:
     def __init__(self, host: Host, timeout_s: float) -> None:
         self.revision = 0
         self._declared: set[str] = set()
-        self._next: dict[str, int] = {}
-        self._own: dict[str, int] = {}
-        self._host, self._timeout_s = host, timeout_s
-        self._wire: NatsConnection | None = None
+        self._next_sequence: dict[str, int] = {}
+        self._last_sent_sequence: dict[str, int] = {}
+        self._host = host
+        self._timeout_s = timeout_s
+        self._connection: NatsConnection | None = None
 
-    def _connected(self) -> NatsConnection:
-        if self._wire is not None and self._wire.ended():
+    def _ensure_connection(self) -> NatsConnection:
+        if self._connection is not None and self._connection.ended():
             self.close()
-        if self._wire is None:
+        if self._connection is None:
             try:
-                self._wire = NatsConnection(self._host, self._timeout_s)
+                self._connection = NatsConnection(self._host, self._timeout_s)
             except OSError as error:
                 raise Definite(f"no connection to {self._host.name}, nothing was sent: {error}") from error
-        return self._wire
+        return self._connection
 
     def _ask(
         self, subject: str, body: bytes = b"", headers: Mapping[str, Any] | None = None, *, read: bool = False
     ) -> dict[str, Any]:
         """Send a request once, and return its response. It is empty if there is no such message."""
-        wire = self._connected()
+        connection = self._ensure_connection()
         try:
-            (message,) = wire.responses([wire.send(subject, body, headers)])
+            (message,) = connection.responses([connection.send(subject, body, headers)])
         except (OSError, ValueError) as error:
             self.close()
             raise (Definite if read else Indefinite)(f"{type(error).__name__}: {error}") from error
+
         reply: dict[str, Any] = {} if message.untaken else orjson.loads(message.body)
         refusal = {"err_code": "NO_RESPONDERS"} if message.untaken else reply.get("error")
         if refusal and refusal.get("err_code") != NO_MESSAGE:
-            code, why = str(refusal.get("err_code")), str(refusal.get("description", subject))
-            raise_outcome(OUTCOMES, code, why, read=read or subject.startswith("$JS.API"), cause=OSError(code))
+            code = str(refusal.get("err_code"))
+            reason = str(refusal.get("description", subject))
+            raise_outcome(OUTCOMES, code, reason, read=read or subject.startswith("$JS.API"), cause=OSError(code))
         return {} if refusal else reply
 
     def api(self, request: str, body: Any = None, *, read: bool = True) -> dict[str, Any]:
@@ -133,49 +136,60 @@ class NatsClient:
         """See ``Queues``. Raises Definite if no message is free in time, and Indefinite if a pull gets no response."""
         if at_most_once:
             raise Definite("a work queue of JetStream needs acknowledgements: leave out --workload-option ack=auto")
+
         self._declare(queue, "workqueue")
         deadline = time.monotonic() + self._timeout_s
         while time.monotonic() < deadline:
-            wire = self._connected()
+            connection = self._ensure_connection()
             try:
-                message = next(wire.pull(queue, _CONSUMER, 1, time.monotonic() + self._timeout_s), None)
+                message = next(connection.pull(queue, _CONSUMER, 1, time.monotonic() + self._timeout_s), None)
             except (OSError, ValueError) as error:
                 self.close()
                 raise Indefinite(f"{type(error).__name__}: {error}") from error
+
             if message is not None and message.reply is not None:
                 try:
-                    list(wire.responses([wire.send(message.reply, b"+ACK")], self._timeout_s / 2))
+                    list(connection.responses([connection.send(message.reply, b"+ACK")], self._timeout_s / 2))
                 except (OSError, ValueError):
                     self.close()  # the message is delivered again, and says so
-                return Taken(orjson.loads(message.body), delivery(message.reply)[0] > 1)
+                delivery_count, _ = delivery(message.reply)
+                return Taken(orjson.loads(message.body), delivery_count > 1)
+
             if self.api(f"STREAM.INFO.{queue}")["state"]["messages"] == 0:
                 return None
-            time.sleep(_LOOK_AGAIN_S)  # another client has not acknowledged the last ones
+            time.sleep(_POLL_S)  # another client has not acknowledged the last ones
         raise Definite(f"no message of {queue} became free in time")
 
     def send(self, log: str, value: Any) -> int:
-        self._own[log] = self._publish(log, value, "limits")
-        return self._own[log] - 1
+        self._last_sent_sequence[log] = self._publish(log, value, "limits")
+        return self._last_sent_sequence[log] - 1
 
     def poll(self, log: str) -> list[tuple[int, Any]]:
         """See ``Logs``. The records are those that the stream's leader has."""
         self._declare(log, "limits")
-        first = self._next.get(log, 1)
+        first = self._next_sequence.get(log, 1)
         last = self.api(f"STREAM.INFO.{log}")["state"]["last_seq"]
-        wanted = range(first, min(first + _AT_ONCE, last + 1))
+        # Sequences count from 1, and offsets from 0.
+        sequences = range(first, min(first + _POLL_BATCH, last + 1))
         try:
-            records = [(one["seq"] - 1, _value(one)) for one in stored_messages(self._connected(), log, wanted)]
+            records = [
+                (message["seq"] - 1, _value(message))
+                for message in stored_messages(self._ensure_connection(), log, sequences)
+            ]
         except (OSError, ValueError, LookupError, RuntimeError) as error:
             self.close()
             raise Definite(f"{type(error).__name__}: {error}") from error
-        if not records and last < self._own.get(log, 0):
-            raise Definite(f"{log} ends at {last - 1}, before this client's own record {self._own[log] - 1}")
+
+        if not records and last < self._last_sent_sequence.get(log, 0):
+            raise Definite(
+                f"{log} ends at {last - 1}, before this client's own record {self._last_sent_sequence[log] - 1}"
+            )
         if records:
-            self._next[log] = records[-1][0] + 2
+            self._next_sequence[log] = records[-1][0] + 2
         return records
 
     def seek(self, log: str, offset: int) -> None:
-        self._next[log] = offset + 1
+        self._next_sequence[log] = offset + 1
 
     def _publish(self, name: str, value: Any, retention: str) -> int:
         self._declare(name, retention)
@@ -185,6 +199,7 @@ class NatsClient:
         """Create the stream, and the consumer of a queue, unless they exist. Raises Definite: nothing else was done."""
         if name in self._declared:
             return
+
         replicas = self.api(f"STREAM.INFO.{STREAM}")["config"]["num_replicas"]
         stream = {"name": name, "subjects": [f"raftmon.{name}"], "retention": retention, "num_replicas": replicas}
         self.api(f"STREAM.CREATE.{name}", stream)
@@ -194,9 +209,9 @@ class NatsClient:
         self._declared.add(name)
 
     def close(self) -> None:
-        if self._wire is not None:
-            self._wire.close()
-            self._wire = None
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
 
 
 def _value(message: Mapping[str, Any]) -> Any:
@@ -211,13 +226,13 @@ def _loop() -> asyncio.AbstractEventLoop:
 
 
 def _run(work: Awaitable[Any], timeout_s: float) -> Any:
-    async def done() -> Any:
+    async def run_with_timeout() -> Any:
         return await asyncio.wait_for(work, timeout_s)
 
-    return asyncio.run_coroutine_threadsafe(done(), _loop()).result()
+    return asyncio.run_coroutine_threadsafe(run_with_timeout(), _loop()).result()
 
 
-async def _quiet(_error: Exception) -> None:
+async def _ignore_error(_error: Exception) -> None:
     """Ignore an error of the connection, because operations report it."""
 
 
@@ -228,35 +243,37 @@ def native(url: str, timeout_s: float) -> Awaited:
     """
     import nats  # takes longer than the rest
 
-    made = nats.connect(servers=[url], connect_timeout=timeout_s, allow_reconnect=True, error_cb=_quiet)
-    return Awaited(_run(made, timeout_s + 1), timeout_s)
+    connecting = nats.connect(servers=[url], connect_timeout=timeout_s, allow_reconnect=True, error_cb=_ignore_error)
+    return Awaited(_run(connecting, timeout_s + 1), timeout_s)
 
 
 class Awaited:
     """An object of nats-py whose methods wait for their results: for ``timeout_s``, or their own ``timeout``."""
 
     def __init__(self, inner: Any, timeout_s: float) -> None:
-        self._inner, self._timeout_s = inner, timeout_s
+        self._inner = inner
+        self._timeout_s = timeout_s
 
     def __getattr__(self, name: str) -> Any:
-        found = getattr(self._inner, name)
-        if not callable(found) or isinstance(found, type):
-            return self._wrapped(found)
+        attribute = getattr(self._inner, name)
+        if not callable(attribute) or isinstance(attribute, type):
+            return self._wrap(attribute)
 
-        def call(*words: Any, **options: Any) -> Any:
-            result = found(*words, **options)
+        def call(*arguments: Any, **options: Any) -> Any:
+            result = attribute(*arguments, **options)
             if inspect.isawaitable(result):
                 result = _run(result, max(self._timeout_s, options.get("timeout") or 0.0) + 1)
-            return self._wrapped(result)
+            return self._wrap(result)
 
         return call
 
-    def _wrapped(self, result: Any) -> Any:
-        """Return the result, or what waits for it if it has methods to wait for."""
+    def _wrap(self, result: Any) -> Any:
+        """Return the result, wrapped if it is an object of nats-py with coroutine methods."""
         if isinstance(result, list):
-            return [self._wrapped(one) for one in result]
-        kind = type(result)
-        waits = kind.__module__.startswith("nats.") and any(
-            inspect.iscoroutinefunction(getattr(kind, name, None)) for name in dir(kind)
+            return [self._wrap(item) for item in result]
+
+        result_type = type(result)
+        has_coroutines = result_type.__module__.startswith("nats.") and any(
+            inspect.iscoroutinefunction(getattr(result_type, name, None)) for name in dir(result_type)
         )
-        return Awaited(result, self._timeout_s) if waits else result
+        return Awaited(result, self._timeout_s) if has_coroutines else result

@@ -38,6 +38,12 @@ JOIN = re.compile(
 )
 _DIGITS = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 
+# The payloads of Raft's messages
+_VOTE_REQUEST_LAYOUT = struct.Struct("<QQQ8s")  # term, last term, last index, candidate
+_VOTE_RESPONSE_LAYOUT = struct.Struct("<Q8sB")  # term, voter, flags
+_APPEND_LAYOUT = struct.Struct("<8sQQQQH")  # leader, term, commit, previous term and index, number of entries
+_APPEND_RESPONSE_LAYOUT = struct.Struct("<QQ8sB")  # term, index, follower, success
+
 
 def peer_hash(name: str) -> str:
     """The 8 characters under which a server of this name appears in Raft messages."""
@@ -45,28 +51,32 @@ def peer_hash(name: str) -> str:
 
 
 def begins(start: bytes, from_start: bool) -> bool | None:
-    """Whether a stream that starts so is a route's: both ends greet first. PING and PONG are other protocols' too."""
+    """Whether a connection is a route. Both ends greet first. PING and PONG prove nothing: other protocols have them."""
     if start == b"CONNECT ":
         return None
     return _GREETING(start) is not None or (not from_start and _LINE(start) is not None)
 
 
 def line_size(data: bytes | bytearray, place: int) -> int | None:
-    """Bytes of the line at ``place`` with its payload; None while its end has not come. Raises Malformed."""
+    """Return the size of the line at ``place`` with its payload, or None if the line is incomplete. Raises Malformed."""
     end = data.find(b"\r\n", place)
     if end < 0:
         start = bytes(data[place : place + 8])
-        known = any(verb.startswith(start.split(b" ")[0].rstrip(b"\r")) for verb in SIZED | _PLAIN)
-        if known and len(data) - place < _MAX_LINE:
+        may_be_verb = any(verb.startswith(start.split(b" ")[0].rstrip(b"\r")) for verb in SIZED | _PLAIN)
+        if may_be_verb and len(data) - place < _MAX_LINE:
             return None
         raise Malformed("no line of a route")
-    verb, _, rest = bytes(data[place:end]).partition(b" ")
+
+    verb, _, arguments = bytes(data[place:end]).partition(b" ")
+    line_bytes = end + len(b"\r\n") - place
     if verb in _PLAIN:
-        return end + 2 - place
-    size = rest.split()[-1:]
-    if verb not in SIZED or not size or not size[0].isdigit() or len(size[0]) > 9 or int(size[0]) > _MAX_PAYLOAD:
+        return line_bytes
+
+    words = arguments.split()
+    size = words[-1] if words else b""
+    if verb not in SIZED or not size.isdigit() or len(size) > 9 or int(size) > _MAX_PAYLOAD:
         raise Malformed("a line of a route without the size of its payload")
-    return end + 2 - place + int(size[0]) + 2
+    return line_bytes + int(size) + len(b"\r\n")
 
 
 def unit(data: bytes | bytearray) -> int | None:
@@ -78,34 +88,38 @@ FORGED = ("MsgHeartbeat", "MsgVote", "MsgAppResp")
 """A vote is answered at an inbox that only its candidate names, in the other direction: it cannot be forged."""
 
 _APPEND = re.compile(rb"RMSG ((?:\$SYS )?)\$NRG\.AE\.(\S+) (\$NRG\.R\.\S+) \d+\r\n").match
-_ANSWER = re.compile(rb"RMSG ((?:\$SYS )?\$NRG\.R\.\S+)(?: \S+)? 25\r\n").match
+_APPEND_RESPONSE = re.compile(rb"RMSG ((?:\$SYS )?\$NRG\.R\.\S+)(?: \S+)? 25\r\n").match
 
 
 def forged_after(kind: str, unit: bytes) -> bool:
     """Whether a message of this kind can be made after ``unit``: appends name the group, answers their inbox."""
-    return (_ANSWER if kind == "MsgAppResp" else _APPEND)(unit) is not None
+    return (_APPEND_RESPONSE if kind == "MsgAppResp" else _APPEND)(unit) is not None
 
 
 def forge(kind: str, fields: Mapping[str, int], like: bytes) -> bytes:
-    """See ``Codec.forge``: in the group and in the name of who sent ``like``."""
-    term, index = fields["term"], fields["index"]
-    if kind == "MsgAppResp" and (match := _ANSWER(like)) is not None:
+    """See ``Codec.forge``. The message gets the group and the sender of ``like``."""
+    term = fields["term"]
+    index = fields["index"]
+    if kind == "MsgAppResp" and (match := _APPEND_RESPONSE(like)) is not None:
         peer = like[match.end() + 16 : match.end() + 24]
-        payload = struct.pack("<QQ8sB", term, index, peer, not fields["reject"])
+        payload = _APPEND_RESPONSE_LAYOUT.pack(term, index, peer, not fields["reject"])
         return b"RMSG %s 25\r\n" % match[1] + payload + b"\r\n"
+
     match = _APPEND(like)
     if match is None or kind not in ("MsgHeartbeat", "MsgVote"):
         raise Malformed(f"of nats-server {', '.join(FORGED)} can be forged, after an append or an answer to one")
     account, group, inbox = match.groups()
     sender = like[match.end() : match.end() + 8]
+
     if kind == "MsgVote":
-        payload = struct.pack("<QQQ8s", term, fields["log_term"], index, sender)
+        payload = _VOTE_REQUEST_LAYOUT.pack(term, fields["log_term"], index, sender)
         subject = b"$NRG.V." + group
     else:
-        payload = struct.pack("<8sQQQQH", sender, term, fields["commit"], fields["log_term"], index, 0)
+        payload = _APPEND_LAYOUT.pack(sender, term, fields["commit"], fields["log_term"], index, 0)
         subject = b"$NRG.AE." + group
-        if struct.unpack_from("<H", like, match.end() + 40)[0] == 0:  # newer versions end it with one byte more
-            payload += like[match.end() + 42 : -2][:1]
+        *_, entry_count = _APPEND_LAYOUT.unpack_from(like, match.end())
+        if entry_count == 0:  # newer versions end it with one byte more
+            payload += like[match.end() + _APPEND_LAYOUT.size : -2][:1]
         elif not account:
             payload += b"\0"
     return b"RMSG %s%s %s %d\r\n" % (account, subject, inbox, len(payload)) + payload + b"\r\n"
@@ -122,7 +136,9 @@ _ENTRIES = (
     "catchup",
 )
 """What the entries do, by their type (``encodeStreamMsg`` in server/jetstream_cluster.go has that of a proposal)."""
-_MESSAGE, _BATCH, _BATCH_END = 4, 16, 17
+_MESSAGE = 4
+_BATCH = 16
+_BATCH_END = 17
 
 
 def read_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
@@ -130,32 +146,34 @@ def read_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     name = _ENTRIES[kind] if kind < len(_ENTRIES) else f"entry_{kind}"
     if kind == 0:
         try:
-            return (_proposed(name, data),)
+            return (_parse_proposal(name, data),)
         except (IndexError, struct.error):
             pass  # another proposal, or a message over 8 KB, which is compressed
     return (LoggedOperation(name, value=data),)
 
 
-def _proposed(name: str, data: bytes) -> LoggedOperation:
+def _parse_proposal(name: str, data: bytes) -> LoggedOperation:
     """Return the message that a proposal adds to its stream. Raises IndexError or struct.error if it is another one."""
-    at = 0
+    offset = 0
     if data[0] in (_BATCH, _BATCH_END):  # the batch's id and a varint precede the message
-        at = 3 + struct.unpack_from("<H", data, 1)[0]
-        while data[at] & 0x80:
-            at += 1
-        at += 1
-    if data[at] != _MESSAGE:
+        offset = 3 + struct.unpack_from("<H", data, 1)[0]
+        while data[offset] & 0x80:
+            offset += 1
+        offset += 1
+    if data[offset] != _MESSAGE:
         raise IndexError
-    at += 17  # the type, the last sequence and the time
-    texts = []
+    offset += 17  # the type, the last sequence and the time
+
+    parts = []
     for size_format in ("<H", "<H", "<H", "<I"):
-        (size,) = struct.unpack_from(size_format, data, at)
-        at += struct.calcsize(size_format)
-        if at + size > len(data):
+        (size,) = struct.unpack_from(size_format, data, offset)
+        offset += struct.calcsize(size_format)
+        if offset + size > len(data):
             raise IndexError
-        texts.append(data[at : at + size])
-        at += size
-    subject, _, headers, value = texts
+        parts.append(data[offset : offset + size])
+        offset += size
+
+    subject, _, headers, value = parts
     detail = ", ".join(headers.decode("utf-8", "replace").split("\r\n")[1:]).strip(", ")
     # The servers refuse a message if its subject has another last message than its headers expect.
     return LoggedOperation(name, subject, value, detail=detail, effect=CONDITIONAL)
@@ -167,15 +185,15 @@ _SERVER_NAME = re.compile(rb'"server":\{"name":"([^"\\]{1,200})"').search
 _SNAPSHOTS = (1, 6)  # types of entries
 
 
-class _Shared:
-    """What the directions of all routes of one capture know together."""
+class _RouteKnowledge:
+    """The inboxes and server names that all routes of one capture share."""
 
     def __init__(self) -> None:
         self.inboxes: OrderedDict[bytes, tuple[str, str, int]] = OrderedDict()
         self.names: dict[str, str] = {}
 
     def remember(self, inbox: bytes, kind: str, group: str, term: int) -> None:
-        """What comes to this inbox answers messages of ``group``; the newest one had this term."""
+        """Record the kind and group of the responses that this inbox gets, and the term of its newest request."""
         self.inboxes[inbox] = (kind, group, term)
         self.inboxes.move_to_end(inbox)
         if len(self.inboxes) > _MAX_INBOXES:
@@ -189,15 +207,15 @@ class _Shared:
 class NatsTap(FramedTap):
     """One direction of a route."""
 
-    def __init__(self, out: Output, flow: Flow, shared: _Shared, *, joined: bool) -> None:
+    def __init__(self, out: Output, flow: Flow, shared: _RouteKnowledge, *, joined: bool) -> None:
         super().__init__(out, out.channel("route", flow, _CODEC), joined=joined)
         self._shared = shared
         self._introduced = joined
         self._dedicated = False
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
-        found = JOIN.search(data, place)
-        return -1 if found is None else found.start()
+        match = JOIN.search(data, place)
+        return -1 if match is None else match.start()
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
         """See ``FramedTap``; ``resume`` is the size of a line with its payload, once the line has come."""
@@ -216,165 +234,193 @@ class NatsTap(FramedTap):
         if verb in SIZED:
             if not raw.endswith(b"\r\n"):
                 raise Malformed("a payload that does not end where its line says")
-            self._payload(verb, rest.split(), raw, first, mark)
+            self._read_payload(verb, rest.split(), raw, first, mark)
         elif verb == b"INFO":
-            self._introduce(rest)
+            self._read_info(rest)
         return 0
 
-    def _payload(self, verb: bytes, words: list[bytes], raw: bytes, first: int, mark: int) -> None:
-        """A line with its payload: Raft's, or what a server says of itself from time to time."""
+    def _read_payload(self, verb: bytes, words: list[bytes], raw: bytes, first: int, mark: int) -> None:
+        """Read a line with a payload: a Raft message, or a server's periodic report with its name."""
         if words[0].startswith(b"$NRG.") or (self._dedicated and words[0].startswith(b"$SYS.")):
             words.insert(0, b"$SYS")  # the dedicated route of an account leaves its name out
         if len(words) < 3:
             return
+
         if words[1].startswith(b"$NRG."):
+            # The words are: account, subject, [reply | "+" reply queues | "|" queues], size.
             reply = b""
             if words[2] == b"+" and len(words) > 4:
                 reply = words[3]
             elif words[2] != b"|" and len(words) == 4:
                 reply = words[2]
             payload = raw[raw.index(b"\r\n") + 2 : -2]
-            if verb != b"RMSG" or not self._raft(words[1], reply, payload, raw, first, mark):
+            if verb != b"RMSG" or not self._read_raft_message(words[1], reply, payload, raw, first, mark):
                 self.out.taps.unparsed += len(raw)
         elif verb == b"RMSG" and words[1].startswith(b"$SYS.SERVER."):
-            said = _SERVER_NAME(raw)
-            if said is not None:
-                self._call(said[1].decode("utf-8", "replace"))
+            match = _SERVER_NAME(raw)
+            if match is not None:
+                self._learn_name(match[1].decode("utf-8", "replace"))
 
-    def _introduce(self, info: bytes) -> None:
+    def _read_info(self, info: bytes) -> None:
         if not self._introduced and b'"route_account":"' in info:
             self._dedicated = self.peer._dedicated = True
-        found = re.search(rb'"server_name":"([^"\\]{1,200})"', info)
-        if found is not None:
-            name = found[1].decode("utf-8", "replace")
-            self._call(name)
-            if not self._introduced:  # later ones pass on what other servers said of themselves
+        match = re.search(rb'"server_name":"([^"\\]{1,200})"', info)
+        if match is not None:
+            name = match[1].decode("utf-8", "replace")
+            self._learn_name(name)
+            if not self._introduced:  # later INFO lines are about other servers
                 self._introduced = True
-                self._speaks(name)
+                self._set_sender(name)
 
-    def _call(self, name: str) -> None:
-        """A server of this name is part of the cluster: its hash is known from now on."""
+    def _learn_name(self, name: str) -> None:
+        """Remember the hash of a server's name, by which Raft messages refer to it."""
         peer = peer_hash(name)
         if peer not in self._shared.names and len(self._shared.names) < 4096:
             self._shared.names[peer] = name
             self.out.directory.renamed[peer] = name
 
-    def _speaks(self, name: str) -> None:
+    def _set_sender(self, name: str) -> None:
         self.channel.source = self.peer.channel.target = name
 
-    def _raft(self, subject: bytes, reply: bytes, payload: bytes, raw: bytes, first: int, mark: int) -> bool:
+    def _read_raft_message(
+        self, subject: bytes, reply: bytes, payload: bytes, raw: bytes, first: int, mark: int
+    ) -> bool:
+        """Report the Raft message on a subject ``$NRG.KIND.GROUP``. Return whether it was understood.
+
+        The kinds are V (vote), AE (append), P (proposal) and RP (removal of a peer). R and CR are inboxes, which get
+        the responses (here VR and AER), and the appends with which a follower catches up.
+        """
         words = subject.split(b".", 2)
-        kind, group = words[1].decode("latin-1"), words[-1].decode("latin-1")
-        asked_term, stored = 0, False
+        kind = words[1].decode("latin-1")
+        group = words[-1].decode("latin-1")
+        request_term = 0
+        stored = False
         if kind in ("R", "CR"):
-            asked = self._shared.inboxes.get(subject)
-            if asked is None:  # its request came before the capture, so its group is unknown
-                is_reply = len(payload) in (17, 25) or len(payload) >= 42
+            request = self._shared.inboxes.get(subject)
+            if request is None:  # its request came before the capture, so its group is unknown
+                response_sizes = (_VOTE_RESPONSE_LAYOUT.size, _APPEND_RESPONSE_LAYOUT.size)
+                is_reply = len(payload) in response_sizes or len(payload) >= _APPEND_LAYOUT.size
                 self.out.lost_at_join += is_reply
                 return is_reply
-            kind, group, asked_term = asked
+            kind, group, request_term = request
             stored = kind == "AE"
+
         message: RaftMessage | None
-        if kind == "V" and len(payload) == 32:
-            term, last_term, last_index, candidate = struct.unpack("<QQQ8s", payload)
-            message = self._make("MsgVote", self._shared.name(candidate), group, term, first, mark, raw)
-            message.log_term, message.index = last_term, last_index
+        if kind == "V" and len(payload) == _VOTE_REQUEST_LAYOUT.size:
+            term, last_term, last_index, candidate = _VOTE_REQUEST_LAYOUT.unpack(payload)
+            message = self._create_message("MsgVote", self._shared.name(candidate), group, term, first, mark, raw)
+            message.log_term = last_term
+            message.index = last_index
             self._shared.remember(reply, "VR", group, message.term)
-        elif kind == "VR" and len(payload) == 17:
-            term, peer, flags = struct.unpack("<Q8sB", payload)
-            message = self._make("MsgVoteResp", self._shared.name(peer), group, term, first, mark, raw)
+        elif kind == "VR" and len(payload) == _VOTE_RESPONSE_LAYOUT.size:
+            term, peer, flags = _VOTE_RESPONSE_LAYOUT.unpack(payload)
+            message = self._create_message("MsgVoteResp", self._shared.name(peer), group, term, first, mark, raw)
             message.reject = not flags & 1  # newer versions say by bit 1 that the voter's log is empty
-            if term == asked_term:  # older versions answer with the term that the voter had before
+            if term == request_term:  # older versions answer with the term that the voter had before
                 message.extra = {"vote_term": term}
-        elif kind == "AE" and len(payload) >= 42:
-            message = self._append(payload, group, first, mark, raw, stored=stored)
+        elif kind == "AE" and len(payload) >= _APPEND_LAYOUT.size:
+            message = self._read_append(payload, group, first, mark, raw, stored=stored)
             if message is not None and stored:
-                message.term = asked_term
+                message.term = request_term
             if reply and message is not None:
                 self._shared.remember(reply, "AER", group, message.term)
-        elif kind == "AER" and len(payload) == 25:
+        elif kind == "AER" and len(payload) == _APPEND_RESPONSE_LAYOUT.size:
             if reply:
-                self._shared.remember(reply, "AE", group, asked_term)
-            term, index, peer, okay = struct.unpack("<QQ8sB", payload)
-            message = self._make("MsgAppResp", self._shared.name(peer), group, term, first, mark, raw)
-            message.index, message.reject = index, not okay
+                self._shared.remember(reply, "AE", group, request_term)
+            term, index, peer, success = _APPEND_RESPONSE_LAYOUT.unpack(payload)
+            message = self._create_message("MsgAppResp", self._shared.name(peer), group, term, first, mark, raw)
+            message.index = index
+            message.reject = not success
         elif kind in ("P", "RP"):
-            message = self._make("MsgProp", self.channel.source, group, 0, first, mark, raw)
+            message = self._create_message("MsgProp", self.channel.source, group, 0, first, mark, raw)
             message.entries = (Entry(0, 0, payload, 0 if kind == "P" else 4, read_operations),)
         else:
             return False
+
         if message is not None:
             self.out.message(message)
         return message is not None
 
-    def _append(
+    def _read_append(
         self, payload: bytes, group: str, first: int, mark: int, raw: bytes, *, stored: bool
     ) -> RaftMessage | None:
-        """An append. One that is sent to catch up (``stored``) is the leader's copy of what the leader of then sent: it
-        bears that one's name, term and commit, and says nothing of the sender's. To a follower that lacks what was
-        compacted the leader sends its snapshot the same way (raft.go, sendSnapshotToFollower): that is a MsgSnap.
+        """Decode an append. Return None if it is malformed.
+
+        A follower that catches up gets ``stored`` appends. They have the name, term and commit index of the leader that
+        first sent them. A snapshot is sent the same way (raft.go, sendSnapshotToFollower), and becomes a MsgSnap.
         """
-        leader, term, commit, previous_term, previous_index, count = struct.unpack_from("<8sQQQQH", payload)
+        leader, term, commit, previous_term, previous_index, count = _APPEND_LAYOUT.unpack_from(payload)
         entries = []
-        place = 42
-        for _ in range(count):
-            if place + 5 > len(payload):
+        offset = _APPEND_LAYOUT.size
+        for _ in range(count):  # an entry has four bytes of size, one of type, and its data
+            if offset + 5 > len(payload):
                 return None
-            size = int.from_bytes(payload[place : place + 4], "little")
-            stop = place + 4 + size
-            if size < 1 or stop > len(payload):
+            size = int.from_bytes(payload[offset : offset + 4], "little")
+            entry_end = offset + 4 + size
+            if size < 1 or entry_end > len(payload):
                 return None
-            # All of one append entry share one place in the log.
+            # All entries of one append have the same index.
             entries.append(
-                Entry(term, previous_index + 1, payload[place + 5 : stop], payload[place + 4], read_operations)
+                Entry(term, previous_index + 1, payload[offset + 5 : entry_end], payload[offset + 4], read_operations)
             )
-            place = stop
-        extra = self._after_entries(payload, place)
+            offset = entry_end
+
+        extra = self._read_catchup_term(payload, offset)
         kind = "MsgApp" if count else "MsgHeartbeat"
-        said = self._shared.name(leader)
-        installs = stored and any(entry.type in _SNAPSHOTS for entry in entries)
-        if installs:  # a snapshot up to the previous entry: what it holds has no place of its own in the log
+        leader_name = self._shared.name(leader)
+        is_snapshot = stored and any(entry.type in _SNAPSHOTS for entry in entries)
+        if is_snapshot:  # it covers the log up to the previous entry, so its own entries have no index
             kind = "MsgSnap"
             entries = [Entry(0, 0, entry.data, entry.type, entry.reader) for entry in entries]
         if stored:
             extra = {**(extra or {}), "stored": True, "stored_term": term}
-        message = self._make(kind, self.channel.source if stored else said, group, term, first, mark, raw)
-        message.log_term, message.index, message.commit = previous_term, previous_index, commit
-        message.entries, message.extra = tuple(entries), extra
-        if installs:
-            message.snapshot_term, message.snapshot_index = previous_term, previous_index
+
+        message = self._create_message(
+            kind, self.channel.source if stored else leader_name, group, term, first, mark, raw
+        )
+        message.log_term = previous_term
+        message.index = previous_index
+        message.commit = commit
+        message.entries = tuple(entries)
+        message.extra = extra
+        if is_snapshot:
+            message.snapshot_term = previous_term
+            message.snapshot_index = previous_index
         return message
 
-    def _after_entries(self, payload: bytes, place: int) -> dict[str, Any] | None:
-        """A varint that newer versions append (the term of what is caught up with); anything else is counted."""
-        if place == len(payload):
+    def _read_catchup_term(self, payload: bytes, offset: int) -> dict[str, Any] | None:
+        """Read the varint that newer versions put after the entries. Further bytes are counted as unknown."""
+        if offset == len(payload):
             return None
         value = 0
-        for shift, byte in enumerate(payload[place : place + 10]):
-            value |= (byte & 0x7F) << 7 * shift
+        for index, byte in enumerate(payload[offset : offset + 10]):
+            value |= (byte & 0x7F) << 7 * index
             if byte < 0x80:
-                self.out.unknown_field_bytes += len(payload) - place - shift - 1
+                self.out.unknown_field_bytes += len(payload) - offset - index - 1
                 return {"catchup_term": value}
-        self.out.unknown_field_bytes += len(payload) - place
+        self.out.unknown_field_bytes += len(payload) - offset
         return None
 
-    def _make(
+    def _create_message(
         self, kind: str, source: str | None, group: str, term: int, first: int, mark: int, raw: bytes
     ) -> RaftMessage:
         if source is not None and source != self.channel.source:
-            self._speaks(source)  # routes are one hop: who a message is from is who sends here
+            self._set_sender(source)  # routes have one hop, so a message's author is the sender on this connection
         message = self.message(kind, term, first, mark, raw)
-        message.source, message.group = source, group
+        message.source = source
+        message.group = group
         return message
 
 
 def _taps(out: Output) -> PairTaps:
-    shared = _Shared()
+    shared = _RouteKnowledge()
 
     def pair(client: Flow, server: Flow, *, joined: bool) -> tuple[Consumer, Consumer]:
-        one, two = NatsTap(out, client, shared, joined=joined), NatsTap(out, server, shared, joined=joined)
-        one.peer, two.peer = two, one
-        return one, two
+        client_tap = NatsTap(out, client, shared, joined=joined)
+        server_tap = NatsTap(out, server, shared, joined=joined)
+        client_tap.peer = server_tap
+        server_tap.peer = client_tap
+        return client_tap, server_tap
 
     return pair
 
@@ -392,12 +438,12 @@ _WRITABLE = {
 def _write_fields(line: bytes, values: Mapping[int, int]) -> bytes:
     """See ``UnitRewriter.write``. A location is an offset in the payload. Success is the lowest bit of a byte."""
     rewritten = bytearray(line)
-    payload = line.index(b"\r\n") + 2
+    payload_start = line.index(b"\r\n") + 2
     for offset, value in values.items():
         if isinstance(value, bool):
-            rewritten[payload + offset] = line[payload + offset] & ~1 | value
+            rewritten[payload_start + offset] = line[payload_start + offset] & ~1 | value
         else:
-            struct.pack_into("<Q", rewritten, payload + offset, value)
+            struct.pack_into("<Q", rewritten, payload_start + offset, value)
     return bytes(rewritten)
 
 

@@ -24,7 +24,7 @@ def stream_group(stage: Stage) -> str:
 
 
 def leader_of(stage: Stage, group: str) -> str:
-    """Who led the group last, by what was sent: a node's own word may be behind."""
+    """Return the sender of the group's latest append or heartbeat. A node's own report may be out of date."""
     return str(stage.ask_wire(_LEADER, group))
 
 

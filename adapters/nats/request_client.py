@@ -21,7 +21,11 @@ from raftmon.setup.topology import Host
 CLIENT_PORT = 4222
 NO_MESSAGE = 10037
 """JetStream's error code for a message that does not exist."""
-_CONNECT_S, _ASK_S, _CHANGE_S, _SNAPSHOT_S, _CHUNK_S = 1.0, 3.0, 6.0, 8.0, 15.0
+_CONNECT_S = 1.0
+_ASK_S = 3.0
+_CHANGE_S = 6.0
+_SNAPSHOT_S = 8.0
+_CHUNK_S = 15.0
 _TEMPORARILY_UNAVAILABLE = 10008
 """An error after which the request may be carried out all the same."""
 _NOT_YET = (10058, 10130, 10005)
@@ -31,12 +35,14 @@ _CONSUMER = "c"
 """The name of each stream's durable consumer."""
 _WITH_DOMAIN = 11
 """The number of words of ``$JS.ACK.DOMAIN.ACCOUNT.STREAM.CONSUMER.DELIVERED.SEQUENCE…``. Without a domain, it is 9."""
-_TRIES, _PAUSE_S = 8, 0.5
+_TRIES = 8
+_PAUSE_S = 0.5
 EXPECTED = "Nats-Expected-Last-Subject-Sequence"
 """The header with the sequence that the subject's last message must have."""
 OTHER_LAST = (10071, 10164)
 """The errors of a message that expects another last one of its subject."""
-OPERATION, MARKERS = "KV-Operation", ("DEL", "PURGE")
+OPERATION = "KV-Operation"
+MARKERS = ("DEL", "PURGE")
 """The header of the message that marks a removed key, and its values: the history stays, or is removed as well."""
 
 
@@ -60,10 +66,12 @@ class NatsConnection:
     def __init__(self, host: Host, timeout_s: float = _ASK_S) -> None:
         self.socket = socket.create_connection((host.address, CLIENT_PORT), _CONNECT_S)
         self.socket.settimeout(timeout_s)
-        self._timeout_s, self._count = timeout_s, 0
+        self._timeout_s = timeout_s
+        self._last_number = 0
         self.early: dict[int, NatsMessage] = {}
         self._file = self.socket.makefile("rb")
         self._inbox = f"_INBOX.{time.monotonic_ns()}{id(self)}"
+
         try:
             options = b'{"verbose":false,"pedantic":false,"headers":true,"no_responders":true}'
             self.socket.sendall(b"CONNECT %s\r\nSUB %s.* 1\r\nPING\r\n" % (options, self._inbox.encode()))
@@ -87,14 +95,15 @@ class NatsConnection:
 
     def send(self, subject: str, body: bytes = b"", headers: Mapping[str, Any] | None = None) -> int:
         """Send a request; return its number."""
-        self._count += 1
-        self._publish(subject, f"{self._inbox}.{self._count}", body, headers)
-        return self._count
+        self._last_number += 1
+        self._publish(subject, f"{self._inbox}.{self._last_number}", body, headers)
+        return self._last_number
 
     def _publish(self, subject: str, reply: str, body: bytes, headers: Mapping[str, Any] | None = None) -> None:
         if headers is None:
             self.socket.sendall(f"PUB {subject} {reply} {len(body)}\r\n".encode() + body + b"\r\n")
             return
+
         head = "NATS/1.0\r\n" + "".join(f"{name}: {value}\r\n" for name, value in headers.items()) + "\r\n"
         line = f"HPUB {subject} {reply} {len(head)} {len(head) + len(body)}\r\n"
         self.socket.sendall(f"{line}{head}".encode() + body + b"\r\n")
@@ -116,27 +125,34 @@ class NatsConnection:
             if words[0] == "PING":
                 self.socket.sendall(b"PONG\r\n")
             if words[0] in ("MSG", "HMSG"):
-                with_head = words[0] == "HMSG"
-                data = self._file.read(int(words[-1]) + 2)[:-2]
-                cut = int(words[-2]) if with_head else 0
-                reply = words[3] if len(words) == (6 if with_head else 5) else None
-                last = words[1].rpartition(".")[2]
-                return NatsMessage(int(last) if last.isdigit() else 0, reply, data[:cut].decode(), data[cut:])
+                return self._read_message(words)
+
+    def _read_message(self, words: Sequence[str]) -> NatsMessage:
+        """Read the payload after ``MSG subject sid [reply] size``. HMSG has the size of its headers before the size."""
+        has_headers = words[0] == "HMSG"
+        data = self._file.read(int(words[-1]) + 2)[:-2]  # without the CRLF at its end
+        header_size = int(words[-2]) if has_headers else 0
+        words_with_reply = 6 if has_headers else 5
+        reply = words[3] if len(words) == words_with_reply else None
+
+        subject_suffix = words[1].rpartition(".")[2]
+        number = int(subject_suffix) if subject_suffix.isdigit() else 0
+        return NatsMessage(number, reply, data[:header_size].decode(), data[header_size:])
 
     def responses(self, numbers: Sequence[int], timeout_s: float | None = None) -> Iterator[NatsMessage]:
         """Yield the responses to requests in the order of the numbers. ``early`` has those that wait for their turn."""
-        until = time.monotonic() + (timeout_s or self._timeout_s)
-        there = self.early = {}
+        deadline = time.monotonic() + (timeout_s or self._timeout_s)
+        arrived = self.early = {}
         for number in numbers:
-            while number not in there:
-                message = self.next(until)
-                there[message.number] = message
-            yield there.pop(number)
+            while number not in arrived:
+                message = self.next(deadline)
+                arrived[message.number] = message
+            yield arrived.pop(number)
 
     def pull(self, stream: str, consumer: str, count: int, until: float) -> Iterator[NatsMessage]:
         """Yield up to ``count`` messages of a durable consumer, as many as there are. Each asks to be acknowledged."""
-        order = orjson.dumps({"batch": count, "no_wait": True})
-        number = self.send(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", order)
+        request = orjson.dumps({"batch": count, "no_wait": True})
+        number = self.send(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", request)
         while count and (message := self.next(until)).number != number:  # else it is a status: there are no more
             if message.reply is not None:  # else it is a late response
                 count -= 1
@@ -144,34 +160,36 @@ class NatsConnection:
 
     def api(self, what: str, body: Any = None, timeout_s: float | None = None) -> Any:
         """Return the response of JetStream's API as JSON. Raises NotDone if no server takes the request."""
-        sent = b"" if body is None else orjson.dumps(body)
-        (message,) = self.responses([self.send(f"$JS.API.{what}", sent)], timeout_s)
+        payload = b"" if body is None else orjson.dumps(body)
+        (message,) = self.responses([self.send(f"$JS.API.{what}", payload)], timeout_s)
         if message.untaken:
             raise NotDone(f"no server takes {what}")
         return orjson.loads(message.body)
 
     def snapshot(self, stream: str) -> tuple[dict[str, Any], list[bytes]]:
         """Return the description of a backup of a stream, and its parts. Raises NotDone if it is refused."""
-        until, parts = time.monotonic() + _SNAPSHOT_S, list[bytes]()
-        order = {"deliver_subject": f"{self._inbox}.backup.0", "chunk_size": 65536}
-        self.socket.sendall(f"SUB {order['deliver_subject']} 2\r\n".encode())  # a wildcard makes the server wait 2 s
-        number = self.send(f"$JS.API.STREAM.SNAPSHOT.{stream}", orjson.dumps(order))
-        about: dict[str, Any] | None = None
-        over = False
-        while about is None or not over:
-            message = self.next(until)
+        deadline = time.monotonic() + _SNAPSHOT_S
+        parts = list[bytes]()
+        request = {"deliver_subject": f"{self._inbox}.backup.0", "chunk_size": 65536}
+        self.socket.sendall(f"SUB {request['deliver_subject']} 2\r\n".encode())  # a wildcard makes the server wait 2 s
+        number = self.send(f"$JS.API.STREAM.SNAPSHOT.{stream}", orjson.dumps(request))
+
+        description: dict[str, Any] | None = None
+        is_complete = False
+        while description is None or not is_complete:
+            message = self.next(deadline)
             if message.number == number:
-                about = orjson.loads(message.body)
-                if "error" in about:
-                    raise NotDone(f"no backup: {about['error']['description']}")
+                description = orjson.loads(message.body)
+                if "error" in description:
+                    raise NotDone(f"no backup: {description['error']['description']}")
             elif message.body:
                 parts.append(message.body)
                 self.confirm(message)
             elif message.head:  # a status. A complete backup ends without one.
                 raise NotDone(f"no backup: {message.head.strip().removeprefix('NATS/1.0 ')}")
             else:
-                over = True
-        return about, parts
+                is_complete = True
+        return description, parts
 
 
 class NatsRequests:
@@ -180,7 +198,8 @@ class NatsRequests:
     def __init__(self, host: Host, stream: str, kept: MutableMapping[str, Any]) -> None:
         self.wire = NatsConnection(host)
         self.socket = self.wire.socket
-        self._stream, self._kept = stream, kept
+        self._stream = stream
+        self._kept = kept
 
     def close(self) -> None:
         """Close the connection."""
@@ -193,7 +212,7 @@ class NatsRequests:
     def ask_many(self, calls: Sequence[Call]) -> Iterator[Any]:
         """Send requests and yield their responses. Messages are sent in one go.
 
-        But a stream that refuses what is too much looks at messages under way together in no certain order.
+        A stream that refuses messages over its limit gets them one by one, as it checks concurrent ones in any order.
         """
         if not calls[0][0].startswith("publish"):
             yield from (getattr(self, f"_{request}")(arguments) for request, arguments in calls)
@@ -201,66 +220,76 @@ class NatsRequests:
             for call in calls:
                 yield from self.ask_many([call])
         else:
-            yield from self._published([self._send(arguments) for _, arguments in calls])
+            yield from self._collect_acknowledgements([self._send(arguments) for _, arguments in calls])
 
-    def _published(self, numbers: Sequence[int]) -> Iterator[Any]:
+    def _collect_acknowledgements(self, numbers: Sequence[int]) -> Iterator[Any]:
         """Yield the responses to messages. During an election, a stream may drop one and store those that follow."""
         try:
             for message in self.wire.responses(numbers):
                 if message.untaken and len(numbers) == 1:
                     raise NotDone("no server takes messages of the stream")
-                yield ["no", 503] if message.untaken else _result(orjson.loads(message.body), "seq")
+                yield ["no", 503] if message.untaken else _parse_result(orjson.loads(message.body), "seq")
         except OSError as error:
             if self.wire.early.keys() & numbers:
                 raise Overtaken(f"only later messages got a response: {error}") from error
             raise
 
-    def _send(self, a: Mapping[str, Any]) -> int:
-        headers: dict[str, Any] = {EXPECTED: a["expect"]} if "expect" in a else {}
-        if a.get("rollup"):
+    def _send(self, arguments: Mapping[str, Any]) -> int:
+        headers: dict[str, Any] = {EXPECTED: arguments["expect"]} if "expect" in arguments else {}
+        if arguments.get("rollup"):
             headers["Nats-Rollup"] = "sub"
-        if "marker" in a:
-            headers[OPERATION] = a["marker"]
-        return self.wire.send(f"{self._stream}.{a['subject']}", a["value"].encode() + b"x" * a["size"], headers or None)
-
-    def _create_key(self, a: Mapping[str, Any]) -> Any:
-        """Publish the first value of a key, or the one after its marker."""
-        response = self.ask("publish", {**a, "expect": 0})
-        if not isinstance(response, list) or response[1] not in OTHER_LAST:
-            return response
-        last = self.wire.api(f"STREAM.MSG.GET.{self._stream}", {"last_by_subj": f"{self._stream}.{a['subject']}"})
-        if "error" in last or header_of(last["message"], OPERATION) not in MARKERS:
-            return response
-        return self.ask("publish", {**a, "expect": last["message"]["seq"]})
-
-    def _remove_key(self, a: Mapping[str, Any]) -> Any:
-        return self.ask("publish", {**a, "value": "", "size": 0, "marker": MARKERS[a["purge"]], "rollup": a["purge"]})
-
-    def _delete(self, a: Mapping[str, Any]) -> Any:
-        return _result(self.wire.api(f"STREAM.MSG.DELETE.{self._stream}", {"seq": a["message"]}))
-
-    def _purge(self, a: Mapping[str, Any]) -> Any:
-        body = {} if a["subject"] is None else {"filter": f"{self._stream}.{a['subject']}"}
-        if a["keep"]:
-            body["keep"] = a["keep"]
-        return _result(self.wire.api(f"STREAM.PURGE.{self._stream}", body), "purged")
-
-    def _update(self, a: Mapping[str, Any]) -> Any:
-        return _result(
-            self.wire.api(f"STREAM.UPDATE.{self._stream}", configuration(self._stream, a["shape"]), _CHANGE_S)
+        if "marker" in arguments:
+            headers[OPERATION] = arguments["marker"]
+        return self.wire.send(
+            f"{self._stream}.{arguments['subject']}",
+            arguments["value"].encode() + b"x" * arguments["size"],
+            headers or None,
         )
 
-    def _elect(self, a: Mapping[str, Any]) -> Any:
-        if a.get("of") == "consumer":
-            return _result(self.wire.api(f"CONSUMER.LEADER.STEPDOWN.{self._stream}.{_CONSUMER}"))
-        return _result(self.wire.api(f"STREAM.LEADER.STEPDOWN.{self._stream}"))
+    def _create_key(self, arguments: Mapping[str, Any]) -> Any:
+        """Publish the first value of a key, or the one after its marker."""
+        response = self.ask("publish", {**arguments, "expect": 0})
+        if not isinstance(response, list) or response[1] not in OTHER_LAST:
+            return response
 
-    def _read(self, a: Mapping[str, Any]) -> Any:
-        found = self.wire.api(f"STREAM.MSG.GET.{self._stream}", {"seq": a["message"]})
-        message = _result(found, "message")
+        last = self.wire.api(
+            f"STREAM.MSG.GET.{self._stream}", {"last_by_subj": f"{self._stream}.{arguments['subject']}"}
+        )
+        if "error" in last or header_of(last["message"], OPERATION) not in MARKERS:
+            return response
+        return self.ask("publish", {**arguments, "expect": last["message"]["seq"]})
+
+    def _remove_key(self, arguments: Mapping[str, Any]) -> Any:
+        return self.ask(
+            "publish",
+            {**arguments, "value": "", "size": 0, "marker": MARKERS[arguments["purge"]], "rollup": arguments["purge"]},
+        )
+
+    def _delete(self, arguments: Mapping[str, Any]) -> Any:
+        return _parse_result(self.wire.api(f"STREAM.MSG.DELETE.{self._stream}", {"seq": arguments["message"]}))
+
+    def _purge(self, arguments: Mapping[str, Any]) -> Any:
+        body = {} if arguments["subject"] is None else {"filter": f"{self._stream}.{arguments['subject']}"}
+        if arguments["keep"]:
+            body["keep"] = arguments["keep"]
+        return _parse_result(self.wire.api(f"STREAM.PURGE.{self._stream}", body), "purged")
+
+    def _update(self, arguments: Mapping[str, Any]) -> Any:
+        return _parse_result(
+            self.wire.api(f"STREAM.UPDATE.{self._stream}", configuration(self._stream, arguments["shape"]), _CHANGE_S)
+        )
+
+    def _elect(self, arguments: Mapping[str, Any]) -> Any:
+        if arguments.get("of") == "consumer":
+            return _parse_result(self.wire.api(f"CONSUMER.LEADER.STEPDOWN.{self._stream}.{_CONSUMER}"))
+        return _parse_result(self.wire.api(f"STREAM.LEADER.STEPDOWN.{self._stream}"))
+
+    def _read(self, arguments: Mapping[str, Any]) -> Any:
+        response = self.wire.api(f"STREAM.MSG.GET.{self._stream}", {"seq": arguments["message"]})
+        message = _parse_result(response, "message")
         return message["subject"].rpartition(".")[2] if isinstance(message, dict) else message
 
-    def _consume(self, a: Mapping[str, Any]) -> Any:
+    def _consume(self, arguments: Mapping[str, Any]) -> Any:
         """Return the sequences of messages that a consumer delivered, and whose acknowledgement was confirmed."""
         config = {
             "durable_name": _CONSUMER,
@@ -268,51 +297,59 @@ class NatsRequests:
             "ack_wait": 600_000_000_000,
             "deliver_policy": "all",
         }
-        order = {"stream_name": self._stream, "config": config}
-        made = _result(self.wire.api(f"CONSUMER.DURABLE.CREATE.{self._stream}.{_CONSUMER}", order, _CHANGE_S))
-        if made != "done":
-            return made
-        found = self.wire.pull(self._stream, _CONSUMER, a["count"], time.monotonic() + _ASK_S)
-        replies = [message.reply or "" for message in found]
+        request = {"stream_name": self._stream, "config": config}
+        creation = _parse_result(
+            self.wire.api(f"CONSUMER.DURABLE.CREATE.{self._stream}.{_CONSUMER}", request, _CHANGE_S)
+        )
+        if creation != "done":
+            return creation
+
+        messages = self.wire.pull(self._stream, _CONSUMER, arguments["count"], time.monotonic() + _ASK_S)
+        replies = [message.reply or "" for message in messages]
         for _ in self.wire.responses([self.wire.send(reply, b"+ACK") for reply in replies]):
             pass
         return [delivery(reply)[1] for reply in replies]
 
-    def _backup(self, a: Mapping[str, Any]) -> Any:
-        """Keep a backup for a later restore, if it has what is ``held``. A deposed leader may send an older state."""
+    def _backup(self, arguments: Mapping[str, Any]) -> Any:
+        """Keep a backup for a later restore, if it agrees with the model. A deposed leader may send an older state."""
         try:
-            about, parts = self.wire.snapshot(self._stream)
+            description, parts = self.wire.snapshot(self._stream)
         except OSError as error:
             raise NotDone(f"no backup: {error}") from error
-        held, shape = a["held"], a["held"]["shape"]
-        wanted = held["last"], len(held["messages"]), shape["max_msgs"], shape["max_msgs_per_subject"]
-        state, config = about["state"], about["config"]
-        if (state["last_seq"], state["messages"], config["max_msgs"], config["max_msgs_per_subject"]) != wanted:
+
+        model = arguments["held"]
+        shape = arguments["held"]["shape"]
+        expected = model["last"], len(model["messages"]), shape["max_msgs"], shape["max_msgs_per_subject"]
+        state = description["state"]
+        config = description["config"]
+        if (state["last_seq"], state["messages"], config["max_msgs"], config["max_msgs_per_subject"]) != expected:
             return ["no", "another state"]
-        self._kept["backup"] = about, parts
+        self._kept["backup"] = description, parts
         return "done"
 
-    def _restore(self, a: Mapping[str, Any]) -> Any:
+    def _restore(self, arguments: Mapping[str, Any]) -> Any:
         """Replace the stream by its backup, and its copy by a new one.
 
         An old copy would rightly get all messages again: https://github.com/nats-io/nats-server/pull/8384
         """
-        about, parts = self._kept["backup"] if a.get("earlier") else self.wire.snapshot(self._stream)
-        shape = a.get("shape", {})
+        description, parts = self._kept["backup"] if arguments.get("earlier") else self.wire.snapshot(self._stream)
+        shape = arguments.get("shape", {})
         try:
-            for name in self._streams(copied=bool(shape.get("copy"))):
-                _result(self.wire.api(f"STREAM.DELETE.{name}", timeout_s=_CHANGE_S))
-            answer = self._renewed("RESTORE", self._stream, {"config": about["config"], "state": about["state"]})
+            for name in self._stream_names(copied=bool(shape.get("copy"))):
+                _parse_result(self.wire.api(f"STREAM.DELETE.{name}", timeout_s=_CHANGE_S))
+            response = self._create_stream(
+                "RESTORE", self._stream, {"config": description["config"], "state": description["state"]}
+            )
             for part in [*parts, b""]:
-                last = self._delivered(answer["deliver_subject"], part)
-            if "error" in (reply := orjson.loads(last.body)):  # the old stream is deleted, so it is no refusal
+                last_response = self._send_backup_part(response["deliver_subject"], part)
+            if "error" in (reply := orjson.loads(last_response.body)):  # the old stream is deleted, so it is no refusal
                 raise RuntimeError(f"the backup was not restored: {reply['error']}")
             self._create_copy(shape)
         except NotDone as error:
             raise RuntimeError(f"the restore may be done in part: {error}") from error
         return "done"
 
-    def _delivered(self, subject: str, part: bytes) -> NatsMessage:
+    def _send_backup_part(self, subject: str, part: bytes) -> NatsMessage:
         """Send a part of a backup, and return the response. This server may not know yet who takes the subject."""
         for _ in range(_TRIES):
             (response,) = self.wire.responses([self.wire.send(subject, part)], _CHUNK_S)
@@ -323,49 +360,49 @@ class NatsRequests:
 
     def create(self, shape: Mapping[str, Any]) -> None:
         """Create the stream, and its copy, as soon as older ones of their names are gone."""
-        self._renewed("CREATE", self._stream, configuration(self._stream, shape))
+        self._create_stream("CREATE", self._stream, configuration(self._stream, shape))
         self._create_copy(shape)
 
     def _create_copy(self, shape: Mapping[str, Any]) -> None:
         if shape.get("copy"):
-            self._renewed("CREATE", copy_of(self._stream), _copy_configuration(self._stream, shape))
+            self._create_stream("CREATE", copy_of(self._stream), _copy_configuration(self._stream, shape))
 
-    def _renewed(self, how: str, name: str, order: Mapping[str, Any]) -> Any:
+    def _create_stream(self, operation: str, name: str, request: Mapping[str, Any]) -> Any:
         """Create or restore a stream as soon as the servers can. Raises RuntimeError if they refuse."""
         for _ in range(_TRIES):
-            answer = self.wire.api(f"STREAM.{how}.{name}", order, _CHANGE_S)
-            if "error" not in answer:
-                return answer
-            if answer["error"].get("err_code") not in _NOT_YET:
+            response = self.wire.api(f"STREAM.{operation}.{name}", request, _CHANGE_S)
+            if "error" not in response:
+                return response
+            if response["error"].get("err_code") not in _NOT_YET:
                 break
             time.sleep(_PAUSE_S)
-        raise RuntimeError(answer["error"]["description"])
+        raise RuntimeError(response["error"]["description"])
 
     def remove(self, *, copied: bool) -> None:
         """Delete the stream, and its copy first."""
-        for name in self._streams(copied=copied):
+        for name in self._stream_names(copied=copied):
             with contextlib.suppress(NotDone):
                 self.wire.api(f"STREAM.DELETE.{name}", timeout_s=_CHANGE_S)
 
-    def _streams(self, *, copied: bool) -> list[str]:
+    def _stream_names(self, *, copied: bool) -> list[str]:
         """Return the names of the object's streams in the order in which they are deleted."""
         return [copy_of(self._stream), self._stream] if copied else [self._stream]
 
 
-def _result(answer: Mapping[str, Any], wanted: str | None = None) -> Any:
+def _parse_result(response: Mapping[str, Any], field: str | None = None) -> Any:
     """Return a field of a response, ``done`` without one, or the refusal. Raises if its outcome is unknown."""
-    if "error" not in answer:
-        return "done" if wanted is None else answer[wanted]
-    if answer["error"].get("err_code") == _TEMPORARILY_UNAVAILABLE:
-        raise RuntimeError(answer["error"]["description"])
-    return ["no", answer["error"].get("err_code")]
+    if "error" not in response:
+        return "done" if field is None else response[field]
+    if response["error"].get("err_code") == _TEMPORARILY_UNAVAILABLE:
+        raise RuntimeError(response["error"]["description"])
+    return ["no", response["error"].get("err_code")]
 
 
 def delivery(reply: str) -> tuple[int, int]:
     """Return how often a message was delivered, and its sequence, from the subject of its acknowledgement."""
     words = reply.split(".")
-    at = 6 if len(words) >= _WITH_DOMAIN else 4
-    return int(words[at]), int(words[at + 1])
+    count_index = 6 if len(words) >= _WITH_DOMAIN else 4
+    return int(words[count_index]), int(words[count_index + 1])
 
 
 def stored_messages(wire: NatsConnection, stream: str, sequences: Iterable[int]) -> Iterator[dict[str, Any]]:
@@ -373,11 +410,11 @@ def stored_messages(wire: NatsConnection, stream: str, sequences: Iterable[int])
     subject = f"$JS.API.STREAM.MSG.GET.{stream}"
     numbers = [wire.send(subject, orjson.dumps({"seq": sequence})) for sequence in sequences]
     for response in wire.responses(numbers):
-        answer = orjson.loads(response.body)
-        if "message" in answer:
-            yield answer["message"]
-        elif (code := answer["error"].get("err_code")) != NO_MESSAGE:
-            raise (LookupError if code == _NO_STREAM else RuntimeError)(f"{stream}: {answer['error']['description']}")
+        content = orjson.loads(response.body)
+        if "message" in content:
+            yield content["message"]
+        elif (code := content["error"].get("err_code")) != NO_MESSAGE:
+            raise (LookupError if code == _NO_STREAM else RuntimeError)(f"{stream}: {content['error']['description']}")
 
 
 def header_of(message: Mapping[str, Any], name: str) -> str:

@@ -33,7 +33,8 @@ from raftmon.setup.topology import Host, Topology
 
 LIMITS = ["max_msgs", "max_msgs_per_subject"]
 _READ_S = 5.0
-_CATCHES_UP_S, _PAUSE_S = 45.0, 0.3
+_CATCHES_UP_S = 45.0
+_PAUSE_S = 0.3
 """How long a copy may be behind: nats-server waits 10 s, then 20 s, until it asks the origin again."""
 _COUNTS = ("messages", "last_seq", "bytes", "num_subjects")
 """What all replicas must agree on. Where the first of the deleted messages begin is each one's own matter."""
@@ -57,64 +58,72 @@ def replicas_of(host: Host, names: Sequence[str]) -> dict[str, Held | None]:
         raise RuntimeError("no answer from its monitoring port")
     if not status.get("meta_cluster", {"leader": host.name}).get("leader"):
         raise RuntimeError("the servers have no leader")
+
     accounts = status.get("account_details") or []
-    streams = {one["name"]: one for account in accounts for one in account.get("stream_detail") or []}
-    servers = status.get("meta_cluster", {}).get("cluster_size", 1)
-    found: dict[str, Held | None] = dict.fromkeys(names)
+    streams = {stream["name"]: stream for account in accounts for stream in account.get("stream_detail") or []}
+    server_count = status.get("meta_cluster", {}).get("cluster_size", 1)
+    replicas: dict[str, Held | None] = dict.fromkeys(names)
     with contextlib.closing(NatsConnection(host, _READ_S)) as wire:
         for name in names:
             if name in streams:
                 try:
-                    found[name] = _replica(wire, host.name, streams[name])
+                    replicas[name] = _read_replica(wire, host.name, streams[name])
                 except LookupError as error:
                     if not streams[name]["cluster"].get("replicas"):  # there is no other one to compare it with
                         raise
-                    found[name] = {"state": (str(error), {})}
-        late = time.monotonic() + _CATCHES_UP_S
-        for name, held in found.items():
-            if held is None or not (kind := streams[name].get("config", {}).get("description")):
+                    replicas[name] = {"state": (str(error), {})}
+
+        deadline = time.monotonic() + _CATCHES_UP_S
+        for name, cells in replicas.items():
+            if cells is None or not (copy_kind := streams[name].get("config", {}).get("description")):
                 continue
-            if streams[name]["config"]["num_replicas"] == servers:  # so each server has a replica of the copy, too
-                held["state"][1]["copy"] = _counts(streams.get(copy_of(name), {}))
+            if streams[name]["config"]["num_replicas"] == server_count:  # so each server has a replica of the copy, too
+                cells["state"][1]["copy"] = _counts(streams.get(copy_of(name), {}))
             if streams[name]["cluster"]["leader"] == host.name:
-                held.update(_copied(wire, name, kind, [int(cell) for cell in held if cell != "state"], late))
-    return found
+                cells.update(
+                    _read_copy(wire, name, copy_kind, [int(cell) for cell in cells if cell != "state"], deadline)
+                )
+    return replicas
 
 
 def _counts(stream: Mapping[str, Any]) -> dict[str, Any]:
     return {count: stream.get("state", {}).get(count, 0) for count in _COUNTS}
 
 
-def _replica(wire: NatsConnection, server: str, stream: Mapping[str, Any]) -> Held:
+def _read_replica(wire: NatsConnection, server: str, stream: Mapping[str, Any]) -> Held:
     """Return what a server reports of its replica; the leader's messages, too, as these are what clients get.
 
     Raises LookupError if there is no such stream for clients.
     """
-    name, state = stream["name"], stream["state"]
+    name = stream["name"]
+    state = stream["state"]
     leader = stream.get("cluster", {}).get("leader")
     if not leader:
         raise RuntimeError(f"{name} has no leader")
+
     limits = {limit: stream.get("config", {}).get(limit) for limit in LIMITS}
-    found: Held = {"state": ("", {**_counts(stream), "config": limits})}
+    cells: Held = {"state": ("", {**_counts(stream), "config": limits})}
     if leader == server:
         for message in stored_messages(wire, name, _sequences(state)):
-            found[str(message["seq"])] = (_content(message), None)
-    return found
+            cells[str(message["seq"])] = (_content(message), None)
+    return cells
 
 
-def _copied(wire: NatsConnection, name: str, kind: str, there: Sequence[int], late: float) -> Held:
-    """Return the messages of a stream's copy once it has the newest one that is ``there``, or if it is late."""
+def _read_copy(wire: NatsConnection, name: str, kind: str, sequences: Sequence[int], deadline: float) -> Held:
+    """Return the messages of a stream's copy, once it has the newest of the origin's ``sequences`` or time is up."""
     while True:
-        about = wire.api(f"STREAM.INFO.{copy_of(name)}")
-        if "error" in about:
-            raise RuntimeError(f"the {kind} of {name}: {about['error']['description']}")
-        found: Held = {}
-        for message in stored_messages(wire, copy_of(name), _sequences(about["state"])):
+        info = wire.api(f"STREAM.INFO.{copy_of(name)}")
+        if "error" in info:
+            raise RuntimeError(f"the {kind} of {name}: {info['error']['description']}")
+
+        cells: Held = {}
+        for message in stored_messages(wire, copy_of(name), _sequences(info["state"])):
             origin = (header_of(message, "Nats-Stream-Source").split() or ["", "no message"])[1]
             cell = copy_cell(str(message["seq"]) if kind == "mirror" else origin)
-            found[f"{cell}, again" if cell in found else cell] = (_content(message), None)
-        if not there or copy_cell(str(max(there))) in found or time.monotonic() > late:
-            return found
+            cells[f"{cell}, again" if cell in cells else cell] = (_content(message), None)
+
+        if not sequences or copy_cell(str(max(sequences))) in cells or time.monotonic() > deadline:
+            return cells
         time.sleep(_PAUSE_S)
 
 
@@ -172,7 +181,7 @@ SCRIPT = ApiScript(
 
 
 _ASK_S = 1.0
-_FULL = (10077, 10054, 10047)
+_STREAM_FULL_ERRORS = (10077, 10054, 10047)
 _MESSAGES = ["last", "last", "first", "middle"]
 _MOST_ACKNOWLEDGED = 400
 
@@ -263,63 +272,74 @@ class NatsDeclaration(Api):
 
     def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
         """Choose sequences, values and the whole new configuration."""
-        a = dict(arguments)
-        if "message" in a:
-            there = sorted(map(int, state["messages"])) or [0]
-            a["message"] = {"last": there[-1], "first": there[0], "middle": there[len(there) // 2]}[a["message"]]
+        filled = dict(arguments)
+        if "message" in filled:
+            sequences = sorted(map(int, state["messages"])) or [0]
+            choices = {"last": sequences[-1], "first": sequences[0], "middle": sequences[len(sequences) // 2]}
+            filled["message"] = choices[filled["message"]]
         if request in ("publish", "create_key"):
-            a["value"] = f"{number}."
+            filled["value"] = f"{number}."
         if request == "publish_if":
-            a |= {"value": f"{number}.", "expect": _last_of(state, a["subject"]) + (a["expect"] == "wrong")}
+            filled |= {
+                "value": f"{number}.",
+                "expect": _last_sequence_of(state, filled["subject"]) + (filled["expect"] == "wrong"),
+            }
         if request == "update":
-            a["shape"] = {**state["shape"], a["limit"]: a["value"]}
+            filled["shape"] = {**state["shape"], filled["limit"]: filled["value"]}
         if request == "backup":
-            a["held"] = self.copied({name: state[name] for name in ("shape", "last", "messages")})
+            filled["held"] = self.copied({name: state[name] for name in ("shape", "last", "messages")})
         if request == "restore":  # the model of a copy does not go back with its origin
-            a |= {"shape": state["shape"]} if "removed" in state else {}
-            a["earlier"] = a.get("earlier") and "backup" in state and "removed" not in state
-        return a
+            filled |= {"shape": state["shape"]} if "removed" in state else {}
+            filled["earlier"] = filled.get("earlier") and "backup" in state and "removed" not in state
+        return filled
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
         """Apply a request to the state, and return the documented response."""
-        held = dict(state["messages"]) if "removed" in state else {}
-        documented = self._documented(state, request, arguments, response)
-        if held:
-            state["removed"].update({seq: one for seq, one in held.items() if seq not in state["messages"]})
+        # Only a stream with a copy has "removed": the copy may keep what the origin removes.
+        before = dict(state["messages"]) if "removed" in state else {}
+        documented = self._apply_request(state, request, arguments, response)
+        if before:
+            state["removed"].update({seq: message for seq, message in before.items() if seq not in state["messages"]})
         return documented
 
-    def _documented(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
-        refused = response[1] if isinstance(response, list) and response[:1] == ["no"] else None
-        if refused == 503:  # no server took it
+    def _apply_request(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
+        error_code = response[1] if isinstance(response, list) and response[:1] == ["no"] else None
+        if error_code == 503:  # no server took it
             return response
+
         if request == "create_key":  # only if the key is not there: its last message, if any, is a marker
-            last = _last_of(state, arguments["subject"])
+            last = _last_sequence_of(state, arguments["subject"])
             removed = not last or state["messages"][str(last)][1] in MARKERS
-            return _published(state, {**arguments, "expect": last if removed else -1}, response, refused)
+            return _apply_publish(state, {**arguments, "expect": last if removed else -1}, response, error_code)
         if request == "remove_key":
             purge = arguments["purge"]
-            return _published(state, {**arguments, "value": MARKERS[purge], "rollup": purge}, response, refused)
+            return _apply_publish(state, {**arguments, "value": MARKERS[purge], "rollup": purge}, response, error_code)
         if request in ("publish", "publish_if"):
-            return _published(state, arguments, response, refused)
+            return _apply_publish(state, arguments, response, error_code)
+
         messages = state["messages"]
         if request in ("delete", "read"):
             if (key := str(arguments["message"])) not in messages:
-                return ["no", ANY if refused is None else refused]
-            return messages[key][0] if request == "read" else messages.pop(key) and "done"
+                return ["no", ANY if error_code is None else error_code]
+            if request == "read":
+                return messages[key][0]
+            del messages[key]
+            return "done"
         if request == "purge":
-            hit = sorted((seq for seq, one in messages.items() if arguments["subject"] in (None, one[0])), key=int)
-            hit = hit[: max(0, len(hit) - arguments["keep"])]
-            for seq in hit:
+            matching = [seq for seq, (subject, _) in messages.items() if arguments["subject"] in (None, subject)]
+            purged = sorted(matching, key=int)[: max(0, len(matching) - arguments["keep"])]
+            for seq in purged:
                 del messages[seq]
-            return len(hit)
-        if request == "consume" and refused is None:
-            return _consumed(state, response)
+            return len(purged)
+
+        if request == "consume" and error_code is None:
+            return _apply_consume(state, response)
         if request == "backup" and response == "done":
             state["backup"] = arguments["held"]
         if request == "restore":
             state.update(self.copied(state["backup"]) if arguments.get("earlier") else {}, acknowledged=[])
         if request == "update":
-            if refused is not None:
+            if error_code is not None:
                 return response  # by a rule that the model does not have
             state["shape"] = dict(arguments["shape"])
             _trim(state)
@@ -328,38 +348,47 @@ class NatsDeclaration(Api):
     def shown(self, state: dict[str, Any]) -> dict[str, Any]:
         """Return the messages by their sequences, and those of the copy by the sequences of the origin."""
         copied = {**state["removed"], **state["messages"]} if "removed" in state else {}
-        return {**state["messages"], "state": ANY, **{copy_cell(seq): one for seq, one in copied.items()}}
+        return {**state["messages"], "state": ANY, **{copy_cell(seq): message for seq, message in copied.items()}}
 
     def fading(self, state: dict[str, Any], now_s: float) -> Iterator[str]:
         """Return the messages that were removed: their copy may have been too late for them."""
         return map(copy_cell, state.get("removed", ()))
 
 
-def _last_of(state: Mapping[str, Any], subject: str) -> int:
-    return max((int(seq) for seq, one in state["messages"].items() if one[0] == subject), default=0)
+def _last_sequence_of(state: Mapping[str, Any], subject: str) -> int:
+    return max((int(seq) for seq, message in state["messages"].items() if message[0] == subject), default=0)
 
 
-def _published(state: dict[str, Any], a: Mapping[str, Any], response: Any, refused: int | None) -> Any:
-    messages, shape = state["messages"], state["shape"]
-    if "expect" in a and a["expect"] != _last_of(state, a["subject"]):
-        return ["no", refused if refused in OTHER_LAST else OTHER_LAST[0]]
+def _apply_publish(state: dict[str, Any], arguments: Mapping[str, Any], response: Any, error_code: int | None) -> Any:
+    """Add a message to the state, and return its sequence, or the refusal that the documentation requires."""
+    messages = state["messages"]
+    shape = state["shape"]
+    if "expect" in arguments and arguments["expect"] != _last_sequence_of(state, arguments["subject"]):
+        return ["no", error_code if error_code in OTHER_LAST else OTHER_LAST[0]]
     if shape["discard"] == "new" and shape["max_msgs"] > 0:
-        if refused in _FULL:  # the leader counts messages that are under way, so it may refuse below the limit
+        if (
+            error_code in _STREAM_FULL_ERRORS
+        ):  # the leader counts messages that are under way, so it may refuse below the limit
             return response
-        replaces = (shape["max_msgs_per_subject"] > 0 or a.get("rollup")) and _last_of(state, a["subject"])
+        replaces = (shape["max_msgs_per_subject"] > 0 or arguments.get("rollup")) and _last_sequence_of(
+            state, arguments["subject"]
+        )
         if len(messages) >= shape["max_msgs"] and not replaces:
-            return ["no", _FULL[0]]
-    known = isinstance(response, int) and response > state["last"]
-    state["last"] = response if known else state["last"] + 1  # the server may leave some out
-    messages[str(state["last"])] = [a["subject"], a["value"]]
+            return ["no", _STREAM_FULL_ERRORS[0]]
+
+    has_sequence = isinstance(response, int) and response > state["last"]
+    state["last"] = response if has_sequence else state["last"] + 1  # the server may leave some out
+    messages[str(state["last"])] = [arguments["subject"], arguments["value"]]
     _trim(state)
-    if a.get("rollup"):  # it is stored, under all limits, and then the older ones of its subject are purged
-        own = str(state["last"])
-        state["messages"] = {seq: one for seq, one in messages.items() if seq == own or one[0] != a["subject"]}
+    if arguments.get("rollup"):  # it is stored, under all limits, and then the older ones of its subject are purged
+        new_seq = str(state["last"])
+        state["messages"] = {
+            seq: message for seq, message in messages.items() if seq == new_seq or message[0] != arguments["subject"]
+        }
     return state["last"]
 
 
-def _consumed(state: dict[str, Any], response: Any) -> Any:
+def _apply_consume(state: dict[str, Any], response: Any) -> Any:
     """Return what a durable consumer may deliver, whichever server leads it: nothing with a confirmed acknowledgement.
 
     Its replicas are compared by that alone: a purge changes the state that the leader reports, and no other.
@@ -367,19 +396,23 @@ def _consumed(state: dict[str, Any], response: Any) -> Any:
     if not response:
         return response
     acknowledged = state["acknowledged"]
-    again = [seq for seq in response if seq in acknowledged] if state["shape"]["replicas"] > 1 else []
+    redelivered = [seq for seq in response if seq in acknowledged] if state["shape"]["replicas"] > 1 else []
     state["acknowledged"] = sorted({*acknowledged, *response})[-_MOST_ACKNOWLEDGED:]
-    return f"no message of {again}, whose acknowledgement was confirmed" if again else response
+    return f"no message of {redelivered}, whose acknowledgement was confirmed" if redelivered else response
 
 
 def _trim(state: dict[str, Any]) -> None:
     """Remove what the limits remove: the oldest messages of a subject, then the oldest of all."""
-    messages, shape, count = state["messages"], state["shape"], dict[str, int]()
-    for seq in sorted(messages, key=int, reverse=True) if shape["max_msgs_per_subject"] > 0 else ():
-        subject = messages[seq][0]
-        count[subject] = count.get(subject, 0) + 1
-        if count[subject] > shape["max_msgs_per_subject"]:
-            del messages[seq]
+    messages = state["messages"]
+    shape = state["shape"]
+    if shape["max_msgs_per_subject"] > 0:
+        counts: dict[str, int] = {}
+        for seq in sorted(messages, key=int, reverse=True):
+            subject = messages[seq][0]
+            counts[subject] = counts.get(subject, 0) + 1
+            if counts[subject] > shape["max_msgs_per_subject"]:
+                del messages[seq]
+
     if shape["max_msgs"] > 0 and shape["discard"] == "old":
         for seq in sorted(messages, key=int)[: -shape["max_msgs"]]:
             del messages[seq]

@@ -65,18 +65,27 @@ class NatsConversation(Conversation):
         end = data.find(b"\r\n", offset)
         if end < 0:
             raise Incomplete
+
         verb, *words = data[offset:end].decode("latin-1").replace("\t", " ").split(" ")
         words = [word for word in words if word]
-        verb, after = verb.upper(), end + 2
+        verb = verb.upper()
+        payload_start = end + 2
         if verb not in _WITH_BODY:
-            return (verb, [], b"", data[offset + len(verb) : end]), after
+            return (verb, [], b"", data[offset + len(verb) : end]), payload_start
+
         if not words or not words[-1].isdecimal():
             raise Malformed("a message without its size")
-        stop = after + int(words[-1])
-        if stop + 2 > len(data):
-            raise Incomplete(stop + 2 - offset)
-        head = after + int(words[-2]) if verb.startswith("H") else after
-        return (verb, words[: -2 if verb.startswith("H") else -1], data[after:head], data[head:stop]), stop + 2
+        payload_end = payload_start + int(words[-1])
+        if payload_end + 2 > len(data):
+            raise Incomplete(payload_end + 2 - offset)
+
+        if verb.startswith("H"):  # the size of the header precedes the total size
+            subjects = words[:-2]
+            body_start = payload_start + int(words[-2])
+        else:
+            subjects = words[:-1]
+            body_start = payload_start
+        return (verb, subjects, data[payload_start:body_start], data[body_start:payload_end]), payload_end + 2
 
     def take(self, side: int, message: Any, first: Any, last: Any) -> None:
         verb, subjects, head, body = message

@@ -42,12 +42,14 @@ def control(folder: Path, method: str, *arguments: str, timeout_s: float) -> str
     try:
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(timeout_s)
+            # The path of a UNIX socket is limited to 108 bytes, which a run's folder may exceed.
             descriptor = os.open(folder, os.O_PATH | os.O_DIRECTORY)
             try:
                 connection.connect(f"/proc/self/fd/{descriptor}/control.sock")
             finally:
                 os.close(descriptor)
             connection.sendall(json.dumps({"id": 0, "method": method, "params": list(arguments)}).encode())
+
             text = ""
             while True:
                 data = connection.recv(1 << 16)
@@ -55,15 +57,16 @@ def control(folder: Path, method: str, *arguments: str, timeout_s: float) -> str
                     raise RaftmonError(f"ovsdb-server ended the answer to {method}")
                 text += data.decode("utf-8", "replace")
                 try:
-                    answer = json.loads(text)
+                    response = json.loads(text)
                     break
                 except json.JSONDecodeError:
                     continue
     except OSError as error:
         raise RaftmonError(f"no answer to {method} from the control socket in {folder}: {error}") from error
-    if answer.get("error"):
-        raise RaftmonError(f"ovsdb-server refused {method}: {str(answer['error']).strip()}")
-    return str(answer.get("result") or "").strip()
+
+    if response.get("error"):
+        raise RaftmonError(f"ovsdb-server refused {method}: {str(response['error']).strip()}")
+    return str(response.get("result") or "").strip()
 
 
 def servers_in(status: str) -> dict[str, str]:
@@ -81,8 +84,8 @@ def last_log_time(log: Path, behind: int) -> float | None:
     except OSError:
         return None
     for line in reversed(lines):
-        if found := _TIME.match(line):
-            return datetime.fromisoformat(found[1].decode()).replace(tzinfo=UTC).timestamp()
+        if match := _TIME.match(line):
+            return datetime.fromisoformat(match[1].decode()).replace(tzinfo=UTC).timestamp()
     return None
 
 
@@ -109,7 +112,7 @@ class OvsdbClient(RequestClient):
         self._local_reads = local_reads
 
     def read(self, key: str) -> Any:
-        select: dict[str, Any] = {"op": "select", "table": "kv", "where": _is(key), "columns": ["value"]}
+        select: dict[str, Any] = {"op": "select", "table": "kv", "where": _where_key(key), "columns": ["value"]}
         steps = [select] if self._local_reads else [FENCE, select]
         rows = self.transact(DATABASE, steps, read=True)[-1]["rows"]
         return orjson.loads(rows[0]["value"]) if rows else None
@@ -118,7 +121,8 @@ class OvsdbClient(RequestClient):
         """See ``Client``. Replace the row of ``key``."""
         row = {"key": key, "value": orjson.dumps(value).decode()}
         self.transact(
-            DATABASE, [{"op": "delete", "table": "kv", "where": _is(key)}, {"op": "insert", "table": "kv", "row": row}]
+            DATABASE,
+            [{"op": "delete", "table": "kv", "where": _where_key(key)}, {"op": "insert", "table": "kv", "row": row}],
         )
 
     def cas(self, key: str, expected: Any, new: Any) -> None:
@@ -127,14 +131,14 @@ class OvsdbClient(RequestClient):
         wait = {
             "op": "wait",
             "table": "kv",
-            "where": _is(key),
+            "where": _where_key(key),
             "columns": ["value"],
             "until": "==",
             "rows": rows,
             "timeout": 0,
         }
         value = orjson.dumps(new).decode()
-        change: dict[str, Any] = {"op": "update", "table": "kv", "where": _is(key), "row": {"value": value}}
+        change: dict[str, Any] = {"op": "update", "table": "kv", "where": _where_key(key), "row": {"value": value}}
         if expected is None:
             change = {"op": "insert", "table": "kv", "row": {"key": key, "value": value}}
         self.transact(DATABASE, [wait, change])
@@ -159,15 +163,15 @@ class OvsdbClient(RequestClient):
 
     def transact(self, database: str, steps: list[dict[str, Any]], *, read: bool = False) -> list[dict[str, Any]]:
         """Return the results of a transaction's operations. Raises Definite or Indefinite if it failed."""
-        answer = self._exchange({"method": "transact", "params": [database, *steps]}, read=read)
-        error = answer.get("error")
-        results = answer.get("result") or []
-        failed = next((one for one in results if isinstance(one, dict) and one.get("error")), error)
-        if failed:
-            code = failed.get("error", "") if isinstance(failed, dict) else str(failed)
-            details = str(failed.get("details", "")) if isinstance(failed, dict) else ""
+        response = self._exchange({"method": "transact", "params": [database, *steps]}, read=read)
+        error = response.get("error")
+        results = response.get("result") or []
+        failure = next((result for result in results if isinstance(result, dict) and result.get("error")), error)
+        if failure:
+            code = failure.get("error", "") if isinstance(failure, dict) else str(failure)
+            details = str(failure.get("details", "")) if isinstance(failure, dict) else ""
             raise_outcome(OUTCOMES, str(code), details, read=read, cause=OSError(str(code)))
-        return [one for one in results if isinstance(one, dict)]
+        return [result for result in results if isinstance(result, dict)]
 
     def _next(self) -> dict[str, Any] | None:
         text = self._buffer.decode("latin-1")  # one character per byte, so that offsets are equal
@@ -175,7 +179,8 @@ class OvsdbClient(RequestClient):
             _, stop = _DECODER.raw_decode(text)
         except json.JSONDecodeError:
             return None
-        message, self._buffer = self._buffer[:stop], self._buffer[stop:].lstrip()
+        message = self._buffer[:stop]
+        self._buffer = self._buffer[stop:].lstrip()
         return dict(orjson.loads(message))
 
     def _unasked(self, message: dict[str, Any]) -> bytes:
@@ -185,7 +190,7 @@ class OvsdbClient(RequestClient):
         return orjson.dumps({"id": message.get("id"), "result": message.get("params"), "error": None})
 
 
-def _is(key: str) -> list[list[str]]:
+def _where_key(key: str) -> list[list[str]]:
     return [["key", "==", key]]
 
 
@@ -265,27 +270,33 @@ class OvsdbAdapter:
         A node that has a database starts with it. A node that joins an established cluster gets the addresses of all
         members, and any of them can admit it.
         """
-        found = program(self._server, "ovsdb-server", self.name)
-        tool = program(str(Path(found).with_name("ovsdb-tool")), "ovsdb-tool", self.name)
+        binary = program(self._server, "ovsdb-server", self.name)
+        tool = program(str(Path(binary).with_name("ovsdb-tool")), "ovsdb-tool", self.name)
         if not topology.transparent:
             raise InputError("ovsdb-server listens on the address its peers know it by: give --transparent")
+
         data = folder / "data"
         self._folders[node.name] = folder
         data.mkdir(parents=True, exist_ok=True)
-        database, schema = data / "raftmon.db", folder / "schema.ovsschema"
+        database = data / "raftmon.db"
+        schema = folder / "schema.ovsschema"
         schema.write_bytes(orjson.dumps(SCHEMA, option=orjson.OPT_INDENT_2))
-        address = _peer(node)
-        others = [peer for peer in topology.nodes if peer != node] if topology.established else [topology.nodes[0]]
-        if node in others:
-            make = f"--election-timer={self._election_ms} create-cluster {shlex.quote(str(database))} "
-            make += f"{shlex.quote(str(schema))} {address}"
+
+        address = _peer_address(node)
+        join_targets = (
+            [peer for peer in topology.nodes if peer != node] if topology.established else [topology.nodes[0]]
+        )
+        if node in join_targets:
+            tool_arguments = f"--election-timer={self._election_ms} create-cluster {shlex.quote(str(database))} "
+            tool_arguments += f"{shlex.quote(str(schema))} {address}"
         else:
-            make = f"join-cluster {shlex.quote(str(database))} {DATABASE} {address} {' '.join(map(_peer, others))}"
+            tool_arguments = f"join-cluster {shlex.quote(str(database))} {DATABASE} {address} {' '.join(map(_peer_address, join_targets))}"
+
         script = _START.format(
             db=shlex.quote(str(database)),
             tool=shlex.quote(tool),
-            make=make,
-            server=shlex.quote(found),
+            make=tool_arguments,
+            server=shlex.quote(binary),
             port=CLIENT_PORT,
             address=node.address,
             folder=shlex.quote(str(folder)),
@@ -320,8 +331,8 @@ class OvsdbAdapter:
         self._control(leader, "cluster/failure-test", "transfer-leadership", timeout_s=timeout_s)
 
         def gave_up(left_s: float) -> bool:
-            found = self.leadership(leader, left_s)
-            return found is not None and not found.leads
+            leadership = self.leadership(leader, left_s)
+            return leadership is not None and not leadership.leads
 
         if not ask_until(gave_up, timeout_s, _ASK_AGAIN_S):
             raise RaftmonError(f"{leader.name} still leads {timeout_s:g} s after it was asked to hand over")
@@ -338,7 +349,7 @@ class OvsdbAdapter:
 
     def remove_member(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Members``. Another server removes the node (``cluster/kick``). Wait until that is complete."""
-        self._control(through, "cluster/kick", DATABASE, _peer(node), timeout_s=timeout_s)
+        self._control(through, "cluster/kick", DATABASE, _peer_address(node), timeout_s=timeout_s)
         if not ask_until(lambda left_s: node.name not in self.members(through, left_s), timeout_s, _ASK_AGAIN_S):
             raise RaftmonError(f"{node.name} is still a server of the cluster, {timeout_s:g} s after it was kicked")
 
@@ -371,9 +382,9 @@ class OvsdbAdapter:
     def contents(self, node: Host, limit: int, timeout_s: float, after: str = "") -> dict[str, list[Any]]:
         """See ``Inspect``. The node's keys are read without the log. It keeps no revisions."""
         with contextlib.closing(OvsdbClient((node.address, CLIENT_PORT), timeout_s)) as client:
-            held = client.everything()
-        keys = sorted(key for key in held if key > after)[:limit]
-        return {key: [0, held[key]] for key in keys}
+            values = client.everything()
+        keys = sorted(key for key in values if key > after)[:limit]
+        return {key: [0, values[key]] for key in keys}
 
     def log_files(self, data: Path) -> list[Path]:
         """See ``WriteAheadLog``. The database is itself the log."""
@@ -385,5 +396,5 @@ class OvsdbAdapter:
         return None if row is None else Leadership(bool(row.get("leader")), 0)
 
 
-def _peer(node: Host) -> str:
+def _peer_address(node: Host) -> str:
     return f"tcp:{node.presented}:{PEER_PORT}"

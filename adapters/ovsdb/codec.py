@@ -31,7 +31,7 @@ class OvsdbServers:
     def __init__(self, out: Output) -> None:
         self._out = out
         self._labels: dict[str, str] = {}
-        self._asked: dict[tuple[str, str], int] = {}
+        self._vote_request_terms: dict[tuple[str, str], int] = {}
         self._keys: dict[str, str] = {}
 
     def read_operations(self, kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
@@ -42,13 +42,13 @@ class OvsdbServers:
 
     def asks(self, content: dict[str, Any]) -> None:
         """Record that a server requests another one's vote."""
-        if len(self._asked) >= _MAX_SERVERS:
-            self._asked.clear()
-        self._asked[str(content["from"]), str(content["to"])] = int(content["term"])
+        if len(self._vote_request_terms) >= _MAX_SERVERS:
+            self._vote_request_terms.clear()
+        self._vote_request_terms[str(content["from"]), str(content["to"])] = int(content["term"])
 
     def was_asked(self, content: dict[str, Any]) -> int:
         """Return the term of the last vote request that this reply may answer, or 0 if none was seen."""
-        return self._asked.get((str(content["to"]), str(content["from"])), 0)
+        return self._vote_request_terms.get((str(content["to"]), str(content["from"])), 0)
 
     def met(self, uuid: str, address: str, since_ns: int = 0) -> None:
         """Record a server's address. ``since_ns`` is when its connection was opened, if the server itself sent it."""
@@ -87,17 +87,22 @@ FORGED: dict[str, Callable[[Mapping[str, int]], dict[str, Any]]] = {
 def forge(kind: str, fields: Mapping[str, int], like: bytes) -> bytes:
     """See ``Codec.forge``. Sender and receiver are those of ``like``. A rejected vote is one for the sender itself."""
     try:
-        ends = orjson.loads(like)["params"][0]
-        same = {name: ends[name] for name in ("cluster", "to", "from")}
+        parameters = orjson.loads(like)["params"][0]
+        addressing = {name: parameters[name] for name in ("cluster", "to", "from")}
     except (orjson.JSONDecodeError, LookupError, TypeError) as error:
         raise Malformed("a message that names no sender and receiver") from error
+
     if kind == "MsgVoteResp":
-        content = {"method": "vote_reply", "vote": same["from" if fields["reject"] else "to"], "term": fields["term"]}
+        content = {
+            "method": "vote_reply",
+            "vote": addressing["from" if fields["reject"] else "to"],
+            "term": fields["term"],
+        }
     elif kind in FORGED:
         content = {**FORGED[kind](fields), "term": fields["term"]}
     else:
         raise Malformed(f"a {kind} cannot be forged")
-    return orjson.dumps({"id": None, "method": content.pop("method"), "params": [{**same, **content}]})
+    return orjson.dumps({"id": None, "method": content.pop("method"), "params": [{**addressing, **content}]})
 
 
 # The keys of an object are in the order of a hash table, whose hash function depends on the build (SSE4.2, ARM's
@@ -108,16 +113,19 @@ _METHOD = re.compile(
     rb'_(?:request|reply)|become_leader)"'
 )
 _ANY_METHOD = re.compile(rb'"method":"')
-_LONGEST_BEGIN, _LONGEST_METHOD = 64, 40
+_LONGEST_BEGIN = 64
+_LONGEST_METHOD = 40
 
 
 def _begins(start: bytes, _from_start: bool) -> bool | None:
     """Whether a connection begins with notifications of ovsdb-server's Raft, according to the method's name."""
     if not _BEGIN.match(start):
-        return None if len(start) < _LONGEST_BEGIN and start.startswith((b'{"id"', b'{"method"', b'{"param')) else False
+        may_be_cut_off = len(start) < _LONGEST_BEGIN and start.startswith((b'{"id"', b'{"method"', b'{"param'))
+        return None if may_be_cut_off else False
     if _METHOD.search(start):
         return True
-    return None if _ANY_METHOD.search(start, 0, len(start) - _LONGEST_METHOD) is None else False
+    has_other_method = _ANY_METHOD.search(start, 0, len(start) - _LONGEST_METHOD) is not None
+    return False if has_other_method else None
 
 
 def _read_operations(kind: int, data: bytes, keys: dict[str, str]) -> tuple[LoggedOperation, ...]:
@@ -129,12 +137,13 @@ def _read_operations(kind: int, data: bytes, keys: dict[str, str]) -> tuple[Logg
         return (LoggedOperation("conf_change", value=data),)
     if not data:
         return (LoggedOperation("noop"),)
+
     try:
         content = orjson.loads(data)
         if not isinstance(content, list):
             return (LoggedOperation("election_timer", value=data),)
         tables = content[1]
-        found = []
+        operations = []
         for table, rows in tables.items():
             if table.startswith("_") or not isinstance(rows, dict):
                 continue
@@ -143,8 +152,8 @@ def _read_operations(kind: int, data: bytes, keys: dict[str, str]) -> tuple[Logg
                     keys[row] = str(columns["key"])
                 name = "delete" if columns is None else "update"
                 value = b"" if columns is None else orjson.dumps(columns)
-                found.append(LoggedOperation(name, (keys.get(row) or str(row)).encode(), value, detail=table))
-        return tuple(found) or (LoggedOperation("opaque", value=data),)
+                operations.append(LoggedOperation(name, (keys.get(row) or str(row)).encode(), value, detail=table))
+        return tuple(operations) or (LoggedOperation("opaque", value=data),)
     except (ValueError, AttributeError, IndexError, TypeError):
         return (LoggedOperation("opaque", value=data),)
 
@@ -160,45 +169,49 @@ class OvsdbTap(JsonStreamTap):
         self.listens_at = ""
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
-        found = _BEGIN.search(data, place)
-        return -1 if found is None else found.start()
+        match = _BEGIN.search(data, place)
+        return -1 if match is None else match.start()
 
     def read(self, content: Any, raw: bytes, first: int, mark: int) -> None:
         method = content.get("method")
         if method == "echo" or "result" in content:
             return
-        said = content["params"][0]
-        self._know(said)
+        parameters = content["params"][0]
+        self._learn_servers(parameters)
         if method != "hello_request":
-            self._message(str(method), said, raw, first, mark)
+            self._emit_message(str(method), parameters, raw, first, mark)
 
-    def _know(self, content: dict[str, Any]) -> None:
+    def _learn_servers(self, content: dict[str, Any]) -> None:
         """Update the sender, the receiver, the cluster, and all addresses from a message."""
         self.channel.cluster = str(content.get("cluster", ""))[:8]  # OVN's two databases share hosts
-        sender, receiver = str(content.get("from", "")), str(content.get("to", ""))
+        sender = str(content.get("from", ""))
+        receiver = str(content.get("to", ""))
         if isinstance(content.get("address"), str):
             self._servers.met(sender, content["address"], self.channel.opened_ns)
         elif sender and self.listens_at:
             self._servers.met(sender, self.listens_at, self.channel.opened_ns)
             self.listens_at = ""
-        lists = [content.get("last_servers")]
-        lists += [entry.get("servers") for entry in content.get("log") or () if isinstance(entry, dict)]
-        for servers in lists:
-            for uuid, where in servers.items() if isinstance(servers, dict) else ():
-                if isinstance(where, str):
-                    self._servers.met(uuid, where)
+
+        configurations = [content.get("last_servers")]
+        configurations += [entry.get("servers") for entry in content.get("log") or () if isinstance(entry, dict)]
+        for servers in configurations:
+            for uuid, address in servers.items() if isinstance(servers, dict) else ():
+                if isinstance(address, str):
+                    self._servers.met(uuid, address)
+
         if sender:
             self.channel.source = self.peer.channel.target = self._servers.label(sender)
         if receiver:
             self.channel.target = self.peer.channel.source = self._servers.label(receiver)
 
-    def _message(self, method: str, content: dict[str, Any], raw: bytes, first: int, mark: int) -> None:
+    def _emit_message(self, method: str, content: dict[str, Any], raw: bytes, first: int, mark: int) -> None:
         if method not in _READERS:
             raise Malformed(f"no method of ovsdb-server's Raft: {method}")
         fields = {"term": int(content.get("term") or 0), **_READERS[method](content)}
         message = made_message(self.out, self.channel, fields.pop("kind"), raw, first, mark, **fields)
         for entry in message.entries:
             entry.reader = self._servers.read_operations
+
         if message.kind == "MsgVote":
             self._servers.asks(content)
         elif message.kind == "MsgVoteResp" and message.term < self._servers.was_asked(content):
@@ -207,33 +220,36 @@ class OvsdbTap(JsonStreamTap):
         self.out.message(message)
 
 
-def _sorted(content: Any) -> bytes:
+def _canonical_json(content: Any) -> bytes:
     return orjson.dumps(content, option=orjson.OPT_SORT_KEYS)
 
 
-def _append_request(of: dict[str, Any]) -> dict[str, Any]:
-    index = int(of["prev_log_index"])
+def _append_request(request: dict[str, Any]) -> dict[str, Any]:
+    index = int(request["prev_log_index"])
     entries = []
-    for place, one in enumerate(of["log"], start=index + 1):
-        kind, data = 0, b""
-        if "servers" in one:
-            kind, data = 1, _sorted(one["servers"])
-        elif "data" in one:
-            data = _sorted(one["data"])
-        elif "election_timer" in one:
-            data = orjson.dumps({"election_timer": one["election_timer"]})
-        entries.append(Entry(int(one["term"]), place, data, kind))
+    for entry_index, entry in enumerate(request["log"], start=index + 1):
+        kind = 0
+        data = b""
+        if "servers" in entry:
+            kind = 1
+            data = _canonical_json(entry["servers"])
+        elif "data" in entry:
+            data = _canonical_json(entry["data"])
+        elif "election_timer" in entry:
+            data = orjson.dumps({"election_timer": entry["election_timer"]})
+        entries.append(Entry(int(entry["term"]), entry_index, data, kind))
+
     return {
         "kind": "MsgApp" if entries else "MsgHeartbeat",
         "index": index,
-        "log_term": int(of["prev_log_term"]),
-        "commit": int(of["leader_commit"]),
+        "log_term": int(request["prev_log_term"]),
+        "commit": int(request["leader_commit"]),
         "entries": entries,
     }
 
 
-def _membership(of: dict[str, Any]) -> dict[str, Any]:
-    data = orjson.dumps({name: of[name] for name in ("address", "sid") if name in of})
+def _membership(request: dict[str, Any]) -> dict[str, Any]:
+    data = orjson.dumps({name: request[name] for name in ("address", "sid") if name in request})
     return {"kind": "MsgProp", "entries": (Entry(0, 0, data, 1),)}
 
 
@@ -269,7 +285,7 @@ _READERS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
     "become_leader": lambda _of: {"kind": "MsgTimeoutNow"},
     "execute_command_request": lambda of: {
         "kind": "MsgProp",
-        "entries": (Entry(0, 0, _sorted(of.get("data"))),),
+        "entries": (Entry(0, 0, _canonical_json(of.get("data"))),),
         "context": str(of.get("result", "")).encode(),
     },
     "execute_command_reply": lambda of: {

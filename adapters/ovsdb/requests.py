@@ -20,25 +20,29 @@ _NAMES = ["a", "a", "b", "c"]
 _CONTROL = 'subprocess.run(["ovs-appctl", "-t", f"{HOME}/{node}.ctl", %s])'
 
 
-def _operations(name: str, request: str, a: Mapping[str, Any]) -> list[dict[str, Any]]:
+def _operations(name: str, request: str, arguments: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Return the operations of a transaction (RFC 7047, 5.2) on rows whose names begin with ``name``."""
 
     def operation(op: str, row: str, **more: Any) -> dict[str, Any]:
         return {"op": op, "table": _TABLE, "where": [["name", "==", f"{name}{row}"]], **more}
 
-    numbers = ["set", [a["moved" if request == "move" else "number"]]]
-    add, take = (["numbers", do, numbers] for do in ("insert", "delete"))
+    numbers = ["set", [arguments["moved" if request == "move" else "number"]]]
+    add = ["numbers", "insert", numbers]
+    remove = ["numbers", "delete", numbers]
     if request == "insert":
-        return [{"op": "insert", "table": _TABLE, "row": {"name": f"{name}{a['row']}", "numbers": numbers}}]
+        return [{"op": "insert", "table": _TABLE, "row": {"name": f"{name}{arguments['row']}", "numbers": numbers}}]
     if request == "delete":
-        return [operation("delete", a["row"])]
+        return [operation("delete", arguments["row"])]
     if request == "move":
-        return [operation("mutate", a["row"], mutations=[take]), operation("mutate", a["to"], mutations=[add])]
+        return [
+            operation("mutate", arguments["row"], mutations=[remove]),
+            operation("mutate", arguments["to"], mutations=[add]),
+        ]
     if request == "set":
-        options = ["map", [[a["option"], str(a["number"])]]]
-        mutations = [["options", "delete", ["set", [a["option"]]]], ["options", "insert", options]]
-        return [operation("mutate", a["row"], mutations=mutations)]
-    return [operation("mutate", a["row"], mutations=[add])]
+        options = ["map", [[arguments["option"], str(arguments["number"])]]]
+        mutations = [["options", "delete", ["set", [arguments["option"]]]], ["options", "insert", options]]
+        return [operation("mutate", arguments["row"], mutations=mutations)]
+    return [operation("mutate", arguments["row"], mutations=[add])]
 
 
 # Placeholders for the variables of a script. OVSDB allows no NUL in a string, so no key contains them.
@@ -76,7 +80,8 @@ class OvsdbRequests:
     """A connection to one node, for the rows whose names begin with that of the object."""
 
     def __init__(self, host: Host, name: str) -> None:
-        self._client, self._name = OvsdbClient((host.address, CLIENT_PORT), _ASK_S), name
+        self._client = OvsdbClient((host.address, CLIENT_PORT), _ASK_S)
+        self._name = name
 
     def close(self) -> None:
         """Close the connection."""
@@ -92,16 +97,16 @@ class OvsdbRequests:
             if self._name + arguments["row"] not in self.held(FENCE):
                 raise NotDone("the node refused the row by old data") from error
             return ["no", _EXISTS]
-        return [one.get("count", 1) for one in results]
+        return [result.get("count", 1) for result in results]
 
     def held(self, *fence: dict[str, Any]) -> dict[str, list[Any]]:
         """Return the rows that this node itself has: their numbers and options by name. With ``FENCE``: the cluster."""
         select = {"op": "select", "table": _TABLE, "where": [], "columns": ["name", "numbers", "options"]}
         rows = self._client.transact(DATABASE, [*fence, select], read=True)[-1]["rows"]
-        return {row["name"]: [_set(row["numbers"]), dict(row["options"][1])] for row in rows}
+        return {row["name"]: [_parse_set(row["numbers"]), dict(row["options"][1])] for row in rows}
 
 
-def _set(value: Any) -> list[int]:
+def _parse_set(value: Any) -> list[int]:
     """Return a set's members. OVSDB writes a set of one member as that member."""
     return sorted(value[1]) if isinstance(value, list) else [value]
 
@@ -147,38 +152,40 @@ class OvsdbDeclaration(Api):
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
         """Return the rows of one node. A node answers transactions that only read by itself."""
         with contextlib.closing(OvsdbRequests(host, "")) as client:
-            held = client.held()
+            stored = client.held()
         rows = dict.fromkeys(_NAMES)
-        return {name: {row: (held[name + row], None) for row in rows if name + row in held} for name in names}
+        return {name: {row: (stored[name + row], None) for row in rows if name + row in stored} for name in names}
 
     def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
         """Choose a new number, and one that the row has."""
-        held = state.get(arguments["row"], [[]])[0]
-        return {**arguments, "number": number, "moved": held[0] if held else 0}
+        numbers = state.get(arguments["row"], [[]])[0]
+        return {**arguments, "number": number, "moved": numbers[0] if numbers else 0}
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
         """Apply a transaction to the state, and return the documented response."""
-        row, number = arguments["row"], arguments["number"]
-        held = state.get(row)
+        row = arguments["row"]
+        number = arguments["number"]
+        # The columns of a row are [numbers, options].
+        columns = state.get(row)
         if request == "insert":
-            if held is not None:
+            if columns is not None:
                 return ["no", _EXISTS]
             state[row] = [[number], {}]
             return [1]
         if request == "delete":
             return [int(state.pop(row, None) is not None)]
         if request == "move":
-            to = state.get(arguments["to"])
-            if held is not None and arguments["moved"] in held[0]:
-                held[0].remove(arguments["moved"])
-            if to is not None and arguments["moved"] not in to[0]:
-                to[0] = sorted([*to[0], arguments["moved"]])
-            return [int(held is not None), int(to is not None)]
-        if held is not None and request == "set":
-            held[1][arguments["option"]] = str(number)
-        elif held is not None:
-            held[0] = sorted({*held[0], number})
-        return [int(held is not None)]
+            target_columns = state.get(arguments["to"])
+            if columns is not None and arguments["moved"] in columns[0]:
+                columns[0].remove(arguments["moved"])
+            if target_columns is not None and arguments["moved"] not in target_columns[0]:
+                target_columns[0] = sorted([*target_columns[0], arguments["moved"]])
+            return [int(columns is not None), int(target_columns is not None)]
+        if columns is not None and request == "set":
+            columns[1][arguments["option"]] = str(number)
+        elif columns is not None:
+            columns[0] = sorted({*columns[0], number})
+        return [int(columns is not None)]
 
 
 API = OvsdbDeclaration()

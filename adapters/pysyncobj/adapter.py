@@ -51,15 +51,16 @@ class PySyncObjAdapter(LineAdapter):
 
     def __init__(self, options: Mapping[str, Any] | None = None) -> None:
         given = Options(self.name, options)
-        low = given.number("election_min_ms", 1000, least=10)
-        high = given.number("election_max_ms", 2000, least=10)
-        heartbeat = given.number("heartbeat_ms", 100, least=1)
-        fallback = given.number("fallback_ms", 5000, least=1)
-        silence = given.number("silence_ms", 3500, least=1)
+        election_min_ms = given.number("election_min_ms", 1000, least=10)
+        election_max_ms = given.number("election_max_ms", 2000, least=10)
+        heartbeat_ms = given.number("heartbeat_ms", 100, least=1)
+        fallback_ms = given.number("fallback_ms", 5000, least=1)
+        silence_ms = given.number("silence_ms", 3500, least=1)
         self._library = given.text("server", None)
         given.done()
+
         self.raft_traits = RaftTraits(
-            election_timeout_s=((low or 0) / 1e3, max(low or 0, high or 0) / 1e3),
+            election_timeout_s=((election_min_ms or 0) / 1e3, max(election_min_ms or 0, election_max_ms or 0) / 1e3),
             check_quorum=True,
             refuses_silently=True,
             append_bytes=1 << 16,
@@ -67,12 +68,12 @@ class PySyncObjAdapter(LineAdapter):
         )
         self._raft = {
             "autoTickPeriod": 0.01,
-            "appendEntriesPeriod": (heartbeat or 0) / 1e3,
-            "raftMinTimeout": (low or 0) / 1e3,
-            "raftMaxTimeout": (high or 0) / 1e3,
-            "connectionTimeout": max(silence or 0, high or 0) / 1e3,
+            "appendEntriesPeriod": (heartbeat_ms or 0) / 1e3,
+            "raftMinTimeout": (election_min_ms or 0) / 1e3,
+            "raftMaxTimeout": (election_max_ms or 0) / 1e3,
+            "connectionTimeout": max(silence_ms or 0, election_max_ms or 0) / 1e3,
             "connectionRetryTime": 0.5,
-            "leaderFallbackTimeout": (fallback or 0) / 1e3,
+            "leaderFallbackTimeout": (fallback_ms or 0) / 1e3,
         }
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
@@ -95,12 +96,12 @@ class PySyncObjAdapter(LineAdapter):
         before = self._ask(node, {"op": "status"}, timeout_s)["log_entries"]
         self._ask(node, {"op": "compact"}, timeout_s)
 
-        def shorter(left_s: float) -> bool:
+        def is_shorter(left_s: float) -> bool:
             return bool(self._ask(node, {"op": "status"}, left_s)["log_entries"] < before)
 
-        done = ask_until(shorter, timeout_s, _ASK_AGAIN_S)
+        compacted = ask_until(is_shorter, timeout_s, _ASK_AGAIN_S)
         after = self._ask(node, {"op": "status"}, timeout_s)["log_entries"]
-        if not done:
+        if not compacted:
             raise RaftmonError(f"{node.name} still has {after} log entries of {before}, {timeout_s:g} s later")
         return f"{node.name} compacted its log: {before} entries before, {after} after"
 

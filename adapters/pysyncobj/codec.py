@@ -24,13 +24,14 @@ _COMMANDS = {0: "command", 1: "noop", 2: "membership", 3: "version"}
 
 _CONSTANTS = {"NONE": None, "NEWTRUE": True, "NEWFALSE": False}
 _EMPTY: dict[str, type] = {"EMPTY_LIST": list, "EMPTY_TUPLE": tuple, "EMPTY_DICT": dict}
-_TAKES = {"APPEND": 1, "SETITEM": 2, "TUPLE1": 1, "TUPLE2": 2, "TUPLE3": 3}
+_OPERAND_COUNTS = {"APPEND": 1, "SETITEM": 2, "TUPLE1": 1, "TUPLE2": 2, "TUPLE3": 3}
 _TAKES_FROM_MARK = ("APPENDS", "SETITEMS", "TUPLE")
-_ENCODE, _BYTES = "_codecs encode", ("__builtin__ bytes", "builtins bytes")
+_ENCODE = "_codecs encode"
+_BYTES = ("__builtin__ bytes", "builtins bytes")
 """How protocol 2 writes bytes: as a call of one of these."""
 
 
-def _load(data: bytes) -> Any:
+def _load_pickle(data: bytes) -> Any:
     """Return the value of a pickle of plain values, lists, tuples and dicts. No class is ever looked up.
 
     Keys are texts, and tuples have plain values only: a pickle of 130 bytes can contain a tuple of tuples whose hash
@@ -39,6 +40,7 @@ def _load(data: bytes) -> Any:
     stack: list[Any] = []
     marks: list[int] = []
     memo: dict[int | None, Any] = {}
+
     for opcode, argument, _ in pickletools.genops(data):
         name = opcode.name
         if "GET" in name:
@@ -53,24 +55,24 @@ def _load(data: bytes) -> Any:
             stack.append(_EMPTY[name]())
         elif name == "MARK":
             marks.append(len(stack))
-        elif name in _TAKES or name in _TAKES_FROM_MARK:
-            place = len(stack) - _TAKES[name] if name in _TAKES else marks.pop()
-            parts = stack[place:]
-            del stack[place:]
-            _put(stack, name, parts)
+        elif name in _OPERAND_COUNTS or name in _TAKES_FROM_MARK:
+            first_operand = len(stack) - _OPERAND_COUNTS[name] if name in _OPERAND_COUNTS else marks.pop()
+            parts = stack[first_operand:]
+            del stack[first_operand:]
+            _fill_container(stack, name, parts)
         elif name == "GLOBAL" and (argument == _ENCODE or argument in _BYTES):
             stack.append(argument)
         elif name == "REDUCE" and stack[-2] == _ENCODE:
             text, _encoding = stack.pop()
             stack[-1] = text.encode("latin-1")
-        elif name == "REDUCE" and stack[-2:] in ([one, ()] for one in _BYTES):
+        elif name == "REDUCE" and stack[-2:] in ([function, ()] for function in _BYTES):
             stack[-2:] = [b""]
         elif name not in ("PROTO", "FRAME", "STOP"):
             raise Malformed(f"a pickle with {name} {argument or ''}")
     return stack[-1]
 
 
-def _put(stack: list[Any], name: str, parts: list[Any]) -> None:
+def _fill_container(stack: list[Any], name: str, parts: list[Any]) -> None:
     """Make a tuple of ``parts``, or add them to the list or dict on the stack."""
     if name.startswith("TUPLE"):
         if any(isinstance(part, (tuple, list, dict)) for part in parts):
@@ -93,8 +95,9 @@ def read_frame(body: bytes) -> Any:
         raise Malformed(f"no zlib stream: {error}") from error
     if not inflate.eof or inflate.unused_data:
         raise Malformed("a zlib stream that does not end with its frame")
+
     try:
-        return _load(plain)
+        return _load_pickle(plain)
     except (ValueError, KeyError, IndexError, TypeError, AttributeError, OverflowError) as error:
         raise Malformed(f"no pickle: {error}") from error
 
@@ -120,7 +123,7 @@ class PySyncObjTap(LengthPrefixedTap):
             self.emit(fields.pop("kind"), raw, first, mark, **fields)
 
 
-def _bytes(value: Any) -> bytes:
+def _command_bytes(value: Any) -> bytes:
     """Return a command as it was sent. Other types are not converted, because they could be infinitely nested."""
     if isinstance(value, bytes):
         return value
@@ -129,23 +132,25 @@ def _bytes(value: Any) -> bytes:
     raise TypeError("a command of bytes")
 
 
-def _append(of: dict[str, Any]) -> dict[str, Any]:
-    found: dict[str, Any] = {
+def _read_append(message: dict[str, Any]) -> dict[str, Any]:
+    fields: dict[str, Any] = {
         "kind": "MsgApp",
-        "term": int(of["term"]),
-        "commit": int(of.get("commit_index", 0)),
-        "index": int(of.get("prevLogIdx") or 0),
-        "log_term": int(of.get("prevLogTerm") or 0),
+        "term": int(message["term"]),
+        "commit": int(message.get("commit_index", 0)),
+        "index": int(message.get("prevLogIdx") or 0),
+        "log_term": int(message.get("prevLogTerm") or 0),
     }
-    if "serialized" in of:
-        return {**found, "kind": "MsgSnap"}
-    if "transmission" in of:  # one part of an entry that is too large for a message
-        part = of["transmission"]
-        return {**found, "extra": {"transmission": str(part)[:100] if isinstance(part, _PLAIN) else "?"}}
+    if "serialized" in message:
+        return {**fields, "kind": "MsgSnap"}
+    if "transmission" in message:  # one part of an entry that is too large for a message
+        part = message["transmission"]
+        return {**fields, "extra": {"transmission": str(part)[:100] if isinstance(part, _PLAIN) else "?"}}
+
     entries = [
-        Entry(int(term), int(index), _bytes(data), 0, _read_operations) for data, index, term in of.get("entries") or ()
+        Entry(int(term), int(index), _command_bytes(data), 0, _read_operations)
+        for data, index, term in message.get("entries") or ()
     ]
-    return {**found, "kind": "MsgApp" if entries else "MsgHeartbeat", "entries": entries}
+    return {**fields, "kind": "MsgApp" if entries else "MsgHeartbeat", "entries": entries}
 
 
 _PLAIN = (str, int, float, bool, type(None))
@@ -157,7 +162,7 @@ _READERS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
         "log_term": int(of["last_log_term"]),
     },
     "response_vote": lambda of: {"kind": "MsgVoteResp", "term": int(of["term"])},
-    "append_entries": _append,
+    "append_entries": _read_append,
     "next_node_idx": lambda of: {
         "kind": "MsgAppResp",
         "index": int(of["next_node_idx"]) - 1,
@@ -165,7 +170,7 @@ _READERS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
     },
     "apply_command": lambda of: {
         "kind": "MsgProp",
-        "entries": (Entry(0, 0, _bytes(of["command"]), 0, _read_operations),),
+        "entries": (Entry(0, 0, _command_bytes(of["command"]), 0, _read_operations),),
     },
     "apply_command_response": lambda of: {
         "kind": "MsgPropResp",

@@ -78,7 +78,8 @@ class _Node:
 
     def answer(self, request: dict[str, Any]) -> dict[str, Any]:
         """Execute one request, and return the response."""
-        op, key = request["op"], request.get("key")
+        op = request["op"]
+        key = request.get("key")
         if op == "status":
             status = self._raft.getStatus()
             return {
@@ -96,25 +97,33 @@ class _Node:
         if op == "compact":
             self._raft.forceLogCompaction()
             return {}
-        call, arguments = {
-            "read": lambda: (self._register.read, (key,)),
-            "write": lambda: (self._register.write, (key, request["value"])),
-            "cas": lambda: (self._register.cas, (key, request["expected"], request["new"])),
-            "add_member": lambda: (self._raft.addNodeToCluster, (key,)),
-            "remove_member": lambda: (self._raft.removeNodeFromCluster, (key,)),
-        }[op]()  # type: ignore[no-untyped-call]
-        done = threading.Event()
-        result: list[tuple[Any, int]] = []
+        if op == "read":
+            return _call_through_log(self._register.read, key)
+        if op == "write":
+            return _call_through_log(self._register.write, key, request["value"])
+        if op == "cas":
+            return _call_through_log(self._register.cas, key, request["expected"], request["new"])
+        change_members = {"add_member": self._raft.addNodeToCluster, "remove_member": self._raft.removeNodeFromCluster}
+        return _call_through_log(change_members[op], key)
 
-        def applied(value: Any, reason: int) -> None:
-            result.append((value, reason))
-            done.set()
 
-        call(*arguments, callback=applied)
-        if not done.wait(_LONGEST_WAIT_S):
-            return {"error": "NO_ANSWER"}
-        value, reason = result[0]
-        return value or {} if reason == FAIL_REASON.SUCCESS else {"error": _REASONS.get(reason, str(reason))}
+def _call_through_log(method: Any, *arguments: Any) -> dict[str, Any]:
+    """Call a replicated method, wait until it is applied, and return the response for the client."""
+    applied = threading.Event()
+    results: list[tuple[Any, int]] = []
+
+    def on_applied(value: Any, reason: int) -> None:
+        results.append((value, reason))
+        applied.set()
+
+    method(*arguments, callback=on_applied)
+    if not applied.wait(_LONGEST_WAIT_S):
+        return {"error": "NO_ANSWER"}
+
+    value, reason = results[0]
+    if reason != FAIL_REASON.SUCCESS:
+        return {"error": _REASONS.get(reason, str(reason))}
+    return value or {}
 
 
 class _Handler(socketserver.StreamRequestHandler):
@@ -126,9 +135,9 @@ class _Handler(socketserver.StreamRequestHandler):
         node: _Node = self.server.node  # type: ignore[attr-defined]
         for line in self.rfile:
             request = json.loads(line)
-            answer = {"id": request["id"], **node.answer(request)}
+            response = {"id": request["id"], **node.answer(request)}
             try:
-                self.wfile.write(json.dumps(answer).encode() + b"\n")
+                self.wfile.write(json.dumps(response).encode() + b"\n")
             except OSError:
                 return
 

@@ -51,19 +51,23 @@ class RabbitMqAdapter:
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. The configuration, the table of names and Erlang's cookie are in the node's folder."""
-        found = program(self._server, "rabbitmq-server", self.name)
+        binary = program(self._server, "rabbitmq-server", self.name)
         data = folder / "data"
         data.mkdir(parents=True, exist_ok=True)
         (folder / "rabbitmq.conf").write_text(self._configuration(node, topology))
         (folder / "enabled_plugins").write_text("[rabbitmq_management].\n")
+
+        # Erlang resolves the names of its peers by this table.
         addresses = {**{host.name: host.presented for host in topology.nodes}, node.name: node.address}
-        names = [f'{{host,{{{at.replace(".", ",")}}},["{name}"]}}.' for name, at in addresses.items()]
-        table = ["{lookup,[file]}.", '{host,{127,0,0,1},["localhost"]}.', *names]
+        host_entries = [f'{{host,{{{address.replace(".", ",")}}},["{name}"]}}.' for name, address in addresses.items()]
+        table = ["{lookup,[file]}.", '{host,{127,0,0,1},["localhost"]}.', *host_entries]
         (folder / "inetrc").write_text("\n".join(table) + "\n")
+
         cookie = data / ".erlang.cookie"
         if not cookie.exists():
             cookie.write_text(_COOKIE)
             cookie.chmod(0o400)
+
         flags = f"-kernel net_ticktime {self._tick_s} -aten poll_interval 1000"
         env = {
             "HOME": str(data),
@@ -78,7 +82,7 @@ class RabbitMqAdapter:
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": flags,
             "ERL_CRASH_DUMP": "/dev/null",
         }
-        return NodeCommand((found,), data, env)
+        return NodeCommand((binary,), data, env)
 
     def _configuration(self, node: Host, topology: Topology) -> str:
         lines = [
@@ -125,6 +129,11 @@ def leads(broker: str, queues: Any) -> Leadership | None:
     Every queue is a separate Raft group, and the first one by name represents all of them. The queue that only tests
     whether a broker serves counts only if there is no other.
     """
-    found = [one for one in queues if isinstance(one, dict) and one.get("leader")] if isinstance(queues, list) else []
-    found.sort(key=lambda one: (one.get("name") == PROBE, str(one.get("name"))))
-    return Leadership(found[0]["leader"] == broker, 0) if found else None
+    if not isinstance(queues, list):
+        return None
+    quorum_queues = [queue for queue in queues if isinstance(queue, dict) and queue.get("leader")]
+    if not quorum_queues:
+        return None
+
+    first = min(quorum_queues, key=lambda queue: (queue.get("name") == PROBE, str(queue.get("name"))))
+    return Leadership(first["leader"] == broker, 0)

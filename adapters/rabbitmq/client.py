@@ -18,12 +18,12 @@ from raftmon.adapters.capabilities import Taken
 
 PROBE = "raftmon-ready"
 """A queue that is always empty. It is used to test whether a broker serves."""
-_GROUP = 5  # maximum number of members in a queue's Raft group
+_MAX_GROUP_SIZE = 5  # maximum number of members in a queue's Raft group
 _FAILURES = (AMQPError, OSError, EOFError)
 
 
 def _declare(channel: Any, queue: str) -> None:
-    arguments = {"x-queue-type": "quorum", "x-quorum-initial-group-size": _GROUP}
+    arguments = {"x-queue-type": "quorum", "x-quorum-initial-group-size": _MAX_GROUP_SIZE}
     channel.queue_declare(queue, durable=True, auto_delete=False, arguments=arguments)
 
 
@@ -71,18 +71,18 @@ class RabbitMqClient:
 
     def enqueue(self, queue: str, value: Any) -> None:
         """See ``Queues``. Publish a persistent message, and wait for the broker's confirmation."""
-        channel = self._ready(queue)
+        channel = self._prepare_channel(queue)
         message = amqp.Message(orjson.dumps(value), delivery_mode=2)
         try:
             channel.basic_publish_confirm(message, routing_key=queue, mandatory=True, confirm_timeout=self._timeout_s)
         except MessageNacked as error:  # the broker could not confirm that the message was stored, but it may have been
-            raise self._failed(error) from error
+            raise self._close_after_error(error) from error
         except _FAILURES as error:
-            raise self._failed(error) from error
+            raise self._close_after_error(error) from error
 
     def dequeue(self, queue: str, at_most_once: bool = False) -> Taken | None:
         """See ``Queues``. The message is acknowledged after its arrival, or with ``at_most_once`` when it is sent."""
-        channel = self._ready(queue)
+        channel = self._prepare_channel(queue)
         try:
             message = channel.basic_get(queue, no_ack=at_most_once)
             if message is None:
@@ -91,9 +91,9 @@ class RabbitMqClient:
                 channel.basic_ack(message.delivery_info["delivery_tag"])
             return Taken(orjson.loads(message.body), bool(message.delivery_info.get("redelivered")))
         except _FAILURES as error:
-            raise self._failed(error) from error
+            raise self._close_after_error(error) from error
 
-    def _ready(self, queue: str) -> Any:
+    def _prepare_channel(self, queue: str) -> Any:
         """Return a channel on which the queue is declared. Raises Definite, because nothing has been done yet."""
         try:
             if self._connection is None:
@@ -104,10 +104,10 @@ class RabbitMqClient:
                 _declare(self._channel, queue)
                 self._declared.add(queue)
         except _FAILURES as error:
-            raise Definite(str(self._failed(error))) from error
+            raise Definite(str(self._close_after_error(error))) from error
         return self._channel
 
-    def _failed(self, error: BaseException) -> Indefinite:
+    def _close_after_error(self, error: BaseException) -> Indefinite:
         self.close()
         return Indefinite(f"{self._address}: {type(error).__name__}: {error}")
 

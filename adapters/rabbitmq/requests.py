@@ -22,7 +22,8 @@ class RabbitMqRequests:
     """A channel of one broker, for one queue. A message that is fetched is removed at once."""
 
     def __init__(self, host: Host, queue: str) -> None:
-        self._connection, self.queue = connected(host.address, _ASK_S), queue
+        self._connection = connected(host.address, _ASK_S)
+        self.queue = queue
         self.channel = self._connection.channel()
 
     def close(self) -> None:
@@ -49,8 +50,8 @@ def _value(message: Any) -> str | None:
 
 
 def _arguments(shape: Mapping[str, Any]) -> dict[str, Any]:
-    most = shape.get("max_length")
-    return {"x-queue-type": "quorum", **({} if most is None else {"x-max-length": most})}
+    max_length = shape.get("max_length")
+    return {"x-queue-type": "quorum", **({} if max_length is None else {"x-max-length": max_length})}
 
 
 def _line(request: str, a: Mapping[str, Any], _times: int) -> str | None:
@@ -105,15 +106,16 @@ class RabbitMqDeclaration(Api):
 
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
         """Return a cell per message, by its value. Empty for other brokers than the first: all share the queues."""
-        found: dict[str, dict[str, tuple[Any, Any]]] = {name: {} for name in names}
+        queues: dict[str, dict[str, tuple[Any, Any]]] = {name: {} for name in names}
         if host.index != 1:
-            return found
+            return queues
         for name in names:
             with contextlib.closing(RabbitMqRequests(host, name)) as client:
-                messages = [client.channel.basic_get(name) for _ in range(client.channel.queue_declare(name, True)[1])]
-                found[name] = {_value(one) or "": ("message", None) for one in messages if one is not None}
+                _, message_count, _ = client.channel.queue_declare(name, passive=True)
+                messages = [client.channel.basic_get(name) for _ in range(message_count)]
+                queues[name] = {_value(message) or "": ("message", None) for message in messages if message is not None}
                 client.channel.close()  # it is answered once the messages are back
-        return found
+        return queues
 
     def begin(self, shape: Mapping[str, Any]) -> dict[str, Any]:
         """Return the state of an empty queue."""
@@ -135,7 +137,9 @@ class RabbitMqDeclaration(Api):
             state["messages"] = []
             return len(messages)
         if request == "give_back":
-            return response if response in messages else messages[0] if messages else None
+            if response in messages:
+                return response
+            return messages[0] if messages else None
         if response in messages:  # ``contents`` gives messages back, and their order after that is not promised
             messages.remove(response)
             return response

@@ -46,11 +46,11 @@ class RedisServers:
         self._wait = int(given.number("wait", 0) or 0)
         self._fsync = given.choice("fsync", "always", "everysec", "no")
 
-    def _configured(self, node: Host, data: Path, port: int, *more: str) -> str:
+    def _write_server_config(self, node: Host, data: Path, port: int, *more: str) -> str:
         """Write a server's configuration file into its folder, unless it exists, and return its path."""
         data.mkdir(parents=True, exist_ok=True)
         lines = [
-            *_common(node, data, port),
+            *_common_settings(node, data, port),
             "appendonly yes",
             f"appendfsync {self._fsync}",
             "save ''",
@@ -102,23 +102,24 @@ class RedisAdapter(RedisServers):
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. The server is the node's main program, and the sentinel is its second one."""
-        found = program(self._server, "redis-server", self.name)
+        binary = program(self._server, "redis-server", self.name)
         data = folder / "data"
-        first = topology.nodes[0]
-        follows = [] if node == first else [f"replicaof {first.address} {CLIENT_PORT}"]
-        server = self._configured(node, data, CLIENT_PORT, *follows)
-        sentinel = [
-            *_common(node, data, SENTINEL_PORT),
-            f"sentinel monitor {GROUP} {first.address} {CLIENT_PORT} {len(topology.nodes) // 2 + 1}",
+        master = topology.nodes[0]
+        replica_settings = [] if node == master else [f"replicaof {master.address} {CLIENT_PORT}"]
+        server_config = self._write_server_config(node, data, CLIENT_PORT, *replica_settings)
+
+        sentinel_settings = [
+            *_common_settings(node, data, SENTINEL_PORT),
+            f"sentinel monitor {GROUP} {master.address} {CLIENT_PORT} {len(topology.nodes) // 2 + 1}",
             f"sentinel down-after-milliseconds {GROUP} {self._down_ms}",
             f"sentinel failover-timeout {GROUP} 5000",
             # the sentinel writes these lines itself; without them, it would ask the master for its replicas only every
             # 10 s
             *(f"sentinel known-replica {GROUP} {other.address} {CLIENT_PORT}" for other in topology.nodes[1:]),
         ]
-        beside = (found, written_once(data / "sentinel.conf", sentinel), "--sentinel")
-        programs = {"sentinel": beside} if self._sentinel else {}
-        return NodeCommand((found, server), data, beside=programs)
+        sentinel_command = (binary, written_once(data / "sentinel.conf", sentinel_settings), "--sentinel")
+        programs = {"sentinel": sentinel_command} if self._sentinel else {}
+        return NodeCommand((binary, server_config), data, beside=programs)
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
         """See ``Adapter``. The node must be the master or follow it.
@@ -126,16 +127,17 @@ class RedisAdapter(RedisServers):
         With sentinels, the node's sentinel must also know all others, because there is no failover without them.
         """
 
-        def asked(left_s: float) -> bool:
+        def is_ready(left_s: float) -> bool:
             try:
                 role = role_of(node, left_s)
-                group = _group(node, left_s) if self._sentinel else {}
-                known = {int(group[name]) for name in ("num-slaves", "num-other-sentinels") if self._sentinel}
+                group = _query_sentinel(node, left_s) if self._sentinel else {}
+                peer_counts = {int(group[name]) for name in ("num-slaves", "num-other-sentinels") if self._sentinel}
             except FAILURES:
                 return False
-            return known <= {len(topology.nodes) - 1} and (role[0] == b"master" or role[3] == b"connected")
+            knows_all_peers = peer_counts <= {len(topology.nodes) - 1}
+            return knows_all_peers and (role[0] == b"master" or role[3] == b"connected")
 
-        return ask_until(asked, timeout_s, ASK_AGAIN_S)
+        return ask_until(is_ready, timeout_s, ASK_AGAIN_S)
 
     def connect(self, node: Host, timeout_s: float) -> Client:
         """See ``Adapter``. The client gets the master's address from this node's sentinel."""
@@ -147,7 +149,7 @@ class RedisAdapter(RedisServers):
             leads = role_of(node, timeout_s)[0] == b"master"
             if not self._sentinel:
                 return Leadership(leads, 0)
-            group = _group(node, timeout_s)
+            group = _query_sentinel(node, timeout_s)
             replaced = leads and group["ip"] != node.address
             return Leadership(leads, 0 if replaced else int(group["config-epoch"]))
         except FAILURES:
@@ -164,16 +166,16 @@ class RedisAdapter(RedisServers):
         except FAILURES as error:
             raise RaftmonError(f"the sentinel of {leader.name} refused a failover: {error}") from error
 
-        chosen = leader.address
+        master_address = leader.address
 
-        def replaced(left_s: float) -> bool:
-            nonlocal chosen
-            chosen = _group(leader, left_s)["ip"]
-            return chosen != leader.address
+        def is_replaced(left_s: float) -> bool:
+            nonlocal master_address
+            master_address = _query_sentinel(leader, left_s)["ip"]
+            return master_address != leader.address
 
-        if not ask_until(replaced, timeout_s, ASK_AGAIN_S):
+        if not ask_until(is_replaced, timeout_s, ASK_AGAIN_S):
             raise RaftmonError(f"{leader.name} is still the master {timeout_s:g} s after a failover was asked for")
-        return f"{node_at(chosen)} is the master now"
+        return f"{node_at(master_address)} is the master now"
 
     def applied_index(self, node: Host, timeout_s: float) -> int | None:
         """See ``Inspect``. The index is the time of the node's last change, by its master's clock (µs)."""
@@ -185,15 +187,15 @@ class RedisAdapter(RedisServers):
     def contents(self, node: Host, limit: int, timeout_s: float, after: str = "") -> dict[str, list[Any]]:
         """See ``Inspect``. Redis keeps no revisions."""
         try:
-            held = ask_once(node.address, CLIENT_PORT, timeout_s, "KEYS", "*")
-            keys = sorted(key for name in held if (key := name.decode()) > after and key != CHANGED)[:limit]
+            all_keys = ask_once(node.address, CLIENT_PORT, timeout_s, "KEYS", "*")
+            keys = sorted(key for name in all_keys if (key := name.decode()) > after and key != CHANGED)[:limit]
             texts = ask_once(node.address, CLIENT_PORT, timeout_s, "MGET", *keys) if keys else []
         except FAILURES as error:
             raise RaftmonError(f"{node.name} did not tell its keys: {error}") from error
         return {key: [0, orjson.loads(text or b"null")] for key, text in zip(keys, texts, strict=True)}
 
 
-def _common(node: Host, data: Path, port: int) -> list[str]:
+def _common_settings(node: Host, data: Path, port: int) -> list[str]:
     folder = json.dumps(str(data), ensure_ascii=False)
     return [f"bind {node.address}", "protected-mode no", f"dir {folder}", f"port {port}"]
 
@@ -203,7 +205,7 @@ def role_of(node: Host, timeout_s: float, port: int = CLIENT_PORT) -> Any:
     return ask_once(node.address, port, timeout_s, "ROLE")
 
 
-def _group(node: Host, timeout_s: float) -> dict[str, str]:
+def _query_sentinel(node: Host, timeout_s: float) -> dict[str, str]:
     return pairs(ask_once(node.address, SENTINEL_PORT, timeout_s, "SENTINEL", "MASTER", GROUP))
 
 

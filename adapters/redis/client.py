@@ -30,14 +30,14 @@ REFUSALS = (
     Row("ClusterDownError", "", True, "a cluster serves nothing while a slot has no master"),
     Row(None, "NOREPLICAS", True, "replicas are counted before a write is done"),
 )
-_NOTHING = b"null"
+_JSON_NULL = b"null"
 CHANGED = "raftmon:changed"
 """The key with the time of a node's last change, by the master's clock, in µs.
 
 The replication offset cannot be used for this, because the sentinels' greetings constantly increase it.
 """
 
-_NOTE = f"""
+_RECORD_CHANGE_TIME = f"""
 local now = redis.call('TIME')
 redis.call('SET', '{CHANGED}', now[1] .. string.format('%06d', now[2]))
 """
@@ -69,7 +69,7 @@ def ask_once(address: str, port: int, timeout_s: float, *words: str | int) -> An
 
 def pairs(answer: Sequence[bytes]) -> dict[str, str]:
     """Return a dict from a list of alternating names and values."""
-    texts = [one.decode() for one in answer]
+    texts = [item.decode() for item in answer]
     return dict(zip(texts[::2], texts[1::2], strict=True))
 
 
@@ -82,7 +82,7 @@ def connected(address: str, port: int, timeout_s: float) -> Connection:
     return connection
 
 
-def _reached(address: str, port: int, timeout_s: float) -> Connection:
+def _connect_to_master(address: str, port: int, timeout_s: float) -> Connection:
     """Return a new connection. Raises Definite, because nothing has been sent yet."""
     try:
         return connected(address, port, timeout_s)
@@ -90,7 +90,7 @@ def _reached(address: str, port: int, timeout_s: float) -> Connection:
         raise Definite(f"no master was reached, and nothing was sent: {error}") from error
 
 
-def _exchanged(connection: Connection, *words: str | int | bytes) -> Any:
+def _send_command(connection: Connection, *words: str | int | bytes) -> Any:
     connection.send_command(*words)
     return connection.read_response()
 
@@ -102,7 +102,7 @@ class RegistersClient(ABC):
     unknown.
     """
 
-    _note = ""
+    _script_suffix = ""
     """The end of every script that changes data."""
 
     def __init__(self, address: str, timeout_s: float, *, wait: int = 0) -> None:
@@ -119,36 +119,38 @@ class RegistersClient(ABC):
         """Send one command to the master, and return the response. Raises Definite if no master is known."""
 
     def read(self, key: str) -> Any:
-        return orjson.loads(self._ask("GET", key, read=True) or _NOTHING)
+        return orjson.loads(self._ask("GET", key, read=True) or _JSON_NULL)
 
     def write(self, key: str, value: Any) -> None:
-        self._ask("EVAL", _PUT + self._note, 1, key, orjson.dumps(value))
-        self._confirm()
+        self._ask("EVAL", _PUT + self._script_suffix, 1, key, orjson.dumps(value))
+        self._wait_for_replicas()
 
     def cas(self, key: str, expected: Any, new: Any) -> None:
         """See ``Client``. The values are compared as JSON text."""
-        self._swap({key: expected}, {key: new})
+        self._compare_and_swap({key: expected}, {key: new})
 
     def append(self, key: str, value: Any) -> None:
         """See ``Append``. The list is a JSON list."""
-        self._ask("EVAL", _APPEND + self._note, 1, key, orjson.dumps(value))
-        self._confirm()
+        self._ask("EVAL", _APPEND + self._script_suffix, 1, key, orjson.dumps(value))
+        self._wait_for_replicas()
 
-    def _swap(self, expected: Mapping[str, Any], writes: Mapping[str, Any]) -> None:
+    def _compare_and_swap(self, expected: Mapping[str, Any], writes: Mapping[str, Any]) -> None:
         texts = [orjson.dumps(value) for value in (*expected.values(), *writes.values())]
-        script = _TRANSACT + self._note
-        different = self._ask("EVAL", script, len(texts), *expected, *writes, len(expected), *texts)
-        if different:
-            key, seen = different[0].decode(), orjson.loads(different[1])
+        script = _TRANSACT + self._script_suffix
+        mismatch = self._ask("EVAL", script, len(texts), *expected, *writes, len(expected), *texts)
+        if mismatch:
+            key = mismatch[0].decode()
+            seen = orjson.loads(mismatch[1])
             raise Definite(f"{key} was {seen!r}, not {expected[key]!r}", seen=seen, has_seen=True)
-        self._confirm()
+        self._wait_for_replicas()
 
-    def _confirm(self) -> None:
+    def _wait_for_replicas(self) -> None:
         """Wait until enough replicas have the last write. Raises Indefinite if that takes too long."""
         if self._wait:
-            having = self._ask("WAIT", self._wait, max(1, int(self._timeout_s * 500)), written=True)
-            if having < self._wait:
-                raise Indefinite(f"{having} of the {self._wait} replicas that are waited for had it in time")
+            half_timeout_ms = max(1, int(self._timeout_s * 500))
+            confirmed = self._ask("WAIT", self._wait, half_timeout_ms, written=True)
+            if confirmed < self._wait:
+                raise Indefinite(f"{confirmed} of the {self._wait} replicas that are waited for had it in time")
 
     def _ask(self, *words: str | int | bytes, read: bool = False, written: bool = False) -> Any:
         """Send one command to the master, and return the response.
@@ -163,40 +165,43 @@ class RegistersClient(ABC):
             text = f"{type(error).__name__}: {error}"
             row = judge(REFUSALS, type(error).__name__, str(error))
             answered = isinstance(error, ResponseError | BusyLoadingError) and not written
-            raise (Definite if read or (answered and row is not None) else Indefinite)(text) from error
+            if read or (answered and row is not None):
+                raise Definite(text) from error
+            raise Indefinite(text) from error
 
 
 class RedisClient(RegistersClient):
     """Also transactions. The sentinel of one node reports the master."""
 
-    _note = _NOTE
+    _script_suffix = _RECORD_CHANGE_TIME
     _master: Connection | None = None
 
     def transact(self, expected: Mapping[str, Any], writes: Mapping[str, Any]) -> None:
-        self._swap(expected, writes)
+        self._compare_and_swap(expected, writes)
 
     def read_many(self, keys: Sequence[str]) -> dict[str, Any]:
         """See ``Transactions``. This is a single ``MGET``."""
-        found = self._ask("MGET", *keys, read=True)
-        return {key: orjson.loads(text or _NOTHING) for key, text in zip(keys, found, strict=True)}
+        texts = self._ask("MGET", *keys, read=True)
+        return {key: orjson.loads(text or _JSON_NULL) for key, text in zip(keys, texts, strict=True)}
 
     def close(self) -> None:
-        master, self._master = self._master, None
+        master = self._master
+        self._master = None
         if master is not None:
             master.disconnect()
 
     def _send(self, *words: str | int | bytes) -> Any:
         if self._master is None:
             try:
-                found = ask_once(
+                master_address = ask_once(
                     self._address, SENTINEL_PORT, self._timeout_s, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP
                 )
             except (RedisError, OSError) as error:
                 raise Definite(f"no master was reached, and nothing was sent: {error}") from error
-            if found is None:
+            if master_address is None:
                 raise Definite("the sentinel knows no master, and nothing was sent")
-            self._master = _reached(found[0].decode(), int(found[1]), self._timeout_s)
-        return _exchanged(self._master, *words)
+            self._master = _connect_to_master(master_address[0].decode(), int(master_address[1]), self._timeout_s)
+        return _send_command(self._master, *words)
 
 
 class ClusterClient(RegistersClient):
@@ -206,7 +211,7 @@ class ClusterClient(RegistersClient):
         super().__init__(address, timeout_s, wait=wait)
         self._masters: dict[int, tuple[str, int]] = {}  # by slot; each has a connection
         self._connections: dict[tuple[str, int], Connection] = {}
-        self._last: Connection | None = None
+        self._last_connection: Connection | None = None
 
     def close(self) -> None:
         self._masters.clear()
@@ -215,23 +220,28 @@ class ClusterClient(RegistersClient):
 
     def _send(self, *words: str | int | bytes) -> Any:
         """See ``RegistersClient``. A server that redirects a command has not executed it."""
-        if words[0] == "WAIT" and self._last is not None:  # it is about the last write of this connection
-            return _exchanged(self._last, *words)
-        slot = key_slot(str(words[3 if words[0] == "EVAL" else 1]).encode())
-        server, asks = self._masters.get(slot, (self._address, CLIENT_PORT)), False
+        if words[0] == "WAIT" and self._last_connection is not None:  # it is about the last write of this connection
+            return _send_command(self._last_connection, *words)
+
+        key = words[3] if words[0] == "EVAL" else words[1]
+        slot = key_slot(str(key).encode())
+        server = self._masters.get(slot, (self._address, CLIENT_PORT))
+        is_migrating = False
         for _ in range(_REDIRECTIONS + 1):
             if server not in self._connections:
-                self._connections[server] = _reached(*server, self._timeout_s)
-            self._last = self._connections[server]
-            if asks:
-                _exchanged(self._last, "ASKING")
+                self._connections[server] = _connect_to_master(*server, self._timeout_s)
+            self._last_connection = self._connections[server]
+            if is_migrating:
+                _send_command(self._last_connection, "ASKING")
             try:
-                response = _exchanged(self._last, *words)
+                response = _send_command(self._last_connection, *words)
             except AskError as error:  # MovedError is one, too
-                server, asks = (error.host, error.port), not isinstance(error, MovedError)
+                server = (error.host, error.port)
+                is_migrating = not isinstance(error, MovedError)
                 continue
-            if not asks:
+            if not is_migrating:
                 self._masters[slot] = server
             return response
+
         self.close()
         raise Definite(f"{_REDIRECTIONS} redirections did not lead to the master of slot {slot}")

@@ -23,7 +23,7 @@ from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Host, Topology, node_at
 
 _SECOND_PORT = 6380
-_BUS = 10_000
+_BUS_PORT_OFFSET = 10_000
 """The port of the cluster bus is higher by this number than that of clients."""
 _MASTERS = 3
 """A failover needs the majority of the masters, so fewer would not survive the loss of one."""
@@ -42,18 +42,18 @@ class ClusterServer(NamedTuple):
     @classmethod
     def parse(cls, line: str) -> ClusterServer:
         """Read a line. Slots that are being moved are in brackets, and belong to their old master until the end."""
-        identity, place, _flags, master, _sent, _received, epoch, _link, *slots = line.split()
-        address, _, port = place.partition("@")[0].rpartition(":")
-        ends = [slot.partition("-") for slot in slots if not slot.startswith("[")]
-        ranges = tuple(range(int(first), int(last or first) + 1) for first, _, last in ends)
+        identity, endpoint, _flags, master, _sent, _received, epoch, _link, *slots = line.split()
+        address, _, port = endpoint.partition("@")[0].rpartition(":")
+        bounds = [slot.partition("-") for slot in slots if not slot.startswith("[")]
+        ranges = tuple(range(int(first), int(last or first) + 1) for first, _, last in bounds)
         return cls(identity, address, int(port), master, int(epoch), ranges)
 
     def line(self, myself: ClusterServer) -> str:
         """Return the line in the file of the server ``myself``."""
         flags = ("myself," if self == myself else "") + ("master" if self.master == "-" else "slave")
-        slots = " ".join(f"{one.start}-{one.stop - 1}" for one in self.slots)
-        place = f"{self.address}:{self.port}@{self.port + _BUS}"
-        return f"{self.identity} {place} {flags} {self.master} 0 0 {self.epoch} connected {slots}".rstrip()
+        slots = " ".join(f"{span.start}-{span.stop - 1}" for span in self.slots)
+        endpoint = f"{self.address}:{self.port}@{self.port + _BUS_PORT_OFFSET}"
+        return f"{self.identity} {endpoint} {flags} {self.master} 0 0 {self.epoch} connected {slots}".rstrip()
 
 
 def first_servers(topology: Topology) -> list[ClusterServer]:
@@ -64,21 +64,26 @@ def first_servers(topology: Topology) -> list[ClusterServer]:
     nodes = topology.nodes
     if len(nodes) < _MASTERS:
         raise InputError(f"mode=cluster of redis needs {_MASTERS} masters on different nodes: give --nodes 3 or more")
-    places = [(node.address, CLIENT_PORT) for node in nodes]
+
+    endpoints = [(node.address, CLIENT_PORT) for node in nodes]
     if len(nodes) < 2 * _MASTERS:
-        places += [(node.address, _SECOND_PORT) for node in (nodes[-1], *nodes[:-1])]
-    masters = len(places) // 2
-    names = [hashlib.sha1(f"{address}:{port}".encode()).hexdigest() for address, port in places]
-    bounds = [REDIS_CLUSTER_HASH_SLOTS * number // masters for number in range(masters + 1)]
-    return [
-        ClusterServer(name, *place, "-", number + 1, (range(bounds[number], bounds[number + 1]),))
-        if number < masters
-        else ClusterServer(name, *place, names[number % masters], 0, ())
-        for number, (name, place) in enumerate(zip(names, places, strict=True))
-    ]
+        endpoints += [(node.address, _SECOND_PORT) for node in (nodes[-1], *nodes[:-1])]
+    master_count = len(endpoints) // 2
+    identities = [hashlib.sha1(f"{address}:{port}".encode()).hexdigest() for address, port in endpoints]
+    bounds = [REDIS_CLUSTER_HASH_SLOTS * number // master_count for number in range(master_count + 1)]
+
+    servers = []
+    for index, (identity, endpoint) in enumerate(zip(identities, endpoints, strict=True)):
+        if index < master_count:
+            slots = range(bounds[index], bounds[index + 1])
+            servers.append(ClusterServer(identity, *endpoint, master="-", epoch=index + 1, slots=(slots,)))
+        else:
+            master = identities[index % master_count]
+            servers.append(ClusterServer(identity, *endpoint, master=master, epoch=0, slots=()))
+    return servers
 
 
-def _known_to(address: str, port: int, timeout_s: float) -> list[ClusterServer]:
+def _list_servers(address: str, port: int, timeout_s: float) -> list[ClusterServer]:
     """Return the servers of the cluster as known to one of them. Raises one of FAILURES."""
     lines = ask_once(address, port, timeout_s, "CLUSTER", "NODES").decode().splitlines()
     return [ClusterServer.parse(line) for line in lines]
@@ -103,18 +108,24 @@ class RedisClusterAdapter(RedisServers):
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. A node's second server is its second program."""
-        found = program(self._server, "redis-server", self.name)
+        binary = program(self._server, "redis-server", self.name)
         servers = [] if topology.established else first_servers(topology)
         if servers:
-            self._ports = tuple(sorted({one.port for one in servers}))
-        data, commands = folder / "data", []
+            self._ports = tuple(sorted({server.port for server in servers}))
+
+        data = folder / "data"
+        commands = []
         for port in self._ports:
-            place = data if port == CLIENT_PORT else data / "second"
-            more = "cluster-enabled yes", f"cluster-node-timeout {self._down_ms}", f"cluster-announce-ip {node.address}"
-            commands.append((found, self._configured(node, place, port, *more)))
-            for own in [one for one in servers if (one.address, one.port) == (node.address, port)]:
-                state = f"vars currentEpoch {max(one.epoch for one in servers)} lastVoteEpoch 0"
-                written_once(place / "nodes.conf", [*(one.line(own) for one in servers), state])
+            server_folder = data if port == CLIENT_PORT else data / "second"
+            settings = (
+                "cluster-enabled yes",
+                f"cluster-node-timeout {self._down_ms}",
+                f"cluster-announce-ip {node.address}",
+            )
+            commands.append((binary, self._write_server_config(node, server_folder, port, *settings)))
+            for myself in [server for server in servers if (server.address, server.port) == (node.address, port)]:
+                state = f"vars currentEpoch {max(server.epoch for server in servers)} lastVoteEpoch 0"
+                written_once(server_folder / "nodes.conf", [*(server.line(myself) for server in servers), state])
         return NodeCommand(commands[0], data, beside=dict(zip(["second"], commands[1:], strict=False)))
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
@@ -135,7 +146,7 @@ class RedisClusterAdapter(RedisServers):
     def leadership(self, node: Host, timeout_s: float) -> Leadership | None:
         """See ``Leader``. The leader is the master of one key (option ``leads``), and the term is its epoch."""
         try:
-            master, _ = self._group(node, timeout_s)
+            master, _ = self._find_master(node, timeout_s)
             return Leadership(master.address == node.address, master.epoch)
         except FAILURES:
             return None
@@ -143,14 +154,14 @@ class RedisClusterAdapter(RedisServers):
     def move_leader(self, leader: Host, to: Host, timeout_s: float) -> str:
         """See ``MoveLeader``. Only a replica can take over (``CLUSTER FAILOVER``): that of ``to`` if it has one."""
         try:
-            master, servers = self._group(leader, timeout_s)
-            return _replace(master, servers, leader, to, timeout_s)
+            master, servers = self._find_master(leader, timeout_s)
+            return _fail_over(master, servers, leader, to, timeout_s)
         except FAILURES as error:
             raise RaftmonError(f"no replica of {leader.name} can take over: {error}") from error
 
-    def _group(self, node: Host, timeout_s: float) -> tuple[ClusterServer, list[ClusterServer]]:
+    def _find_master(self, node: Host, timeout_s: float) -> tuple[ClusterServer, list[ClusterServer]]:
         """Return the master of the leader's slot and all servers, as known to a node. Raises one of FAILURES."""
-        servers = _known_to(node.address, CLIENT_PORT, timeout_s)
+        servers = _list_servers(node.address, CLIENT_PORT, timeout_s)
         for master in servers:
             if any(self._slot in slots for slots in master.slots):
                 return master, servers
@@ -159,26 +170,30 @@ class RedisClusterAdapter(RedisServers):
     def members(self, through: Host, timeout_s: float) -> dict[str, str]:
         """See ``Members``. Members have slots or replicate them, and their identity is that of one server."""
         try:
-            servers = _known_to(through.address, CLIENT_PORT, timeout_s)
+            servers = _list_servers(through.address, CLIENT_PORT, timeout_s)
         except FAILURES as error:
             raise RaftmonError(f"{through.name} did not tell its members: {error}") from error
-        return {node_at(one.address): one.identity for one in servers if one.slots or one.master != "-"}
+        return {node_at(server.address): server.identity for server in servers if server.slots or server.master != "-"}
 
     def add_member(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Members``. The node's servers become replicas of the masters that have the fewest."""
 
         def joined(port: int, left_s: float) -> bool:
-            def follows(servers: list[ClusterServer]) -> bool:
-                return any((one.address, one.port) == (node.address, port) and one.master != "-" for one in servers)
+            def is_replica(servers: list[ClusterServer]) -> bool:
+                return any(
+                    (server.address, server.port) == (node.address, port) and server.master != "-" for server in servers
+                )
 
-            servers = _known_to(through.address, CLIENT_PORT, left_s)
-            if not follows(_known_to(node.address, port, left_s)):
+            servers = _list_servers(through.address, CLIENT_PORT, left_s)
+            if not is_replica(_list_servers(node.address, port, left_s)):
                 ask_once(through.address, CLIENT_PORT, left_s, "CLUSTER", "MEET", node.address, port)
-                copies = Counter(one.master for one in servers)
-                masters = [one for one in servers if one.slots]
-                chosen = min(masters, key=lambda one: (copies[one.identity], one.address == node.address))
-                ask_once(node.address, port, left_s, "CLUSTER", "REPLICATE", chosen.identity)
-            return follows(servers)
+                replica_counts = Counter(server.master for server in servers)
+                masters = [server for server in servers if server.slots]
+                master = min(
+                    masters, key=lambda server: (replica_counts[server.identity], server.address == node.address)
+                )
+                ask_once(node.address, port, left_s, "CLUSTER", "REPLICATE", master.identity)
+            return is_replica(servers)
 
         for port in self._ports:
             if not ask_until(lambda left_s, port=port: joined(port, left_s), timeout_s, ASK_AGAIN_S):  # type: ignore[misc]
@@ -187,45 +202,47 @@ class RedisClusterAdapter(RedisServers):
     def remove_member(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Members``. Replicas on other nodes take over its slots first, and then the others forget it."""
         try:
-            servers = _known_to(through.address, CLIENT_PORT, timeout_s)
-            for master in [one for one in servers if one.address == node.address and one.slots]:
-                _replace(master, servers, through, through, timeout_s)
+            servers = _list_servers(through.address, CLIENT_PORT, timeout_s)
+            for master in [server for server in servers if server.address == node.address and server.slots]:
+                _fail_over(master, servers, through, through, timeout_s)
         except FAILURES as error:
             raise RaftmonError(f"the slots of {node.name} have no other master: {error}") from error
 
-        def forgotten(left_s: float) -> bool:
-            known = [
-                (one, other.identity)
-                for one in servers
-                if one.address != node.address
-                for other in _known_to(one.address, one.port, left_s)
+        def forget_node(left_s: float) -> bool:
+            references = [
+                (server, other.identity)
+                for server in servers
+                if server.address != node.address
+                for other in _list_servers(server.address, server.port, left_s)
                 if other.address == node.address
             ]
-            for one, identity in known:
-                ask_once(one.address, one.port, left_s, "CLUSTER", "FORGET", identity)
-            return not known
+            for server, identity in references:
+                ask_once(server.address, server.port, left_s, "CLUSTER", "FORGET", identity)
+            return not references
 
-        if not ask_until(forgotten, timeout_s, ASK_AGAIN_S):
+        if not ask_until(forget_node, timeout_s, ASK_AGAIN_S):
             raise RaftmonError(f"{node.name} is still known to others after {timeout_s:g} s: {why_not_yet()}")
 
 
-def _replace(master: ClusterServer, servers: Sequence[ClusterServer], through: Host, to: Host, timeout_s: float) -> str:
+def _fail_over(
+    master: ClusterServer, servers: Sequence[ClusterServer], through: Host, to: Host, timeout_s: float
+) -> str:
     """Have a replica on another node take over, preferably on ``to``. Raises one of FAILURES, or RaftmonError."""
-    replicas = [one for one in servers if one.master == master.identity and one.address != master.address]
+    replicas = [server for server in servers if server.master == master.identity and server.address != master.address]
     if not replicas:
         raise ValueError("there is none on another node")
-    chosen = min(replicas, key=lambda one: one.address != to.address)
-    ask_once(chosen.address, chosen.port, timeout_s, "CLUSTER", "FAILOVER")
+    successor = min(replicas, key=lambda server: server.address != to.address)
+    ask_once(successor.address, successor.port, timeout_s, "CLUSTER", "FAILOVER")
 
-    def replaced(left_s: float) -> bool:
-        known = _known_to(through.address, CLIENT_PORT, left_s)
-        return any(one.identity == chosen.identity and one.slots for one in known)
+    def has_taken_over(left_s: float) -> bool:
+        current = _list_servers(through.address, CLIENT_PORT, left_s)
+        return any(server.identity == successor.identity and server.slots for server in current)
 
-    if not ask_until(replaced, timeout_s, ASK_AGAIN_S):
+    if not ask_until(has_taken_over, timeout_s, ASK_AGAIN_S):
         raise RaftmonError(
             f"{node_at(master.address)} is still the master {timeout_s:g} s after a failover was asked for"
         )
-    return f"{node_at(chosen.address)} is the master now"
+    return f"{node_at(successor.address)} is the master now"
 
 
 def redis_adapter(options: Mapping[str, Any] | None = None) -> Adapter:

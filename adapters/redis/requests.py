@@ -20,7 +20,8 @@ from raftmon.search import ANY, Api, ApiObject, Call, NotDone, RequestKind
 from raftmon.setup.topology import Host
 
 _ASK_S = 2.0
-_EARLY_S, _LATE_S = 0.01, 3.0
+_EARLY_S = 0.01
+_LATE_S = 3.0
 """How much earlier or later than its time a key may expire, in s, because clocks differ."""
 _KEYS = {"string", "list", "hash", "set", "zset", "stream", "hll", "key", "other"}
 _SCRIPTS = [
@@ -90,22 +91,27 @@ _OWN_COUNTS = ("radix-tree-keys", "radix-tree-nodes", "seen-time", "active-time"
 """Fields about a stream that differ between servers."""
 
 
-def _argument(word: str) -> str | None:
+def _argument_kind(word: str) -> str | None:
     """Return the kind of argument that a word of a command is, None if it is sent as it is."""
     kind = word.rstrip("23")
     return kind if kind in _VALUES else None
 
 
-def _declared(line: str) -> tuple[str, RequestKind]:
+def _parse_declaration(line: str) -> tuple[str, RequestKind]:
     weight, _, command = line.strip().partition(" ")
-    arguments = {word: _VALUES[kind] for word in command.split() if (kind := _argument(word)) is not None}
-    often = command in ("SET string value", "RPUSH list value", "XADD stream * f value", "HSET hash field value")
-    return command, RequestKind(float(weight), arguments, times=(1, 1, 1, 1, 30) if often else (1,))
+    arguments = {word: _VALUES[kind] for word in command.split() if (kind := _argument_kind(word)) is not None}
+    comes_in_bursts = command in (
+        "SET string value",
+        "RPUSH list value",
+        "XADD stream * f value",
+        "HSET hash field value",
+    )
+    return command, RequestKind(float(weight), arguments, times=(1, 1, 1, 1, 30) if comes_in_bursts else (1,))
 
 
 def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str:
     words = [
-        prefixed_key("{s}:", arguments[word]) if _argument(word) in _KEYS else repr(arguments.get(word, word))
+        prefixed_key("{s}:", arguments[word]) if _argument_kind(word) in _KEYS else repr(arguments.get(word, word))
         for word in request.split()
     ]
     return f"db.execute_command({', '.join(words)})"
@@ -116,22 +122,22 @@ class RedisRequests:
 
     def __init__(self, host: Host, name: str) -> None:
         self._name = name
-        self._wire = connected(host.address, CLIENT_PORT, _ASK_S)
-        self.socket = self._wire._sock
+        self._connection = connected(host.address, CLIENT_PORT, _ASK_S)
+        self.socket = self._connection._sock
 
     def close(self) -> None:
         """Close the connection."""
-        self._wire.disconnect()
+        self._connection.disconnect()
 
     def own(self, commands: Sequence[Sequence[Any]]) -> list[Any]:
         """Return the responses to several commands. Errors are returned, not raised."""
         return list(self._responses(commands))
 
     def _responses(self, commands: Sequence[Sequence[Any]]) -> Iterator[Any]:
-        self._wire.send_packed_command(self._wire.pack_commands(commands))
+        self._connection.send_packed_command(self._connection.pack_commands(commands))
         for _ in commands:
             try:
-                yield self._wire.read_response()
+                yield self._connection.read_response()
             except ResponseError as error:
                 yield error
 
@@ -141,26 +147,26 @@ class RedisRequests:
 
     def ask_many(self, calls: Sequence[Call]) -> Iterator[Any]:
         """Send commands in one go, and yield their responses."""
-        commands = [[self._word(word, arguments) for word in request.split()] for request, arguments in calls]
+        commands = [[self._fill_word(word, arguments) for word in request.split()] for request, arguments in calls]
         try:
             for response in self._responses(commands):
                 if isinstance(response, ResponseError):
                     if judge(REFUSALS, type(response).__name__, str(response)) is not None:
                         raise NotDone(str(response))
                     response = ["no", str(response).split()[0]]
-                yield _plain(response)
+                yield _decode_response(response)
         except BusyLoadingError as error:
             raise NotDone(str(error)) from error
 
-    def _word(self, word: str, arguments: Mapping[str, Any]) -> Any:
+    def _fill_word(self, word: str, arguments: Mapping[str, Any]) -> Any:
         if word not in arguments:
             return word
-        return f"{self._name}:{arguments[word]}" if _argument(word) in _KEYS else arguments[word]
+        return f"{self._name}:{arguments[word]}" if _argument_kind(word) in _KEYS else arguments[word]
 
 
-def _plain(response: Any) -> Any:
+def _decode_response(response: Any) -> Any:
     if isinstance(response, list | tuple):
-        return [_plain(one) for one in response]
+        return [_decode_response(item) for item in response]
     return response.decode("latin1") if isinstance(response, bytes) else response
 
 
@@ -170,7 +176,9 @@ class RedisDeclaration(Api):
     The type ``?`` means that the key may exist, with an unknown value.
     """
 
-    requests = dict(_declared(one) for line in _COMMANDS.strip().splitlines() for one in line.split(" | "))
+    requests = dict(
+        _parse_declaration(declaration) for line in _COMMANDS.strip().splitlines() for declaration in line.split(" | ")
+    )
     thresholds = {
         "repl-backlog-size": ["16kb"],
         "hash-max-listpack-entries": [1],
@@ -223,30 +231,28 @@ class RedisDeclaration(Api):
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
         """Return the keys of one server, with their types and when they expire. A replica must follow its primary."""
         with contextlib.closing(RedisRequests(host, "")) as client:
-            found: dict[str, dict[str, tuple[Any, Any]]] = {name: {} for name in names}
+            objects: dict[str, dict[str, tuple[Any, Any]]] = {name: {} for name in names}
             all_keys, (role, *link) = client.own([["KEYS", "*"], ["ROLE"]])
             if role == b"slave" and link[2] != b"connected":
                 raise ConnectionError("it does not follow its primary")
-            keys = sorted(key for key in all_keys if key.decode().partition(":")[0] in found)
-            about = client.own([one for key in keys for one in (["TYPE", key], ["PEXPIRETIME", key])])
-            kinds = [
-                (key, kind.decode(), until) for key, kind, until in zip(keys, about[::2], about[1::2], strict=True)
-            ]
-            there = [one for one in kinds if one[1] != "none"]
-            values = client.own([_reading(kind, key) for key, kind, _ in there])
-            hashes = {key: value[::2] for (key, kind, _), value in zip(there, values, strict=True) if kind == "hash"}
-            ends = client.own([["HPEXPIRETIME", key, "FIELDS", len(names), *names] for key, names in hashes.items()])
-            of_fields = {
-                key: sorted(zip(names, when, strict=True))
-                for (key, names), when in zip(hashes.items(), ends, strict=True)
-                if isinstance(when, list) and set(when) != {-1}
+
+            keys = _describe_keys(client, sorted(key for key in all_keys if key.decode().partition(":")[0] in objects))
+            values = client.own([_read_command(kind, key) for key, kind, _ in keys])
+            hash_fields = {
+                key: value[::2] for (key, kind, _), value in zip(keys, values, strict=True) if kind == "hash"
             }
-            for (key, kind, until), value in zip(there, map(_plain, values), strict=True):
-                name, _, cell = key.decode().partition(":")
-                if value is not None and value != []:
-                    about_it = [kind, until if isinstance(until, int) else None, *_plain(of_fields.get(key, []))]
-                    found[name][cell] = (_value(kind, value), about_it)
-            return found
+            field_expiries = _read_field_expiries(client, hash_fields)
+
+        for (key, kind, expiry), value in zip(keys, map(_decode_response, values), strict=True):
+            name, _, cell = key.decode().partition(":")
+            if value is not None and value != []:
+                metadata = [
+                    kind,
+                    expiry if isinstance(expiry, int) else None,
+                    *_decode_response(field_expiries.get(key, [])),
+                ]
+                objects[name][cell] = (_normalize_value(kind, value), metadata)
+        return objects
 
     # -- the model: strings, lists and hashes as documented; of other keys only the servers' agreement is checked ------
 
@@ -256,31 +262,35 @@ class RedisDeclaration(Api):
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
         """Apply a command to the state, and return the documented response."""
-        given = [arguments[word] for word in request.split() if word in arguments]
-        key = given[0]
-        held = state.get(key)
-        known = held is None or held[0] != "?"
-        until = _until(arguments) if "ms" in arguments else None
+        operands = [arguments[word] for word in request.split() if word in arguments]
+        key = operands[0]
+        entry = state.get(key)  # [type, value, window of its expiry]
+        is_known = entry is None or entry[0] != "?"
+        expiry = _expiry_window(arguments) if "ms" in arguments else None
+
         if request.startswith("SET string value") and "NX" not in request and "KEEPTTL" not in request:
-            state[key] = ["string", given[1], until]
+            state[key] = ["string", operands[1], expiry]
             return "OK"
-        if request in ("PEXPIRE key ms", "PERSIST key") and known:
-            had = held is not None and held[2] is not None
-            if held is not None:
-                held[2] = until
-            return int(held is not None if until else had)
-        if request in ("DEL key", "UNLINK key") and known:
+        if request in ("PEXPIRE key ms", "PERSIST key") and is_known:
+            had_expiry = entry is not None and entry[2] is not None
+            if entry is not None:
+                entry[2] = expiry
+            return int(entry is not None if expiry else had_expiry)
+        if request in ("DEL key", "UNLINK key") and is_known:
             return int(state.pop(key, None) is not None)
-        if request in _MODEL and known and (held is None or held[0] == _MODEL[request][0]):
+
+        if request in _MODEL and is_known and (entry is None or entry[0] == _MODEL[request][0]):
             kind, effect, empty = _MODEL[request]
-            value, documented = effect(empty if held is None else held[1], *given[1:])
+            value, documented = effect(empty if entry is None else entry[1], *operands[1:])
             if value in (None, [], {}):
                 state.pop(key, None)
             else:
-                state[key] = [kind, value, None if held is None or request == "GETSET string value" else held[2]]
+                state[key] = [kind, value, None if entry is None or request == "GETSET string value" else entry[2]]
             return documented
+
+        # The model does not know this command's effect, so its keys become unknown.
         for word in request.split():
-            if word in arguments and _argument(word) in _KEYS:
+            if word in arguments and _argument_kind(word) in _KEYS:
                 state[arguments[word]] = ["?", ANY, None]
         return ANY
 
@@ -295,16 +305,16 @@ class RedisDeclaration(Api):
     ) -> Iterator[dict[str, Any]]:
         """Yield the state with and without each key of the request that may have expired."""
         states = [state]
-        for key, (_, _, until) in state.items():
-            if until and ended_s >= until[0] - _EARLY_S and key in arguments.values():
-                gone = [{name: one for name, one in each.items() if name != key} for each in states]
-                states = gone if began_s > until[1] else [*states, *gone]
+        for key, (_, _, expiry) in state.items():
+            if expiry and ended_s >= expiry[0] - _EARLY_S and key in arguments.values():
+                without_key = [{name: entry for name, entry in variant.items() if name != key} for variant in states]
+                states = without_key if began_s > expiry[1] else [*states, *without_key]
         yield from states
 
     def fading(self, state: dict[str, Any], now_s: float) -> list[str]:
         """Return the keys that may have expired, and those with an unknown value."""
         return [
-            key for key, (kind, _, until) in state.items() if kind == "?" or (until and now_s >= until[0] - _EARLY_S)
+            key for key, (kind, _, expiry) in state.items() if kind == "?" or (expiry and now_s >= expiry[0] - _EARLY_S)
         ]
 
     def shown(self, state: dict[str, Any]) -> dict[str, Any]:
@@ -312,29 +322,52 @@ class RedisDeclaration(Api):
         return {key: value for key, (_, value, _) in state.items()}
 
 
-def _reading(kind: str, key: bytes) -> list[Any]:
+def _describe_keys(client: RedisRequests, keys: Sequence[bytes]) -> list[tuple[bytes, str, Any]]:
+    """Return (key, type, response to PEXPIRETIME) for each of the keys that still exists."""
+    responses = client.own([command for key in keys for command in (["TYPE", key], ["PEXPIRETIME", key])])
+    described = zip(keys, responses[::2], responses[1::2], strict=True)
+    return [(key, kind.decode(), expiry) for key, kind, expiry in described if kind != b"none"]
+
+
+def _read_field_expiries(client: RedisRequests, hash_fields: Mapping[bytes, Any]) -> dict[bytes, list[Any]]:
+    """Return the sorted (field, expiry time) pairs of each hash in which some field expires."""
+    responses = client.own(
+        [["HPEXPIRETIME", key, "FIELDS", len(fields), *fields] for key, fields in hash_fields.items()]
+    )
+    expiries = {}
+    for (key, fields), times in zip(hash_fields.items(), responses, strict=True):
+        if isinstance(times, list) and set(times) != {-1}:  # older servers return an error; -1 means never
+            expiries[key] = sorted(zip(fields, times, strict=True))
+    return expiries
+
+
+def _read_command(kind: str, key: bytes) -> list[Any]:
     command, *rest = _READ[kind]
     return [*command.split(), key, *rest]
 
 
-def _until(arguments: Mapping[str, Any]) -> list[float]:
+def _expiry_window(arguments: Mapping[str, Any]) -> list[float]:
     """Return between which times (UNIX) a key expires."""
     at_s = arguments["sent_s"] + arguments["ms"] / 1000
     return [at_s, at_s + _LATE_S]
 
 
-def _value(kind: str, value: Any) -> Any:
+def _normalize_value(kind: str, value: Any) -> Any:
     """Return a value without what has no order, or what each server counts for itself."""
     if kind == "hash":
         return dict(sorted(zip(value[::2], value[1::2], strict=True)))
-    return sorted(value) if kind == "set" else _of_stream(value) if kind == "stream" else value
+    if kind == "set":
+        return sorted(value)
+    if kind == "stream":
+        return _normalize_stream(value)
+    return value
 
 
-def _of_stream(value: Any) -> Any:
+def _normalize_stream(value: Any) -> Any:
     if isinstance(value, list) and value and isinstance(value[0], str) and len(value) % 2 == 0:
         pairs = zip(value[::2], value[1::2], strict=True)
-        return {name: _of_stream(one) for name, one in pairs if name not in _OWN_COUNTS}
-    return [_of_stream(one) for one in value] if isinstance(value, list) else value
+        return {name: _normalize_stream(item) for name, item in pairs if name not in _OWN_COUNTS}
+    return [_normalize_stream(item) for item in value] if isinstance(value, list) else value
 
 
 _MODEL: Mapping[str, tuple[str, Callable[..., tuple[Any, Any]], Any]] = {

@@ -50,6 +50,14 @@ _NOT_PAIRED = frozenset(
 """After these commands, the server sends messages without a request."""
 _IDLE_TIMES = 10
 
+# The first bytes of some types of RESP
+_ARRAY = ord("*")
+_BULK_ERROR = ord("!")
+_VERBATIM_STRING = ord("=")
+_ATTRIBUTES = ord("|")
+_MAP = ord("%")
+_PUSH = ord(">")
+
 
 class _Error(str):
     """An error that the server returned."""
@@ -87,34 +95,42 @@ def read_value(data: bytes, offset: int) -> tuple[Any, int]:
     end = data.find(b"\r\n", offset)
     if end < 0:
         raise Incomplete
-    kind, after = data[offset], end + 2
-    if kind in b"$=!":
+    kind = data[offset]
+    next_offset = end + 2
+
+    if kind in b"$=!":  # strings with a size
         size = int(data[offset + 1 : end])
         if size < 0:
-            return None, after
-        stop = after + size
-        if stop + 2 > len(data):
-            raise Incomplete(stop + 2 - offset)
-        body = data[after:stop]
-        return (_Error(body.decode("latin-1")) if kind == 33 else body[4:] if kind == 61 else body), stop + 2
+            return None, next_offset
+        body_end = next_offset + size
+        if body_end + 2 > len(data):
+            raise Incomplete(body_end + 2 - offset)
+        body = data[next_offset:body_end]
+        if kind == _BULK_ERROR:
+            return _Error(body.decode("latin-1")), body_end + 2
+        if kind == _VERBATIM_STRING:
+            body = body[len(b"txt:") :]
+        return body, body_end + 2
+
     line = data[offset + 1 : end]
-    if kind in b"*~>%|":
+    if kind in b"*~>%|":  # aggregates; maps and attributes count pairs
         size = int(line) * (2 if kind in b"%|" else 1)
         if size < 0:
-            return None, after
+            return None, next_offset
         values = []
         for _ in range(size):
-            value, after = read_value(data, after)
+            value, next_offset = read_value(data, next_offset)
             values.append(value)
-        if kind == 124:  # attributes precede the response itself
-            return read_value(data, after)
-        if kind == 37:
+        if kind == _ATTRIBUTES:  # they precede the response itself
+            return read_value(data, next_offset)
+        if kind == _MAP:
             names = [repr(name) if isinstance(name, list | dict) else name for name in values[::2]]
-            return dict(zip(names, values[1::2], strict=True)), after
-        return (_Push(values) if kind == 62 else values), after
+            return dict(zip(names, values[1::2], strict=True)), next_offset
+        return (_Push(values) if kind == _PUSH else values), next_offset
+
     if kind not in _LINES:
         raise Malformed(f"no RESP: {data[offset : offset + 20]!r}")
-    return _LINES[kind](line), after
+    return _LINES[kind](line), next_offset
 
 
 def _split_inline(line: bytes) -> list[bytes]:
@@ -144,8 +160,8 @@ class RedisConversation(Conversation):
     def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(capture, client, server, joined=joined)
         self._waiting: deque[_Request] = deque()
-        self._doubtful: list[tuple[_Request, Any, int]] | None = [] if joined else None
-        self._idle = 0
+        self._tentative_pairs: list[tuple[_Request, Any, int]] | None = [] if joined else None
+        self._idle_count = 0
         self._queued: list[_Request] | None = None  # since MULTI
         self._is_paired = True
         if joined:
@@ -166,7 +182,7 @@ class RedisConversation(Conversation):
         return payload[:1] in (b"*" if side == CLIENT else b"+-:$*_#,(=!~>%|")
 
     def message(self, side: int, data: bytes, offset: int) -> tuple[Any, int]:
-        if side == CLIENT and data[offset] != 42:
+        if side == CLIENT and data[offset] != _ARRAY:
             end = data.find(b"\n", offset)
             if end < 0:
                 raise Incomplete
@@ -178,22 +194,23 @@ class RedisConversation(Conversation):
     def take(self, side: int, message: Any, first: Any, last: Any) -> None:
         if side == CLIENT:
             if message:
-                self._request(message, last)
+                self._handle_request(message, last)
         elif type(message) is not _Push:
-            self._response(message, first)
+            self._handle_response(message, first)
 
-    def _request(self, words: list[bytes], mark: Any) -> None:
-        name, rest = words[0].decode("latin-1").upper(), words[1:]
+    def _handle_request(self, words: list[bytes], mark: Any) -> None:
+        name = words[0].decode("latin-1").upper()
+        arguments = words[1:]
         call_ns = self.capture.time_ns(mark)
         unknown: Sequence[TimedEffect] = ()
         if name not in ROWS:
-            if reaches := reach_of(name, rest):
+            if reaches := reach_of(name, arguments):
                 unknown = self.observed.begin_unknown(self.client, name, reaches, call_ns)
-            elif _ends_pairing(name, rest):
+            elif _ends_pairing(name, arguments):
                 self.lose()
                 self._is_paired = False
 
-        request = _Request(name, rest, call_ns, mark, unknown)
+        request = _Request(name, arguments, call_ns, mark, unknown)
         if self._is_paired:
             self._waiting.append(request)
         else:
@@ -202,56 +219,64 @@ class RedisConversation(Conversation):
     def _forget_database(self) -> None:
         self.use_space(f"{UNCERTAIN}{self.client}")
 
-    def _response(self, value: Any, mark: Any) -> None:
+    def _handle_response(self, value: Any, mark: Any) -> None:
         if not self._waiting:  # its request came before the capture, or is missing
-            self._doubt()
+            self._reject_tentative_pairs()
             return
+
         request = self._waiting.popleft()
-        fits = _fits(request.name, value)
-        if self._doubtful is None:
+        fits = _may_respond_to(request.name, value)
+        if self._tentative_pairs is None:
             if fits:
-                self._done(request, value, self.capture.time_ns(mark))
+                self._handle_pair(request, value, self.capture.time_ns(mark))
             else:
-                self._done(request, LOST, request.call_ns)
+                self._handle_pair(request, LOST, request.call_ns)
                 self.lose()
             return
+
+        # After a gap, the pairing may be off. It is trusted once all requests were answered often enough.
         if not fits or not self.capture.acknowledges(mark, request.mark):
-            self._doubtful.append((request, LOST, request.call_ns))
-            self._doubt()
+            self._tentative_pairs.append((request, LOST, request.call_ns))
+            self._reject_tentative_pairs()
             return
-        self._doubtful.append((request, value, self.capture.time_ns(mark)))
-        self._idle += not self._waiting
-        if self._idle >= _IDLE_TIMES:
-            self._believe()
+        self._tentative_pairs.append((request, value, self.capture.time_ns(mark)))
+        self._idle_count += not self._waiting
+        if self._idle_count >= _IDLE_TIMES:
+            self._accept_tentative_pairs()
 
-    def _believe(self) -> None:
+    def _accept_tentative_pairs(self) -> None:
         """Accept the pairs that were kept back."""
-        pairs, self._doubtful = self._doubtful or [], None
+        pairs = self._tentative_pairs or []
+        self._tentative_pairs = None
         for request, value, end_ns in pairs:
-            self._done(request, value, end_ns)
+            self._handle_pair(request, value, end_ns)
 
-    def _doubt(self) -> None:
+    def _reject_tentative_pairs(self) -> None:
         """Reject the pairs that were kept back: nothing is known but that the requests were sent."""
-        pairs, self._doubtful, self._idle = self._doubtful or [], [], 0
+        pairs = self._tentative_pairs or []
+        self._tentative_pairs = []
+        self._idle_count = 0
         for request, _, _ in pairs:
-            self._done(request, LOST, request.call_ns)
+            self._handle_pair(request, LOST, request.call_ns)
 
     def lose(self) -> None:
-        waiting, self._waiting = self._waiting, deque()
-        self._doubt()
+        waiting = self._waiting
+        self._waiting = deque()
+        self._reject_tentative_pairs()
         for request in waiting:
             self.unanswered()
-            self._done(request, LOST, request.call_ns)
-        queued, self._queued = self._queued or [], None
+            self._handle_pair(request, LOST, request.call_ns)
+        queued = self._queued or []
+        self._queued = None
         for request in queued:
             self._record(request, LOST, request.call_ns, request.call_ns)
 
     def close(self) -> None:
-        if self._doubtful and not self._waiting:
-            self._believe()
+        if self._tentative_pairs and not self._waiting:
+            self._accept_tentative_pairs()
         self.lose()
 
-    def _done(self, request: _Request, value: Any, end_ns: int) -> None:
+    def _handle_pair(self, request: _Request, value: Any, end_ns: int) -> None:
         """Take a request with its response. Inside MULTI, the effects come with EXEC."""
         name = request.name
         if value == "QUEUED" and self._queued is None and name in ROWS:  # MULTI is not in the capture
@@ -306,17 +331,21 @@ class RedisConversation(Conversation):
 
     def _learn_masters(self, words: list[bytes], value: list[Any]) -> None:
         """Take a sentinel's response. The masters of one name have the same data, one after the other."""
-        question = words[0].upper()
-        if question == b"GET-MASTER-ADDR-BY-NAME":
+        subcommand = words[0].upper()
+        if subcommand == b"GET-MASTER-ADDR-BY-NAME":
             self.observed.same_data(words[1], b":".join(value).decode())
-        elif question == b"MASTERS":
-            for one in value:
-                master = one if isinstance(one, dict) else dict(zip(one[::2], one[1::2], strict=True))
+        elif subcommand == b"MASTERS":
+            for description in value:
+                master = (
+                    description
+                    if isinstance(description, dict)
+                    else dict(zip(description[::2], description[1::2], strict=True))
+                )
                 self.observed.same_data(master[b"name"], f"{master[b'ip'].decode()}:{master[b'port'].decode()}")
 
     def _record(self, request: _Request, value: Any, call_ns: int, end_ns: int) -> None:
-        row = ROWS.get(request.name)
-        if row is None:
+        find_effects = ROWS.get(request.name)
+        if find_effects is None:
             if value is not LOST:  # even an error may come after a change, as in a script
                 self.observed.end_unknown(request.unknown, end_ns)
             if not isinstance(value, _Error):
@@ -325,8 +354,9 @@ class RedisConversation(Conversation):
 
         outcome = INFO if value is LOST else OK
         if isinstance(value, _Error):
-            outcome, value = FAIL if was_refused(value) else INFO, LOST
-        self.record(request.name, row(request.words, value), call_ns, end_ns, outcome)
+            outcome = FAIL if was_refused(value) else INFO
+            value = LOST
+        self.record(request.name, find_effects(request.words, value), call_ns, end_ns, outcome)
 
 
 def _enables_eviction(words: list[bytes]) -> bool:
@@ -337,17 +367,19 @@ def _enables_eviction(words: list[bytes]) -> bool:
     return (is_limited or evicts) and words[0].upper() == b"SET"
 
 
-_TEXTS = frozenset(("GET", "HGET", "GETSET", "GETDEL"))
-_NUMBERS = frozenset(("INCR", "DECR", "INCRBY", "DECRBY", "DEL", "EXISTS", "HSET", "SETNX", "EXPIRE", "LPUSH", "SADD"))
-_DONE = frozenset(("SET", "SETEX", "MSET", "PSETEX", "HMSET"))
+_RETURN_TEXT = frozenset(("GET", "HGET", "GETSET", "GETDEL"))
+_RETURN_NUMBER = frozenset(
+    ("INCR", "DECR", "INCRBY", "DECRBY", "DEL", "EXISTS", "HSET", "SETNX", "EXPIRE", "LPUSH", "SADD")
+)
+_RETURN_STATUS = frozenset(("SET", "SETEX", "MSET", "PSETEX", "HMSET"))
 
 
-def _fits(name: str, value: Any) -> bool:
+def _may_respond_to(name: str, value: Any) -> bool:
     """Whether this may be the response to that command."""
     if isinstance(value, _Error) or value == "QUEUED":
         return True
-    if name in _TEXTS:
+    if name in _RETURN_TEXT:
         return value is None or type(value) is bytes
-    if name in _NUMBERS:
+    if name in _RETURN_NUMBER:
         return type(value) is int
-    return name not in _DONE or value is None or type(value) is str or type(value) is bytes
+    return name not in _RETURN_STATUS or value is None or type(value) is str or type(value) is bytes

@@ -22,7 +22,7 @@ CLIENT_PORT = 2181
 PEER_PORT = 2888
 ELECTION_PORT = 3888
 _ASK_AGAIN_S = 0.1
-_OPEN = "-Dzookeeper.skipACL=yes"  # without it, only an authenticated superuser may change the members
+_SKIP_ACL = "-Dzookeeper.skipACL=yes"  # without it, only an authenticated superuser may change the members
 _LOGGING = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn -Dorg.slf4j.simpleLogger.showDateTime=true"
 _SERVES = re.compile(r"^Mode: (leader|follower|standalone)$", re.MULTILINE)
 _MEMBER = re.compile(r"^server\.(\d+)=(\S+)$", re.MULTILINE)
@@ -52,10 +52,11 @@ class ZooKeeperAdapter:
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """See ``Adapter``. ``zoo.cfg`` and ``myid`` are written to the node's folder. Peers use presented addresses."""
-        found = program(self._server, "zookeeper", self.name)
+        binary = program(self._server, "zookeeper", self.name)
         data = folder / "data"
         data.mkdir(parents=True, exist_ok=True)
         (data / "myid").write_text(f"{node.index}\n")
+
         lines = [
             f"tickTime={self._tick_ms}",
             "initLimit=20",
@@ -76,16 +77,17 @@ class ZooKeeperAdapter:
         for old in folder.glob("zoo.cfg.dynamic*"):  # ZooKeeper's own file, with previous members
             old.unlink()
         path.write_text("\n".join(lines) + "\n")
+
         # Older caches have Debian's jars with several SLF4J bindings, and the first one is used. It must write to
         # stderr, not be silent.
-        binding = Path(found).resolve().parent / "usr/share/java/slf4j-simple.jar"
-        env = {"CLASSPATH_FIRST": str(binding), "JVMFLAGS": f"{_OPEN} {_LOGGING} {self._jvm_flags or ''}"}
-        return NodeCommand((found, str(path)), data, env)
+        binding = Path(binary).resolve().parent / "usr/share/java/slf4j-simple.jar"
+        env = {"CLASSPATH_FIRST": str(binding), "JVMFLAGS": f"{_SKIP_ACL} {_LOGGING} {self._jvm_flags or ''}"}
+        return NodeCommand((binary, str(path)), data, env)
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
         """See ``Adapter``. The server must report its role. Without a quorum, its response is different."""
         return ask_until(
-            lambda left_s: bool(_SERVES.search(_four_letters(node, b"srvr", left_s))), timeout_s, _ASK_AGAIN_S
+            lambda left_s: bool(_SERVES.search(_send_admin_command(node, b"srvr", left_s))), timeout_s, _ASK_AGAIN_S
         )
 
     def connect(self, node: Host, timeout_s: float) -> Client:
@@ -98,10 +100,10 @@ class ZooKeeperAdapter:
 
     def members(self, through: Host, timeout_s: float) -> dict[str, str]:
         """See ``Members``. The identity is the server's line in the node's configuration (``conf``)."""
-        found = _MEMBER.findall(_four_letters(through, b"conf", timeout_s))
-        if not found:
+        servers = _MEMBER.findall(_send_admin_command(through, b"conf", timeout_s))
+        if not servers:
             raise RaftmonError(f"{through.name} did not tell its members")
-        return {f"n{number}": line for number, line in found}
+        return {f"n{number}": line for number, line in servers}
 
     def add_member(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Members``. This is ``reconfig``. The node already runs, and follows the leader without a vote."""
@@ -121,7 +123,7 @@ class ZooKeeperAdapter:
         with new_session(f"{node.address}:{CLIENT_PORT}", timeout_s) as session:
             if session is None:
                 return None
-            established = re.search(rf"sid=0x{session:x},.*?\best=(\d+)", _four_letters(node, b"cons", timeout_s))
+            established = re.search(rf"sid=0x{session:x},.*?\best=(\d+)", _send_admin_command(node, b"cons", timeout_s))
         return None if established is None else int(established[1]) / 1000
 
     def log_files(self, data: Path) -> list[Path]:
@@ -130,8 +132,9 @@ class ZooKeeperAdapter:
 
     def leadership(self, node: Host, timeout_s: float) -> Leadership | None:
         """See ``Leader``. The term is Zab's epoch, the upper half of the number of the node's last transaction."""
-        status = _four_letters(node, b"srvr", timeout_s)
-        mode, zxid = _SERVES.search(status), _ZXID.search(status)
+        status = _send_admin_command(node, b"srvr", timeout_s)
+        mode = _SERVES.search(status)
+        zxid = _ZXID.search(status)
         if mode is None or zxid is None:
             return None
         return Leadership(mode[1] == "leader", int(zxid[1], 16) >> 32)
@@ -142,13 +145,13 @@ def _server(host: Host) -> str:
     return f"server.{host.index}={host.presented}:{PEER_PORT}:{ELECTION_PORT}"
 
 
-def _four_letters(node: Host, word: bytes, timeout_s: float) -> str:
-    answer = b""
+def _send_admin_command(node: Host, word: bytes, timeout_s: float) -> str:
+    response = b""
     try:
         with socket.create_connection((node.address, CLIENT_PORT), timeout_s) as connection:
             connection.sendall(word)
             while data := connection.recv(4096):
-                answer += data
+                response += data
     except OSError:
         return ""
-    return answer.decode(errors="replace")
+    return response.decode(errors="replace")

@@ -64,51 +64,54 @@ class ZooKeeperClient:
     def write(self, key: str, value: Any) -> None:
         """See ``Client``. Set or create the znode. A second request is sent only if the first one changed nothing."""
         deadline = time.monotonic() + self._timeout_s
-        path, data = _PREFIX + key, orjson.dumps(value)
+        path = _PREFIX + key
+        data = orjson.dumps(value)
         while True:
             with contextlib.suppress(failures.NoNodeError):
-                self._do(lambda session: session.set_async(path, data), deadline)
+                self._send(lambda session: session.set_async(path, data), deadline)
                 return
             with contextlib.suppress(failures.NodeExistsError):
-                self._do(lambda session: session.create_async(path, data), deadline)
+                self._send(lambda session: session.create_async(path, data), deadline)
                 return
 
     def cas(self, key: str, expected: Any, new: Any) -> None:
         """See ``Client``. Create the znode if None is expected, and otherwise set it if its version is unchanged."""
         deadline = time.monotonic() + self._timeout_s
-        path, data = _PREFIX + key, orjson.dumps(new)
+        path = _PREFIX + key
+        data = orjson.dumps(new)
         try:
             seen, version = self._get(key, deadline)
         except Indefinite as error:
             raise Definite(str(error)) from error
         if seen != expected or type(seen) is not type(expected):
             raise Definite(f"{key} was {seen!r}, not {expected!r}", seen=seen, has_seen=True)
+
         try:
             if version is None:
-                self._do(lambda session: session.create_async(path, data), deadline)
+                self._send(lambda session: session.create_async(path, data), deadline)
             else:
-                self._do(lambda session: session.set_async(path, data, version), deadline)
+                self._send(lambda session: session.set_async(path, data, version), deadline)
         except (failures.BadVersionError, failures.NodeExistsError, failures.NoNodeError) as error:
             raise Definite(f"{key} was changed meanwhile") from error
 
     def reconfigure(self, joining: str | None, leaving: str | None) -> None:
         """Change the members: ``joining`` has lines ``server.N=…``, ``leaving`` has server numbers."""
         deadline = time.monotonic() + self._timeout_s
-        self._do(lambda session: session.reconfig_async(joining, leaving, None, -1), deadline)
+        self._send(lambda session: session.reconfig_async(joining, leaving, None, -1), deadline)
 
     def _get(self, key: str, deadline: float) -> tuple[Any, int | None]:
         path = _PREFIX + key
         if self._sync:
-            self._do(lambda session: session.sync_async("/"), deadline)
+            self._send(lambda session: session.sync_async("/"), deadline)
         try:
-            data, stat = self._do(lambda session: session.get_async(path), deadline)
+            data, stat = self._send(lambda session: session.get_async(path), deadline)
         except failures.NoNodeError:
             return None, None
         return orjson.loads(data), stat.version
 
-    def _do(self, call: Callable[[Any], Any], deadline: float) -> Any:
+    def _send(self, call: Callable[[Any], Any], deadline: float) -> Any:
         """Send one request, at most once. An error that is not about a znode ends the session, and is Indefinite."""
-        session = self._opened(deadline)
+        session = self._ensure_session(deadline)
         try:
             return call(session).get(timeout=max(0.0, deadline - time.monotonic()))
         except (failures.NoNodeError, failures.NodeExistsError, failures.BadVersionError):
@@ -117,13 +120,14 @@ class ZooKeeperClient:
             self.close()
             raise Indefinite(f"{type(error).__name__}: {error}") from error
 
-    def _opened(self, deadline: float) -> Any:
+    def _ensure_session(self, deadline: float) -> Any:
         if self._session is not None and self._session.connected:
             return self._session
+
         self.close()
         session = _session(self._address)
-        began = session.start_async()
-        if not began.wait(max(0.0, deadline - time.monotonic())):
+        connected = session.start_async()
+        if not connected.wait(max(0.0, deadline - time.monotonic())):
             close_in_background(session)
             raise Definite(f"no session with {self._address}, nothing was sent")
         self._session = session
@@ -131,7 +135,8 @@ class ZooKeeperClient:
 
     def close(self) -> None:
         """End the session in the background. kazoo waits for a response even if the server is stopped."""
-        session, self._session = self._session, None
+        session = self._session
+        self._session = None
         if session is not None:
             close_in_background(session)
 

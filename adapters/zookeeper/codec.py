@@ -74,9 +74,13 @@ def servers_of(output: Output) -> ZooKeeperServers:
 
 
 _MAX_DATA = 64 << 20
+_PACKET_HEADER = struct.Struct(">iqi")  # of a QuorumPacket: type, zxid, size of its data
+_INT_BYTES = 4
+_TXN_HEADER_BYTES = 32  # it ends with the transaction's type
+_TRANSACTIONS_WITH_PATH = (1, 2, 5, 15, 19, 20, 21)
 _LEARNER = re.compile(rb"\0\0\0[\x0b\x10].{4}\0{4}\0\0\0[\x0c\x14].{8}\0\x01\0\0", re.DOTALL)
 """Type, epoch and counter of the zxid, then a LearnerInfo after its size: the server's id, the protocol's version."""
-_FITTING = b"\0\0\0\x0b" + bytes(11) + b"\x14" + bytes(8) + b"\0\x01\0\0"
+_SAMPLE_LEARNER_INFO = b"\0\0\0\x0b" + bytes(11) + b"\x14" + bytes(8) + b"\0\x01\0\0"
 _SNAPSHOT_END = b"\x00\x00\x00\x0aBenWasHere"
 _REQUEST, _PROPOSAL, _ACK, _COMMIT, _PING, _REVALIDATE, _SYNC, _INFORM, _ACTIVATE, _NEWLEADER = range(1, 11)
 _FOLLOWERINFO, _UPTODATE, _DIFF, _TRUNC, _SNAP, _OBSERVERINFO, _LEADERINFO, _ACKEPOCH, _INFORM_ACTIVATE = range(11, 20)
@@ -109,42 +113,45 @@ _TRANSACTIONS = {
 
 def _begins_quorum(start: bytes, from_start: bool) -> bool | None:
     """Whether a connection begins with a learner's FOLLOWERINFO or OBSERVERINFO."""
-    if not from_start or not _LEARNER.match(start + _FITTING[len(start) :]):
+    if not from_start or not _LEARNER.match(start + _SAMPLE_LEARNER_INFO[len(start) :]):
         return False
-    return len(start) >= len(_FITTING) or None
+    return len(start) >= len(_SAMPLE_LEARNER_INFO) or None
 
 
 def _joins_quorum(data: bytes) -> bool:
     """Whether a segment begins with a complete QuorumPacket without authentication."""
     try:
-        stop = _end(data, 0)
+        end = _find_packet_end(data, 0)
     except Malformed:
         return False
-    return stop != MORE and data[stop - 4 : stop] == b"\xff\xff\xff\xff"
+    return end != MORE and data[end - 4 : end] == b"\xff\xff\xff\xff"
 
 
-def _end(data: bytes | bytearray, place: int) -> int:
-    """Return the end offset of the QuorumPacket at ``place``, or MORE if it is incomplete. Raises Malformed."""
-    if len(data) - place < 20:
+def _find_packet_end(data: bytes | bytearray, start: int) -> int:
+    """Return the end offset of the QuorumPacket at ``start``, or MORE if it is incomplete. Raises Malformed."""
+    if len(data) - start < _PACKET_HEADER.size + _INT_BYTES:
         return MORE
-    kind, _, size = struct.unpack_from(">iqi", data, place)
-    if not _REQUEST <= kind <= _INFORM_ACTIVATE or not -1 <= size <= _MAX_DATA:
+    kind, _, size = _PACKET_HEADER.unpack_from(data, start)
+    if not _REQUEST <= kind <= _INFORM_ACTIVATE or not -1 <= size <= _MAX_DATA:  # a size of -1 means null
         raise Malformed("no QuorumPacket")
-    at = place + 16 + max(0, size)
-    if at + 4 > len(data):
+
+    # A list of identities follows the data. Each has two strings: a scheme and an id.
+    offset = start + _PACKET_HEADER.size + max(0, size)
+    if offset + _INT_BYTES > len(data):
         return MORE
-    (count,) = struct.unpack_from(">i", data, at)
-    at += 4
-    if not -1 <= count <= 100:
+    (identity_count,) = struct.unpack_from(">i", data, offset)
+    offset += _INT_BYTES
+    if not -1 <= identity_count <= 100:
         raise Malformed("no QuorumPacket")
-    for _ in range(2 * max(0, count)):
-        if at + 4 > len(data):
+
+    for _ in range(2 * max(0, identity_count)):
+        if offset + _INT_BYTES > len(data):
             return MORE
-        (size,) = struct.unpack_from(">i", data, at)
+        (size,) = struct.unpack_from(">i", data, offset)
         if not -1 <= size <= 1 << 20:
             raise Malformed("no QuorumPacket")
-        at += 4 + max(0, size)
-    return at if at <= len(data) else MORE
+        offset += _INT_BYTES + max(0, size)
+    return offset if offset <= len(data) else MORE
 
 
 _PROPOSAL_START = re.compile(rb"\0\0\0\x02(.{8}).{16}\1", re.DOTALL).match
@@ -159,14 +166,15 @@ def _unit_begins(segment: bytes) -> bool:
 @ResumableUnit
 def _unit(data: bytes | bytearray, progress: UnitProgress) -> int | None:
     """See ``Codec.unit``. A unit is a QuorumPacket, with the snapshot after a SNAP."""
-    end = _end(data, 0)
+    end = _find_packet_end(data, 0)
     if end == MORE:
         return None
     if int.from_bytes(data[:4], "big") != _SNAP:
         return end
-    found = data.find(_SNAPSHOT_END, progress.resume or end)
+
+    marker_offset = data.find(_SNAPSHOT_END, progress.resume or end)
     progress.resume = max(end, len(data) - len(_SNAPSHOT_END))
-    return None if found < 0 else found + len(_SNAPSHOT_END)
+    return None if marker_offset < 0 else marker_offset + len(_SNAPSHOT_END)
 
 
 _FIFO = "Zab relies on FIFO channels, so one message that is {} is not a fault that it claims to survive"
@@ -174,29 +182,31 @@ _FIFO = "Zab relies on FIFO channels, so one message that is {} is not a fault t
 
 def _read_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     """Return what a transaction does (TxnHeader, then the transaction). A request is returned undecoded."""
-    if kind or len(data) < 32:
+    if kind or len(data) < _TXN_HEADER_BYTES:
         return (LoggedOperation("request", value=data),)
-    (code,) = struct.unpack_from(">i", data, 28)
-    if code != _MULTI or len(data) < 36:
-        return (_operation(code, data[32:]),)
-    (count,), at = struct.unpack_from(">i", data, 32), 36
-    found = [LoggedOperation("txn", detail=f"{count} operations")]
-    while len(found) <= count and at + 8 <= len(data):  # each has a type and a buffer
-        (code,) = struct.unpack_from(">i", data, at)
-        content, at = buffer_at(data, at + 4)
-        found.append(_operation(code, content))
-    return tuple(found)
+    (code,) = struct.unpack_from(">i", data, _TXN_HEADER_BYTES - _INT_BYTES)
+    if code != _MULTI or len(data) < _TXN_HEADER_BYTES + _INT_BYTES:
+        return (_parse_transaction(code, data[_TXN_HEADER_BYTES:]),)
+
+    (count,) = struct.unpack_from(">i", data, _TXN_HEADER_BYTES)
+    offset = _TXN_HEADER_BYTES + _INT_BYTES
+    operations = [LoggedOperation("txn", detail=f"{count} operations")]
+    while len(operations) <= count and offset + 8 <= len(data):  # each has a type and a buffer
+        (code,) = struct.unpack_from(">i", data, offset)
+        content, offset = buffer_at(data, offset + 4)
+        operations.append(_parse_transaction(code, content))
+    return tuple(operations)
 
 
-def _operation(code: int, data: bytes) -> LoggedOperation:
+def _parse_transaction(code: int, data: bytes) -> LoggedOperation:
     """Return what a single transaction does. ``data`` is its record, which begins with the node's path."""
     name = _TRANSACTIONS.get(code, f"txn_{code}")
-    if code not in (1, 2, 5, 15, 19, 20, 21):
+    if code not in _TRANSACTIONS_WITH_PATH:
         return LoggedOperation(name, value=data)
-    path, at = buffer_at(data, 0)
+    path, value_offset = buffer_at(data, 0)
     if name not in ("create", "set_data"):
         return LoggedOperation(name, path)
-    return LoggedOperation(name, path, buffer_at(data, at)[0], effect=CONDITIONAL)
+    return LoggedOperation(name, path, buffer_at(data, value_offset)[0], effect=CONDITIONAL)
 
 
 class QuorumTap(FramedTap):
@@ -220,60 +230,77 @@ class QuorumTap(FramedTap):
     def end_of(self, data: bytes | bytearray, place: int) -> int:
         """See ``FramedTap``. Inside a snapshot, it accepts all data received so far."""
         if not self._in_snapshot:
-            return _end(data, place)
-        found = data.find(_SNAPSHOT_END, place)
-        if found >= 0:
-            return found + len(_SNAPSHOT_END)
-        rest = len(data) - (len(_SNAPSHOT_END) - 1)
-        return rest if rest > place else MORE
+            return _find_packet_end(data, place)
+        marker_offset = data.find(_SNAPSHOT_END, place)
+        if marker_offset >= 0:
+            return marker_offset + len(_SNAPSHOT_END)
+        # The last bytes may be the beginning of the marker.
+        safe_end = len(data) - (len(_SNAPSHOT_END) - 1)
+        return safe_end if safe_end > place else MORE
 
     def take(self, raw: bytes, first: int, mark: int) -> int:
         if self._in_snapshot:
             self._in_snapshot = not raw.endswith(_SNAPSHOT_END)
             return 0
-        kind, zxid, size = struct.unpack_from(">iqi", raw)
-        content = raw[16 : 16 + max(0, size)]
+
+        kind, zxid, size = _PACKET_HEADER.unpack_from(raw)
+        content = raw[_PACKET_HEADER.size : _PACKET_HEADER.size + max(0, size)]
         if kind in (_PROPOSAL, _COMMIT, _NEWLEADER, _UPTODATE, _DIFF, _TRUNC, _SNAP, _LEADERINFO, _INFORM):
-            self._leads, self.peer._leads = True, False
+            self._leads = True
+            self.peer._leads = False
         elif kind in (_ACK, _FOLLOWERINFO, _OBSERVERINFO, _ACKEPOCH, _REQUEST):
-            self._leads, self.peer._leads = False, True
+            self._leads = False
+            self.peer._leads = True
         elif kind == _PING:  # a leader's ping has no data, and a learner's response has some, which may be empty
-            self._leads, self.peer._leads = size < 0, size >= 0
+            self._leads = size < 0
+            self.peer._leads = size >= 0
+
+        # The upper half of a zxid is its epoch.
         if kind in (_LEADERINFO, _NEWLEADER):
             self.epoch = self.peer.epoch = (zxid >> 32) & 0x7FFFFFFF
         elif not self.epoch and kind in (_PROPOSAL, _COMMIT, _PING) and zxid > 0:  # recorded from the middle on
             self.epoch = self.peer.epoch = zxid >> 32
+
         message = self.message("", self.epoch, first, mark, raw)
-        self._fill(message, kind, zxid, content)
-        message.source, message.target = self.channel.source, self.channel.target
+        self._set_fields(message, kind, zxid, content)
+        message.source = self.channel.source
+        message.target = self.channel.target
         self.out.message(message)
         return 0
 
-    def _fill(self, message: RaftMessage, kind: int, zxid: int, content: bytes) -> None:
-        counted = zxid if zxid > 0 else 0
+    def _set_fields(self, message: RaftMessage, kind: int, zxid: int, content: bytes) -> None:
+        """Translate a packet of Zab to the fields of a Raft message. The zxid is the index, and its epoch the term."""
+        index = zxid if zxid > 0 else 0
         if kind in (_PROPOSAL, _INFORM, _INFORM_ACTIVATE):
             if kind == _INFORM_ACTIVATE:
                 content = content[8:]
-            message.kind, message.log_term = "MsgApp", counted >> 32  # index 0, because the preceding index is unknown
-            message.entries = (Entry(counted >> 32, counted, content, 0, _read_operations),)
-            self._committed = max(self._committed, counted if kind != _PROPOSAL else 0)
+            message.kind = "MsgApp"  # with index 0, because the preceding index is unknown
+            message.log_term = index >> 32
+            message.entries = (Entry(index >> 32, index, content, 0, _read_operations),)
+            self._committed = max(self._committed, index if kind != _PROPOSAL else 0)
             message.commit = self._committed
         elif kind in (_COMMIT, _ACTIVATE):
-            self._committed = max(self._committed, counted)
-            message.kind, message.commit = "MsgApp", self._committed
+            self._committed = max(self._committed, index)
+            message.kind = "MsgApp"
+            message.commit = self._committed
         elif kind == _ACK:
-            message.kind, message.index = "MsgAppResp", counted
+            message.kind = "MsgAppResp"
+            message.index = index
         elif kind == _PING:
             message.kind = "MsgHeartbeat" if self._leads else "MsgHeartbeatResp"
-            message.index = counted
+            message.index = index
         elif kind == _NEWLEADER:
-            message.kind, message.index = "MsgHeartbeat", counted
+            message.kind = "MsgHeartbeat"
+            message.index = index
             self._servers.configuration(content)
         elif kind == _SNAP:
-            message.kind, message.snapshot_index, message.snapshot_term = "MsgSnap", counted, counted >> 32
+            message.kind = "MsgSnap"
+            message.snapshot_index = index
+            message.snapshot_term = index >> 32
             self._in_snapshot = True
         elif kind == _ACKEPOCH:
-            message.kind, message.index = "MsgVoteResp", counted
+            message.kind = "MsgVoteResp"
+            message.index = index
             if content[:4] == b"\xff\xff\xff\xff":  # it has already accepted this epoch
                 message.kind = "MsgAckEpoch"
         elif kind in (_REQUEST, _REVALIDATE):
@@ -281,7 +308,8 @@ class QuorumTap(FramedTap):
             message.term = 0
             message.entries = () if self._leads else (Entry(0, 0, content, 1, _read_operations),)
         else:
-            message.kind, message.index = _NAMES[kind], counted
+            message.kind = _NAMES[kind]
+            message.index = index
             if kind in (_FOLLOWERINFO, _OBSERVERINFO):
                 message.term = 0
                 if len(content) >= 8:
@@ -328,14 +356,15 @@ def _begins_election(start: bytes, from_start: bool) -> bool:
 class ElectionTap(LengthPrefixedTap):
     """One direction of a connection on the election port. The dialer's greeting has 16 bytes before its length."""
 
-    codec, channel_name = "zookeeper-election", "election"
+    codec = "zookeeper-election"
+    channel_name = "election"
     max_message = 1 << 20
     decode = staticmethod(bytes)
 
     def __init__(self, out: Output, flow: Flow, servers: ZooKeeperServers, *, dials: bool, joined: bool) -> None:
         super().__init__(out, flow, joined=joined)
         self._servers = servers
-        self._greets = dials and not joined
+        self._expects_greeting = dials and not joined
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
         """See ``FramedTap``. Notifications begin at the beginning of a segment."""
@@ -343,29 +372,33 @@ class ElectionTap(LengthPrefixedTap):
         return place if 28 <= size <= 65_536 and data[place + 4 : place + 7] == b"\0\0\0" else -1
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
-        return super().end_of(data, place + 16 * self._greets)
+        return super().end_of(data, place + 16 * self._expects_greeting)
 
     def read(self, content: bytes, raw: bytes, first: int, mark: int) -> None:
-        if self._greets:
-            self._greets = False
-            number = int.from_bytes(raw[8:16], "big", signed=True)
+        if self._expects_greeting:
+            self._expects_greeting = False
+            # A greeting has the protocol's version, the server's id, a size, and the server's addresses.
+            server_id = int.from_bytes(raw[8:16], "big", signed=True)
             addresses = raw[20:].decode("utf-8", "replace").split("|")
-            self._servers.met(number, addresses[0])
-            self.channel.source = self.peer.channel.target = self._servers.label(number)
+            self._servers.met(server_id, addresses[0])
+            self.channel.source = self.peer.channel.target = self._servers.label(server_id)
             return
+
         state, leader, zxid, round_, epoch = struct.unpack_from(">iqqqq", raw + bytes(8), 4)
         if not 0 <= state <= 3:
             raise Malformed("a server in no state")
+        # Newer notifications continue with their version and the configuration.
         if len(raw) > 48:
             self._servers.configuration(buffer_at(raw, 44)[0])
+
         looking = state == 0
         message = self.message("MsgVote" if looking else "MsgNotification", round_ if looking else 0, first, mark, raw)
         message.group = "election"
         message.index = max(0, zxid) if looking else 0
         message.log_term = max(0, zxid) >> 32 if looking else 0
-        chosen = self._servers.label(leader)
-        message.context = f"{_STATES[state]}, for {chosen}".encode()
-        message.extra = {"state": _STATES[state], "leader": chosen, "round": round_, "epoch": epoch, "zxid": zxid}
+        leader_name = self._servers.label(leader)
+        message.context = f"{_STATES[state]}, for {leader_name}".encode()
+        message.extra = {"state": _STATES[state], "leader": leader_name, "round": round_, "epoch": epoch, "zxid": zxid}
         self.out.message(message)
 
 

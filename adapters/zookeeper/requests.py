@@ -17,7 +17,8 @@ from raftmon.adapters.zookeeper.client import close_in_background, started_sessi
 from raftmon.search import Api, ApiObject, NotDone, RequestKind
 from raftmon.setup.topology import Host
 
-_CONNECT_S, _ASK_S = 3.0, 3.0
+_CONNECT_S = 3.0
+_ASK_S = 3.0
 _NODES = ["a", "a", "b", "a/x", "a/y", "b/x"]
 _VERSIONS = ["any", "right", "right", "wrong"]
 _REFUSED = (
@@ -45,13 +46,14 @@ class ZooKeeperRequests:
 
     def __init__(self, host: Host, name: str) -> None:
         self.session = started_session(f"{host.address}:{CLIENT_PORT}", _CONNECT_S)
-        self._name, self._id = name, self.session.client_id
+        self._name = name
+        self._id = self.session.client_id
 
     def close(self) -> None:
         """End the session."""
         close_in_background(self.session)
 
-    def ask(self, request: str, a: Mapping[str, Any]) -> Any:
+    def ask(self, request: str, arguments: Mapping[str, Any]) -> Any:
         """Send a request once."""
         if not self.session.connected or self.session.client_id != self._id:
             raise NotDone("the session has no connection, or expired")
@@ -59,40 +61,42 @@ class ZooKeeperRequests:
             ended = self.session.handler.async_result()
             self.session._call(_EndSession(), ended)
             return ended.get(timeout=_ASK_S)
-        path, value = f"/{self._name}/{a['node']}", str(a.get("value", "")).encode()
+
+        path = f"/{self._name}/{arguments['node']}"
+        value = str(arguments.get("value", "")).encode()
         try:
             if request == "get":
                 return self.session.get_async(path).get(timeout=_ASK_S)[0].decode()
             if request == "set":
-                return self.session.set_async(path, value, a["version"]).get(timeout=_ASK_S).version
+                return self.session.set_async(path, value, arguments["version"]).get(timeout=_ASK_S).version
             if request == "both":
-                return self._both(path, f"/{self._name}/{a['other']}", a["version"], value)
+                return self._set_both(path, f"/{self._name}/{arguments['other']}", arguments["version"], value)
             if request == "create":
-                self.session.create_async(path, value, ephemeral=a.get("ephemeral", False)).get(timeout=_ASK_S)
+                self.session.create_async(path, value, ephemeral=arguments.get("ephemeral", False)).get(timeout=_ASK_S)
             else:
-                self.session.delete_async(path, a["version"]).get(timeout=_ASK_S)
+                self.session.delete_async(path, arguments["version"]).get(timeout=_ASK_S)
         except _REFUSED as error:
             return ["no", type(error).__name__]
         return "done"
 
-    def _both(self, path: str, other: str, version: int, value: bytes) -> Any:
+    def _set_both(self, path: str, other: str, version: int, value: bytes) -> Any:
         transaction = self.session.transaction()
         transaction.set_data(path, value, version)
         transaction.set_data(other, value)
         results = transaction.commit_async().get(timeout=_ASK_S)
-        refused = [type(one).__name__ for one in results if isinstance(one, _REFUSED)]
+        refused = [type(result).__name__ for result in results if isinstance(result, _REFUSED)]
         return ["no", refused[0]] if refused else "done"
 
     def held(self, path: str) -> dict[str, tuple[Any, Any]]:
         """Return the znodes below a path on this server: their values and versions, and the zxids of their changes."""
-        found = {}
+        znodes = {}
         for child in self.session.get_children_async(path).get(timeout=_ASK_S):
             data, stat = self.session.get_async(f"{path}/{child}").get(timeout=_ASK_S)
             assert isinstance(stat, ZnodeStat)
-            same = [stat.czxid, stat.mzxid, stat.pzxid, stat.cversion, stat.ephemeralOwner]
-            found[child] = ([data.decode(), stat.version], same)
-            found |= {f"{child}/{name}": one for name, one in self.held(f"{path}/{child}").items()}
-        return found
+            metadata = [stat.czxid, stat.mzxid, stat.pzxid, stat.cversion, stat.ephemeralOwner]
+            znodes[child] = ([data.decode(), stat.version], metadata)
+            znodes |= {f"{child}/{name}": znode for name, znode in self.held(f"{path}/{child}").items()}
+        return znodes
 
 
 def _line(request: str, a: Mapping[str, Any], times: int) -> str | None:
@@ -101,7 +105,8 @@ def _line(request: str, a: Mapping[str, Any], times: int) -> str | None:
 
     if request == "end_session" or a.get("ephemeral"):
         return None
-    value, version = a["value"].encode(), a.get("version", -1) if times == 1 else -1
+    value = a["value"].encode()
+    version = a.get("version", -1) if times == 1 else -1
     return {
         "create": f"ask('create', {words(a['node'], value)})",
         "delete": f"ask('delete', {words(a['node'], version)})",
@@ -134,7 +139,7 @@ class ZooKeeperDeclaration(Api):
         "java and the folder of a ZooKeeper release in PATH, and kazoo; it uses the ports 218x, 288x and 388x",
         _line,
         lambda _shape: "zk.create(f'/{s}')",
-        lambda state: {node: one[:2] for node, one in state.items()},
+        lambda state: {node: znode[:2] for node, znode in state.items()},
         flags=lambda options: options["jvm_flags"].split(),
     )
 
@@ -159,53 +164,60 @@ class ZooKeeperDeclaration(Api):
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]] | None]:
         """Return the znodes in one server's own data, or None for an object that it does not have."""
         with contextlib.closing(ZooKeeperRequests(host, "")) as client:
-            there = client.session.get_children_async("/").get(timeout=_ASK_S)
-            return {name: client.held(f"/{name}") if name in there else None for name in names}
+            existing = client.session.get_children_async("/").get(timeout=_ASK_S)
+            return {name: client.held(f"/{name}") if name in existing else None for name in names}
 
     def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
         """Choose values and versions."""
-        a = {**arguments, "value": f"{number}."}
-        if "version" in a:
-            held = state.get(a["node"], ["", 0])[1]
-            a["version"] = {"any": -1, "right": held, "wrong": held + 1}[a["version"]]
-        return a
+        filled = {**arguments, "value": f"{number}."}
+        if "version" in filled:
+            version = state.get(filled["node"], ["", 0])[1]
+            filled["version"] = {"any": -1, "right": version, "wrong": version + 1}[filled["version"]]
+        return filled
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
         """Apply a request to the state, and return the documented response."""
-        left = max((one[2] for one in state.values() if len(one) > 2), default=0) + 1
+        # A znode is [value, version]. An ephemeral one also has its session: 0 for the current one.
+        abandoned_session = max((znode[2] for znode in state.values() if len(znode) > 2), default=0) + 1
         if request in ("left", "end_session"):
-            for node in [node for node, one in state.items() if one[2:] == [0]]:
+            for node in [node for node, znode in state.items() if znode[2:] == [0]]:
                 if request == "left":
-                    state[node] = [*state[node][:2], left]
+                    state[node] = [*state[node][:2], abandoned_session]
                 else:
                     del state[node]
             return response and "done"
-        node, held = arguments["node"], state.get(arguments["node"])
-        above = node.rpartition("/")[0]
+
+        node = arguments["node"]
+        current = state.get(arguments["node"])
+        parent = node.rpartition("/")[0]
         if request == "create":
-            if held is not None or (above and above not in state):
-                return ["no", "NoNodeError" if held is None else "NodeExistsError"]
-            if above and len(state[above]) > 2:
+            if current is not None or (parent and parent not in state):
+                return ["no", "NoNodeError" if current is None else "NodeExistsError"]
+            if parent and len(state[parent]) > 2:
                 return ["no", "NoChildrenForEphemeralsError"]
-            session = [0 if response else left] if arguments.get("ephemeral") else []  # no response: that one is left
+            session = []
+            if arguments.get("ephemeral"):  # a client without a response abandons its session
+                session = [0 if response else abandoned_session]
             state[node] = [arguments["value"], 0, *session]
             return "done"
-        if held is None:
+
+        if current is None:
             return ["no", "NoNodeError"]
         if request == "get":
-            return held[0]
-        if arguments["version"] not in (-1, held[1]):
+            return current[0]
+        if arguments["version"] not in (-1, current[1]):
             return ["no", "BadVersionError"]
         if request == "delete":
-            if any(one.startswith(f"{node}/") for one in state):
+            if any(path.startswith(f"{node}/") for path in state):
                 return ["no", "NotEmptyError"]
             del state[node]
             return "done"
+
         changed = [node] if request == "set" else [node, arguments["other"]]
-        if any(one not in state for one in changed):
+        if any(path not in state for path in changed):
             return ["no", "NoNodeError"]
-        for one in changed:
-            state[one] = [arguments["value"], state[one][1] + 1, *state[one][2:]]
+        for path in changed:
+            state[path] = [arguments["value"], state[path][1] + 1, *state[path][2:]]
         return state[node][1] if request == "set" else "done"
 
     def drift(
@@ -219,17 +231,17 @@ class ZooKeeperDeclaration(Api):
     ) -> Iterator[dict[str, Any]]:
         """Yield the state with and without the ephemeral znodes of each session that was left."""
         states = [state]
-        for left in {one[2] for one in state.values() if len(one) > 2 and one[2]}:
-            states += [{node: one for node, one in each.items() if one[2:] != [left]} for each in states]
+        for session in {znode[2] for znode in state.values() if len(znode) > 2 and znode[2]}:
+            states += [{node: znode for node, znode in variant.items() if znode[2:] != [session]} for variant in states]
         yield from states
 
     def fading(self, state: dict[str, Any], now_s: float) -> list[str]:
         """Return the ephemeral znodes of sessions that were left. All clients have left at the end of a program."""
-        return [node for node, one in state.items() if len(one) > 2]
+        return [node for node, znode in state.items() if len(znode) > 2]
 
     def shown(self, state: dict[str, Any]) -> dict[str, Any]:
         """Return the values and versions."""
-        return {node: one[:2] for node, one in state.items()}
+        return {node: znode[:2] for node, znode in state.items()}
 
 
 API = ZooKeeperDeclaration()

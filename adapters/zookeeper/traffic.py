@@ -32,12 +32,22 @@ from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
 _CREATES = frozenset((1, 15, 19, 21))  # create, create2, createContainer, createTTL
-_DELETE, _EXISTS, _GET, _SET, _SYNC, _CHECK, _MULTI = 2, 3, 4, 5, 9, 13, 14
+_DELETE = 2
+_EXISTS = 3
+_GET = 4
+_SET = 5
+_SYNC = 9
+_CHECK = 13
+_MULTI = 14
 _HARMLESS = frozenset((-11, 6, 7, 8, 11, 12, _CHECK, 16, 17, 18, 22, *range(100, 108)))
 """Requests about sessions, members, access rights, children and watches, and multiRead."""
-_CREATE, _CREATE_CONTAINER, _CREATE_TTL, _ERROR = 1, 19, 21, -1
+_CREATE = 1
+_CREATE_CONTAINER = 19
+_CREATE_TTL = 21
+_ERROR = -1
 _OWN_NODES = "/zookeeper/"  # the server writes quotas and its configuration there
-_NO_NODE, _NODE_EXISTS = -101, -110
+_NO_NODE = -101
+_NODE_EXISTS = -110
 _REFUSED = frozenset((-6, -8, _NO_NODE, -102, -103, -108, _NODE_EXISTS, -111, -114, -119, -120, -125))
 """Errors after which nothing has changed (``KeeperException.Code``)."""
 _CONNECTION_LOSS = -4
@@ -55,10 +65,12 @@ class _Record:
     """Reads the fields of a record one after the other."""
 
     def __init__(self, raw: bytes) -> None:
-        self._raw, self._offset = raw, 0
+        self._raw = raw
+        self._offset = 0
 
     def _bytes(self, size: int) -> bytes:
-        start, self._offset = self._offset, self._offset + size
+        start = self._offset
+        self._offset = self._offset + size
         if size < 0 or self._offset > len(self._raw):
             raise Malformed("a record ends early")
         return self._raw[start : self._offset]
@@ -102,7 +114,8 @@ class _Request(NamedTuple):
 class ZooKeeperConversation(SizedConversation):
     """One client of ZooKeeper. Requests and responses have numbers, so only missing ones are lost."""
 
-    name, max_message = "zookeeper", 1 << 25
+    name = "zookeeper"
+    max_message = 1 << 25
 
     def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(capture, client, server, joined=joined)
@@ -114,8 +127,8 @@ class ZooKeeperConversation(SizedConversation):
     def recognises(payload: bytes, *, from_start: bool) -> bool:
         if from_start:  # a ConnectRequest of 44 or 45 bytes, with protocol version 0
             return payload[:3] == b"\0\0\0" and payload[3:4] in (b"\x2c", b"\x2d") and payload[4:8] == b"\0\0\0\0"
-        whole = int.from_bytes(payload[:4], "big") + 4 == len(payload)
-        return payload.startswith(_PING) or (whole and _REQUEST.match(payload) is not None)
+        is_one_message = int.from_bytes(payload[:4], "big") + 4 == len(payload)
+        return payload.startswith(_PING) or (is_one_message and _REQUEST.match(payload) is not None)
 
     def resumes(self, side: int, payload: bytes) -> bool:
         return len(payload) >= 12 and int.from_bytes(payload[:4], "big") + 4 == len(payload)
