@@ -2,6 +2,9 @@
 
 A channel of the package ``grpcio`` costs several times as much CPU time, and its threads wake up while it is idle. It
 also keeps a stream open when the server announces its end, so a member that stops would wait 6 s.
+
+The package ``h2`` needs more than twice the CPU time per request. It also rejects all responses after a GOAWAY, with
+which a member that stops announces its end before it answers the running calls.
 """
 
 from __future__ import annotations
@@ -18,11 +21,27 @@ import grpc
 import hpack
 
 _PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-_DATA, _HEADERS, _RESET, _SETTINGS, _PING, _GOAWAY, _WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
-_END_STREAM, _ACK, _END_HEADERS = 1, 1, 4
-_HEAD, _SETTING = struct.Struct(">BHBBI"), struct.Struct(">HI")  # a frame's length has three bytes
+
+# Types of frames (RFC 9113, section 6)
+_DATA = 0
+_HEADERS = 1
+_RESET = 3
+_SETTINGS = 4
+_PING = 6
+_GOAWAY = 7
+_WINDOW_UPDATE = 8
+
+# Flags of frames
+_END_STREAM = 1
+_ACK = 1
+_END_HEADERS = 4
+
+_FRAME_HEADER = struct.Struct(">BHBBI")  # three bytes of length, type, flags, stream
+_SETTING = struct.Struct(">HI")
 _INITIAL_WINDOW_SIZE = 4
-_FIRST_WINDOW, _LARGEST_WINDOW, _LARGEST_FRAME = 65535, 2**31 - 1, 16384
+_DEFAULT_WINDOW = 65535
+_LARGEST_WINDOW = 2**31 - 1
+_LARGEST_FRAME = 16384
 _PREFIX_BYTES = 5  # of each message: whether it is compressed, and its length
 _CONNECT_S = 0.5
 _CODES = {str(code.value[0]): code for code in grpc.StatusCode}
@@ -32,14 +51,15 @@ class CallFailed(grpc.RpcError):  # type: ignore[misc]
     """A call ended with an error. It has the methods of the errors of ``grpcio``."""
 
     def __init__(self, code: grpc.StatusCode, details: str) -> None:
-        self.code, self.details = lambda: code, lambda: details
+        self.code = lambda: code
+        self.details = lambda: details
 
 
-def _frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
-    return _HEAD.pack(0, len(payload), kind, flags, stream) + payload
+def _encode_frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
+    return _FRAME_HEADER.pack(0, len(payload), kind, flags, stream) + payload
 
 
-def _headers(method: str, timeout_s: float | None) -> bytes:
+def _encode_headers(method: str, timeout_s: float | None) -> bytes:
     fields = {
         ":method": "POST",
         ":scheme": "http",
@@ -49,6 +69,7 @@ def _headers(method: str, timeout_s: float | None) -> bytes:
         "content-type": "application/grpc",
         **({"grpc-timeout": f"{timeout_s * 1000:.0f}m"} if timeout_s else {}),
     }
+    # In HPACK, a zero byte begins a literal field that is not indexed. Its name and its value follow their lengths.
     return "".join(f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in fields.items()).encode()
 
 
@@ -60,59 +81,73 @@ class _Connection:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.ending = False
         """Whether the server has announced its end."""
-        self._fields = hpack.Decoder()
-        self._stream, self._received = -1, bytearray()
-        self._initial = self._window = self._stream_window = _FIRST_WINDOW  # what the server takes
-        self._unsent = _PREFACE + _frame(_SETTINGS, 0, 0, _SETTING.pack(_INITIAL_WINDOW_SIZE, _LARGEST_WINDOW))
-        self._unsent += _frame(_WINDOW_UPDATE, 0, 0, (_LARGEST_WINDOW - _FIRST_WINDOW).to_bytes(4))
+        self._header_decoder = hpack.Decoder()
+        self._stream_id = -1
+        self._received = bytearray()
+
+        # Flow control: the number of bytes that the server still accepts.
+        self._initial_window = _DEFAULT_WINDOW
+        self._connection_window = _DEFAULT_WINDOW
+        self._stream_window = _DEFAULT_WINDOW
+
+        self._unsent = _PREFACE + _encode_frame(_SETTINGS, 0, 0, _SETTING.pack(_INITIAL_WINDOW_SIZE, _LARGEST_WINDOW))
+        self._unsent += _encode_frame(_WINDOW_UPDATE, 0, 0, (_LARGEST_WINDOW - _DEFAULT_WINDOW).to_bytes(4))
 
     def exchange(self, headers: bytes, body: bytes, deadline: float | None) -> Iterator[bytes | dict[str, str]]:
         """Yield the parts of a response's body, then its last header fields. Without a deadline, it is a stream."""
-        self._stream, self._stream_window = self._stream + 2, self._initial
-        self._unsent += _frame(_HEADERS, _END_HEADERS, self._stream, headers)
+        self._stream_id += 2  # a client's streams have odd numbers
+        self._stream_window = self._initial_window
+        self._unsent += _encode_frame(_HEADERS, _END_HEADERS, self._stream_id, headers)
         while deadline is not None or not self.ending:
-            while (size := min(len(body), self._window, self._stream_window, _LARGEST_FRAME)) > 0:
-                last = size == len(body) and deadline is not None
-                self._unsent += _frame(_DATA, _END_STREAM if last else 0, self._stream, body[:size])
-                body, self._window, self._stream_window = body[size:], self._window - size, self._stream_window - size
+            while (size := min(len(body), self._connection_window, self._stream_window, _LARGEST_FRAME)) > 0:
+                is_last = size == len(body) and deadline is not None
+                self._unsent += _encode_frame(_DATA, _END_STREAM if is_last else 0, self._stream_id, body[:size])
+                body = body[size:]
+                self._connection_window -= size
+                self._stream_window -= size
+
             kind, flags, stream, payload = self._next_frame(deadline)
+
             if kind == _HEADERS:
-                fields: dict[Any, Any] = dict(self._fields.decode(payload))
+                fields: dict[Any, Any] = dict(self._header_decoder.decode(payload))
                 if flags & _END_STREAM:
                     yield fields
                     return
             elif kind == _DATA:
                 yield payload
-            elif stream in (0, self._stream):
-                self._control(kind, flags, stream, payload)
+            elif stream in (0, self._stream_id):
+                self._handle_control_frame(kind, flags, stream, payload)
         raise ConnectionError("the server ends")
 
     def _next_frame(self, deadline: float | None) -> tuple[int, int, int, bytes]:
+        """Return (type, flags, stream, payload) of the next frame. Unsent bytes are sent before it waits."""
         received = self._received
-        while len(received) < (end := _HEAD.size + int.from_bytes(received[:3])):
+        while len(received) < (end := _FRAME_HEADER.size + int.from_bytes(received[:3])):
             self.socket.settimeout(None if deadline is None else max(deadline - time.monotonic(), 1e-6))
             if self._unsent:
                 self.socket.sendall(self._unsent)
                 self._unsent = b""
-            if not (more := self.socket.recv(1 << 16)):
+            if not (data := self.socket.recv(1 << 16)):
                 raise ConnectionError("the connection was closed")
-            received += more
-        _, _, kind, flags, stream = _HEAD.unpack_from(received)
-        payload = bytes(received[_HEAD.size : end])
+            received += data
+
+        _, _, kind, flags, stream = _FRAME_HEADER.unpack_from(received)
+        payload = bytes(received[_FRAME_HEADER.size : end])
         del received[:end]
         return kind, flags, stream, payload
 
-    def _control(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
+    def _handle_control_frame(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
         if kind == _PING and not flags & _ACK:
-            self._unsent += _frame(_PING, _ACK, 0, payload)
+            self._unsent += _encode_frame(_PING, _ACK, 0, payload)
         elif kind == _SETTINGS and not flags & _ACK:
-            initial = dict(_SETTING.iter_unpack(payload)).get(_INITIAL_WINDOW_SIZE, self._initial)
-            self._initial, self._stream_window = initial, self._stream_window + initial - self._initial
-            self._unsent += _frame(_SETTINGS, _ACK, 0)
+            initial = dict(_SETTING.iter_unpack(payload)).get(_INITIAL_WINDOW_SIZE, self._initial_window)
+            self._stream_window += initial - self._initial_window
+            self._initial_window = initial
+            self._unsent += _encode_frame(_SETTINGS, _ACK, 0)
         elif kind == _WINDOW_UPDATE and stream:
             self._stream_window += int.from_bytes(payload)
         elif kind == _WINDOW_UPDATE:
-            self._window += int.from_bytes(payload)
+            self._connection_window += int.from_bytes(payload)
         elif kind == _GOAWAY:
             self.ending = True
         elif kind == _RESET:
@@ -133,7 +168,8 @@ class PlainChannel:
 
     def close(self) -> None:
         """Close the connection. The call of another thread fails."""
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             with contextlib.suppress(OSError), connection.socket:
                 connection.socket.shutdown(socket.SHUT_RDWR)
@@ -148,25 +184,29 @@ class PlainChannel:
             connection = self._connection = self._connection or _Connection(self._address)
         except OSError as error:
             raise CallFailed(grpc.StatusCode.UNAVAILABLE, f"failed to connect: {error}") from error
-        body, held, status = len(request).to_bytes(_PREFIX_BYTES) + request, bytearray(), None
+
+        body = len(request).to_bytes(_PREFIX_BYTES) + request
+        buffer = bytearray()
+        trailers = None
         try:
-            for part in connection.exchange(_headers(method, timeout_s), body, deadline):
+            for part in connection.exchange(_encode_headers(method, timeout_s), body, deadline):
                 if isinstance(part, dict):
-                    status = part
+                    trailers = part
                     break
-                held += part
-                while len(held) >= (end := _PREFIX_BYTES + int.from_bytes(held[1:_PREFIX_BYTES])):
-                    yield bytes(held[_PREFIX_BYTES:end])
-                    del held[:end]
+                buffer += part
+                while len(buffer) >= (end := _PREFIX_BYTES + int.from_bytes(buffer[1:_PREFIX_BYTES])):
+                    yield bytes(buffer[_PREFIX_BYTES:end])
+                    del buffer[:end]
         except OSError as error:
-            late = isinstance(error, TimeoutError)
-            raise CallFailed(grpc.StatusCode["DEADLINE_EXCEEDED" if late else "UNAVAILABLE"], str(error)) from error
+            code = grpc.StatusCode.DEADLINE_EXCEEDED if isinstance(error, TimeoutError) else grpc.StatusCode.UNAVAILABLE
+            raise CallFailed(code, str(error)) from error
         finally:
-            if status is None or connection.ending:
+            if trailers is None or connection.ending:
                 self.close()
-        assert status is not None
-        if (code := _CODES.get(status.get("grpc-status", ""), grpc.StatusCode.UNKNOWN)) is not grpc.StatusCode.OK:
-            raise CallFailed(code, unquote(status.get("grpc-message", "")))
+
+        assert trailers is not None
+        if (code := _CODES.get(trailers.get("grpc-status", ""), grpc.StatusCode.UNKNOWN)) is not grpc.StatusCode.OK:
+            raise CallFailed(code, unquote(trailers.get("grpc-message", "")))
 
     def unary_unary(
         self,
