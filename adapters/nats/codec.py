@@ -51,14 +51,14 @@ def peer_hash(name: str) -> str:
 
 
 def begins(start: bytes, from_start: bool) -> bool | None:
-    """Whether a connection is a route. Both ends greet first. PING and PONG prove nothing: other protocols have them."""
+    """Whether a connection is a route. Both ends greet first. Other protocols have PING and PONG, too."""
     if start == b"CONNECT ":
         return None
     return _GREETING(start) is not None or (not from_start and _LINE(start) is not None)
 
 
 def line_size(data: bytes | bytearray, place: int) -> int | None:
-    """Return the size of the line at ``place`` with its payload, or None if the line is incomplete. Raises Malformed."""
+    """Return the size of the line at ``place`` with its payload, or None if it is incomplete. Raises Malformed."""
     end = data.find(b"\r\n", place)
     if end < 0:
         start = bytes(data[place : place + 8])

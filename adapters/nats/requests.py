@@ -326,11 +326,7 @@ class NatsDeclaration(Api):
             del messages[key]
             return "done"
         if request == "purge":
-            matching = [seq for seq, (subject, _) in messages.items() if arguments["subject"] in (None, subject)]
-            purged = sorted(matching, key=int)[: max(0, len(matching) - arguments["keep"])]
-            for seq in purged:
-                del messages[seq]
-            return len(purged)
+            return _apply_purge(messages, arguments)
 
         if request == "consume" and error_code is None:
             return _apply_consume(state, response)
@@ -386,6 +382,15 @@ def _apply_publish(state: dict[str, Any], arguments: Mapping[str, Any], response
             seq: message for seq, message in messages.items() if seq == new_seq or message[0] != arguments["subject"]
         }
     return state["last"]
+
+
+def _apply_purge(messages: dict[str, Any], arguments: Mapping[str, Any]) -> int:
+    """Remove the messages of a subject, or of all, except the newest ``keep``. Return their number."""
+    matching = [seq for seq, (subject, _) in messages.items() if arguments["subject"] in (None, subject)]
+    purged = sorted(matching, key=int)[: max(0, len(matching) - arguments["keep"])]
+    for seq in purged:
+        del messages[seq]
+    return len(purged)
 
 
 def _apply_consume(state: dict[str, Any], response: Any) -> Any:

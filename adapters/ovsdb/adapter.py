@@ -290,7 +290,8 @@ class OvsdbAdapter:
             tool_arguments = f"--election-timer={self._election_ms} create-cluster {shlex.quote(str(database))} "
             tool_arguments += f"{shlex.quote(str(schema))} {address}"
         else:
-            tool_arguments = f"join-cluster {shlex.quote(str(database))} {DATABASE} {address} {' '.join(map(_peer_address, join_targets))}"
+            tool_arguments = f"join-cluster {shlex.quote(str(database))} {DATABASE} {address} "
+            tool_arguments += " ".join(map(_peer_address, join_targets))
 
         script = _START.format(
             db=shlex.quote(str(database)),

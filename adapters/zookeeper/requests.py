@@ -180,11 +180,7 @@ class ZooKeeperDeclaration(Api):
         # A znode is [value, version]. An ephemeral one also has its session: 0 for the current one.
         abandoned_session = max((znode[2] for znode in state.values() if len(znode) > 2), default=0) + 1
         if request in ("left", "end_session"):
-            for node in [node for node, znode in state.items() if znode[2:] == [0]]:
-                if request == "left":
-                    state[node] = [*state[node][:2], abandoned_session]
-                else:
-                    del state[node]
+            _end_current_session(state, request, abandoned_session)
             return response and "done"
 
         node = arguments["node"]
@@ -242,6 +238,15 @@ class ZooKeeperDeclaration(Api):
     def shown(self, state: dict[str, Any]) -> dict[str, Any]:
         """Return the values and versions."""
         return {node: znode[:2] for node, znode in state.items()}
+
+
+def _end_current_session(state: dict[str, Any], request: str, abandoned_session: int) -> None:
+    """Delete the session's ephemeral znodes. If its client just left, they stay under the abandoned one's number."""
+    for node in [node for node, znode in state.items() if znode[2:] == [0]]:
+        if request == "left":
+            state[node] = [*state[node][:2], abandoned_session]
+        else:
+            del state[node]
 
 
 API = ZooKeeperDeclaration()

@@ -62,10 +62,12 @@ def test_ovsdb_tells_its_servers_behind_everything_else():
 
 def test_zookeepers_members_are_named_by_their_numbers(monkeypatch):
     told = "clientPort=2181\nmembership: \nserver.1=10.78.1.2:2888:3888:participant\nserver.4=10.78.4.2:2888:3888\n"
-    monkeypatch.setattr(zookeeper, "_four_letters", lambda _node, word, _timeout_s: told if word == b"conf" else "")
+    monkeypatch.setattr(
+        zookeeper, "_send_admin_command", lambda _node, word, _timeout_s: told if word == b"conf" else ""
+    )
     node = Topology.star(1).nodes[0]
     assert list(system("zookeeper").members(node, 1.0)) == ["n1", "n4"]
-    monkeypatch.setattr(zookeeper, "_four_letters", lambda *_: "")
+    monkeypatch.setattr(zookeeper, "_send_admin_command", lambda *_: "")
     with pytest.raises(RaftmonError, match="n1 did not tell its members"):
         system("zookeeper").members(node, 1.0)
 

@@ -58,8 +58,8 @@ def test_a_queue_gives_each_message_once_and_says_when_it_is_empty(clients) -> N
 def test_a_message_that_nobody_acknowledged_comes_again_and_is_no_empty_queue(clients) -> None:
     dies, other = clients(), clients()
     dies.enqueue("q0", 1)
-    dies._connected().send("$JS.API.CONSUMER.MSG.NEXT.q0.takers", b"1")
-    assert dies._connected().next(time.monotonic() + 5.0).body == b"1"
+    dies._ensure_connection().send("$JS.API.CONSUMER.MSG.NEXT.q0.takers", b"1")
+    assert dies._ensure_connection().next(time.monotonic() + 5.0).body == b"1"
     with pytest.raises(Definite):
         clients(0.5).dequeue("q0")
     assert other.dequeue("q0") == Taken(1, True)

@@ -37,7 +37,9 @@ def test_whatever_is_left_out_is_read_as_field_by_field_and_not_that_way(
     dice, by_field = random.Random(share), raftpb._read_field_by_field
     found = [_message(dice, share) for _ in range(1500)]
     wanted = [by_field(one, 0, len(one)) for one in found]
-    monkeypatch.setattr(raftpb, "_read_field_by_field", lambda *_: pytest.fail("a message that the quick way should read"))
+    monkeypatch.setattr(
+        raftpb, "_read_field_by_field", lambda *_: pytest.fail("a message that the quick way should read")
+    )
     assert [raftpb.read_message(b"xx" + one + b"yy", 2, 2 + len(one)) for one in found] == wanted
 
 
