@@ -26,7 +26,7 @@ _FIELDS = {
     "delete": ("request_delete_range", "response_delete_range"),
     "txn": ("request_txn", "response_txn"),
 }
-_OF_LEASES = {
+_LEASE_REQUESTS = {
     "grant": rpc_pb2.LeaseGrantRequest,
     "revoke": rpc_pb2.LeaseRevokeRequest,
     "time_to_live": rpc_pb2.LeaseTimeToLiveRequest,
@@ -37,10 +37,11 @@ _SORTS: Mapping[str | None, Mapping[str, str]] = {
     "changed": {"sort_order": "ASCEND", "sort_target": "MOD"},
 }
 """The fields of a read for each of ``ORDERS``."""
-_OF_RESPONSE = {response: request for request, (_, response) in _FIELDS.items()}
-_WATCH_S, _PROGRESS_S = 4.0, 0.3
+_REQUEST_OF_RESPONSE = {response: request for request, (_, response) in _FIELDS.items()}
+_WATCH_S = 4.0
+_PROGRESS_S = 0.3
 _SLOW_S = 30.0
-_BESIDE = "!"
+_UNMODELLED_PREFIX = "!"
 """The first character of keys that no range and no watch of a program includes."""
 
 Pair = list[Any]
@@ -84,12 +85,13 @@ class EtcdRequests(EtcdApi):
     def ask(self, request: str, arguments: Mapping[str, Any]) -> Any:
         """Send a request once."""
         if request in ("write_many", "slow_watch"):
-            return self._beside(request, arguments)
+            return self._ask_outside_model(request, arguments)
+
         try:
             if request in ("watch", "progress"):
                 return self._watch_until(arguments["revision"], arguments["until"], at_once=request == "progress")
-            response = self._call(self._calls[request], self._message(request, arguments))
-            return [response.header.revision, self._result(request, response)]
+            response = self._call(self._calls[request], self._build_request(request, arguments))
+            return [response.header.revision, self._parse_result(request, response)]
         except EtcdRefused as error:
             if error.code in _REFUSED:
                 return ["no", error.details.rpartition(": ")[2]]
@@ -97,9 +99,9 @@ class EtcdRequests(EtcdApi):
                 raise NotDone(error.details) from error
             raise
 
-    def _beside(self, request: str, arguments: Mapping[str, Any]) -> Any:
+    def _ask_outside_model(self, request: str, arguments: Mapping[str, Any]) -> Any:
         """Write or watch a key of which the model knows nothing. Raises EtcdRefused."""
-        key = _BESIDE + self._prefix.decode()
+        key = _UNMODELLED_PREFIX + self._prefix.decode()
         with contextlib.closing(EtcdApi(self.target, _SLOW_S)) as api:
             if request == "write_many":
                 return [api.put_many(key, "", arguments["count"]), "done"]
@@ -108,75 +110,92 @@ class EtcdRequests(EtcdApi):
             except LookupError:  # the watches were fast enough
                 return [0, None]
 
-    def _range(self, between: Sequence[str]) -> dict[str, bytes]:
-        first, end = between
-        until = self._prefix + end.encode() if end else b""
+    def _range_fields(self, key_range: Sequence[str]) -> dict[str, bytes]:
+        first, end = key_range
+        end_key = self._prefix + end.encode() if end else b""
         if end == TO_THE_END:
-            until = self._end or range_end(self._prefix)
-        return {"key": self._prefix + first.encode(), "range_end": until}
+            end_key = self._end or range_end(self._prefix)
+        return {"key": self._prefix + first.encode(), "range_end": end_key}
 
-    def _message(self, request: str, a: Mapping[str, Any]) -> Any:
+    def _build_request(self, request: str, arguments: Mapping[str, Any]) -> Any:
         if request == "put":
-            kept = a.get("keeps")
+            kept = arguments.get("keeps")
             return rpc_pb2.PutRequest(
-                key=self._prefix + a["key"].encode(),
+                key=self._prefix + arguments["key"].encode(),
                 prev_kv=True,
-                value=b"" if kept == "value" else a["value"].encode() + b"x" * a["size"],
-                lease=0 if kept == "lease" else a["lease"],
+                value=b"" if kept == "value" else arguments["value"].encode() + b"x" * arguments["size"],
+                lease=0 if kept == "lease" else arguments["lease"],
                 ignore_value=kept == "value",
                 ignore_lease=kept == "lease",
             )
         if request == "delete":
-            return rpc_pb2.DeleteRangeRequest(prev_kv=True, **self._range(a["range"]))
+            return rpc_pb2.DeleteRangeRequest(prev_kv=True, **self._range_fields(arguments["range"]))
         if request == "get":
-            only, limit = a.get("only"), a.get("limit", 0)
+            only = arguments.get("only")
+            limit = arguments.get("limit", 0)
             return rpc_pb2.RangeRequest(
-                revision=a["revision"],
+                revision=arguments["revision"],
                 limit=limit,
                 keys_only=only == "keys",
                 count_only=only == "count",
-                **_SORTS.get(a.get("order"), {}),
-                **self._range(a["range"]),
+                **_SORTS.get(arguments.get("order"), {}),
+                **self._range_fields(arguments["range"]),
             )
-        if request in _OF_LEASES:
-            return _OF_LEASES[request](ID=a["lease"], **({"TTL": a["ttl_s"]} if request == "grant" else {}))
+        if request in _LEASE_REQUESTS:
+            return _LEASE_REQUESTS[request](
+                ID=arguments["lease"], **({"TTL": arguments["ttl_s"]} if request == "grant" else {})
+            )
         if request == "compact":
-            return rpc_pb2.CompactionRequest(revision=a["revision"], physical=a.get("physical"))
+            return rpc_pb2.CompactionRequest(revision=arguments["revision"], physical=arguments.get("physical"))
+
         compare = [
             rpc_pb2.Compare(
-                result="EQUAL", target="VERSION", version=one["version"], key=self._prefix + one["key"].encode()
+                result="EQUAL",
+                target="VERSION",
+                version=condition["version"],
+                key=self._prefix + condition["key"].encode(),
             )
-            for one in a["if"]
+            for condition in arguments["if"]
         ]
-        sides = [
-            [rpc_pb2.RequestOp(**{_FIELDS[kind][0]: self._message(kind, part)}) for kind, part in a[side]]
-            for side in ("then", "else")
-        ]
-        return rpc_pb2.TxnRequest(compare=compare, success=sides[0], failure=sides[1])
+        success = self._build_branch(arguments["then"])
+        failure = self._build_branch(arguments["else"])
+        return rpc_pb2.TxnRequest(compare=compare, success=success, failure=failure)
 
-    def _result(self, request: str, response: Any) -> Any:
+    def _build_branch(self, operations: Sequence[Any]) -> list[Any]:
+        request_ops = []
+        for request, arguments in operations:
+            field, _ = _FIELDS[request]
+            request_ops.append(rpc_pb2.RequestOp(**{field: self._build_request(request, arguments)}))
+        return request_ops
+
+    def _parse_result(self, request: str, response: Any) -> Any:
         if request == "put":
-            return [self._pair(response.prev_kv)] if response.HasField("prev_kv") else []
+            return [self._parse_pair(response.prev_kv)] if response.HasField("prev_kv") else []
         if request == "delete":
-            return list(map(self._pair, response.prev_kvs))
+            return list(map(self._parse_pair, response.prev_kvs))
         if request == "get":
-            return [[self._pair(one) for one in response.kvs], response.count, response.more]
+            return [[self._parse_pair(pair) for pair in response.kvs], response.count, response.more]
         if request == "time_to_live":
             return [response.TTL, response.grantedTTL]
         if request != "txn":
             return "done"
-        parts = ((_OF_RESPONSE[one.WhichOneof("response")], one) for one in response.responses)
-        return [response.succeeded, [self._result(kind, getattr(one, _FIELDS[kind][1])) for kind, one in parts]]
 
-    def _pair(self, one: Any) -> Pair:
-        key, value = one.key[len(self._prefix) :].decode(), one.value.decode().rstrip("x")
-        return [key, value, one.create_revision, one.mod_revision, one.version, one.lease]
+        results = []
+        for operation in response.responses:
+            field = operation.WhichOneof("response")
+            results.append(self._parse_result(_REQUEST_OF_RESPONSE[field], getattr(operation, field)))
+        return [response.succeeded, results]
+
+    def _parse_pair(self, pair: Any) -> Pair:
+        key = pair.key[len(self._prefix) :].decode()
+        value = pair.value.decode().rstrip("x")
+        return [key, value, pair.create_revision, pair.mod_revision, pair.version, pair.lease]
 
     def own(self, between: Sequence[str]) -> tuple[int, list[Pair]]:
         """Return the member's revision, and its pairs, without contacting the others."""
-        order = rpc_pb2.RangeRequest(serializable=True, **self._range(between))
-        response = self._call(self._kv.Range, order)
-        return response.header.revision, [self._pair(one) for one in response.kvs]
+        request = rpc_pb2.RangeRequest(serializable=True, **self._range_fields(between))
+        response = self._call(self._kv.Range, request)
+        return response.header.revision, [self._parse_pair(pair) for pair in response.kvs]
 
     def _watch_until(self, revision: int, until: int, *, at_once: bool) -> Any:
         """Return ``[first revision, events]`` of a watch, up to those of the revision ``until``.
@@ -199,8 +218,10 @@ class EtcdRequests(EtcdApi):
                     if response.compact_revision > revision:
                         return self._watch_until(response.compact_revision, until, at_once=at_once)
                     return ["no", response.cancel_reason]
-                events += [[one.kv.mod_revision, one.type, *self._pair(one.kv)[:2]] for one in response.events]
-                reported = not response.events and not response.created and response.header.revision >= until
-                if reported or (events and events[-1][0] >= until):
+                events += [
+                    [event.kv.mod_revision, event.type, *self._parse_pair(event.kv)[:2]] for event in response.events
+                ]
+                has_progressed = not response.events and not response.created and response.header.revision >= until
+                if has_progressed or (events and events[-1][0] >= until):
                     break
-        return [revision, [one for one in events if one[0] <= until]]
+        return [revision, [event for event in events if event[0] <= until]]

@@ -29,31 +29,31 @@ _WORDS_WITH_VARIABLE = (_LEASE, _LEASE_FLAG)
 """The only arguments of etcdctl that a script evaluates. No key equals one, because keys have a prefix."""
 
 
-def _words(request: str, a: Mapping[str, Any]) -> list[str] | None:
+def _etcdctl_arguments(request: str, arguments: Mapping[str, Any]) -> list[str] | None:
     """Return the arguments of etcdctl for a request, or None if it has none."""
     if request == "put":
-        kept = a.get("keeps")
+        kept = arguments.get("keeps")
         options = [f"--ignore-{kept}"] if kept else []
-        options += [_LEASE_FLAG] if a["lease"] and kept != "lease" else []
-        return ["put", f"A/{a['key']}", *([] if kept == "value" else [a["value"]]), *options]
+        options += [_LEASE_FLAG] if arguments["lease"] and kept != "lease" else []
+        return ["put", f"A/{arguments['key']}", *([] if kept == "value" else [arguments["value"]]), *options]
     if request in ("delete", "get"):
-        first, end = a["range"]
+        first, end = arguments["range"]
         keys = ["--from-key", f"A/{first}"] if end == TO_THE_END else [f"A/{key}" for key in (first, end) if key]
-        return ["del" if request == "delete" else "get", *keys, *_of_read(a)]
-    if request == "grant" and not a["negative"]:  # etcdctl does not choose ids
-        return ["lease", "grant", str(a["ttl_s"])]
+        return ["del" if request == "delete" else "get", *keys, *_read_flags(arguments)]
+    if request == "grant" and not arguments["negative"]:  # etcdctl does not choose ids
+        return ["lease", "grant", str(arguments["ttl_s"])]
     if request == "compact":
-        return ["compact", str(a["revision"]), *["--physical"] * a.get("physical", False)]
+        return ["compact", str(arguments["revision"]), *["--physical"] * arguments.get("physical", False)]
     return ["lease", "revoke", _LEASE] if request == "revoke" else None
 
 
-def _of_read(a: Mapping[str, Any]) -> Iterator[str]:
+def _read_flags(arguments: Mapping[str, Any]) -> Iterator[str]:
     for name, flag in (("revision", "--rev={}"), ("limit", "--limit={}"), ("only", "--{}-only"), ("order", "{}")):
-        if a.get(name):
-            yield flag.format(_SORTED.get(a[name], a[name]))
+        if arguments.get(name):
+            yield flag.format(_SORT_FLAGS.get(arguments[name], arguments[name]))
 
 
-_SORTED = {"down": "--order=DESCEND", "created": "--sort-by=CREATE", "changed": "--sort-by=MODIFY"}
+_SORT_FLAGS = {"down": "--order=DESCEND", "created": "--sort-by=CREATE", "changed": "--sort-by=MODIFY"}
 
 
 def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str | None:
@@ -61,7 +61,7 @@ def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str | None
     if request == "txn":
         return _transaction_line(arguments)
 
-    words = _words(request, arguments)
+    words = _etcdctl_arguments(request, arguments)
     if words is None:
         return None
     literals = [f"f{word!r}" if word in _WORDS_WITH_VARIABLE else repr(word) for word in words]
@@ -79,7 +79,7 @@ def _transaction_line(transaction: Mapping[str, Any]) -> str | None:
     for branch in ("then", "else"):
         lines.append("")
         for request, arguments in transaction[branch]:
-            words = _words(request, arguments)
+            words = _etcdctl_arguments(request, arguments)
             if words is None:  # an inner transaction
                 return None
             lines.append(" ".join(map(_transaction_word, words)))
@@ -122,7 +122,8 @@ SCRIPT = ApiScript(
 )
 
 
-_REQUEST_S, _DEFRAGMENT_S = 1.5, 20.0
+_REQUEST_S = 1.5
+_DEFRAGMENT_S = 20.0
 """Time limits: of a program's requests, which are sent during faults, and of ``defragment``."""
 _KEYS = ["a", "a", "b", "c"]
 _RANGES = [["a", ""], ["a", ""], ["b", ""], ["a", "c"], ["a", "z"]]
@@ -146,7 +147,10 @@ _SIMPLE: Mapping[str, Mapping[str, Sequence[Any]]] = {
 """The requests that may be part of a transaction."""
 _COMPACTED = ("compact", {"revision": "last"}, 1)
 _RARELY = 0.2
-_FEW, _MANY, _KEPT, _LATER = 100, 6000, 5000, 1000
+_FEW_WRITES = 100
+_MANY_WRITES = 6000
+_KEPT_ENTRIES = 5000
+_EXTRA_WRITES = 1000
 """Numbers of writes, and of the entries that a leader keeps by default. It drops older ones some 500 writes late."""
 _LONGER_S = 60
 """How much longer than granted a lease may live: a new leader extends all, and spreads their ends."""
@@ -154,27 +158,27 @@ _EARLY_S = 0.5
 """How long before its time a lease may have ended, by comparison of the clocks."""
 
 
-def _drawn(random: Random, kind: str) -> dict[str, Any]:
+def _draw_arguments(random: Random, kind: str) -> dict[str, Any]:
     return {name: random.choice(values) for name, values in _SIMPLE[kind].items()}
 
 
-def _parts(random: Random) -> list[list[Any]]:
+def _draw_branch(random: Random) -> list[list[Any]]:
     """Draw one side of a transaction: reads, mostly one change, sometimes also a delete or an inner transaction.
 
     etcd refuses two changes of one key, but a key may be written after a delete without an end.
     """
-    found: list[list[Any]] = [["get", _drawn(random, "get")] for _ in range(random.randrange(3))]
+    operations: list[list[Any]] = [["get", _draw_arguments(random, "get")] for _ in range(random.randrange(3))]
     if random.random() < 0.7:
         kind = random.choice(["put", "put", "delete"])
-        found.insert(0, [kind, _drawn(random, kind)])
+        operations.insert(0, [kind, _draw_arguments(random, kind)])
     if random.random() < _RARELY:
-        found.insert(0, ["delete", {"range": [random.choice(_KEYS), TO_THE_END]}])
+        operations.insert(0, ["delete", {"range": [random.choice(_KEYS), TO_THE_END]}])
     if random.random() < _RARELY / 2:
-        found.append(["txn", {"if": _conditions(random), "then": _parts(random), "else": []}])
-    return found
+        operations.append(["txn", {"if": _draw_conditions(random), "then": _draw_branch(random), "else": []}])
+    return operations
 
 
-def _conditions(random: Random) -> list[dict[str, Any]]:
+def _draw_conditions(random: Random) -> list[dict[str, Any]]:
     return [{"key": random.choice(_KEYS), "version": random.choice([0, 1, 2])} for _ in range(random.randrange(2))]
 
 
@@ -185,14 +189,14 @@ class EtcdDeclaration(Api):
         "put": RequestKind(20, _SIMPLE["put"], times=(*[1] * 17, 10, 10, 60)),
         "delete": RequestKind(8, _SIMPLE["delete"]),
         "get": RequestKind(8, _SIMPLE["get"], reads=True),
-        "txn": RequestKind(8, {"if": _conditions, "then": _parts, "else": _parts}),
+        "txn": RequestKind(8, {"if": _draw_conditions, "then": _draw_branch, "else": _draw_branch}),
         "grant": RequestKind(3, {"slot": [0, 1], "ttl_s": [60, 60, 2], "negative": [False, False, True]}),
         "time_to_live": RequestKind(2, {"lease": [0, 1]}, times=(1, 1, 10), reads=True),
         "revoke": RequestKind(2, {"lease": [0, 1]}),
         "watch": RequestKind(6, {"revision": ["oldest", "old", "last"]}, reads=True),
         "progress": RequestKind(2, {"revision": ["oldest", "old", "last"]}, reads=True),
         "compact": RequestKind(1, {"revision": ["last", "last", "old"], "physical": [False, False, True]}),
-        "write_many": RequestKind(0.1, {"count": [_FEW, _MANY]}),
+        "write_many": RequestKind(0.1, {"count": [_FEW_WRITES, _MANY_WRITES]}),
         "slow_watch": RequestKind(0.1),
     }
     meanwhile = {
@@ -260,14 +264,14 @@ class EtcdDeclaration(Api):
 
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
         """Return the keys and the revision of one member, without asking the others."""
-        found = {}
+        objects = {}
         with contextlib.closing(EtcdRequests(host, "", ASK_S)) as client:
             for name in names:
                 client.turn_to(name)
                 revision, pairs = client.own(_EVERYTHING)
                 cells: dict[str, tuple[Any, Any]] = {pair[0]: (pair[1:5], pair[5]) for pair in pairs}
-                found[name] = {**cells, "revision": (revision, None)}
-        return found
+                objects[name] = {**cells, "revision": (revision, None)}
+        return objects
 
     def begin(self, shape: Mapping[str, Any]) -> dict[str, Any]:
         """Return the state of an empty prefix. ``sure`` is whether the revisions of all events are known."""
@@ -279,38 +283,50 @@ class EtcdDeclaration(Api):
 
     def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
         """Choose revisions, leases and values."""
-        a = dict(arguments)
+        filled = dict(arguments)
         past = [revision for revision, _ in state["past"] if revision != ANY] or [1]
-        if "revision" in a:
-            meant = {"now": 0, "last": past[-1], "old": past[len(past) // 2], "oldest": past[0], "next": past[-1] + 1}
-            a["revision"] = meant[a["revision"]]
-        if "lease" in a:
-            a["lease"] = state["leases"].get(str(a["lease"]), [0])[0]
-        if request == "put":
-            a["value"] = f"{number}."
-        if request == "write_many":
-            a["count"] = min(a["count"], self._until_snapshot())
-        if request == "grant":
-            sign = -1 if a.get("negative") else 1
-            a |= {"lease": sign * (time.time_ns() % 2**62), "began_s": time.time()}
-        if request in ("watch", "progress"):
-            a["until"] = max((event[0] for event in state["events"] if event[0] != ANY), default=0)
-        for side in {"then", "else"} & a.keys():
-            a[side] = [[kind, self.fill(state, kind, part, number)] for kind, part in a[side]]
-        return a
+        if "revision" in filled:
+            revisions = {
+                "now": 0,
+                "last": past[-1],
+                "old": past[len(past) // 2],
+                "oldest": past[0],
+                "next": past[-1] + 1,
+            }
+            filled["revision"] = revisions[filled["revision"]]
+        if "lease" in filled:
+            filled["lease"] = state["leases"].get(str(filled["lease"]), [0])[0]
 
-    def _until_snapshot(self) -> int:
+        if request == "put":
+            filled["value"] = f"{number}."
+        if request == "write_many":
+            filled["count"] = min(filled["count"], self._writes_until_snapshot())
+        if request == "grant":
+            sign = -1 if filled.get("negative") else 1
+            filled |= {"lease": sign * (time.time_ns() % 2**62), "began_s": time.time()}
+        if request in ("watch", "progress"):
+            filled["until"] = max((event[0] for event in state["events"] if event[0] != ANY), default=0)
+
+        for branch in {"then", "else"} & filled.keys():
+            filled[branch] = [[kind, self.fill(state, kind, part, number)] for kind, part in filled[branch]]
+        return filled
+
+    def _writes_until_snapshot(self) -> int:
         """Return after how many writes a member that lacks them needs a snapshot. More would only take time."""
-        every, kept = map(self.adapter.flag, ("snapshot-count", "snapshot-catchup-entries"))
-        return int(kept or _KEPT) + int(every) + _LATER if every else _FEW  # else the next snapshot is too far away
+        snapshot_count, catchup_entries = map(self.adapter.flag, ("snapshot-count", "snapshot-catchup-entries"))
+        if not snapshot_count:  # by default, the next snapshot is too far away
+            return _FEW_WRITES
+        return int(catchup_entries or _KEPT_ENTRIES) + int(snapshot_count) + _EXTRA_WRITES
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
         """Apply a request to the state, and return the documented response."""
         refused = bool(response) and response[0] == "no"
         if refused and any(word in response[1] for word in ("compacted", "future", "duplicate key")):
             return response  # all objects share the compactions and the revision
+
         if request == "grant":
-            slot, leases = str(arguments["slot"]), dict(state["leases"])
+            slot = str(arguments["slot"])
+            leases = dict(state["leases"])
             if slot in leases:  # the lease that had the slot lives on
                 leases[str(leases[slot][0])] = leases[slot]
             leases[slot] = [arguments["lease"], arguments["began_s"] + arguments["ttl_s"]]
@@ -322,10 +338,13 @@ class EtcdDeclaration(Api):
             end_lease(state, arguments["lease"])
             return [ANY, "done"]
         if request in ("watch", "progress"):
-            return self._watched(state, response)
+            return self._expected_watch(state, response)
         if request == "time_to_live":
-            within = refused or not response or response[1][0] <= response[1][1] + _LONGER_S
-            return response if within else [ANY, f"at most the {response[1][1]} s that were granted"]
+            if refused or not response:
+                return response
+            remaining_s, granted_s = response[1]
+            is_plausible = remaining_s <= granted_s + _LONGER_S
+            return response if is_plausible else [ANY, f"at most the {granted_s} s that were granted"]
         if request == "slow_watch":
             return response if refused else [ANY, None]
         if request in ("compact", "write_many"):
@@ -333,13 +352,14 @@ class EtcdDeclaration(Api):
         return changed(state, request, arguments, ANY if refused or not response else response[0])
 
     @staticmethod
-    def _watched(state: Mapping[str, Any], response: Any) -> Any:
+    def _expected_watch(state: Mapping[str, Any], response: Any) -> Any:
+        """Return the events that a watch must have sent. A response is [first revision, events]."""
         events = state["events"]
         if not response or not state["sure"] or len(events) >= MOST_EVENTS:
             return ANY
-        due = [one for one in events if one[0] != ANY and one[0] >= response[0]]
-        unknown = any(one[0] == ANY for one in events)  # it may come at any revision
-        return response if unknown and all(one in response[1] for one in due) else [ANY, due]
+        expected = [event for event in events if event[0] != ANY and event[0] >= response[0]]
+        has_unknown_revision = any(event[0] == ANY for event in events)  # it may come at any revision
+        return response if has_unknown_revision and all(event in response[1] for event in expected) else [ANY, expected]
 
     def drift(
         self,
@@ -391,13 +411,13 @@ def _rotate(hosts: Sequence[Host]) -> None:
 
     ``EtcdAdapter.move_leader`` opens connections for each change, so clients would rarely meet that moment.
     """
-    with contextlib.ExitStack() as opened:
-        members = [opened.enter_context(member_api(one)) for one in hosts]
+    with contextlib.ExitStack() as stack:
+        members = [stack.enter_context(member_api(host)) for host in hosts]
         for member in members * 3:
-            view = member.status()
-            if view["leader"] != view["member"]:
-                leader = next(one for one in members if one.status()["member"] == view["leader"])
-                leader.move_leader(view["member"])
+            status = member.status()
+            if status["leader"] != status["member"]:
+                leader = next(candidate for candidate in members if candidate.status()["member"] == status["leader"])
+                leader.move_leader(status["member"])
 
 
 API = EtcdDeclaration()

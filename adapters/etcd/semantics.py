@@ -19,78 +19,111 @@ ORDERS = {"down": 0, "created": 2, "changed": 3}
 """How a read can be sorted, with the place of what decides in a pair. Only ``down`` is descending."""
 
 Keys = dict[str, Any]
+"""By key: [value, create revision, mod revision, version, lease]."""
+_VALUE, _CREATE_REVISION, _MOD_REVISION, _VERSION, _LEASE = range(5)
+_PUT_EVENT = 0
+_DELETE_EVENT = 1
 
 
 def changed(state: dict[str, Any], request: str, arguments: Mapping[str, Any], revision: Any) -> Any:
     """Apply a put, delete, get or txn as a whole, or not at all, and return ``[<any>, result]`` or the refusal."""
     trial = {**state, "keys": dict(state["keys"]), "events": list(state["events"])}
     try:
-        result = _effect(trial, state["keys"], request, arguments, revision)
+        result = _apply(trial, state["keys"], request, arguments, revision)
     except LookupError as error:
         return ["no", str(error.args[0])]
+
     if len(trial["events"]) > len(state["events"]):
         state["past"] = [*state["past"], [revision, dict(trial["keys"])]][-_MOST_PAST:]
     state |= {"keys": trial["keys"], "events": trial["events"][-MOST_EVENTS:]}
     return [ANY, result]
 
 
-def _effect(state: dict[str, Any], before: Keys, request: str, a: Mapping[str, Any], revision: Any) -> Any:
+def _apply(state: dict[str, Any], before: Keys, request: str, arguments: Mapping[str, Any], revision: Any) -> Any:
     """Apply a request. ``before`` are the keys before the transaction. Raises LookupError with etcd's refusal."""
     if request == "txn":  # inner transactions compare with what there was before the outer one
-        holds = all((before.get(one["key"]) or [0] * 5)[3] == one["version"] for one in a["if"])
-        return [holds, [_effect(state, before, kind, part, revision) for kind, part in a["then" if holds else "else"]]]
+        holds = all(_version_of(before, condition["key"]) == condition["version"] for condition in arguments["if"])
+        branch = arguments["then" if holds else "else"]
+        return [holds, [_apply(state, before, kind, operands, revision) for kind, operands in branch]]
     if request == "put":
-        return _put(state, a, revision)
+        return _put(state, arguments, revision)
+
     keys = state["keys"]
     if request == "delete":
-        gone = [[key, *keys.pop(key)] for key in sorted(keys) if _within(key, a["range"])]
-        state["events"] += [[revision, 1, pair[0], ""] for pair in gone]
-        return gone
-    if a["revision"]:  # a change at an unknown revision may be part of what is read
-        then = ((at, keys) for at, keys in reversed(state["past"]) if at == ANY or at <= a["revision"])
-        keys = next((None if at == ANY else keys for at, keys in then), None)
-    return ANY if keys is None else _read(keys, a)
+        deleted = [[key, *keys.pop(key)] for key in sorted(keys) if _is_in_range(key, arguments["range"])]
+        state["events"] += [[revision, _DELETE_EVENT, pair[0], ""] for pair in deleted]
+        return deleted
+    if arguments["revision"]:
+        keys = _keys_at(state, arguments["revision"])
+    return ANY if keys is None else _read(keys, arguments)
 
 
-def _put(state: dict[str, Any], a: Mapping[str, Any], revision: Any) -> list[Any]:
+def _version_of(keys: Keys, key: str) -> Any:
+    return keys[key][_VERSION] if keys.get(key) else 0
+
+
+def _keys_at(state: Mapping[str, Any], revision: int) -> Any:
+    """Return the keys at a past revision, or None if the model does not know them."""
+    for changed_at, keys in reversed(state["past"]):
+        if changed_at == ANY:  # a change at an unknown revision may be part of what is read
+            return None
+        if changed_at <= revision:
+            return keys
+    return None
+
+
+def _put(state: dict[str, Any], arguments: Mapping[str, Any], revision: Any) -> list[Any]:
     """Write a key, and return what it had. It may keep its value or its lease."""
-    keys, kept = state["keys"], a.get("keeps")
-    if a["lease"] and kept != "lease" and a["lease"] not in [one[0] for one in state["leases"].values()]:
+    keys = state["keys"]
+    kept = arguments.get("keeps")
+    if (
+        arguments["lease"]
+        and kept != "lease"
+        and arguments["lease"] not in [granted[0] for granted in state["leases"].values()]
+    ):
         raise LookupError("requested lease not found")
-    old = keys.get(a["key"])
+    old = keys.get(arguments["key"])
     if kept and old is None:
         raise LookupError("key not found")
-    value = old[0] if kept == "value" else a["value"]
-    lease = old[4] if kept == "lease" else a["lease"]
-    keys[a["key"]] = [value, old[1] if old else revision, revision, old[3] + 1 if old else 1, lease]
-    state["events"].append([revision, 0, a["key"], value])
-    return [[a["key"], *old]] if old else []
+
+    value = old[_VALUE] if kept == "value" else arguments["value"]
+    lease = old[_LEASE] if kept == "lease" else arguments["lease"]
+    create_revision = old[_CREATE_REVISION] if old else revision
+    version = old[_VERSION] + 1 if old else 1
+    keys[arguments["key"]] = [value, create_revision, revision, version, lease]
+    state["events"].append([revision, _PUT_EVENT, arguments["key"], value])
+    return [[arguments["key"], *old]] if old else []
 
 
-def _read(keys: Keys, a: Mapping[str, Any]) -> Any:
+def _read(keys: Keys, arguments: Mapping[str, Any]) -> Any:
     """Return ``[pairs, how many keys the range has, whether there are more than the limit]``."""
-    pairs = [[key, *keys[key]] for key in sorted(keys) if _within(key, a["range"])]
-    count, order, limit = len(pairs), a.get("order"), a.get("limit") or len(pairs)
-    if a.get("only") == "count":
+    pairs = [[key, *keys[key]] for key in sorted(keys) if _is_in_range(key, arguments["range"])]
+    count = len(pairs)
+    order = arguments.get("order")
+    limit = arguments.get("limit") or len(pairs)
+    if arguments.get("only") == "count":
         return [[], count, False]
+
     if order:
-        by = [pair[ORDERS[order]] for pair in pairs]
-        if ANY in by or len(set(by)) < len(by):  # a revision is unknown, or keys share one
+        sort_keys = [pair[ORDERS[order]] for pair in pairs]
+        if ANY in sort_keys or len(set(sort_keys)) < len(sort_keys):  # a revision is unknown, or keys share one
             return ANY
         pairs.sort(key=lambda pair: pair[ORDERS[order]], reverse=order == "down")
-    found = [[pair[0], "", *pair[2:]] if a.get("only") == "keys" else pair for pair in pairs[:limit]]
-    return [found, count, limit < count]
+    returned = [[pair[0], "", *pair[2:]] if arguments.get("only") == "keys" else pair for pair in pairs[:limit]]
+    return [returned, count, limit < count]
 
 
-def _within(key: str, between: Sequence[str]) -> bool:
-    first, end = between
-    return key == first if not end else first <= key and (end == TO_THE_END or key < end)
+def _is_in_range(key: str, key_range: Sequence[str]) -> bool:
+    first, end = key_range
+    if not end:
+        return key == first
+    return first <= key and (end == TO_THE_END or key < end)
 
 
 def end_lease(state: dict[str, Any], lease: int) -> None:
     """Remove a lease with its keys. No response contains the revision at which that happens."""
-    gone = [key for key, pair in state["keys"].items() if pair[4] == lease]
-    state["keys"] = {key: pair for key, pair in state["keys"].items() if key not in gone}
-    state["leases"] = {slot: one for slot, one in state["leases"].items() if one[0] != lease}
-    if gone:
+    deleted = [key for key, pair in state["keys"].items() if pair[_LEASE] == lease]
+    state["keys"] = {key: pair for key, pair in state["keys"].items() if key not in deleted}
+    state["leases"] = {slot: granted for slot, granted in state["leases"].items() if granted[0] != lease}
+    if deleted:
         state |= {"sure": False, "past": []}

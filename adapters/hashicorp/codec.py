@@ -53,17 +53,20 @@ def _is_request(unit: bytes | bytearray) -> bool:
 def unit_at(data: bytes | bytearray, progress: UnitProgress) -> int | None:
     """See ``Codec.unit``. A unit is a request with its snapshot, or a response."""
     if _is_request(data):
-        own = own_byte(data, 0)
-        if own is None:
+        prefix_size = own_byte(data, 0)
+        if prefix_size is None:
             return None
-        if data[own] > PRE_VOTE:
+        if data[prefix_size] > PRE_VOTE:
             raise Malformed("no type of a request of hashicorp/raft")
-        progress.resume = progress.resume or MsgpackEnd(skip=1 + own)
+
+        progress.resume = progress.resume or MsgpackEnd(skip=1 + prefix_size)
         end: int = progress.resume.feed(data, 0)
-        if end < 0 or data[own] != SNAPSHOT:
+        if end < 0 or data[prefix_size] != SNAPSHOT:
             return None if end < 0 else end
-        content, _ = load(bytes(data[:end]), 1 + own)
+        content, _ = load(bytes(data[:end]), 1 + prefix_size)
         return end + (number_of(content, b"Size") if isinstance(content, dict) else 0)
+
+    # A response begins with its error, a string of MessagePack.
     if not 0xA0 <= data[0] <= 0xBF and data[0] not in (0xD9, 0xDA):
         raise Malformed("neither a request nor an answer of hashicorp/raft")
     end = MsgpackEnd(values=2).feed(data, 0)
@@ -80,38 +83,44 @@ def instead_of(unit: bytes) -> bytes | None:
     A lost request becomes one of term 0, which is refused as stale. A lost response becomes the error of a
     failed call. A mere refusal would show a leader that its follower is alive, and in which term.
     """
-    asks = _is_request(unit)
-    if asks and own_byte(unit, 0):
+    is_request = _is_request(unit)
+    if is_request and own_byte(unit, 0):
         return unit[:1] + (instead_of(unit[1:]) or b"")
-    if not asks:
-        unit = _LOST + unit[load(unit)[1] :]
-    at = 1 if asks else len(_LOST)
-    if not 0x80 <= unit[at] <= 0x8F:
+    if not is_request:
+        _, error_end = load(unit)
+        unit = _LOST + unit[error_end:]
+
+    map_start = 1 if is_request else len(_LOST)
+    if unit[map_start] not in _SMALL_MAP:
         return None  # a response with an error is already a refusal
-    # A TimeoutNow has no term. Read as an append, it has term 0.
-    out = bytearray(b"\x00" + unit[1 : at + 1] if unit[0] == TIMEOUT_NOW and asks else unit[: at + 1])
-    at += 1
-    for _ in range(unit[len(out) - 1] & 15):
-        key, value_at = load(unit, at)
+
+    offset = map_start + 1
+    replacement = bytearray(unit[:offset])
+    if is_request and unit[0] == TIMEOUT_NOW:  # it has no term; read as an append, it has term 0
+        replacement[0] = APPEND
+
+    for _ in range(unit[map_start] - _SMALL_MAP.start):
+        key, value_start = load(unit, offset)
         if not isinstance(key, bytes):
             raise Malformed("a map whose keys are no texts")
-        _, end = load(unit, value_at)
-        harmless = _REFUSALS.get(key) if not asks or key == b"Term" else None
-        out += unit[at:value_at] + (harmless or unit[value_at:end])
-        at = end
-    return bytes(out + unit[at:])
+        _, value_end = load(unit, value_start)
+        harmless = _REFUSALS.get(key) if not is_request or key == b"Term" else None
+        replacement += unit[offset:value_start] + (harmless or unit[value_start:value_end])
+        offset = value_end
+    return bytes(replacement + unit[offset:])
 
 
 _KEYS = rb"Addr|ID|Entries|Candidate|Configuration|ProtocolVersion|Term|LastLogIndex|Leader|PrevLogEntry"
-_BEGIN = re.compile(rb"[\x00-\x04][\x81-\x8f][\xa2-\xbf](?:" + _KEYS + rb")")
+_REQUEST_START = re.compile(rb"[\x00-\x04][\x81-\x8f][\xa2-\xbf](?:" + _KEYS + rb")")
 _PROTOCOL = rb"[\x01-\x0f]?"  # the byte by which Consul and Nomad distinguish protocols
-_START = re.compile(_PROTOCOL + _BEGIN.pattern)
+_START = re.compile(_PROTOCOL + _REQUEST_START.pattern)
 _CUT = re.compile(_PROTOCOL + rb"[\x00-\x04][\x81-\x8f][\xa2-\xbf]([A-Za-z]*)")
-_ANSWER = re.compile(
+_RESPONSE_START = re.compile(
     rb"(?:\xa0|[\xa1-\xbf][^\x00-\x1f]{1,31})[\x81-\x8f][\xa2-\xbf]"
     rb"(?:Granted|LastLog|Success|Addr|ID|Peers|ProtocolVersion)"
 )
 _MAX_WAITING = 4096
+_HEARTBEAT_INDEX = -1  # marks a waiting append as a heartbeat
 _ENTRY_NAMES = {0: "command", 1: "noop", 2: "conf_change", 3: "conf_change", 4: "barrier", 5: "conf_change"}
 
 
@@ -128,9 +137,11 @@ def _read_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     name = _ENTRY_NAMES.get(kind, f"entry_{kind}")
     if kind == 0 and data.startswith(b'{"op":'):
         with contextlib.suppress(orjson.JSONDecodeError, KeyError, AttributeError):
-            asked = orjson.loads(data)
-            written = [orjson.dumps(asked[one]) for one in ("new", "value") if one in asked]
-            return (LoggedOperation(name, asked["key"].encode(), b"".join(written[:1]), 0, asked["op"], CONDITIONAL),)
+            request = orjson.loads(data)
+            written = [orjson.dumps(request[field]) for field in ("new", "value") if field in request]
+            return (
+                LoggedOperation(name, request["key"].encode(), b"".join(written[:1]), 0, request["op"], CONDITIONAL),
+            )
     return (LoggedOperation(name, value=data),)
 
 
@@ -153,76 +164,84 @@ class HashicorpTap(FramedTap):
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
         """See ``FramedTap``. In the middle of a connection, the bytes show which side sends requests."""
-        asked, answered = _BEGIN.search(data, place), _ANSWER.search(data, place)
-        if asked is not None and (answered is None or asked.start() <= answered.start()):
-            found, asks = asked, True
-        elif answered is not None:
-            found, asks = answered, False
+        request = _REQUEST_START.search(data, place)
+        response = _RESPONSE_START.search(data, place)
+        if request is not None and (response is None or request.start() <= response.start()):
+            match = request
+            asks = True
+        elif response is not None:
+            match = response
+            asks = False
         else:
             return -1
+
         if not self.channel.source:
-            self.asks, self.peer.asks = asks, not asks
+            self.asks = asks
+            self.peer.asks = not asks
             listener = self.peer if asks else self
             name = self.out.directory.party(f"{listener._flow.source}:{listener._flow.source_port}")
             listener.channel.source = listener.peer.channel.target = name
-        return found.start()
+        return match.start()
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
         if not isinstance(self.resume, MsgpackEnd):
-            own = own_byte(data, place) if self._first_request else 0
-            if own is None:
+            prefix_size = own_byte(data, place) if self._first_request else 0
+            if prefix_size is None:
                 return MORE
-            if self.asks and data[place + own] > PRE_VOTE:
+            if self.asks and data[place + prefix_size] > PRE_VOTE:
                 raise Malformed("no type of a request of hashicorp/raft")
-            self.resume = MsgpackEnd(skip=1 + own) if self.asks else MsgpackEnd(values=2)
+            self.resume = MsgpackEnd(skip=1 + prefix_size) if self.asks else MsgpackEnd(values=2)
         return self.resume.feed(data, place)
 
     def take(self, raw: bytes, first: int, mark: int) -> int:
         if not self.asks:
-            self._answer(raw, first, mark)
+            self._read_response(raw, first, mark)
             return 0
-        own = (own_byte(raw, 0) or 0) if self._first_request else 0
+
+        prefix_size = (own_byte(raw, 0) or 0) if self._first_request else 0
         if self._first_request:  # Consul and Nomad may share hosts
-            self.channel.cluster = self.peer.channel.cluster = f"service {raw[0]}" if own else "raft"
+            self.channel.cluster = self.peer.channel.cluster = f"service {raw[0]}" if prefix_size else "raft"
         self._first_request = False
-        content, _ = load(raw, 1 + own)
+
+        content, _ = load(raw, 1 + prefix_size)
         if not isinstance(content, dict):
             raise Malformed("a request that is no map")
-        kind = raw[own]
+        kind = raw[prefix_size]
         if kind >= len(_REQUESTS):  # a message of the other direction's form may have begun before the roles were known
             raise Malformed("no type of a request of hashicorp/raft")
-        self._speaks(content)
+
+        self._learn_sender(content)
         fields = {"term": number_of(content, b"Term"), **_REQUESTS[kind](content)}
         message = made_message(self.out, self.channel, fields.pop("kind"), raw, first, mark, **fields)
         if len(self.waiting) < _MAX_WAITING and self.paired:
-            last = message.entries[-1].index if message.entries else message.index
+            last_index = message.entries[-1].index if message.entries else message.index
             if kind == APPEND and message.kind == "MsgHeartbeat":
-                last = -1
-            self.waiting.append((kind, message.snapshot_index or last))
+                last_index = _HEARTBEAT_INDEX
+            self.waiting.append((kind, message.snapshot_index or last_index))
         self.out.message(message)
         return number_of(content, b"Size") if kind == SNAPSHOT else 0
 
-    def _speaks(self, content: dict[bytes, Any]) -> None:
-        named = content.get(b"Leader") or content.get(b"Candidate") or content.get(b"Addr")
-        if isinstance(named, bytes) and named:
-            address = named[:200].decode("utf-8", "replace")
-            name = self.channel.source = self.peer.channel.target = self.out.directory.claimed(
-                address, self._flow.source
-            )
-            if isinstance(ident := content.get(b"ID"), bytes) and ident:
-                self.out.directory.incarnations.identify(name, ident, self.channel.opened_ns)
+    def _learn_sender(self, content: dict[bytes, Any]) -> None:
+        raw_address = content.get(b"Leader") or content.get(b"Candidate") or content.get(b"Addr")
+        if isinstance(raw_address, bytes) and raw_address:
+            address = raw_address[:200].decode("utf-8", "replace")
+            name = self.out.directory.claimed(address, self._flow.source)
+            self.channel.source = self.peer.channel.target = name
+            if isinstance(server_id := content.get(b"ID"), bytes) and server_id:
+                self.out.directory.incarnations.identify(name, server_id, self.channel.opened_ns)
 
-    def _answer(self, raw: bytes, first: int, mark: int) -> None:
-        error, at = load(raw)
-        content, _ = load(raw, at)
-        asked = self.peer.waiting.popleft() if self.peer.waiting else None
+    def _read_response(self, raw: bytes, first: int, mark: int) -> None:
+        error, offset = load(raw)
+        content, _ = load(raw, offset)
+        request = self.peer.waiting.popleft() if self.peer.waiting else None
         if not isinstance(error, bytes):
             raise Malformed("an answer without a text")
         if error or not isinstance(content, dict):
             content = {}
+
         message = self.message("", number_of(content, b"Term"), first, mark, raw)
         message.context = error
-        kind = asked[0] if asked is not None else _kind_of(content)
+        kind = request[0] if request is not None else _guess_request_type(content)
         if kind in (VOTE, PRE_VOTE):
             message.kind = "MsgVoteResp" if kind == VOTE else "MsgPreVoteResp"
             message.reject = not content.get(b"Granted")
@@ -235,58 +254,62 @@ class HashicorpTap(FramedTap):
             message.kind = "MsgAppResp"
             message.reject = not content.get(b"Success")
             message.reject_hint = number_of(content, b"LastLog") if message.reject else 0
-            if asked is not None and asked[1] < 0:
+            if request is not None and request[1] == _HEARTBEAT_INDEX:
                 message.kind = "MsgHeartbeatResp"
-            elif asked is not None:
-                message.index = asked[1]
+            elif request is not None:
+                message.index = request[1]
         self.out.message(message)
 
 
-def _kind_of(content: dict[bytes, Any]) -> int:
+def _guess_request_type(content: dict[bytes, Any]) -> int:
     if b"Granted" in content:
         return VOTE
     return APPEND if b"Success" in content else TIMEOUT_NOW
 
 
-def _entry(one: Any) -> Entry:
-    if not isinstance(one, dict) or not isinstance(data := one.get(b"Data") or b"", bytes):
+def _read_entry(fields: Any) -> Entry:
+    if not isinstance(fields, dict) or not isinstance(data := fields.get(b"Data") or b"", bytes):
         raise Malformed("an entry that is no map, or whose data are no bytes")
-    return Entry(number_of(one, b"Term"), number_of(one, b"Index"), data, number_of(one, b"Type"), _read_operations)
+    return Entry(
+        number_of(fields, b"Term"), number_of(fields, b"Index"), data, number_of(fields, b"Type"), _read_operations
+    )
 
 
-def _append(of: dict[bytes, Any]) -> dict[str, Any]:
-    listed, index = of.get(b"Entries") or [], number_of(of, b"PrevLogEntry")
-    if not isinstance(listed, list):
+def _read_append(request: dict[bytes, Any]) -> dict[str, Any]:
+    entries = request.get(b"Entries") or []
+    index = number_of(request, b"PrevLogEntry")
+    if not isinstance(entries, list):
         raise Malformed("entries that are no list")
     return {
-        "kind": "MsgApp" if listed or index else "MsgHeartbeat",
+        "kind": "MsgApp" if entries or index else "MsgHeartbeat",
         "index": index,
-        "entries": map(_entry, listed),
-        "log_term": number_of(of, b"PrevLogTerm"),
-        "commit": number_of(of, b"LeaderCommitIndex"),
+        "entries": map(_read_entry, entries),
+        "log_term": number_of(request, b"PrevLogTerm"),
+        "commit": number_of(request, b"LeaderCommitIndex"),
     }
 
 
-def _vote(of: dict[bytes, Any]) -> dict[str, Any]:
+def _read_vote(request: dict[bytes, Any]) -> dict[str, Any]:
     return {
         "kind": "MsgVote",
-        "index": number_of(of, b"LastLogIndex"),
-        "log_term": number_of(of, b"LastLogTerm"),
-        "context": b"CampaignTransfer" if of.get(b"LeadershipTransfer") else b"",
+        "index": number_of(request, b"LastLogIndex"),
+        "log_term": number_of(request, b"LastLogTerm"),
+        "context": b"CampaignTransfer" if request.get(b"LeadershipTransfer") else b"",
     }
 
 
-def _snapshot(of: dict[bytes, Any]) -> dict[str, Any]:
-    index, term = number_of(of, b"LastLogIndex"), number_of(of, b"LastLogTerm")
+def _read_snapshot(request: dict[bytes, Any]) -> dict[str, Any]:
+    index = number_of(request, b"LastLogIndex")
+    term = number_of(request, b"LastLogTerm")
     return {"kind": "MsgSnap", "snapshot_index": index, "snapshot_term": term}
 
 
 _REQUESTS: tuple[Callable[[dict[bytes, Any]], dict[str, Any]], ...] = (
-    _append,
-    _vote,
-    _snapshot,
+    _read_append,
+    _read_vote,
+    _read_snapshot,
     lambda _of: {"kind": "MsgTimeoutNow"},
-    lambda of: {**_vote(of), "kind": "MsgPreVote"},
+    lambda of: {**_read_vote(of), "kind": "MsgPreVote"},
 )
 """By the type of a request: the fields of RaftMessage, given the request's map."""
 
@@ -340,13 +363,13 @@ CODEC = Codec(
     name="hashicorp-raft",
     summary="hashicorp/raft: Consul, Nomad, rqlite (not over TLS)",
     begins=_begins,
-    joins=lambda segment: _BEGIN.search(segment) is not None or _ANSWER.search(segment) is not None,
+    joins=lambda segment: _REQUEST_START.search(segment) is not None or _RESPONSE_START.search(segment) is not None,
     taps=lambda out: pairs(out, lambda flow, dials, joined: HashicorpTap(out, flow, asks=dials, joined=joined)),
     systems=("hashicorp-raft",),
     why_not="its messages are cut out of their streams, not changed in place",
     unit=unit_at,
     rewriter=UnitRewriter(_WRITABLE, _write_fields),
-    unit_begins=lambda segment: _START.match(segment) is not None or _ANSWER.match(segment) is not None,
+    unit_begins=lambda segment: _START.match(segment) is not None or _RESPONSE_START.match(segment) is not None,
     in_order=True,
     instead_of=instead_of,
     refuses={

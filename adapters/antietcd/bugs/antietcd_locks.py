@@ -28,5 +28,5 @@ SCENARIO = Scenario(
 def play(stage: Stage) -> str | None:
     """Kill the leader and partition the cluster while clients work, and return the errors of nodes that exited."""
     stage.work_under("kill-leader@3s..6s,halves@11s..16s", 24.0)
-    ended = [words for node in stage.nodes if (words := stage.ended(node)) is not None]
-    return "; ".join(ended) or None
+    errors = [error for node in stage.nodes if (error := stage.ended(node)) is not None]
+    return "; ".join(errors) or None

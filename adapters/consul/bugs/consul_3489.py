@@ -29,8 +29,9 @@ def play(stage: Stage) -> str | None:
     stage.write("n1", "x", 1)
     with stage.fault("power-cut(node=all)"):
         pass
-    silent = stage.nobody_answers(20.0)
-    if silent is None:
+
+    outage = stage.nobody_answers(20.0)
+    if outage is None:
         return None
-    words = stage.why_down("n1", 1.0)
-    return f"after a power cut no server answers; n1 ended with: {words}" if words else silent
+    error = stage.why_down("n1", 1.0)
+    return f"after a power cut no server answers; n1 ended with: {error}" if error else outage

@@ -30,10 +30,10 @@ def play(stage: Stage) -> str | None:
     """Try up to four times. A node that hears its leader too late starts an election, and ignores the transfer."""
     for number in range(1, ROUNDS + 1):
         stage.write(stage.nodes[0], "x", number)
-        found = _hand_over_twice(stage)
-        if found is not None:
-            died = stage.until_wire(stage.inner.deaths, 5.0) or ["no node died of it"]
-            return f"{found}; {died[0]}"
+        violation = _hand_over_twice(stage)
+        if violation is not None:
+            deaths = stage.until_wire(stage.inner.deaths, 5.0) or ["no node died of it"]
+            return f"{violation}; {deaths[0]}"
     raise CouldNotSetUp(f"in {ROUNDS} attempts, no node was elected by the message of an earlier transfer")
 
 
@@ -44,22 +44,30 @@ def _hand_over_twice(stage: Stage) -> str | None:
     """
     leader = stage.leader()
     first, second = stage.cluster.others(leader)
-    last = int(stage.ask_wire("SELECT max(id) FROM messages"))
-    late = stage.monitor.add(f"{leader}->{first} term > 0 hold")
+    last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
+
+    hold_transfer = stage.monitor.add(f"{leader}->{first} term > 0 hold")
     _hand_over(stage, leader, first)  # the leader aborts this transfer after its election timeout
-    votes = stage.monitor.add(f"{second}->{leader} term > 0 hold")
-    apart = stage.monitor.add(f"{first}<->{second} term > 0 drop")
-    handing = threading.Thread(target=_hand_over, args=(stage, leader, second))
-    handing.start()
+
+    hold_votes = stage.monitor.add(f"{second}->{leader} term > 0 hold")
+    partition = stage.monitor.add(f"{first}<->{second} term > 0 drop")
+    second_transfer = threading.Thread(target=_hand_over, args=(stage, leader, second))
+    second_transfer.start()
     held = stage.monitor.held
-    stage.until(lambda: (votes, "MsgVote") in [(one["rule"], one["kind"]) for one in held()], f"{second} standing", 5.0)
-    stage.monitor.remove(late)
-    leads = stage.until_wire(lambda: stage.ask_wire(LEADS, first, last), 2.0)
-    stage.monitor.remove(votes)
-    found = stage.until_wire(lambda: stage.violation("election_safety"), 5.0) if leads else None
-    handing.join()
-    stage.monitor.remove(apart)
-    return found
+    stage.until(
+        lambda: (hold_votes, "MsgVote") in [(message["rule"], message["kind"]) for message in held()],
+        f"{second} standing",
+        5.0,
+    )
+
+    stage.monitor.remove(hold_transfer)
+    leads = stage.until_wire(lambda: stage.ask_wire(LEADS, first, last_message_id), 2.0)
+    stage.monitor.remove(hold_votes)
+    violation = stage.until_wire(lambda: stage.violation("election_safety"), 5.0) if leads else None
+
+    second_transfer.join()
+    stage.monitor.remove(partition)
+    return violation
 
 
 def _hand_over(stage: Stage, leader: str, to: str) -> None:

@@ -26,10 +26,11 @@ DELETE = 'version("x") > "0"\n\ndel x\n\n\n'
 
 def play(stage: Stage) -> str | None:
     """Write until the database is larger than its quota, then delete a key in a transaction."""
-    etcd, ctl = stage.etcd("n1"), stage.native("n1")
+    etcd = stage.etcd("n1")
+    ctl = stage.native("n1")
     etcd.put("x", "1")
 
-    def full() -> bool:
+    def fill_until_refused() -> bool:
         try:
             for _ in range(400):
                 etcd.put("big", "a" * 1400)  # half a page: the last accepted write exceeds the quota
@@ -37,7 +38,7 @@ def play(stage: Stage) -> str | None:
             return FULL in str(error)
         return False
 
-    stage.until(full, "that the quota is reached")
+    stage.until(fill_until_refused, "that the quota is reached")
     ctl("del", "nothing")
     try:
         ctl("txn", input=DELETE)

@@ -20,23 +20,26 @@ SCENARIO = Scenario(
     promise="All operations on keys take effect in one total order, which the store's revision tells.",
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#strict-serializability",
 )
-ROUNDS, KILLS, WRITERS, BEHIND = 8, 4, 16, 300
+ROUNDS = 8
+KILLS = 4
+WRITERS = 16
+BEHIND = 300
 
 
 def play(stage: Stage) -> str | None:
     """Kill a follower four times per round, each time while it catches up. Compare the members after each round."""
     leader = stage.leader()
     victim = stage.cluster.others(leader)[0]
-    with writers(stage, leader, WRITERS) as open_:
+    with writers(stage, leader, WRITERS) as writing:
         for number in range(1, ROUNDS + 1):
-            open_.set()
+            writing.set()
             for _ in range(KILLS):
                 _kill_as_it_catches_up(stage, victim)
-            open_.clear()
+            writing.clear()
             stage.cluster.wait_healthy(60.0)
-            found = differing(stage)
-            if found is not None:
-                return f"after {number * KILLS} kills of {victim}, with nothing in flight: {found}"
+            difference = differing(stage)
+            if difference is not None:
+                return f"after {number * KILLS} kills of {victim}, with nothing in flight: {difference}"
     return None
 
 
@@ -44,11 +47,13 @@ def _kill_as_it_catches_up(stage: Stage, victim: str) -> None:
     """Kill the member, restart it when it is behind, kill it while it catches up, and restart it."""
     stage.cluster.kill(victim)
     stage.wait(0.8)
+
     trigger = stage.inner.arm(f"{victim} is catching up by {BEHIND}")
     stage.cluster.start(victim)
     deadline = time.monotonic() + 5.0
     while stage.inner.armed(trigger)["state"] == "waiting" and time.monotonic() < deadline:
         time.sleep(0.002)
+
     stage.cluster.kill(victim)
     stage.cluster.start(victim)
     stage.wait(0.3)

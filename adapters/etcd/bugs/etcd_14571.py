@@ -27,7 +27,8 @@ SCENARIO = Scenario(
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#linearizability",
 )
 MISSED = 5700  # the leader keeps 5,000 entries for followers
-ROOT, ANN = ("root", "secret"), ("ann", "secret")
+ROOT = ("root", "secret")
+ANN = ("ann", "secret")
 
 
 def play(stage: Stage) -> str | None:
@@ -43,20 +44,23 @@ def play(stage: Stage) -> str | None:
         "auth enable",
     ):
         _etcdctl(stage, leader, *words.split())
-    _as(leader, ANN).put("a", "1")
+    _log_in(leader, ANN).put("a", "1")
+
     # newer versions need a login for a member's status; each login is a log entry, so there is one per member
-    members = {node: _as(stage.etcd(node), ROOT) for node in stage.nodes}
+    members = {node: _log_in(stage.etcd(node), ROOT) for node in stage.nodes}
 
     def caught_up() -> bool:
         return members["n3"].status()["index"] >= members["n1"].status()["index"]
 
     stage.until(caught_up, "n3 having applied a write of Ann's")
+
     with stage.monitor.rule("*->n3 MsgApp drop"):
         _etcdctl(stage, leader, "--user=root:secret", "role", "grant-permission", "writer", "readwrite", "b")
-        _as(leader, ROOT).put_many("missed", "x", MISSED)
+        _log_in(leader, ROOT).put_many("missed", "x", MISSED)
     stage.until(caught_up, "n3 restored")
     needs_snapshot(stage, "n3")
-    _as(leader, ANN).put("b", "granted")
+
+    _log_in(leader, ANN).put("b", "granted")
     if (values := reads_differ({node: member.get("b") for node, member in members.items()})) is None:
         return None
     return f"Ann's write of b was acknowledged, and linearizable reads of b differ: {values}"
@@ -64,11 +68,13 @@ def play(stage: Stage) -> str | None:
 
 def _etcdctl(stage: Stage, api: EtcdApi, *words: str) -> None:
     command = [stage.beside_server("etcdctl"), f"--endpoints={api.target}", *words]
-    done = subprocess.run(command, check=False, capture_output=True, text=True, env={"ETCDCTL_API": "3"}, timeout=20.0)
-    if done.returncode != 0:
-        raise CouldNotSetUp(f"etcdctl {' '.join(words)}: {done.stderr.strip()}")
+    process = subprocess.run(
+        command, check=False, capture_output=True, text=True, env={"ETCDCTL_API": "3"}, timeout=20.0
+    )
+    if process.returncode != 0:
+        raise CouldNotSetUp(f"etcdctl {' '.join(words)}: {process.stderr.strip()}")
 
 
-def _as(api: EtcdApi, user: tuple[str, str]) -> EtcdApi:
+def _log_in(api: EtcdApi, user: tuple[str, str]) -> EtcdApi:
     api.log_in(*user)
     return api

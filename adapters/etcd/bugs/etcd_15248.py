@@ -30,31 +30,35 @@ def play(stage: Stage) -> str | None:
     """Watch k at n1 with etcdctl, request progress, restart n1, and count how often the event was printed."""
     api = stage.etcd("n1")
     api.put("k", "first")
-    printed = Path(stage.cluster.folder) / "etcdctl.txt"
+
+    output_file = Path(stage.cluster.folder) / "etcdctl.txt"
     command = [stage.beside_server("etcdctl"), f"--endpoints={api.target}", "watch", "--interactive"]
     environment = {**os.environ, "ETCDCTL_API": "3"}
-    with printed.open("wb") as out:
+    with output_file.open("wb") as out:
         etcdctl = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=out, stderr=out, env=environment)
+
     try:
-        _say(etcdctl, "watch --rev=1 k")
-        stage.until(lambda: "first" in printed.read_text(), "the first event at etcdctl", 10.0)
-        _say(etcdctl, "progress k")
-        stage.until(lambda: "progress notify" in printed.read_text(), "the notification at etcdctl", 10.0)
+        _type_line(etcdctl, "watch --rev=1 k")
+        stage.until(lambda: "first" in output_file.read_text(), "the first event at etcdctl", 10.0)
+        _type_line(etcdctl, "progress k")
+        stage.until(lambda: "progress notify" in output_file.read_text(), "the notification at etcdctl", 10.0)
+
         stage.cluster.restart("n1")
         stage.cluster.wait_healthy()
         stage.etcd("n1").put("k", "second")
-        stage.until(lambda: "second" in printed.read_text(), "the second event at etcdctl", 20.0)
+        stage.until(lambda: "second" in output_file.read_text(), "the second event at etcdctl", 20.0)
     finally:
         etcdctl.kill()
         etcdctl.wait()
-    times = printed.read_text().splitlines().count("first")
-    if times == 1:
+
+    count = output_file.read_text().splitlines().count("first")
+    if count == 1:
         return None
     return (
-        f"etcdctl, watching n1 from revision 1, printed the put of 'first' {times} times; n1 was restarted in between"
+        f"etcdctl, watching n1 from revision 1, printed the put of 'first' {count} times; n1 was restarted in between"
     )
 
 
-def _say(etcdctl: Any, line: str) -> None:
+def _type_line(etcdctl: Any, line: str) -> None:
     etcdctl.stdin.write(f"{line}\n".encode())
     etcdctl.stdin.flush()

@@ -33,18 +33,19 @@ TTL_S = 60
 def play(stage: Stage) -> str | None:
     """Grant a lease, elect n2, drop all append responses to n2, and ask n2 for the lease's time to live."""
     lease = stage.etcd("n1").grant(TTL_S)
-    heir = stage.etcd("n2")
+    successor = stage.etcd("n2")
     with stage.monitor.rule("*->n2 MsgAppResp drop"):
         stage.monitor.add("n1->n2 forge MsgTimeoutNow")
-        stage.until(lambda: heir.status()["leader"] == heir.status()["member"], "n2 leading", 5.0)
+        stage.until(lambda: successor.status()["leader"] == successor.status()["member"], "n2 leading", 5.0)
         try:
-            left = heir.time_to_live(lease)
+            remaining_s = successor.time_to_live(lease)
         except EtcdRefused as refused:
             if "leader changed" not in refused.details:
                 raise
             return None
-    if left < 0:
+
+    if remaining_s < 0:
         raise CouldNotSetUp("the lease is gone")
-    if left <= TTL_S:
+    if remaining_s <= TTL_S:
         return None
-    return f"n2, just elected, said that a lease of {TTL_S} s has {left:,} s left"
+    return f"n2, just elected, said that a lease of {TTL_S} s has {remaining_s:,} s left"

@@ -25,7 +25,9 @@ SCENARIO = Scenario(
     promise="A watch begins with the revision that it was given.",
     promise_source="https://etcd.io/docs/v3.5/learning/api/#watch-streams",
 )
-MISSED, LATER, EVERY_S = 400, 30, 0.05
+MISSED = 400
+LATER = 30
+EVERY_S = 0.05
 
 
 def play(stage: Stage) -> str | None:
@@ -37,12 +39,14 @@ def play(stage: Stage) -> str | None:
         next(stream)  # created
     stage.until(lambda: stage.etcd("n3").local_revision() >= start - LATER, "n3 restored")
     needs_snapshot(stage, "n3")
+
     with ThreadPoolExecutor() as pool:
-        first = pool.submit(next, stream)
-        while not first.done():
+        first_response = pool.submit(next, stream)
+        while not first_response.done():
             leader.put("k", "after the restore")
             stage.wait(EVERY_S)
-    revision = first.result().events[0].revision
+
+    revision = first_response.result().events[0].revision
     if revision >= start:
         return None
     return f"a watch at n3 from revision {start} on gave an event of revision {revision}, after n3 was restored"

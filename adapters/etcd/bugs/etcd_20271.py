@@ -33,23 +33,29 @@ TAKEN_S = 3.0
 
 def play(stage: Stage) -> str | None:
     """Begin a backup and a defragmentation at n3, restore it from a snapshot, end both, and restart n3."""
-    leader, member = stage.etcd("n1", 30.0), stage.etcd("n3", 30.0)
-    files = Path(stage.cluster.folder) / "nodes" / "n3" / "data" / "member" / "snap"
+    leader = stage.etcd("n1", 30.0)
+    member = stage.etcd("n3", 30.0)
+    snap_folder = Path(stage.cluster.folder) / "nodes" / "n3" / "data" / "member" / "snap"
     filled = leader.put_many("filled", "x" * 10_000, FILLED)
     stage.until(lambda: member.local_revision() == filled, "n3 having everything")
+
     with ThreadPoolExecutor() as pool:
         with stage.monitor.rule("*->n3 MsgApp drop"):
             written = leader.put_many("missed", "x", MISSED)
             backup = member.snapshot_parts()
             next(backup)
-            defragmented = pool.submit(member.defragment)
-            stage.until(lambda: list(files.glob("db.tmp.*")), "n3 defragmenting", 10.0)
-            old = (files / "db").stat().st_ino
-        stage.until_wire(lambda: (files / "db").stat().st_ino != old, TAKEN_S)  # a fixed version delays the snapshot
+            defragmentation = pool.submit(member.defragment)
+            stage.until(lambda: list(snap_folder.glob("db.tmp.*")), "n3 defragmenting", 10.0)
+            old_inode = (snap_folder / "db").stat().st_ino
+        stage.until_wire(
+            lambda: (snap_folder / "db").stat().st_ino != old_inode, TAKEN_S
+        )  # a fixed version delays the snapshot
         backup.close()
-        defragmented.result()
+        defragmentation.result()
+
     stage.until(lambda: stage.etcd("n3").local_revision() >= written, "n3 restored")
     needs_snapshot(stage, "n3")
+
     stage.cluster.restart("n3")
     stage.cluster.wait_healthy()
     if (values := reads_differ({node: stage.etcd(node).get("missed") for node in stage.nodes})) is None:

@@ -41,23 +41,27 @@ def play(stage: Stage) -> str | None:
     leader = stage.etcd("n1")
     lease = leader.grant(TTL_S)
     propose_checkpoint(stage, "n1", lease, TTL_S // 2)
-    renewals, revocations = sent(stage, "n1", "lease_checkpoint"), sent(stage, "n1", "lease_revoke")
-    held = stage.monitor.add("*->n1 MsgAppResp hold")
+    renewals = sent(stage, "n1", "lease_checkpoint")
+    revocations = sent(stage, "n1", "lease_revoke")
+
+    hold_responses = stage.monitor.add("*->n1 MsgAppResp hold")
     with ThreadPoolExecutor() as pool:
-        revoked = pool.submit(leader.revoke, lease)
+        revocation = pool.submit(leader.revoke, lease)
         stage.until(lambda: sent(stage, "n1", "lease_revoke") > revocations, "the revocation in the log", 5.0)
-        renewed = pool.submit(stage.etcd("n1").keep_alive, lease)
+        renewal = pool.submit(stage.etcd("n1").keep_alive, lease)
         stage.until(lambda: sent(stage, "n1", "lease_checkpoint") > renewals, "the renewal in the log", 5.0)
-        stage.monitor.release(held)
-        revoked.result()
-        if renewed.done():
+
+        stage.monitor.release(hold_responses)
+        revocation.result()
+        if renewal.done():
             raise CouldNotSetUp("the renewal was answered before the revocation")
-        stage.monitor.remove(held)
-        left = renewed.result()
-    if left <= 0:
+        stage.monitor.remove(hold_responses)
+        left_s = renewal.result()
+
+    if left_s <= 0:
         return None
     return (
-        f"after the revocation of a lease was acknowledged, n1 answered to a keep-alive that it has {left} s left; "
+        f"after the revocation of a lease was acknowledged, n1 answered to a keep-alive that it has {left_s} s left; "
         f"its time to live is then {leader.time_to_live(lease)}"
     )
 
@@ -79,8 +83,9 @@ def propose_checkpoint(stage: Stage, leader: str, lease: int, remaining_s: int) 
 
 def checkpoint(lease: int, remaining_s: int) -> bytes:
     """Return the data of an entry (etcd's InternalRaftRequest) that sets a lease's remaining time."""
-    one = b"\x08" + write_varint(lease) + b"\x10" + write_varint(remaining_s)
-    return _field(100, b"\x08" + write_varint(_REQUEST)) + _field(11, _field(1, one))
+    # LeaseCheckpoint: 1 ID, 2 remaining_TTL. InternalRaftRequest: 100 header, 11 lease_checkpoint.
+    lease_checkpoint = b"\x08" + write_varint(lease) + b"\x10" + write_varint(remaining_s)
+    return _field(100, b"\x08" + write_varint(_REQUEST)) + _field(11, _field(1, lease_checkpoint))
 
 
 def sent(stage: Stage, leader: str, operation: str) -> int:

@@ -31,33 +31,38 @@ SCENARIO = Scenario(
 def play(stage: Stage) -> str | None:
     """Read at n2, which asks n1 twice; isolate n1; write at n3; read at n1; deliver the late messages to n1."""
 
-    def held(kind: str) -> bool:
+    def is_held(kind: str) -> bool:
         return any(message["kind"] == kind for message in stage.monitor.held())
 
     stage.client("n1").write("x", 1)
-    confirmation = stage.monitor.add('n3->n1 (MsgHeartbeatResp and not context = "") hold')
-    answer = stage.monitor.add("n1->n2 MsgReadIndexResp hold")
+    hold_confirmation = stage.monitor.add('n3->n1 (MsgHeartbeatResp and not context = "") hold')
+    hold_response = stage.monitor.add("n1->n2 MsgReadIndexResp hold")
     with ThreadPoolExecutor() as pool:
-        first = pool.submit(stage.client("n2").read, "x")
-        stage.until(lambda: held("MsgReadIndexResp") and held("MsgHeartbeatResp"), "n1's answer to n2's request", 5.0)
-        again = stage.monitor.add("n2->n1 MsgReadIndex hold")
-        stage.until(lambda: held("MsgReadIndex"), "n2 asking again", 5.0)
-        stage.monitor.remove(answer)
-        first.result()
+        first_read = pool.submit(stage.client("n2").read, "x")
+        stage.until(
+            lambda: is_held("MsgReadIndexResp") and is_held("MsgHeartbeatResp"), "n1's answer to n2's request", 5.0
+        )
+        hold_retry = stage.monitor.add("n2->n1 MsgReadIndex hold")
+        stage.until(lambda: is_held("MsgReadIndex"), "n2 asking again", 5.0)
+        stage.monitor.remove(hold_response)
+        first_read.result()
+
         stage.cluster.isolate("n1")
         stage.monitor.add("n1->n3 forge MsgTimeoutNow")
-        heir = stage.etcd("n3")
-        stage.until(lambda: heir.status()["leader"] == heir.status()["member"], "n3 leading", 5.0)
+        successor = stage.etcd("n3")
+        stage.until(lambda: successor.status()["leader"] == successor.status()["member"], "n3 leading", 5.0)
         stage.client("n3").write("x", 2)
+
         reading = pool.submit(stage.client("n1", 3.0).read, "x")
         stage.wait(0.3)  # the read is pending at n1 by then
         before = stage.delivered()
-        stage.monitor.remove(again)
-        stage.monitor.remove(confirmation)
+        stage.monitor.remove(hold_retry)
+        stage.monitor.remove(hold_confirmation)
         stage.until(lambda: stage.delivered() >= before + 2, "the late messages coming to n1", 5.0)
         try:
-            found = reading.result()
+            value = reading.result()
         except (Definite, Indefinite):  # without a confirmation, there is no response
             return None
+
     anomaly = stage.anomaly()
-    return f"{anomaly} (n1 was cut off and answered {found!r}, n3 had acknowledged 2)" if anomaly else None
+    return f"{anomaly} (n1 was cut off and answered {value!r}, n3 had acknowledged 2)" if anomaly else None

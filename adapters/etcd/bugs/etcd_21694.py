@@ -25,16 +25,18 @@ def play(stage: Stage) -> str | None:
     """Add a learner that never starts, update its address, list the members, and add another learner."""
     etcdctl = stage.native("n1")
     stage.add("n4", learner=True, start=False)
-    new = next(one for one in etcdctl("member", "list")["members"] if one.get("isLearner"))
+    learner = next(member for member in etcdctl("member", "list")["members"] if member.get("isLearner"))
     address = f"http://{stage.peer_address('n4')}:2381"
-    etcdctl("member", "update", f"{new['ID']:x}", f"--peer-urls={address}")
+    etcdctl("member", "update", f"{learner['ID']:x}", f"--peer-urls={address}")
+
     members = etcdctl("member", "list")["members"]
-    updated = next(one for one in members if one["ID"] == new["ID"])
+    updated = next(member for member in members if member["ID"] == learner["ID"])
     if updated["peerURLs"] != [address]:
         raise CouldNotSetUp(f"the learner has the address {updated['peerURLs']}")
     if updated.get("isLearner"):
         return None
-    second = ("--learner", f"--peer-urls=http://{stage.peer_address('n5')}:2380")
-    let_in = stage.within(lambda: etcdctl("member", "add", "n5", *second), 10.0)
-    what = "is let in" if let_in else "is refused all the same"
-    return f"after an update of its address a learner is listed as a voter, and a second learner {what}"
+
+    second_learner = ("--learner", f"--peer-urls=http://{stage.peer_address('n5')}:2380")
+    accepted = stage.within(lambda: etcdctl("member", "add", "n5", *second_learner), 10.0)
+    outcome = "is let in" if accepted else "is refused all the same"
+    return f"after an update of its address a learner is listed as a voter, and a second learner {outcome}"

@@ -35,40 +35,45 @@ LATE_MS = 700
 
 def play(stage: Stage) -> str | None:
     """Let n1 remove itself and only n2 learn that this is committed, write at n2, and read at n1 before it exits."""
-    old, new = stage.client("n1", timeout_s=2.0), stage.client("n2", timeout_s=2.0)
+    old_client = stage.client("n1", timeout_s=2.0)
+    new_client = stage.client("n2", timeout_s=2.0)
     stage.write("n1", "x", 1)
-    old.read("x")
-    new.read("x")  # both clients are connected by now
+    old_client.read("x")
+    new_client.read("x")  # both clients are connected by now
     stage.wait(CONNECTED_S)
     successor = stage.etcd("n2")
     successor.status()
     index = stage.etcd("n1").status()["index"]
-    _make_late(stage)
+
+    _ramp_up_delay(stage)
     stage.monitor.add(f"n1->n2 MsgApp commit > {index} drop")  # the next entry is the removal
     removal = stage.monitor.add(f"n1->n2 MsgHeartbeat commit > {index} hold")
-    first = stage.inner.topology.host("n1")
+    old_leader = stage.inner.topology.host("n1")
     began = time.monotonic()
-    stage.inner.adapter.remove_member(first, first, 5.0)  # type: ignore[attr-defined]
+    stage.inner.adapter.remove_member(old_leader, old_leader, 5.0)  # type: ignore[attr-defined]
     stage.until(stage.monitor.held, "n1 telling that its removal is committed", 5.0)
+
     stage.cluster.cut("n1", "n2")
     stage.monitor.release(removal)  # released messages arrive although the link is cut
     stage.until(lambda: successor.status()["leader"] == successor.status()["member"], "n2 leading alone", 5.0)
-    new.write("x", 2)
-    asked_s = time.monotonic() - began
+    new_client.write("x", 2)
+
+    elapsed_s = time.monotonic() - began
     with contextlib.suppress(Definite, Indefinite):  # no answer, as it should be
-        old.read("x")
+        old_client.read("x")
+
     anomaly = stage.anomaly()
-    if anomaly is None and asked_s > ENDS_S:
-        raise CouldNotSetUp(f"n1 was read {asked_s:.1f} s after its removal, and ends after {ENDS_S:g} s")
+    if anomaly is None and elapsed_s > ENDS_S:
+        raise CouldNotSetUp(f"n1 was read {elapsed_s:.1f} s after its removal, and ends after {ENDS_S:g} s")
     return anomaly
 
 
-def _make_late(stage: Stage) -> None:
+def _ramp_up_delay(stage: Stage) -> None:
     """Delay n2's messages to n1 more and more. With the full delay at once, n1 would hear nothing for too long."""
-    before = None
+    previous_rule = None
     for late_ms in range(100, LATE_MS + 1, 100):
         rule = stage.monitor.add(f"n2->n1 term > 0 delay {late_ms}ms")
-        if before is not None:
-            stage.monitor.remove(before)
-        before = rule
+        if previous_rule is not None:
+            stage.monitor.remove(previous_rule)
+        previous_rule = rule
         stage.wait(0.3)

@@ -31,24 +31,27 @@ SCENARIO = Scenario(
 def play(stage: Stage) -> str | None:
     """Read; depose the leader by a forged MsgTimeoutNow; write; read at the old leader; replay the first read."""
     leader = stage.leader(60.0)
-    reader, heir = stage.cluster.others(leader)
+    reader, successor = stage.cluster.others(leader)
     stage.client(leader).write("x", 1)
-    read_messages = f'{reader}->{leader} MsgReadIndex or {heir}->{leader} (MsgHeartbeatResp and not context = "")'
+    read_messages = f'{reader}->{leader} MsgReadIndex or {successor}->{leader} (MsgHeartbeatResp and not context = "")'
     stage.monitor.add(f'{read_messages} replay when key has "go"')
     stage.client(reader).read("x")
+
     stage.cluster.isolate(leader)
-    stage.monitor.add(f"{leader}->{heir} forge MsgTimeoutNow")
-    new = stage.etcd(heir)
-    stage.until(lambda: new.status()["leader"] == new.status()["member"], f"{heir} leading", 5.0)
-    stage.client(heir).write("x", 2)
+    stage.monitor.add(f"{leader}->{successor} forge MsgTimeoutNow")
+    api = stage.etcd(successor)
+    stage.until(lambda: api.status()["leader"] == api.status()["member"], f"{successor} leading", 5.0)
+    stage.client(successor).write("x", 2)
+
     with ThreadPoolExecutor() as pool:
         reading = pool.submit(stage.client(leader, 6.0).read, "x")
         stage.wait(WAITS_S)
         before = stage.delivered()
-        stage.client(heir).write("go", 3)  # the trigger
+        stage.client(successor).write("go", 3)  # the trigger
         stage.until(lambda: stage.delivered() >= before + 2, f"the read's two messages coming to {leader} again", 5.0)
-    found = reading.exception() or reading.result()  # refused: the read is not answered at all, which is right
+
+    value = reading.exception() or reading.result()  # refused: the read is not answered at all, which is right
     anomaly = stage.anomaly()
     if anomaly is None:
         return None
-    return f"{anomaly} ({leader} was cut off and answered {found!r}, {heir} had acknowledged 2)"
+    return f"{anomaly} ({leader} was cut off and answered {value!r}, {successor} had acknowledged 2)"

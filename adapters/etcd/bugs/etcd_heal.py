@@ -22,7 +22,8 @@ SCENARIO = Scenario(
     ),
     promise_source="https://etcd.io/docs/v3.4/op-guide/failures/#network-partition",
 )
-CUT_S, AFTER_S = 4.0, 4.0
+CUT_S = 4.0
+AFTER_S = 4.0
 
 
 def play(stage: Stage) -> str | None:
@@ -30,7 +31,7 @@ def play(stage: Stage) -> str | None:
     leader = stage.leader()
     follower = stage.cluster.others(leader)[0]
     with stage.clients.working("register", rate=100.0, op_timeout_s=1.0):
-        before = stage.term()
+        term_before = stage.term()
         stage.cluster.cut(leader, follower)
         stage.wait(CUT_S)
         if stage.leader() != leader:
@@ -39,10 +40,12 @@ def play(stage: Stage) -> str | None:
         stage.cluster.heal()
         stage.wait(AFTER_S)
         ended_ns = time.monotonic_ns()
-    outage_ms, after = stage.outage_ms(healed_ns, ended_ns), stage.term()
-    if not outage_ms or after == before:
+
+    outage_ms = stage.outage_ms(healed_ns, ended_ns)
+    term_after = stage.term()
+    if not outage_ms or term_after == term_before:
         return None
     return (
         f"no client had an answer for {outage_ms / 1000:.1f} s after the heal of {leader}<->{follower}, "
-        f"and the term rose from {before} to {after}"
+        f"and the term rose from {term_before} to {term_after}"
     )

@@ -26,24 +26,26 @@ TTL_S = 1.0
 def play(stage: Stage) -> str | None:
     """Take the lock and read a set with one client, take the lock and add with another, then add with the first."""
     leader = stage.leader()
-    paused, other = stage.client(leader), stage.client(stage.cluster.others(leader)[0])
-    first = paused.acquire("lock0", TTL_S)
+    paused = stage.client(leader)
+    other = stage.client(stage.cluster.others(leader)[0])
+    first_token = paused.acquire("lock0", TTL_S)
     paused.add("set0", 0, [])  # a missing set would be read as null, not as an empty list
     seen = paused.read("set0")
     # From here the first client does nothing, as in a long garbage collection. Its lease runs out.
 
-    def taken() -> int | None:
+    def try_acquire() -> int | None:
         try:
             return int(other.acquire("lock0", 10 * TTL_S))
         except Definite:
             return None
 
-    second = stage.until(taken, "the lock's lease ran out", 30.0)
+    second_token = stage.until(try_acquire, "the lock's lease ran out", 30.0)
     other.add("set0", 2, other.read("set0"))
     paused.add("set0", 1, seen)  # this client does not know that it lost the lock
-    other.release("lock0", second)
-    left = other.read("set0")
+    other.release("lock0", second_token)
+
+    final_set = other.read("set0")
     anomaly = stage.anomaly()
     if anomaly is None:
         return None
-    return f"{anomaly} (tokens {first} and {second}; the set holds {left!r} after adding 2 and 1)"
+    return f"{anomaly} (tokens {first_token} and {second_token}; the set holds {final_set!r} after adding 2 and 1)"

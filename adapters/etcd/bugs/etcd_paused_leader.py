@@ -25,7 +25,10 @@ SCENARIO = Scenario(
     promise="A new leader extends all leases, so that none ends before the time to live that was granted.",
     promise_source="https://etcd.io/docs/v3.4/op-guide/failures/#leader-failure",
 )
-TTL_S, LEASES, PAUSE_S, ROUNDS = 5, 40, 8.0, 2
+TTL_S = 5
+LEASES = 40
+PAUSE_S = 8.0
+ROUNDS = 2
 FORWARDED_S = 12.0
 """How long to wait for the old leader's revocations after the pause. Its requests time out after 7 s."""
 FORWARDED = """SELECT count(*) FROM messages m JOIN entries e ON e.message = m.id
@@ -35,44 +38,45 @@ FORWARDED = """SELECT count(*) FROM messages m JOIN entries e ON e.message = m.i
 def play(stage: Stage) -> str | None:
     """Pause the leader up to twice. Whether it revokes leases before it hears of the new leader is a race in etcd."""
     for number in range(1, ROUNDS + 1):
-        found = _pause_the_leader(stage)
-        if found is not None:
-            return f"{found} (pause {number})"
+        symptom = _pause_the_leader(stage)
+        if symptom is not None:
+            return f"{symptom} (pause {number})"
     return None
 
 
 def _pause_the_leader(stage: Stage) -> str | None:
     """Pause the leader for 8 s while 40 leases of 5 s are renewed through the followers."""
     leader = stage.leader()
-    through = [stage.etcd(node) for node in stage.cluster.others(leader)]
-    leases = [through[0].grant(TTL_S) for _ in range(LEASES)]
+    followers = [stage.etcd(node) for node in stage.cluster.others(leader)]
+    leases = [followers[0].grant(TTL_S) for _ in range(LEASES)]
     renewed: dict[int, int] = dict.fromkeys(leases, 0)
-    over = threading.Event()
+    stopped = threading.Event()
 
     def renew(part: int) -> None:
-        while not over.is_set():
+        while not stopped.is_set():
             for number, lease in enumerate(leases[part::2]):
                 try:
-                    if through[(part + number) % 2].keep_alive(lease) > 0:
+                    if followers[(part + number) % 2].keep_alive(lease) > 0:
                         renewed[lease] += 1
                 except EtcdRefused:
                     continue
-            over.wait(0.2)
+            stopped.wait(0.2)
 
     with ThreadPoolExecutor() as pool:
         for part in range(2):
             pool.submit(renew, part)
         try:
-            over.wait(1.0)
+            stopped.wait(1.0)
             with stage.paused(leader):
-                over.wait(PAUSE_S)
+                stopped.wait(PAUSE_S)
             stage.until_wire(lambda: int(stage.ask_wire(FORWARDED, leader)) > 0, FORWARDED_S)
-            over.wait(1.0)  # the rest of them, and the renewals that are under way
+            stopped.wait(1.0)  # the rest of them, and the renewals that are under way
         finally:
-            over.set()
+            stopped.set()
+
     if stage.leader() == leader:
         raise CouldNotSetUp(f"{leader} still leads: nobody was elected while it was paused")
-    gone = [lease for lease in leases if through[0].time_to_live(lease) < 0]
+    gone = [lease for lease in leases if followers[0].time_to_live(lease) < 0]
     if not gone:
         return None
     forwarded = stage.ask_wire(FORWARDED, leader)

@@ -22,7 +22,8 @@ SCENARIO = Scenario(
     ),
     promise_source="https://etcd.io/docs/v3.7/op-guide/failures/#network-partition",
 )
-CUT_S, AFTER_S = 3.0, 4.0
+CUT_S = 3.0
+AFTER_S = 4.0
 SENT = "SELECT coalesce(sum(entries), 0) FROM messages WHERE kind = 'MsgApp' AND source = ?1 AND target = ?2"
 REFUSED = "SELECT count(*) FROM messages WHERE kind = 'MsgAppResp' AND reject AND target = ?1"
 
@@ -37,14 +38,18 @@ def play(stage: Stage) -> str | None:
         stage.wait(CUT_S)
         stage.cluster.heal()
         stage.wait(AFTER_S)
+
     log = stage.etcd(leader).status()["index"]
     to_cut, to_other = (int(stage.ask_wire(SENT, leader, node)) for node in (cut, other))
     if not to_cut:
         raise CouldNotSetUp(f"{leader} sent {cut} no entries")
-    rule, refused = stage.violation("commit_monotonic"), int(stage.ask_wire(REFUSED, leader))
-    if rule is None:
+
+    violation = stage.violation("commit_monotonic")
+    refused = int(stage.ask_wire(REFUSED, leader))
+    if violation is None:
         return None
     return (
-        f"{rule}; followers refused {refused:,} appends; {leader}, with {log:,} entries in its log, sent {to_cut:,} to "
+        f"{violation}; followers refused {refused:,} appends; "
+        f"{leader}, with {log:,} entries in its log, sent {to_cut:,} to "
         f"{cut}, whose link was cut for {CUT_S:g} s, and {to_other:,} to {other}"
     )

@@ -26,27 +26,29 @@ SCENARIO = Scenario(
 
 def play(stage: Stage) -> str | None:
     """Read 0 at both nodes, write 1 at n2, wait until n1 has applied this, and write 1 at n1."""
-    first, second, other = (stage.native(node).cursor() for node in ("n1", "n2", "n1"))
+    first, second, observer = (stage.native(node).cursor() for node in ("n1", "n2", "n1"))
 
-    def value(cursor: pymysql.cursors.Cursor) -> int:
+    def read_counter(cursor: pymysql.cursors.Cursor) -> int:
         cursor.execute("SELECT n FROM lost.counter")
-        ((found,),) = cursor.fetchall()
-        return int(found)
+        ((counter,),) = cursor.fetchall()
+        return int(counter)
 
     second.execute("CREATE DATABASE lost")
     second.execute("CREATE TABLE lost.counter (id INT PRIMARY KEY, n INT)")
     second.execute("INSERT INTO lost.counter VALUES (1, 0)")
-    stage.until(lambda: value(other) == 0, "the row at n1")
+    stage.until(lambda: read_counter(observer) == 0, "the row at n1")
+
     for cursor in (first, second):
         cursor.execute("BEGIN")
-        if value(cursor) != 0:
+        if read_counter(cursor) != 0:
             raise CouldNotSetUp("a transaction began too late")
     second.execute("UPDATE lost.counter SET n = 1")
     second.execute("COMMIT")
-    stage.until(lambda: value(other) == 1, "n2's change at n1")
+    stage.until(lambda: read_counter(observer) == 1, "n2's change at n1")
+
     try:
         first.execute("UPDATE lost.counter SET n = 1")
         first.execute("COMMIT")
     except pymysql.Error:
         return None  # refused, as a lost update has to be
-    return f"two transactions read 0 and added one, both committed, and the row holds {value(other)}"
+    return f"two transactions read 0 and added one, both committed, and the row holds {read_counter(observer)}"

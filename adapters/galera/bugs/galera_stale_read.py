@@ -27,17 +27,17 @@ ROUNDS = 1000
 def play(stage: Stage) -> str | None:
     """Write through the first node, read through the second, until a read is stale."""
     writer, reader = (stage.client(node) for node in stage.nodes[:2])
-    seen = 0
+    answered = 0
     for number in range(1, ROUNDS + 1):
         try:
             writer.write("x", number)
-            found = reader.read("x")
+            value = reader.read("x")
         except (Definite, Indefinite):
             continue
-        seen += 1
-        if found != number:
+        answered += 1
+        if value != number:
             break
     else:
-        if seen < ROUNDS // 2:
-            raise CouldNotSetUp(f"only {seen} of {ROUNDS} writes and the reads after them were answered")
+        if answered < ROUNDS // 2:
+            raise CouldNotSetUp(f"only {answered} of {ROUNDS} writes and the reads after them were answered")
     return stage.anomaly()

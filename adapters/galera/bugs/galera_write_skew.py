@@ -25,8 +25,9 @@ def play(stage: Stage) -> str | None:
     """Run transactions that read and append to lists at all nodes, and search them for write skew with Elle."""
     with stage.clients.working("append", at_least=1000, clients=10):
         pass
-    judged = next(one for one in stage.judge() if one.checker == "list-append")
-    found = [one["sentence"] for one in judged.details.get("examples", []) if one["name"] == SKEW]
-    if not found and "transactions" not in judged.details:
-        raise CouldNotSetUp(f"the transactions could not be judged: {judged.sentence}")
-    return f"write skew: {found[0]}" if found else None
+
+    result = next(candidate for candidate in stage.judge() if candidate.checker == "list-append")
+    skews = [example["sentence"] for example in result.details.get("examples", []) if example["name"] == SKEW]
+    if not skews and "transactions" not in result.details:
+        raise CouldNotSetUp(f"the transactions could not be judged: {result.sentence}")
+    return f"write skew: {skews[0]}" if skews else None

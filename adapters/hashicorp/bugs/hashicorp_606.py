@@ -39,13 +39,15 @@ def play(stage: Stage) -> str | None:
         stage.write("n1", "x", 1)
         rules = [stage.monitor.add(f"n1->n2 {kind} hold") for kind in ("MsgHeartbeat", "MsgApp")]
         stage.until(lambda: not stage.leads("n1"), "that n1 steps down", 20.0)
-        last = stage.ask_wire(NEWEST)
+
+        last_message_id = stage.ask_wire(NEWEST)
         for rule in rules:
             stage.monitor.remove(rule)
-        asked = stage.until_wire(partial(stage.ask_wire, ASKED, last), 4.0)
-        if asked is None:
+        request_id = stage.until_wire(partial(stage.ask_wire, ASKED, last_message_id), 4.0)
+        if request_id is None:
             continue  # n2 campaigned first
-        answer = stage.until_wire(partial(stage.ask_wire, ANSWER, asked), 3.0)
+        answer = stage.until_wire(partial(stage.ask_wire, ANSWER, request_id), 3.0)
         if answer is not None:
+            # ANSWER adds 1 to ``reject``, so that a granted pre-vote ends the waiting, too.
             return "n2 refuses the pre-vote of n1, the last leader that it heard" if answer == 2 else None
     raise CouldNotSetUp(f"n2 asked for votes before n1 in each of {ROUNDS} rounds")

@@ -33,7 +33,8 @@ SCENARIO = Scenario(
     ),
 )
 BEATEN = "SELECT max(id) FROM messages WHERE kind = 'MsgHeartbeatResp' AND source = 'n1' AND target = 'n2'"
-ROUNDS, NEWEST = 3, 200
+ROUNDS = 3
+NEWEST = 200
 
 
 def play(stage: Stage) -> str | None:
@@ -44,50 +45,58 @@ def play(stage: Stage) -> str | None:
     stage.cluster.kill("n5")  # n5 gets its log from a later leader
     stage.write("n1", "y", 0)
     for number in range(1, ROUNDS + 1):
-        _lead(stage, "n1")
+        _make_leader(stage, "n1")
         _elect_unheard(stage, number)
-        differ = stage.until_wire(lambda: _difference(stage), 3.0)
-        if differ is not None:
+        difference = stage.until_wire(lambda: _difference(stage), 3.0)
+        if difference is not None:
             break
     else:
         return None
+
     stage.cluster.start("n5")
     stage.cluster.wait_healthy()
     for leader in ("n2", "n1", "n2"):
-        _lead(stage, leader)
+        _make_leader(stage, leader)
         stage.read(leader, "x")
     anomaly = stage.anomaly()
-    return f"{differ}; {anomaly}" if anomaly else differ
+    return f"{difference}; {anomaly}" if anomaly else difference
 
 
 def _elect_unheard(stage: Stage, number: int) -> None:
     """Elect n2 while only its heartbeat reaches n1, write through n1, and deliver the late messages."""
     client = stage.client("n1", 1.0)
     client.write("x", 2 * number)
-    answered = stage.ask_wire(BEATEN) or 0
-    transfer = stage.monitor.add("n1->n2 MsgTimeoutNow hold")
+    last_response_id = stage.ask_wire(BEATEN) or 0
+
+    hold_transfer = stage.monitor.add("n1->n2 MsgTimeoutNow hold")
     _hand_over(stage, "n1", "n2")  # n1 aborts this after its election timeout, and still leads
     stalled = [stage.monitor.add(line) for line in ("n1->* MsgApp hold", "n2->n1 MsgVote hold", "n2->n1 MsgApp hold")]
-    beats = stage.monitor.add("n2->n1 MsgHeartbeat hold")
-    stage.monitor.release(transfer)  # n2 campaigns in the next term, and n3 and n4 vote for it
-    stage.until(lambda: any(one["rule"] == beats for one in stage.monitor.held()), "a heartbeat of n2, elected", 5.0)
-    stage.monitor.release(beats)
+    hold_heartbeats = stage.monitor.add("n2->n1 MsgHeartbeat hold")
+    stage.monitor.release(hold_transfer)  # n2 campaigns in the next term, and n3 and n4 vote for it
+    stage.until(
+        lambda: any(message["rule"] == hold_heartbeats for message in stage.monitor.held()),
+        "a heartbeat of n2, elected",
+        5.0,
+    )
+
+    stage.monitor.release(hold_heartbeats)
     stage.wait(0.02)  # n1 has handled the heartbeat, but its loop still sleeps
     with contextlib.suppress(Definite, Indefinite):
         client.write("x", 2 * number + 1)
-    if stage.until_wire(lambda: int(stage.ask_wire(BEATEN) or 0) > answered) is None:
+    if stage.until_wire(lambda: int(stage.ask_wire(BEATEN) or 0) > last_response_id) is None:
         raise CouldNotSetUp("n1 did not answer the heartbeat of n2")
-    for rule in (*stalled, beats, transfer):
+
+    for rule in (*stalled, hold_heartbeats, hold_transfer):
         stage.monitor.remove(rule)
     stage.write("n2", "y", number)
 
 
-def _lead(stage: Stage, node: str) -> None:
+def _make_leader(stage: Stage, node: str) -> None:
     def leads() -> bool:
-        found = stage.inner.leader()
-        if found is not None and found != node:
-            _hand_over(stage, found, node)
-        return found == node
+        leader = stage.inner.leader()
+        if leader is not None and leader != node:
+            _hand_over(stage, leader, node)
+        return leader == node
 
     stage.until(leads, f"{node} leading")
 
@@ -100,12 +109,13 @@ def _hand_over(stage: Stage, leader: str, to: str) -> None:
 
 def _difference(stage: Stage) -> str | None:
     """Describe the first index and term at which the living nodes' logs hold different entries, if any."""
-    held: dict[tuple[int, int], dict[str, str]] = {}
+    entries: dict[tuple[int, int], dict[str, str]] = {}
     for node in ("n1", "n2", "n3", "n4"):
         for entry in stage.inner.adapter.log(stage.inner.topology.host(node), NEWEST, 5.0):  # type: ignore[attr-defined]
-            held.setdefault((entry["index"], entry["term"]), {})[node] = entry["data"] or entry["type"]
-    for (index, term), found in sorted(held.items()):
-        if len(set(found.values())) > 1:
-            stored = ", ".join(f"{node} has {data}" for node, data in found.items())
+            entries.setdefault((entry["index"], entry["term"]), {})[node] = entry["data"] or entry["type"]
+
+    for (index, term), data_by_node in sorted(entries.items()):
+        if len(set(data_by_node.values())) > 1:
+            stored = ", ".join(f"{node} has {data}" for node, data in data_by_node.items())
             return f"entry {index} of term {term} differs: {stored}"
     return None

@@ -21,12 +21,15 @@ SCENARIO = Scenario(
 def play(stage: Stage) -> str | None:
     """Send an offset to a transaction, leave it open for 5 s, commit it, and read the group's offset."""
     kafka = stage.native("n1")
-    producer, consumer = kafka.producer(transactional_id="t"), kafka.consumer("group")
-    part = kafka.module.TopicPartition
+    producer = kafka.producer(transactional_id="t")
+    consumer = kafka.consumer("group")
+    partition = kafka.module.TopicPartition
+
     producer.init_transactions(30)
     producer.begin_transaction()
-    producer.send_offsets_to_transaction([part("k0", 0, 5)], consumer.consumer_group_metadata(), 30)
+    producer.send_offsets_to_transaction([partition("k0", 0, 5)], consumer.consumer_group_metadata(), 30)
     stage.wait(5.0)  # the broker looks every second
     producer.commit_transaction(30)
-    found = stage.within(lambda: consumer.committed([part("k0", 0)], 10)[0].offset == 5, 10.0)
-    return None if found else "a transaction committed the offset 5, and the group has none"
+
+    has_offset = stage.within(lambda: consumer.committed([partition("k0", 0)], 10)[0].offset == 5, 10.0)
+    return None if has_offset else "a transaction committed the offset 5, and the group has none"

@@ -36,14 +36,14 @@ def play(stage: Stage) -> str | None:
     with stage.clients.working("log", at_least=40):
         cut = stage.monitor.add(f"{leader}<->{others} port 9092 drop")
 
-        def alone() -> bool:
+        def is_alone_in_sync() -> bool:
             state = state_at(stage, leader)
             return state is not None and [f"n{number}" for number in state.in_sync] == [leader]
 
-        stage.until(alone, f"{leader} alone in sync", SHRINKS_S)
+        stage.until(is_alone_in_sync, f"{leader} alone in sync", SHRINKS_S)
         with stage.cluster.fault("power-cut", node=leader) as effect:
             pass
         stage.monitor.remove(cut)
         stage.cluster.wait_healthy(stage.scenario.start_timeout_s)
-    found = found_in_logs(stage, *LOST)
-    return f"{found} ({effect.sentence})" if found else None
+    anomaly = found_in_logs(stage, *LOST)
+    return f"{anomaly} ({effect.sentence})" if anomaly else None

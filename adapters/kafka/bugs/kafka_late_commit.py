@@ -26,18 +26,19 @@ SCENARIO = Scenario(
     promise="With isolation.level=read_committed, a consumer is given no record of a transaction that was aborted.",
     promise_source="https://kafka.apache.org/41/configuration/consumer-configs/#consumerconfigs_isolation.level",
 )
-LATE, LATE_S = 100, 150.0
+LATE = 100
+LATE_S = 150.0
 
 
 def play(stage: Stage) -> str | None:
     """Clients commit and abort transactions of four records; the logs are read from their beginnings."""
 
-    def late() -> int:
+    def count_late_commits() -> int:
         return stage.inner.folder.events.read_text().count(kafka_late_ends.LATE)
 
     with stage.clients.working("log", clients=10, transactions=4, aborts=0.5):
-        stage.until_wire(lambda: late() >= LATE, LATE_S)
-    found = found_in_logs(stage, "aborted-read")
-    if found is None and late() < LATE:
-        raise CouldNotSetUp(f"only {late()} commits were late, of {LATE} that are needed")
-    return f"{found} ({late()} commits were late)" if found else None
+        stage.until_wire(lambda: count_late_commits() >= LATE, LATE_S)
+    anomaly = found_in_logs(stage, "aborted-read")
+    if anomaly is None and count_late_commits() < LATE:
+        raise CouldNotSetUp(f"only {count_late_commits()} commits were late, of {LATE} that are needed")
+    return f"{anomaly} ({count_late_commits()} commits were late)" if anomaly else None

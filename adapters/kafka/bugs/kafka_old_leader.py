@@ -26,43 +26,45 @@ SCENARIO = Scenario(
     promise="Nothing. A consumer is given committed records only, but not all that were committed before it asked.",
 )
 WRITE_S = 40.0
-READS, READ_S = 5, 2.0
+READS = 5
+READ_S = 2.0
 
 
 def play(stage: Stage) -> str | None:
     """The leader is cut off; a write goes to its successor; the old leader is asked for the same key."""
     values = itertools.count(1)  # none twice: a write whose answer was lost may still come
     _write(stage, stage.nodes[0], values)
-    old = stage.leader()
-    near = stage.cluster.others(old)[0]
-    stage.monitor.add(f"{old}<->{','.join(stage.cluster.others(old))} drop")
+    old_leader = stage.leader()
+    follower = stage.cluster.others(old_leader)[0]
+    stage.monitor.add(f"{old_leader}<->{','.join(stage.cluster.others(old_leader))} drop")
 
-    def replaced() -> bool:
-        state = state_at(stage, near)
-        return state is not None and state.leader > 0 and f"n{state.leader}" != old
+    def is_replaced() -> bool:
+        state = state_at(stage, follower)
+        return state is not None and state.leader > 0 and f"n{state.leader}" != old_leader
 
-    stage.until(replaced, f"a successor of {old}")
-    _write(stage, near, values)
-    believes = state_at(stage, old)
-    if believes is None or f"n{believes.leader}" != old:
-        raise CouldNotSetUp(f"{old} knows that it was replaced")
+    stage.until(is_replaced, f"a successor of {old_leader}")
+    _write(stage, follower, values)
+    old_state = state_at(stage, old_leader)
+    if old_state is None or f"n{old_state.leader}" != old_leader:
+        raise CouldNotSetUp(f"{old_leader} knows that it was replaced")
+
     for _ in range(READS):
         with contextlib.suppress(Definite):  # a mark cannot be appended there: such a read says nothing, and is right
-            stage.client(old, READ_S).read("x")
-        if found := stage.anomaly():
-            return found
+            stage.client(old_leader, READ_S).read("x")
+        if anomaly := stage.anomaly():
+            return anomaly
     return None
 
 
 def _write(stage: Stage, node: str, values: Iterator[int]) -> None:
-    """Through a node, each time another value, until one is acknowledged."""
+    """Write the next values through a node until one is acknowledged."""
     client = stage.client(node)
 
-    def done() -> bool:
+    def try_write() -> bool:
         try:
             client.write("x", next(values))
         except (Definite, Indefinite):
             return False
         return True
 
-    stage.until(done, f"a write through {node}", WRITE_S)
+    stage.until(try_write, f"a write through {node}", WRITE_S)

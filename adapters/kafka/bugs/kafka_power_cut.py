@@ -30,5 +30,5 @@ def play(stage: Stage) -> str | None:
         with stage.cluster.fault("power-cut", node="all") as effect:
             pass
         stage.cluster.wait_healthy(stage.scenario.start_timeout_s)
-    found = found_in_logs(stage, *LOST)
-    return f"{found} ({effect.sentence})" if found else None
+    anomaly = found_in_logs(stage, *LOST)
+    return f"{anomaly} ({effect.sentence})" if anomaly else None

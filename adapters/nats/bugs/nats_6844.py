@@ -28,5 +28,5 @@ def play(stage: Stage) -> str | None:
         js.publish("a.b", b"1")
     js.add_consumer("S", durable_name="c", ack_policy="explicit", filter_subjects=["a.b.c.d", "a.b.c.d.*"])
     consumer = js.pull_subscribe_bind("c", "S")
-    found = stage.within(lambda: consumer.fetch(1, timeout=1), 3.0)
-    return f"a consumer of a.b.c.d and a.b.c.d.* got a message on {found[0].subject}" if found else None
+    messages = stage.within(lambda: consumer.fetch(1, timeout=1), 3.0)
+    return f"a consumer of a.b.c.d and a.b.c.d.* got a message on {messages[0].subject}" if messages else None

@@ -22,7 +22,8 @@ SCENARIO = Scenario(
     promise="A work queue keeps a message until a consumer has acknowledged it.",
     promise_source="https://docs.nats.io/jetstream/model_deep_dive",
 )
-COUNT, TIMES = 5, 2
+COUNT = 5
+TIMES = 2
 
 
 def play(stage: Stage) -> str | None:
@@ -32,6 +33,7 @@ def play(stage: Stage) -> str | None:
     stream.add_stream(name="Q", subjects=["q"], num_replicas=3, retention=RetentionPolicy.WORK_QUEUE)
     for _ in range(COUNT):
         stream.publish("q", b"never acknowledged")
+
     config = ConsumerConfig(ack_policy=AckPolicy.EXPLICIT, ack_wait=1, max_deliver=TIMES)
     consumer = stream.pull_subscribe("q", durable="c", config=config)
     delivered = 0
@@ -47,15 +49,18 @@ def play(stage: Stage) -> str | None:
     stage.until(given_up, "that the consumer gives the messages up")
     if delivered != COUNT * TIMES:
         raise CouldNotSetUp(f"{delivered} deliveries, not {COUNT * TIMES}")
+
     stream.publish("q", b"acknowledged")
-    stage.until(lambda: [one.ack_sync() for one in consumer.fetch(1, timeout=4)], "that the newer message is taken")
+    stage.until(
+        lambda: [message.ack_sync() for message in consumer.fetch(1, timeout=4)], "that the newer message is taken"
+    )
     if (before := stream.stream_info("Q").state.messages) != COUNT:
         raise CouldNotSetUp(f"{before} messages were left before the leader changed, not {COUNT}")
     connection.request("$JS.API.STREAM.LEADER.STEPDOWN.Q", b"", timeout=10)
 
     def lost() -> str | None:
         left = stream.stream_info("Q").state.messages
-        lacks = f"{COUNT} messages were never acknowledged, and {left} of them are left in the work queue"
-        return lacks if left < COUNT else None
+        symptom = f"{COUNT} messages were never acknowledged, and {left} of them are left in the work queue"
+        return symptom if left < COUNT else None
 
     return stage.within(lost, 15.0)

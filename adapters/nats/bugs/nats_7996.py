@@ -39,6 +39,8 @@ def play(stage: Stage) -> str | None:
 
 def _in_force(stream: Any, subjects: list[str], replicas: int) -> bool:
     """Whether the stream has these subjects, and all its replicas are current."""
-    found = stream.stream_info("S")
-    others = found.cluster.replicas or []
-    return found.config.subjects == subjects and len(others) == replicas - 1 and all(one.current for one in others)
+    info = stream.stream_info("S")
+    others = info.cluster.replicas or []
+    return (
+        info.config.subjects == subjects and len(others) == replicas - 1 and all(replica.current for replica in others)
+    )

@@ -45,19 +45,28 @@ def play(stage: Stage) -> str | None:
     """A leader is cut off and writes on; another is elected, and killed; the third asks the first for its vote."""
     stage.write(stage.nodes[0], "x", 0)
     group = stream_group(stage)
-    old = leader_of(stage, group)
+    old_leader = leader_of(stage, group)
     term = led_term(stage, group)
-    first, second = stage.cluster.others(old)
-    this = f'group has "{group}"'
-    stage.monitor.add(f"{old}<->{first},{second} (MsgApp or MsgHeartbeat or MsgAppResp) {this} drop")
-    votes = stage.monitor.add(f"{old}<->{first},{second} (MsgVote or MsgVoteResp) {this} drop")
+    first, second = stage.cluster.others(old_leader)
+
+    in_group = f'group has "{group}"'
+    stage.monitor.add(f"{old_leader}<->{first},{second} (MsgApp or MsgHeartbeat or MsgAppResp) {in_group} drop")
+    drop_votes = stage.monitor.add(f"{old_leader}<->{first},{second} (MsgVote or MsgVoteResp) {in_group} drop")
     for number in range(1, 6):
         with contextlib.suppress(Definite, Indefinite):  # these reach nobody
-            stage.client(old, 0.4).write("x", number)
-    new = stage.until(lambda: stage.ask_wire(NEXT, group, term), f"another leader than {old}", 20.0)
-    heir = second if new == first else first
-    stage.until(lambda: stage.ask_wire(HAS_ENTRY, group, heir, new), f"{heir} having an entry of {new}", 5.0)
-    stage.cluster.kill(new)
-    stage.monitor.remove(votes)
-    answer = stage.until(lambda: stage.ask_wire(ANSWER, group, heir, old, term), f"{old} answering {heir}", 25.0)
+            stage.client(old_leader, 0.4).write("x", number)
+
+    new_leader = stage.until(lambda: stage.ask_wire(NEXT, group, term), f"another leader than {old_leader}", 20.0)
+    candidate = second if new_leader == first else first
+    stage.until(
+        lambda: stage.ask_wire(HAS_ENTRY, group, candidate, new_leader),
+        f"{candidate} having an entry of {new_leader}",
+        5.0,
+    )
+
+    stage.cluster.kill(new_leader)
+    stage.monitor.remove(drop_votes)
+    answer = stage.until(
+        lambda: stage.ask_wire(ANSWER, group, candidate, old_leader, term), f"{old_leader} answering {candidate}", 25.0
+    )
     return None if answer == "granted" else str(answer)

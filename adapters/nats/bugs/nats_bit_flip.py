@@ -26,11 +26,13 @@ def play(stage: Stage) -> str | None:
     stage.write(stage.nodes[0], "x", 1)
     for number in range(FILLING):
         stage.cluster.client(stage.nodes[0]).write(f"filling{number}", "x" * SIZE)
+
     group = stream_group(stage)
     node = stage.cluster.others(leader_of(stage, group))[0]
     with stage.cluster.fault("bit-flip", node=node, file="KV_raftmon/msgs/1.blk", byte="30") as effect:
         pass
     stage.cluster.wait_healthy()
+
     for _ in range(MOVES):  # JetStream chooses who leads next
         if (leader := leader_of(stage, group)) == node:
             stage.read(node, "x")

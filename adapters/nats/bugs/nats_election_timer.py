@@ -22,7 +22,9 @@ SCENARIO = Scenario(
         "https://docs.nats.io/running-a-nats-service/configuration/clustering/jetstream_clustering#the-quorum"
     ),
 )
-ROUNDS, BEHIND_S, LATE_S = 4, 2.0, 10.0
+ROUNDS = 4
+BEHIND_S = 2.0
+LATE_S = 10.0
 LEAST_S = 3.8  # what a request put off comes 4 s after it, or later
 HEARD = """SELECT max(time_ns) FROM messages
     WHERE grp = ?1 AND source = ?2 AND target = ?3 AND kind IN ('MsgApp', 'MsgHeartbeat') AND delivered = 1"""
@@ -32,22 +34,22 @@ ASKED = """SELECT max(time_ns) FROM messages
 
 
 def play(stage: Stage) -> str | None:
-    """Up to four times, for the timeouts are random: the follower that could win may be the first to stand."""
+    """Try up to four times: timeouts are random, so the follower that can win may be the first to campaign."""
     for number in range(1, ROUNDS + 1):
         stage.write(stage.nodes[0], "x", number, 60.0)
-        found = _leader_dies(stage, number)
-        if found is not None:
-            return found or None
+        symptom = _kill_leader(stage, number)
+        if symptom is not None:
+            return symptom or None
         stage.cluster.heal()
         stage.cluster.start(*stage.nodes)
         stage.cluster.wait_healthy()
     raise CouldNotSetUp(f"in {ROUNDS} attempts, no vote request came before the other follower stood by itself")
 
 
-def _leader_dies(stage: Stage, number: int) -> str | None:
-    """One follower misses a write, the leader is killed, and the other follower is waited for.
+def _kill_leader(stage: Stage, number: int) -> str | None:
+    """Let one follower miss a write, kill the leader, and wait for the other follower's election.
 
-    Return a sentence if a request put its election off, nothing if it did not, None if that is unknown.
+    Return a description if a vote request postponed that election, "" if it did not, and None if that is unknown.
     """
     group = stream_group(stage)
     leader = leader_of(stage, group)
@@ -56,12 +58,17 @@ def _leader_dies(stage: Stage, number: int) -> str | None:
     stage.client(leader).write("x", -number)
     stage.wait(BEHIND_S)  # so that the one behind is the first whose timeout ends
     stage.cluster.kill(leader)
-    heard = int(stage.ask_wire(HEARD, group, leader, other))
-    stood = stage.until(lambda: stage.ask_wire(STOOD, group, other, heard), f"{other} standing for election", 60.0)
-    asked = stage.ask_wire(ASKED, group, behind, other, heard, stood)
-    if asked is None:
+
+    heard_ns = int(stage.ask_wire(HEARD, group, leader, other))
+    campaign_ns = stage.until(
+        lambda: stage.ask_wire(STOOD, group, other, heard_ns), f"{other} standing for election", 60.0
+    )
+    request_ns = stage.ask_wire(ASKED, group, behind, other, heard_ns, campaign_ns)
+    if request_ns is None:
         return None
-    late_s, after_s = (int(stood) - heard) / 1e9, (int(stood) - int(asked)) / 1e9
+
+    late_s = (int(campaign_ns) - heard_ns) / 1e9
+    after_s = (int(campaign_ns) - int(request_ns)) / 1e9
     if after_s < LEAST_S:
         return ""
     if late_s < LATE_S:

@@ -34,20 +34,24 @@ def play(stage: Stage) -> str | None:
     leader = leader_of(stage, group)
     follower, other = stage.cluster.others(leader)
     term = led_term(stage, group, leader)
-    this = f'group has "{group}"'
-    lost = stage.monitor.add(f"{leader}->* MsgApp {this} drop")
+
+    in_group = f'group has "{group}"'
+    drop_appends = stage.monitor.add(f"{leader}->* MsgApp {in_group} drop")
     writer = write_unacknowledged(stage, leader)
-    last = stage.until(lambda: stage.ask_wire(LOST, group, leader), "the leader's last entry on the wire", 5.0)
-    stage.monitor.add(f"{follower}<->{other} MsgVote {this} drop")  # nobody but the old leader can win
-    stage.monitor.add(f"{leader}->* MsgApp {this} and index >= {last} drop")  # what follows the old entry is lost
-    silent = stage.monitor.add(f"{leader}->* MsgHeartbeat {this} drop")
+    index = stage.until(lambda: stage.ask_wire(LOST, group, leader), "the leader's last entry on the wire", 5.0)
+
+    stage.monitor.add(f"{follower}<->{other} MsgVote {in_group} drop")  # nobody but the old leader can win
+    stage.monitor.add(f"{leader}->* MsgApp {in_group} and index >= {index} drop")  # what follows the old entry is lost
+    drop_heartbeats = stage.monitor.add(f"{leader}->* MsgHeartbeat {in_group} drop")
     stage.until(lambda: led_term(stage, group, leader) > term, f"{leader} elected again", 40.0)
-    before = int(stage.ask_wire("SELECT max(id) FROM messages"))
-    stage.monitor.add(f"{leader}->{other} MsgApp {this} drop")  # an entry that every server has may be committed
-    stage.monitor.remove(silent)
-    stage.monitor.remove(lost)  # one follower now catches up with the old entry, and gets no further
-    found = stage.until_wire(lambda: stage.violation("commit_own_term"), 8.0)
+
+    last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
+    stage.monitor.add(f"{leader}->{other} MsgApp {in_group} drop")  # an entry that every server has may be committed
+    stage.monitor.remove(drop_heartbeats)
+    stage.monitor.remove(drop_appends)  # one follower now catches up with the old entry, and gets no further
+
+    violation = stage.until_wire(lambda: stage.violation("commit_own_term"), 8.0)
     writer.join()
-    if found is None and stage.ask_wire(ACKNOWLEDGED, group, leader, last, before) is None:
-        raise CouldNotSetUp(f"no follower acknowledged entry {last} to {leader}, which led again")
-    return found
+    if violation is None and stage.ask_wire(ACKNOWLEDGED, group, leader, index, last_message_id) is None:
+        raise CouldNotSetUp(f"no follower acknowledged entry {index} to {leader}, which led again")
+    return violation

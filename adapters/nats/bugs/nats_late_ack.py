@@ -38,30 +38,33 @@ def play(stage: Stage) -> str | None:
     leader = leader_of(stage, group)
     follower, other = stage.cluster.others(leader)
     term = led_term(stage, group, leader)
-    this = f'group has "{group}"'
-    stage.monitor.add(f"{follower}<->{other} {this} drop")
-    apart = stage.monitor.add(f"{leader}<->{other} {this} drop")
-    late = stage.monitor.add(f"{follower}->{leader} {this} hold")
+
+    in_group = f'group has "{group}"'
+    stage.monitor.add(f"{follower}<->{other} {in_group} drop")
+    partition = stage.monitor.add(f"{leader}<->{other} {in_group} drop")
+    hold_response = stage.monitor.add(f"{follower}->{leader} {in_group} hold")
     writer = write_unacknowledged(stage, leader)
-    last = int(stage.until(lambda: stage.ask_wire(LOST, group, leader), "the leader's last entry on the wire", 5.0))
-    stage.until(lambda: stage.ask_wire(HELD, group, follower, leader, last), "the answer that is held", 5.0)
+    index = int(stage.until(lambda: stage.ask_wire(LOST, group, leader), "the leader's last entry on the wire", 5.0))
+    stage.until(lambda: stage.ask_wire(HELD, group, follower, leader, index), "the answer that is held", 5.0)
+
     stage.until(lambda: stage.ask_wire(STANDS, group, other, term), f"{other} standing for election", 30.0)
-    stage.monitor.add(f"{leader}->* (MsgApp or MsgHeartbeat) {this} and term > {term} drop")
-    stage.monitor.remove(apart)  # its log is behind: it deposes the leader, and can only vote for it
+    stage.monitor.add(f"{leader}->* (MsgApp or MsgHeartbeat) {in_group} and term > {term} drop")
+    stage.monitor.remove(partition)  # its log is behind: it deposes the leader, and can only vote for it
     stage.until(lambda: led_term(stage, group, leader) > term, f"{leader} elected again", 60.0)
-    before = int(stage.ask_wire("SELECT max(id) FROM messages"))
-    if not any(one["rule"] == late for one in stage.monitor.held()):
+
+    last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
+    if not any(message["rule"] == hold_response for message in stage.monitor.held()):
         raise CouldNotSetUp(f"the connection on which {follower} answered was closed meanwhile")
-    stage.monitor.remove(late)  # which delivers the answer
+    stage.monitor.remove(hold_response)  # which delivers the answer
 
-    def commit() -> int | None:
-        found = stage.ask_wire(BEATS, group, leader, term, before)
-        return None if found is None else int(found)
+    def newest_commit() -> int | None:
+        commit_index = stage.ask_wire(BEATS, group, leader, term, last_message_id)
+        return None if commit_index is None else int(commit_index)
 
-    committed = stage.until_wire(lambda: (commit() or 0) >= last, 5.0)
+    committed = stage.until_wire(lambda: (newest_commit() or 0) >= index, 5.0)
     writer.join()
     if committed:
-        return f"{leader} committed entry {last} of term {term} in a later term, by an answer of then"
-    if commit() is None:
+        return f"{leader} committed entry {index} of term {term} in a later term, by an answer of then"
+    if newest_commit() is None:
         raise CouldNotSetUp(f"{leader} sent no heartbeat after the late answer")
     return None

@@ -32,16 +32,19 @@ def play(stage: Stage) -> str | None:
     group = stream_group(stage)
     leader = leader_of(stage, group)
     follower, behind = stage.cluster.others(leader)
-    this = f'group has "{group}"'
-    stage.monitor.add(f"{leader}->{behind} (MsgApp or MsgHeartbeat) {this} drop")
-    late = stage.monitor.add(f"{leader}->{follower} MsgHeartbeat {this} hold")
+
+    in_group = f'group has "{group}"'
+    stage.monitor.add(f"{leader}->{behind} (MsgApp or MsgHeartbeat) {in_group} drop")
+    hold_heartbeat = stage.monitor.add(f"{leader}->{follower} MsgHeartbeat {in_group} hold")
     stage.until(stage.monitor.held, "a heartbeat that is held", 5.0)
     stage.client(leader).write("x", 2)
-    stage.monitor.add(f"{leader}->{follower} MsgApp {this} drop")  # the leader would send the entry again
-    last = int(stage.ask_wire("SELECT max(id) FROM messages"))
-    stage.monitor.release(late)
-    if stage.until_wire(lambda: stage.ask_wire(ANSWER, group, follower, leader, last), 2.0) is None:
+
+    stage.monitor.add(f"{leader}->{follower} MsgApp {in_group} drop")  # the leader would send the entry again
+    last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
+    stage.monitor.release(hold_heartbeat)
+    if stage.until_wire(lambda: stage.ask_wire(ANSWER, group, follower, leader, last_message_id), 2.0) is None:
         raise CouldNotSetUp(f"{follower} did not answer the late heartbeat")
+
     stage.cluster.kill(leader)
     stage.write(behind, "y", 1, 60.0)  # who acknowledges this has applied its log: else a read may only be early
     stage.read(behind, "x")

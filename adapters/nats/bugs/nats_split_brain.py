@@ -34,21 +34,25 @@ def play(stage: Stage) -> str | None:
     stage.write(stage.nodes[0], "x", 0)
     group = stream_group(stage)
     leader = leader_of(stage, group)
-    forgets, stays, *late = stage.cluster.others(leader)
-    away = ",".join(late)
-    stage.monitor.add(f"{leader},{stays}<->{away} drop")
-    first = stage.monitor.add(f"{forgets}<->{away} drop")
+    victim, follower, *lagging = stage.cluster.others(leader)
+    minority = ",".join(lagging)
+
+    stage.monitor.add(f"{leader},{follower}<->{minority} drop")
+    first_cut = stage.monitor.add(f"{victim}<->{minority} drop")
     for number in range(1, WRITES + 1):
         stage.write(leader, "x", number)
-    with stage.cluster.fault("power-cut", node=forgets) as effect:  # it is started at the end of the block
-        stage.monitor.add(f"{leader},{stays}<->{forgets} drop")
-        stage.monitor.remove(first)
-    stage.write(late[0], "y", 1, 40.0)  # once these three have elected a leader
-    last = int(stage.ask_wire("SELECT max(id) FROM messages"))
+
+    with stage.cluster.fault("power-cut", node=victim) as effect:  # it is started at the end of the block
+        stage.monitor.add(f"{leader},{follower}<->{victim} drop")
+        stage.monitor.remove(first_cut)
+    stage.write(lagging[0], "y", 1, 40.0)  # once these three have elected a leader
+
+    last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
     stage.monitor.heal()
     stage.cluster.wait_healthy()
-    stage.until_wire(lambda: stage.ask_wire(FOLLOWS, group, leader, last), STANDS_STILL_S)
-    stage.write(late[0], "y", 2)  # who acknowledges this has applied its log
-    stage.read(late[0], "x")
+    stage.until_wire(lambda: stage.ask_wire(FOLLOWS, group, leader, last_message_id), STANDS_STILL_S)
+
+    stage.write(lagging[0], "y", 2)  # who acknowledges this has applied its log
+    stage.read(lagging[0], "x")
     anomaly = stage.anomaly()
     return f"{anomaly} ({effect.sentence})" if anomaly else None

@@ -43,9 +43,9 @@ def play(stage: Stage) -> str | None:
     """Up to four times: the second candidate may stand before the node is back, and then asks in a later term."""
     for number in range(1, ROUNDS + 1):
         stage.write(stage.nodes[0], "x", number, 60.0)
-        found = _vote_and_forget(stage)
-        if found is not None:
-            return found or None
+        symptom = _vote_and_forget(stage)
+        if symptom is not None:
+            return symptom or None
         stage.monitor.heal()
         stage.cluster.heal()
         stage.cluster.wait_healthy()
@@ -53,53 +53,63 @@ def play(stage: Stage) -> str | None:
 
 
 def _vote_and_forget(stage: Stage) -> str | None:
-    """The leader is unheard by one follower, votes for it, and loses its power; then the other follower stands.
+    """Make the leader vote for one follower, cut its power, and let the other follower campaign in the same term.
 
-    Return a sentence if it has that vote too, nothing if the vote was remembered, None if that is unknown.
+    Return a description if the node voted twice, "" if it remembered its vote, and None if that is unknown.
     """
     group = stream_group(stage)
     voter, second = _leader_and_meta_leader(stage, group)
     (first,) = {*stage.nodes} - {voter, second}
-    _write_back(stage, voter)
-    term, this = led_term(stage, group) + 1, f'group has "{group}"'
+    _sync_files(stage, voter)
+
+    term = led_term(stage, group) + 1
+    in_group = f'group has "{group}"'
     stage.cluster.cut(first, second)
-    stage.monitor.add(f"{voter}->{first} (MsgApp or MsgHeartbeat) {this} drop")
-    voted = stage.until(lambda: stage.ask_wire(GRANTED, group, voter, first, term), f"{voter} voting for {first}", 20.0)
+    stage.monitor.add(f"{voter}->{first} (MsgApp or MsgHeartbeat) {in_group} drop")
+    vote_term = stage.until(
+        lambda: stage.ask_wire(GRANTED, group, voter, first, term), f"{voter} voting for {first}", 20.0
+    )
     with stage.cluster.fault("power-cut", node=voter) as effect:
         stage.cluster.isolate(first)
-        stage.monitor.add(f"{voter}->{second} {this} drop")  # else it may stand itself
+        stage.monitor.add(f"{voter}->{second} {in_group} drop")  # else it may stand itself
 
-    def answered() -> tuple[int, bool] | None:
+    def find_second_vote() -> tuple[int, bool] | None:
         """The term of the second candidate's first request that was answered, and whether it has that vote."""
-        terms = ((stage.ask_wire(query, group, voter, second, voted), query == GRANTED) for query in (GRANTED, REFUSED))
+        terms = (
+            (stage.ask_wire(query, group, voter, second, vote_term), query == GRANTED) for query in (GRANTED, REFUSED)
+        )
         return min(((int(term), granted) for term, granted in terms if term is not None), default=None)
 
-    again = stage.until_wire(answered, 20.0)
-    if again is None or again[0] != voted:
+    second_vote = stage.until_wire(find_second_vote, 20.0)
+    if second_vote is None:
         return None
-    if again[1]:
-        return f"{voter} voted for {first} and for {second} in term {voted} ({effect.sentence})"
-    return None if stage.ask_wire(STOOD, group, voter, voted) else ""  # a candidate has voted for itself
+    second_term, was_granted = second_vote
+    if second_term != vote_term:
+        return None
+    if was_granted:
+        return f"{voter} voted for {first} and for {second} in term {vote_term} ({effect.sentence})"
+    return None if stage.ask_wire(STOOD, group, voter, vote_term) else ""  # a candidate has voted for itself
 
 
 def _leader_and_meta_leader(stage: Stage, group: str) -> tuple[str, str]:
-    """Who leads the stream, and who leads JetStream's own group: another node, so that one is left when the first dies.
+    """Return the leaders of the stream and of JetStream's own group, after making sure that they are different nodes.
 
     Raises CouldNotSetUp.
     """
 
-    def apart() -> tuple[str, str] | None:
-        leader, meta = leader_of(stage, group), str(stage.ask_wire(META))
+    def separate_leaders() -> tuple[str, str] | None:
+        leader = leader_of(stage, group)
+        meta = str(stage.ask_wire(META))
         if leader != meta:
             return leader, meta
         step_down(stage, leader)
         return None
 
-    found: tuple[str, str] = stage.until(apart, "two nodes that lead the stream and JetStream", 60.0)
-    return found
+    leaders: tuple[str, str] = stage.until(separate_leaders, "two nodes that lead the stream and JetStream", 60.0)
+    return leaders
 
 
-def _write_back(stage: Stage, node: str) -> None:
+def _sync_files(stage: Stage, node: str) -> None:
     """Sync what a node has written so far."""
     for file in stage.inner.disk(node).mount.rglob("*"):
         with contextlib.suppress(OSError):  # a folder, or a file that is gone by now

@@ -26,18 +26,22 @@ def play(stage: Stage) -> str | None:
     """Commit a write that only n1 knows, let another node lead with an older commit index, and elect n1 again."""
     stage.write("n1", "x", 1)
     stage.wait(1.0)  # all nodes know that this is committed
-    term, known = stage.term(), int(stage.ask_wire(COMMIT))
-    stage.monitor.add(f"*->* commit > {known} drop")
+    term = stage.term()
+    shared_commit = int(stage.ask_wire(COMMIT))
+
+    stage.monitor.add(f"*->* commit > {shared_commit} drop")
     stage.write("n1", "x", 2)
-    committed = int(stage.until(lambda: _newer(stage.ask_wire(COMMIT), known), "n1 telling of its commit"))
+    committed = int(stage.until(lambda: _newer(stage.ask_wire(COMMIT), shared_commit), "n1 telling of its commit"))
+
     stage.until(lambda: stage.term() > term, "another term")
     stage.until(lambda: stage.ask_wire(SUCCESSOR, term, committed), "n1 hearing of an older commit from its successor")
+
     stage.monitor.add("n2,n3->n1,n2,n3 MsgVote drop")  # now n1 is to lead again
-    again = int(stage.until(lambda: stage.ask_wire(AGAIN, term), "n1 leading again"))
-    if again >= committed:
+    later_commit = int(stage.until(lambda: stage.ask_wire(AGAIN, term), "n1 leading again"))
+    if later_commit >= committed:
         return None
-    return f"n1 told of commit {committed} in term {term}, and of commit {again} when it led again"
+    return f"n1 told of commit {committed} in term {term}, and of commit {later_commit} when it led again"
 
 
-def _newer(found: int | None, known: int) -> int | None:
-    return found if found is not None and found > known else None
+def _newer(commit: int | None, known: int) -> int | None:
+    return commit if commit is not None and commit > known else None

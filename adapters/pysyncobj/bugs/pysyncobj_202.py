@@ -26,12 +26,14 @@ def play(stage: Stage) -> str | None:
         stage.hand_over(node)
     stage.write("n1", "x", 1)
     stage.until(lambda: stage.client("n3").read("x") == 1, "that n3 has the write")
+
     stage.cluster.kill(*stage.nodes)
     for node in ("n1", "n2"):
         stage.start(node)
     stage.write("n1", "x", 2)
-    first = stage.leader()
-    stage.cluster.kill(first)
+
+    leader = stage.leader()
+    stage.cluster.kill(leader)
     stage.start("n3")
     stage.read("n3", "x")
     return stage.anomaly()

@@ -37,26 +37,30 @@ def play(stage: Stage) -> str | None:
     for size in GROWING:
         stage.write(leader, "grow", "x" * size)
     term = int(stage.ask_wire("SELECT max(term) FROM messages") or 0)
-    lost = stage.monitor.add(f"{leader}->* MsgApp drop")
+
+    drop_appends = stage.monitor.add(f"{leader}->* MsgApp drop")
     writers = [threading.Thread(target=_write, args=(stage, leader, number)) for number in range(2)]
     for writer in writers:
         writer.start()
     stage.until(lambda: int(stage.ask_wire(PLACES, term) or 0) >= 2, "the leader's large entries on the wire", 10.0)
-    last = int(stage.ask_wire(LAST, term) or 0)
-    stage.monitor.add(f"{leader}->* MsgApp index = {last} drop")
+    last_index = int(stage.ask_wire(LAST, term) or 0)
+
+    stage.monitor.add(f"{leader}->* MsgApp index = {last_index} drop")
     stage.monitor.add(f"{follower},{other}->* MsgVote drop")  # only the old leader can win
     stage.monitor.add(f"{follower}->{leader} forge MsgVote term {term + 10}")
-    again = "SELECT max(term) FROM messages WHERE kind IN ('MsgApp', 'MsgHeartbeat') AND term > ?1"
-    stage.until(lambda: stage.ask_wire(again, term + 9), f"{leader} elected again", 20.0)
-    before = int(stage.ask_wire("SELECT max(id) FROM messages"))
+    newer_term_query = "SELECT max(term) FROM messages WHERE kind IN ('MsgApp', 'MsgHeartbeat') AND term > ?1"
+    stage.until(lambda: stage.ask_wire(newer_term_query, term + 9), f"{leader} elected again", 20.0)
+
+    last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
     stage.monitor.add(f"{leader}->{other} MsgApp drop")  # an entry that every server has may be committed
-    stage.monitor.remove(lost)  # the two entries now reach one follower, in the new term
-    found = stage.until_wire(lambda: stage.violation("commit_own_term"), 6.0)
+    stage.monitor.remove(drop_appends)  # the two entries now reach one follower, in the new term
+
+    violation = stage.until_wire(lambda: stage.violation("commit_own_term"), 6.0)
     for writer in writers:
         writer.join()
-    if found is None and stage.ask_wire(ACKNOWLEDGED, leader, last, before) is None:
-        raise CouldNotSetUp(f"no follower acknowledged entry {last} to {leader}, which led again")
-    return found
+    if violation is None and stage.ask_wire(ACKNOWLEDGED, leader, last_index, last_message_id) is None:
+        raise CouldNotSetUp(f"no follower acknowledged entry {last_index} to {leader}, which led again")
+    return violation
 
 
 def _write(stage: Stage, node: str, number: int) -> None:

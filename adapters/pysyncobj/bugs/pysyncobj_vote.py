@@ -29,7 +29,7 @@ def play(stage: Stage) -> str | None:
         stage.cluster.restart(*stage.nodes)
         stage.cluster.wait_healthy()
         stage.write(stage.nodes[0], "x", number)
-        found = stage.until_wire(lambda: stage.violation("election_safety"), 1.0)
-        if found is not None:
-            return f"after {number} restarts of all nodes: {found}"
+        violation = stage.until_wire(lambda: stage.violation("election_safety"), 1.0)
+        if violation is not None:
+            return f"after {number} restarts of all nodes: {violation}"
     return None

@@ -28,24 +28,27 @@ def play(stage: Stage) -> str | None:
     """Write to an isolated master, wait until another is chosen, heal, and read at every node."""
     master = stage.leader()
     stage.write(master, "x", 0)
+
     stage.cluster.isolate(master)
     stage.read(master, "x")  # it serves its clients still
     client = stage.client(master, 1.0)
     for number in range(1, WRITES + 1):
         with contextlib.suppress(Definite, Indefinite):  # the control's writes are not acknowledged
             client.write("x", number)
+
     with log_statuses(stage.inner.statuses, stage.inner.log):  # who led when is evidence
         successor = stage.until(lambda: _other_leader(stage, master), "another master being chosen")
         stage.cluster.heal()
         stage.until(lambda: _follows(stage, master), f"{master} following {successor}", 60.0)
+
     for node in stage.nodes:
         stage.read(node, "x")
     return stage.anomaly()
 
 
 def _other_leader(stage: Stage, master: str) -> str | None:
-    found = stage.inner.leader()
-    return found if found != master else None
+    leader = stage.inner.leader()
+    return leader if leader != master else None
 
 
 def _follows(stage: Stage, node: str) -> bool:

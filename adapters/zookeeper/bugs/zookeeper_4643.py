@@ -34,14 +34,16 @@ def play(stage: Stage) -> str | None:
     stage.cluster.kill(stale)
     stage.write(leader, "x", 1)
     stage.cluster.kill(other, leader)
-    last = int(stage.ask_wire("SELECT max(id) FROM messages"))
+
+    last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
     stage.inner.disk(stale).behave(Behaviour(write_ms=700.0))
     stage.cluster.start(stale, leader)
-    acknowledged = stage.until_wire(lambda: stage.ask_wire(ACKNOWLEDGED, stale, last), 40.0)
+    acknowledged = stage.until_wire(lambda: stage.ask_wire(ACKNOWLEDGED, stale, last_message_id), 40.0)
     stage.cluster.kill(stale, leader)
     stage.inner.disk(stale).behave(Behaviour())
     if acknowledged is None:
         raise CouldNotSetUp(f"{stale} did not acknowledge {leader} as its new leader within 40 s")
+
     stage.cluster.start(stale, other)
     stage.leader(40.0)
     stage.read(other, "x")

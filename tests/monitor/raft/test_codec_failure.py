@@ -11,7 +11,7 @@ from tests.tools.fuzz_raft import _DATA, packets
 
 def _failing(monkeypatch, at):
     """hashicorp/raft's codec, whose ``at``-th request raises what no codec should."""
-    real, calls = hashicorp._append, []
+    real, calls = hashicorp._read_append, []
 
     def append(content):
         calls.append(1)
