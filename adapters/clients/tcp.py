@@ -13,7 +13,7 @@ import orjson
 from raftmon.adapters.base import Definite, Indefinite
 
 
-def connected(address: tuple[str, int], timeout_s: float) -> socket.socket:
+def open_connection(address: tuple[str, int], timeout_s: float) -> socket.socket:
     """Return a connection without Nagle's algorithm. Raises Definite, because nothing was sent."""
     try:
         connection = socket.create_connection(address, timeout_s)
@@ -23,7 +23,7 @@ def connected(address: tuple[str, int], timeout_s: float) -> socket.socket:
     return connection
 
 
-def received(connection: socket.socket, deadline: float) -> bytes:
+def receive_bytes(connection: socket.socket, deadline: float) -> bytes:
     """Return the next bytes, at most 64 KiB. Raises OSError after ``deadline`` (``time.monotonic()``) or at the end."""
     left_s = deadline - time.monotonic()
     if left_s <= 0:
@@ -65,7 +65,7 @@ class RequestClient(ABC):
         """Send one request, and return its response. Raises Definite or Indefinite. A failed ``read`` is Definite."""
         deadline = time.monotonic() + self._timeout_s
         if self._socket is None:
-            self._socket = connected(self._address, self._timeout_s)
+            self._socket = open_connection(self._address, self._timeout_s)
             self._buffer = b""
 
         self._last_id += 1
@@ -73,7 +73,7 @@ class RequestClient(ABC):
             self._socket.sendall(self._encode({"id": self._last_id, **request}))
             while True:
                 while (message := self._next()) is None:
-                    self._buffer += received(self._socket, deadline)
+                    self._buffer += receive_bytes(self._socket, deadline)
                 if message.get("id") == self._last_id:
                     return message
                 if reply := self._unasked(message):

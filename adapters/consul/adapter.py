@@ -32,7 +32,7 @@ OUTCOMES = (
 )
 
 
-def packed(value: Any) -> str:
+def encode_value(value: Any) -> str:
     """Encode a value for the JSON of a transaction."""
     return base64.b64encode(orjson.dumps(value)).decode()
 
@@ -99,7 +99,7 @@ class ConsulClient(HttpClient):
             )
             checks.append({"KV": {**condition, "Key": key}})
 
-        sets = [{"KV": {"Verb": "set", "Key": key, "Value": packed(value)}} for key, value in writes.items()]
+        sets = [{"KV": {"Verb": "set", "Key": key, "Value": encode_value(value)}} for key, value in writes.items()]
         self._put("txn", checks + sets)
 
     def acquire(self, name: str, ttl_s: float) -> str:
@@ -120,7 +120,7 @@ class ConsulClient(HttpClient):
 
     def write_held(self, key: str, value: Any, name: str, token: str) -> None:
         session_check = {"KV": {"Verb": "check-session", "Key": name, "Session": token}}
-        self._put("txn", [session_check, {"KV": {"Verb": "set", "Key": key, "Value": packed(value)}}])
+        self._put("txn", [session_check, {"KV": {"Verb": "set", "Key": key, "Value": encode_value(value)}}])
 
 
 _SETTINGS: Mapping[str, Any] = {

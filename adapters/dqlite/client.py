@@ -13,7 +13,7 @@ from typing import Any
 import orjson
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.adapters.clients.tcp import connected, received
+from raftmon.adapters.clients.tcp import open_connection, receive_bytes
 from raftmon.adapters.outcomes import Row, raise_outcome
 from raftmon.setup.errors import RaftmonError
 
@@ -80,7 +80,7 @@ class DqliteConnection:
     """A connection to one node, registered as a client. ``open`` opens the database."""
 
     def __init__(self, address: Address, deadline: float) -> None:
-        self._socket = connected(address, max(0.001, deadline - time.monotonic()))
+        self._socket = open_connection(address, max(0.001, deadline - time.monotonic()))
         self.address = address
         self.database: int | None = None
         self._buffer = b""
@@ -115,7 +115,7 @@ class DqliteConnection:
 
     def _receive_exactly(self, size: int, deadline: float) -> bytes:
         while len(self._buffer) < size:
-            self._buffer += received(self._socket, deadline)
+            self._buffer += receive_bytes(self._socket, deadline)
         taken = self._buffer[:size]
         self._buffer = self._buffer[size:]
         return taken

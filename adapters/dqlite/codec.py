@@ -24,7 +24,8 @@ from raftmon.monitor.raft.message import Entry, LoggedOperation, RaftMessage
 
 _VERSION = struct.pack("<Q", 1)
 _CONNECT = 11
-_HIGHEST_REQUEST, _MOST_WORDS = 31, 1 << 16  # in a connection's first request
+_HIGHEST_REQUEST = 31
+_MOST_WORDS = 1 << 16  # in a connection's first request
 _SHORTEST_HELLO = 32
 _LONGEST_ADDRESS = 512
 _ADDRESS = re.compile(rb"[\w.:\[\]%-]+:\d{1,5}")

@@ -46,7 +46,7 @@ _GATES = {
 """Boolean flags that became feature gates."""
 
 
-def renamed(flags: Sequence[str], version: tuple[int, ...]) -> tuple[str, ...]:
+def translate_flags(flags: Sequence[str], version: tuple[int, ...]) -> tuple[str, ...]:
     """Return the flags with their names in this version of etcd."""
     if version < _VERSION_WITHOUT_OLD_NAMES:
         return tuple(flags)
@@ -146,7 +146,9 @@ class EtcdAdapter:
     def raft_traits(self) -> RaftTraits:
         """See ``RaftTraits``. Older versions always keep 5,000 entries for slow followers, too many for a test."""
         binary = shutil.which(self._server or "etcd")
-        compacts_early = binary is not None and _has_flag(binary, *renamed([_SHORT_LOG], version_numbers(binary)))
+        compacts_early = binary is not None and _has_flag(
+            binary, *translate_flags([_SHORT_LOG], version_numbers(binary))
+        )
 
         # etcd refuses timers that do not fit each other, so both stay if the user has set one.
         flags = " ".join(self._flags)
@@ -202,7 +204,7 @@ class EtcdAdapter:
         has_old_names = any(
             flag.startswith("--experimental-") for flag in self._flags
         )  # else the version is not needed
-        flags = renamed(self._flags, version_numbers(binary)) if has_old_names else tuple(self._flags)
+        flags = translate_flags(self._flags, version_numbers(binary)) if has_old_names else tuple(self._flags)
         return tuple(flag for flag in flags if not self._known_flags or _has_flag(binary, flag))
 
     def flag(self, name: str) -> str | None:

@@ -159,7 +159,8 @@ class EtcdClient:
             self._login.renew(self._timeout_s)
         self._channel = open_channel(self._target, self._tls)
         self._metadata = [("token", self._login.token)] if self._login is not None and self._login.token else []
-        self._kv, self._lease = rpc_pb2_grpc.KVStub(self._channel), rpc_pb2_grpc.LeaseStub(self._channel)
+        self._kv = rpc_pb2_grpc.KVStub(self._channel)
+        self._lease = rpc_pb2_grpc.LeaseStub(self._channel)
 
     def _reconnect_if_broken(self) -> None:
         """Connect again if the last connection broke."""

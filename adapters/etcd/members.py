@@ -47,7 +47,7 @@ def reads_differ(found: Mapping[str, str | None]) -> str | None:
     return ", ".join(f"{node} says {value!r}" for node, value in found.items())
 
 
-def differing(stage: Stage) -> str | None:
+def compare_revisions(stage: Stage) -> str | None:
     """Wait until all members have the same applied index. Return their revisions as text if they differ, else None."""
     revisions = stage.until(lambda: _revisions(stage), "every member at one applied index", 30.0)
     if len(set(revisions.values())) == 1:

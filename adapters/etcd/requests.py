@@ -19,7 +19,7 @@ from raftmon.adapters.api_spec import ApiScript
 from raftmon.adapters.clients.script_text import escape_braces
 from raftmon.adapters.etcd.observer import ASK_S, EtcdObserver, member_api
 from raftmon.adapters.etcd.request_client import EtcdRequests
-from raftmon.adapters.etcd.semantics import MOST_EVENTS, ORDERS, TO_THE_END, changed, end_lease
+from raftmon.adapters.etcd.semantics import MOST_EVENTS, ORDERS, TO_THE_END, apply_request, end_lease
 from raftmon.search import ANY, Api, ApiObject, RequestKind
 from raftmon.setup.topology import Host
 
@@ -349,7 +349,7 @@ class EtcdDeclaration(Api):
             return response if refused else [ANY, None]
         if request in ("compact", "write_many"):
             return response
-        return changed(state, request, arguments, ANY if refused or not response else response[0])
+        return apply_request(state, request, arguments, ANY if refused or not response else response[0])
 
     @staticmethod
     def _expected_watch(state: Mapping[str, Any], response: Any) -> Any:

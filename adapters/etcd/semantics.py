@@ -25,7 +25,7 @@ _PUT_EVENT = 0
 _DELETE_EVENT = 1
 
 
-def changed(state: dict[str, Any], request: str, arguments: Mapping[str, Any], revision: Any) -> Any:
+def apply_request(state: dict[str, Any], request: str, arguments: Mapping[str, Any], revision: Any) -> Any:
     """Apply a put, delete, get or txn as a whole, or not at all, and return ``[<any>, result]`` or the refusal."""
     trial = {**state, "keys": dict(state["keys"]), "events": list(state["events"])}
     try:

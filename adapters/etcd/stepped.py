@@ -14,7 +14,10 @@ class SteppedEtcd(SteppedNetwork, EtcdNetwork):
     """See ``ControlledNetwork``. The monitor delivers messages, because a stopped node answers later."""
 
     stands = True
-    wins_s, election_s, even_s = 0.3, 3.0, 240.0  # on a disk, with their own timers
+    # These nodes are slower: they use a disk, and their own timers.
+    wins_s = 0.3
+    election_s = 3.0
+    even_s = 240.0
     answer_s = ask_again_s = 60.0
 
     def __init__(self, cluster: Cluster) -> None:

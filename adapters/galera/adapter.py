@@ -18,7 +18,7 @@ import pymysql
 
 from raftmon.adapters.base import Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
-from raftmon.adapters.galera.client import CLIENT_PORT, GaleraClient, connected, make_table, rows
+from raftmon.adapters.galera.client import CLIENT_PORT, GaleraClient, make_table, open_connection, rows
 from raftmon.adapters.hooks import CRASH
 from raftmon.adapters.options import Options
 from raftmon.adapters.polling import ask_until
@@ -163,7 +163,7 @@ class GaleraAdapter:
 
     def native(self, node: Host, timeout_s: float) -> Any:
         """See ``Native``. This is a connection of PyMySQL, with autocommit."""
-        return connected(node.address, timeout_s)
+        return open_connection(node.address, timeout_s)
 
     def use_folder(self, path: Path) -> None:
         """See ``Adapter``. Client hosts' reads do not wait, which is the default, unless ``sync_wait`` is given."""

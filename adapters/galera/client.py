@@ -34,7 +34,7 @@ _PUT = (
 _T = TypeVar("_T")
 
 
-def connected(address: str, timeout_s: float, sync_wait: int = 0) -> pymysql.Connection[Cursor]:
+def open_connection(address: str, timeout_s: float, sync_wait: int = 0) -> pymysql.Connection[Cursor]:
     """Return a new connection. Raises pymysql.Error or OSError."""
     return pymysql.connect(
         host=address,
@@ -51,14 +51,14 @@ def connected(address: str, timeout_s: float, sync_wait: int = 0) -> pymysql.Con
 
 def rows(address: str, timeout_s: float, query: str, values: Sequence[Any] | None = None) -> Sequence[Any]:
     """Return the rows of one query, on a separate connection. Raises pymysql.Error or OSError."""
-    with contextlib.closing(connected(address, timeout_s)) as connection, connection.cursor() as cursor:
+    with contextlib.closing(open_connection(address, timeout_s)) as connection, connection.cursor() as cursor:
         cursor.execute(query, values)
         return cursor.fetchall()
 
 
 def make_table(address: str, timeout_s: float) -> None:
     """Create the table of registers if it is missing. Raises pymysql.Error or OSError."""
-    with contextlib.closing(connected(address, timeout_s)) as connection, connection.cursor() as cursor:
+    with contextlib.closing(open_connection(address, timeout_s)) as connection, connection.cursor() as cursor:
         try:
             cursor.execute(f"SELECT n FROM {_TABLE} LIMIT 1")
         except pymysql.Error:
@@ -159,7 +159,7 @@ class GaleraClient:
         """Return ``work(cursor)``. Raises Definite if certainly nothing was changed, else Indefinite."""
         if self._connection is None:
             try:
-                self._connection = connected(self._address, self._timeout_s, self._sync_wait)
+                self._connection = open_connection(self._address, self._timeout_s, self._sync_wait)
             except (pymysql.Error, OSError) as error:
                 raise Definite(f"not connected, nothing was sent: {error}") from error
 

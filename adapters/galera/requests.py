@@ -10,7 +10,7 @@ import pymysql
 
 from raftmon.adapters.api_spec import ApiScript
 from raftmon.adapters.clients.sql_tables import SqlTables
-from raftmon.adapters.galera.client import connected
+from raftmon.adapters.galera.client import open_connection
 from raftmon.search import ANY, ApiObject, NotDone, RequestKind
 from raftmon.setup.topology import Host
 
@@ -47,7 +47,7 @@ class GaleraRequests:
     """Connection to one node, for one table."""
 
     def __init__(self, host: Host, table: str, sync_wait: int = _WAITS_FOR_ALL) -> None:
-        self._connection = connected(host.address, _ASK_S, sync_wait)
+        self._connection = open_connection(host.address, _ASK_S, sync_wait)
         self.table = f"{_DATABASE}.{table}"
 
     def close(self) -> None:
@@ -86,8 +86,8 @@ def _statement(request: str, arguments: Mapping[str, Any]) -> str:
     return statement
 
 
-def _line(request: str, a: Mapping[str, Any], _times: int) -> str:
-    return f"sql({_statement(request, a) % {name: repr(value) for name, value in a.items()}!r}, s)"
+def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str:
+    return f"sql({_statement(request, arguments) % {name: repr(value) for name, value in arguments.items()}!r}, s)"
 
 
 class GaleraDeclaration(SqlTables):

@@ -40,7 +40,7 @@ def number_of(content: dict[bytes, Any], name: bytes) -> int:
     return int(value)
 
 
-def own_byte(data: bytes | bytearray, place: int) -> int | None:
+def protocol_prefix_size(data: bytes | bytearray, place: int) -> int | None:
     """Return 1 if a protocol's byte precedes the type of a request, which a map follows, else 0. None if unclear."""
     return None if len(data) < place + 2 else int(data[place + 1] <= PRE_VOTE)
 
@@ -53,7 +53,7 @@ def _is_request(unit: bytes | bytearray) -> bool:
 def unit_at(data: bytes | bytearray, progress: UnitProgress) -> int | None:
     """See ``Codec.unit``. A unit is a request with its snapshot, or a response."""
     if _is_request(data):
-        prefix_size = own_byte(data, 0)
+        prefix_size = protocol_prefix_size(data, 0)
         if prefix_size is None:
             return None
         if data[prefix_size] > PRE_VOTE:
@@ -84,7 +84,7 @@ def instead_of(unit: bytes) -> bytes | None:
     failed call. A mere refusal would show a leader that its follower is alive, and in which term.
     """
     is_request = _is_request(unit)
-    if is_request and own_byte(unit, 0):
+    if is_request and protocol_prefix_size(unit, 0):
         return unit[:1] + (instead_of(unit[1:]) or b"")
     if not is_request:
         _, error_end = load(unit)
@@ -185,7 +185,7 @@ class HashicorpTap(FramedTap):
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
         if not isinstance(self.resume, MsgpackEnd):
-            prefix_size = own_byte(data, place) if self._first_request else 0
+            prefix_size = protocol_prefix_size(data, place) if self._first_request else 0
             if prefix_size is None:
                 return MORE
             if self.asks and data[place + prefix_size] > PRE_VOTE:
@@ -198,7 +198,7 @@ class HashicorpTap(FramedTap):
             self._read_response(raw, first, mark)
             return 0
 
-        prefix_size = (own_byte(raw, 0) or 0) if self._first_request else 0
+        prefix_size = (protocol_prefix_size(raw, 0) or 0) if self._first_request else 0
         if self._first_request:  # Consul and Nomad may share hosts
             self.channel.cluster = self.peer.channel.cluster = f"service {raw[0]}" if prefix_size else "raft"
         self._first_request = False
@@ -340,7 +340,7 @@ def _pack_scalar(value: int) -> bytes:
 
 def _write_fields(unit: bytes, values: Mapping[bytes, int]) -> bytes:
     """See ``UnitRewriter.write``. The other values of the map keep their bytes."""
-    start = 1 + (own_byte(unit, 0) or 0) if _is_request(unit) else load(unit)[1]
+    start = 1 + (protocol_prefix_size(unit, 0) or 0) if _is_request(unit) else load(unit)[1]
     if unit[start] not in _SMALL_MAP:
         raise Malformed("it is an error without fields")
 

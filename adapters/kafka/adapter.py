@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from raftmon.adapters.base import Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST
-from raftmon.adapters.kafka.client import REGISTERS, KafkaClient, imported
+from raftmon.adapters.kafka.client import REGISTERS, KafkaClient, import_library
 from raftmon.adapters.kafka.codec_layouts import METADATA, Reader
 from raftmon.adapters.kafka.server import CLUSTER, FIRST_METADATA, LIBRARIES
 from raftmon.adapters.options import Options, program
@@ -103,7 +103,7 @@ class KafkaNative:
     """Makes clients of ``confluent_kafka``. Settings are librdkafka's, with ``_`` for each dot."""
 
     def __init__(self, address: str, timeout_s: float, libraries: str) -> None:
-        self.module = imported("confluent_kafka", libraries)
+        self.module = import_library("confluent_kafka", libraries)
         self._libraries = libraries
         self._clients: list[Any] = []
         self._common = {"bootstrap.servers": address, "log_level": 0, "socket.timeout.ms": round(timeout_s * 1000)}
@@ -111,7 +111,7 @@ class KafkaNative:
     def admin(self, **settings: Any) -> Any:
         """Return an ``AdminClient``."""
         return self._keep_alive(
-            imported("confluent_kafka.admin", self._libraries).AdminClient(self._merge_settings(settings))
+            import_library("confluent_kafka.admin", self._libraries).AdminClient(self._merge_settings(settings))
         )
 
     def producer(self, **settings: Any) -> Any:
@@ -252,7 +252,8 @@ PEER_PORT = 9093
 FIRST_LOG = "k0"
 _ASK_AGAIN_S = 0.2
 _LONGEST_CALL_S = 2.0
-_CONTROLLER, _PARTITION = "controller", "partition"  # the latter stands for the first log
+_CONTROLLER = "controller"
+_PARTITION = "partition"  # selects the first log
 _ALL = "all"
 _AT_LEAST_ONCE = {"kafka": "kafka:duplicates=allowed"}
 """What a producer promises that is not idempotent: each record at least once."""

@@ -218,7 +218,9 @@ _REQUEST_HEADER_BYTES = 14
 _SAMPLE_HEADER = bytes((0, 0, 0, 99, 0, 0, 0, 0, 0, 0, 0, 0, 0, 9))
 """A valid header of a request, which completes one that is cut off."""
 _NAME = re.compile(rb"[ -~]*")
-_DIVERGES, _SNAPSHOT = 0, 2  # tags of a partition in a Fetch's answer
+# Tags of a partition in the response to a Fetch
+_DIVERGES = 0
+_SNAPSHOT = 2
 _REPLICA = 1  # tag of a Fetch
 _INT_BYTES = 4
 _IN_ORDER = "every request waits for its answer"

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.adapters.kafka.client import OPEN_MS, imported
+from raftmon.adapters.kafka.client import OPEN_MS, import_library
 
 _MAX_BATCH = 500
 _POLL_S = 0.05
@@ -24,7 +24,7 @@ class Librdkafka:
     """Producers and a consumer that find the leader through one node. ``options`` are those of ``KafkaAdapter``."""
 
     def __init__(self, address: str, timeout_s: float, options: Mapping[str, Any]) -> None:
-        self._kafka = imported("confluent_kafka", options["libraries"])
+        self._kafka = import_library("confluent_kafka", options["libraries"])
         self._address = address
         self._timeout_s = timeout_s
         self._options = options

@@ -20,7 +20,7 @@ def state_at(stage: Stage, node: str) -> LogState | None:
         return None
 
 
-def found_in_logs(stage: Stage, *names: str) -> str | None:
+def find_anomaly(stage: Stage, *names: str) -> str | None:
     """Return the checker's sentence about these anomalies, or None. Raises CouldNotSetUp if logs were not read."""
     result = next(candidate for candidate in stage.judge("log") if candidate.checker == "kafka")
     if set(result.details.get("anomalies", {})) & set(names):

@@ -119,7 +119,9 @@ class Broker:
 
             for topic, part in _partitions_of(self._ask(_FETCH, 12, body, FETCHED)):
                 records[topic] += [
-                    record for record in committed(part["records"], part["aborted"]) if record[0] >= unfinished[topic]
+                    record
+                    for record in read_committed(part["records"], part["aborted"])
+                    if record[0] >= unfinished[topic]
                 ]
                 offsets[topic] = max((batch.end for batch in batches(part["records"])), default=unfinished[topic])
                 if part["high"] < ends[topic]:
@@ -180,7 +182,7 @@ class Broker:
         return int(response["topics"][0]["parts"][0]["error"])
 
 
-def committed(data: bytes, aborted: Iterable[Mapping[str, int]]) -> Iterator[tuple[int, str]]:
+def read_committed(data: bytes, aborted: Iterable[Mapping[str, int]]) -> Iterator[tuple[int, str]]:
     """Yield (offset, value) of uncompressed batches, without control records and the ``aborted`` transactions."""
     aborted_starts = sorted((transaction["first"], transaction["producer"]) for transaction in aborted)
     aborting_producers: set[int] = set()

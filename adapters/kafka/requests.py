@@ -223,9 +223,9 @@ def _create_line(shape: Mapping[str, Any]) -> str:
     return f"create(s{', **' + repr(settings) if settings else ''})"
 
 
-def _line(request: str, a: Mapping[str, Any], _times: int) -> str | None:
+def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str | None:
     if request == RECREATE:
-        return f"ADMIN.delete_topics([s])[s].result(); time.sleep(1); {_create_line(a)}"
+        return f"ADMIN.delete_topics([s])[s].result(); time.sleep(1); {_create_line(arguments)}"
     return "send(s)" if request == "send" else None
 
 

@@ -236,7 +236,7 @@ async def _ignore_error(_error: Exception) -> None:
     """Ignore an error of the connection, because operations report it."""
 
 
-def native(url: str, timeout_s: float) -> Awaited:
+def native(url: str, timeout_s: float) -> BlockingProxy:
     """Return nats-py's client of one server, connected: ``nc.jetstream().add_stream(name="S", subjects=["a"])``.
 
     Raises what nats-py raises.
@@ -244,10 +244,10 @@ def native(url: str, timeout_s: float) -> Awaited:
     import nats  # takes longer than the rest
 
     connecting = nats.connect(servers=[url], connect_timeout=timeout_s, allow_reconnect=True, error_cb=_ignore_error)
-    return Awaited(_run(connecting, timeout_s + 1), timeout_s)
+    return BlockingProxy(_run(connecting, timeout_s + 1), timeout_s)
 
 
-class Awaited:
+class BlockingProxy:
     """An object of nats-py whose methods wait for their results: for ``timeout_s``, or their own ``timeout``."""
 
     def __init__(self, inner: Any, timeout_s: float) -> None:
@@ -276,4 +276,4 @@ class Awaited:
         has_coroutines = result_type.__module__.startswith("nats.") and any(
             inspect.iscoroutinefunction(getattr(result_type, name, None)) for name in dir(result_type)
         )
-        return Awaited(result, self._timeout_s) if has_coroutines else result
+        return BlockingProxy(result, self._timeout_s) if has_coroutines else result

@@ -147,26 +147,26 @@ def _settings(shape: Mapping[str, Any]) -> str:
     )
 
 
-def _line(request: str, a: Mapping[str, Any], _times: int) -> str | None:
-    subject = prefixed_key("{s}.", a.get("subject"))
+def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str | None:
+    subject = prefixed_key("{s}.", arguments.get("subject"))
     if request in ("publish", "publish_if"):
-        headers = {"Nats-Rollup": "sub"} if a.get("rollup") else {}
-        if "expect" in a:
-            headers[EXPECTED] = str(a["expect"])
+        headers = {"Nats-Rollup": "sub"} if arguments.get("rollup") else {}
+        if "expect" in arguments:
+            headers[EXPECTED] = str(arguments["expect"])
         more = f", headers={headers}" if headers else ""
-        return f"do(js.publish({subject}, bytes({a['size'] or 1}){more}))"
+        return f"do(js.publish({subject}, bytes({arguments['size'] or 1}){more}))"
     if request == "remove_key":
-        headers = {OPERATION: MARKERS[a["purge"]], **({"Nats-Rollup": "sub"} if a["purge"] else {})}
+        headers = {OPERATION: MARKERS[arguments["purge"]], **({"Nats-Rollup": "sub"} if arguments["purge"] else {})}
         return f'do(js.publish({subject}, b"", headers={headers}))'
     if request == "delete":
-        return f"do(js.delete_msg(s, {a['message']}))"
+        return f"do(js.delete_msg(s, {arguments['message']}))"
     if request == "purge":
-        only = "" if a["subject"] is None else f", subject={subject}"
-        return f"do(js.purge_stream(s{only}{', keep=' + str(a['keep']) if a['keep'] else ''}))"
+        only = "" if arguments["subject"] is None else f", subject={subject}"
+        return f"do(js.purge_stream(s{only}{', keep=' + str(arguments['keep']) if arguments['keep'] else ''}))"
     if request == "update":
-        return f"do(js.update_stream({_settings(a['shape'])}))"
+        return f"do(js.update_stream({_settings(arguments['shape'])}))"
     if request == "elect":
-        of = "CONSUMER.LEADER.STEPDOWN.{s}.c" if a.get("of") == "consumer" else "STREAM.LEADER.STEPDOWN.{s}"
+        of = "CONSUMER.LEADER.STEPDOWN.{s}.c" if arguments.get("of") == "consumer" else "STREAM.LEADER.STEPDOWN.{s}"
         return f'do(js._nc.request(f"$JS.API.{of}"))'
     return None
 

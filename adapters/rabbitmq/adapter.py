@@ -17,7 +17,7 @@ from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST
 from raftmon.adapters.options import Options, program
 from raftmon.adapters.polling import ask_until, http_json
-from raftmon.adapters.rabbitmq.client import PROBE, RabbitMqClient, connected, serves
+from raftmon.adapters.rabbitmq.client import PROBE, RabbitMqClient, open_connection, serves
 from raftmon.setup.topology import Host, Topology
 
 CLIENT_PORT = 5672
@@ -110,7 +110,7 @@ class RabbitMqAdapter:
 
     def native(self, node: Host, timeout_s: float) -> Any:
         """See ``Native``. This is a connection of py-amqp."""
-        return connected(f"{node.address}:{CLIENT_PORT}", timeout_s)
+        return open_connection(f"{node.address}:{CLIENT_PORT}", timeout_s)
 
     def log_files(self, data: Path) -> list[Path]:
         """See ``WriteAheadLog``. All quorum queues of a broker share one log (Ra's)."""

@@ -27,7 +27,7 @@ def _declare(channel: Any, queue: str) -> None:
     channel.queue_declare(queue, durable=True, auto_delete=False, arguments=arguments)
 
 
-def connected(address: str, timeout_s: float) -> Any:
+def open_connection(address: str, timeout_s: float) -> Any:
     """Return py-amqp's connection to a broker that confirms published messages. Raises the exceptions of py-amqp."""
     connection = amqp.Connection(
         address, connect_timeout=timeout_s, confirm_publish=True, heartbeat=0, login_method="PLAIN"
@@ -49,7 +49,7 @@ def serves(address: str, timeout_s: float) -> bool:
     """Whether a client can log in to a broker and declare a quorum queue."""
     connection = None
     try:
-        connection = connected(address, timeout_s)
+        connection = open_connection(address, timeout_s)
         _declare(connection.channel(), PROBE)
     except _FAILURES:
         return False
@@ -97,7 +97,7 @@ class RabbitMqClient:
         """Return a channel on which the queue is declared. Raises Definite, because nothing has been done yet."""
         try:
             if self._connection is None:
-                self._connection = connected(self._address, self._timeout_s)
+                self._connection = open_connection(self._address, self._timeout_s)
                 self._channel = self._connection.channel()
                 self._declared.clear()
             if queue not in self._declared:

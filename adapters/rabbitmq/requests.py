@@ -11,7 +11,7 @@ import amqp
 from raftmon.adapters.api_spec import ApiScript
 from raftmon.adapters.clients.http_client import HttpClient
 from raftmon.adapters.rabbitmq.adapter import GUEST, MANAGEMENT_PORT
-from raftmon.adapters.rabbitmq.client import connected, drop
+from raftmon.adapters.rabbitmq.client import drop, open_connection
 from raftmon.search import Api, ApiObject, RequestKind
 from raftmon.setup.topology import Host
 
@@ -22,7 +22,7 @@ class RabbitMqRequests:
     """A channel of one broker, for one queue. A message that is fetched is removed at once."""
 
     def __init__(self, host: Host, queue: str) -> None:
-        self._connection = connected(host.address, _ASK_S)
+        self._connection = open_connection(host.address, _ASK_S)
         self.queue = queue
         self.channel = self._connection.channel()
 
@@ -54,9 +54,9 @@ def _arguments(shape: Mapping[str, Any]) -> dict[str, Any]:
     return {"x-queue-type": "quorum", **({} if max_length is None else {"x-max-length": max_length})}
 
 
-def _line(request: str, a: Mapping[str, Any], _times: int) -> str | None:
+def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str | None:
     return {
-        "publish": f"publish(s, {a.get('size')})",
+        "publish": f"publish(s, {arguments.get('size')})",
         "get": "to.basic_get(s, no_ack=True)",
         "purge": "to.queue_purge(s)",
     }.get(request)

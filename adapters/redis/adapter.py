@@ -60,7 +60,7 @@ class RedisServers:
             *more,
             *self._flags,
         ]
-        return written_once(data / "server.conf", lines)
+        return write_config_once(data / "server.conf", lines)
 
     def native(self, node: Host, timeout_s: float) -> Any:
         """See ``Native``. This is redis-py's client of the node's server, whatever its role."""
@@ -117,7 +117,7 @@ class RedisAdapter(RedisServers):
             # 10 s
             *(f"sentinel known-replica {GROUP} {other.address} {CLIENT_PORT}" for other in topology.nodes[1:]),
         ]
-        sentinel_command = (binary, written_once(data / "sentinel.conf", sentinel_settings), "--sentinel")
+        sentinel_command = (binary, write_config_once(data / "sentinel.conf", sentinel_settings), "--sentinel")
         programs = {"sentinel": sentinel_command} if self._sentinel else {}
         return NodeCommand((binary, server_config), data, beside=programs)
 
@@ -209,7 +209,7 @@ def _query_sentinel(node: Host, timeout_s: float) -> dict[str, str]:
     return pairs(ask_once(node.address, SENTINEL_PORT, timeout_s, "SENTINEL", "MASTER", GROUP))
 
 
-def written_once(path: Path, lines: Sequence[str]) -> str:
+def write_config_once(path: Path, lines: Sequence[str]) -> str:
     """Write a configuration file, and return its path. An existing one is kept: Redis itself updates it."""
     if not path.exists():
         with path.open("w") as file:

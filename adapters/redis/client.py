@@ -59,7 +59,7 @@ _REDIRECTIONS = 5
 
 def ask_once(address: str, port: int, timeout_s: float, *words: str | int) -> Any:
     """Send one command on a separate connection, and return the response. Raises RedisError or OSError."""
-    connection = connected(address, port, timeout_s)
+    connection = open_connection(address, port, timeout_s)
     try:
         connection.send_command(*words)
         return connection.read_response()
@@ -73,7 +73,7 @@ def pairs(answer: Sequence[bytes]) -> dict[str, str]:
     return dict(zip(texts[::2], texts[1::2], strict=True))
 
 
-def connected(address: str, port: int, timeout_s: float) -> Connection:
+def open_connection(address: str, port: int, timeout_s: float) -> Connection:
     """Return a new connection. Raises RedisError or OSError."""
     connection = Connection(
         host=address, port=port, socket_timeout=timeout_s, socket_connect_timeout=timeout_s, protocol=2
@@ -85,7 +85,7 @@ def connected(address: str, port: int, timeout_s: float) -> Connection:
 def _connect_to_master(address: str, port: int, timeout_s: float) -> Connection:
     """Return a new connection. Raises Definite, because nothing has been sent yet."""
     try:
-        return connected(address, port, timeout_s)
+        return open_connection(address, port, timeout_s)
     except (RedisError, OSError) as error:
         raise Definite(f"no master was reached, and nothing was sent: {error}") from error
 

@@ -17,7 +17,7 @@ from raftmon.adapters.base import Adapter, Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.options import Options, program
 from raftmon.adapters.polling import ask_until, why_not_yet
-from raftmon.adapters.redis.adapter import ASK_AGAIN_S, FAILURES, RedisAdapter, RedisServers, role_of, written_once
+from raftmon.adapters.redis.adapter import ASK_AGAIN_S, FAILURES, RedisAdapter, RedisServers, role_of, write_config_once
 from raftmon.adapters.redis.client import CLIENT_PORT, ClusterClient, ask_once
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Host, Topology, node_at
@@ -125,7 +125,7 @@ class RedisClusterAdapter(RedisServers):
             commands.append((binary, self._write_server_config(node, server_folder, port, *settings)))
             for myself in [server for server in servers if (server.address, server.port) == (node.address, port)]:
                 state = f"vars currentEpoch {max(server.epoch for server in servers)} lastVoteEpoch 0"
-                written_once(server_folder / "nodes.conf", [*(server.line(myself) for server in servers), state])
+                write_config_once(server_folder / "nodes.conf", [*(server.line(myself) for server in servers), state])
         return NodeCommand(commands[0], data, beside=dict(zip(["second"], commands[1:], strict=False)))
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:

@@ -15,7 +15,7 @@ from redis.exceptions import BusyLoadingError, ResponseError
 from raftmon.adapters.api_spec import ApiScript
 from raftmon.adapters.clients.script_text import prefixed_key
 from raftmon.adapters.outcomes import judge
-from raftmon.adapters.redis.client import CLIENT_PORT, REFUSALS, connected
+from raftmon.adapters.redis.client import CLIENT_PORT, REFUSALS, open_connection
 from raftmon.search import ANY, Api, ApiObject, Call, NotDone, RequestKind
 from raftmon.setup.topology import Host
 
@@ -122,7 +122,7 @@ class RedisRequests:
 
     def __init__(self, host: Host, name: str) -> None:
         self._name = name
-        self._connection = connected(host.address, CLIENT_PORT, _ASK_S)
+        self._connection = open_connection(host.address, CLIENT_PORT, _ASK_S)
         self.socket = self._connection._sock
 
     def close(self) -> None:

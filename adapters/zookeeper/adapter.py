@@ -14,7 +14,7 @@ from raftmon.adapters.base import Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.options import Options, program
 from raftmon.adapters.polling import ask_until
-from raftmon.adapters.zookeeper.client import ZooKeeperClient, new_session, started_session
+from raftmon.adapters.zookeeper.client import ZooKeeperClient, new_session, start_session
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host, Topology
 
@@ -96,7 +96,7 @@ class ZooKeeperAdapter:
 
     def native(self, node: Host, timeout_s: float) -> Any:
         """See ``Native``. This is kazoo's client, with a session at this node."""
-        return started_session(f"{node.address}:{CLIENT_PORT}", timeout_s)
+        return start_session(f"{node.address}:{CLIENT_PORT}", timeout_s)
 
     def members(self, through: Host, timeout_s: float) -> dict[str, str]:
         """See ``Members``. The identity is the server's line in the node's configuration (``conf``)."""

@@ -34,7 +34,7 @@ class ZooKeeperSession(KazooClient):  # type: ignore[misc]
         super().close()
 
 
-def started_session(address: str, timeout_s: float) -> ZooKeeperSession:
+def start_session(address: str, timeout_s: float) -> ZooKeeperSession:
     """Return kazoo's client of one server, connected. Raises the exceptions of kazoo."""
     session = ZooKeeperSession(hosts=address, timeout=_SESSION_S)
     try:

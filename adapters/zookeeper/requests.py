@@ -13,7 +13,7 @@ from kazoo.protocol.states import ZnodeStat
 from raftmon.adapters.api_spec import ApiScript
 from raftmon.adapters.clients.script_text import prefixed_key
 from raftmon.adapters.zookeeper.adapter import CLIENT_PORT
-from raftmon.adapters.zookeeper.client import close_in_background, started_session
+from raftmon.adapters.zookeeper.client import close_in_background, start_session
 from raftmon.search import Api, ApiObject, NotDone, RequestKind
 from raftmon.setup.topology import Host
 
@@ -45,7 +45,7 @@ class ZooKeeperRequests:
     """A session with one server. ``ask`` returns ``["no", exception]`` if ZooKeeper refuses."""
 
     def __init__(self, host: Host, name: str) -> None:
-        self.session = started_session(f"{host.address}:{CLIENT_PORT}", _CONNECT_S)
+        self.session = start_session(f"{host.address}:{CLIENT_PORT}", _CONNECT_S)
         self._name = name
         self._id = self.session.client_id
 
@@ -99,21 +99,21 @@ class ZooKeeperRequests:
         return znodes
 
 
-def _line(request: str, a: Mapping[str, Any], times: int) -> str | None:
+def _line(request: str, arguments: Mapping[str, Any], times: int) -> str | None:
     def words(node: str, *more: Any) -> str:
         return ", ".join([prefixed_key("/{s}/", node), *map(repr, more)])
 
-    if request == "end_session" or a.get("ephemeral"):
+    if request == "end_session" or arguments.get("ephemeral"):
         return None
-    value = a["value"].encode()
-    version = a.get("version", -1) if times == 1 else -1
+    value = arguments["value"].encode()
+    version = arguments.get("version", -1) if times == 1 else -1
     return {
-        "create": f"ask('create', {words(a['node'], value)})",
-        "delete": f"ask('delete', {words(a['node'], version)})",
-        "get": f"ask('get', {words(a['node'])})",
-        "set": f"ask('set', {words(a['node'], value, version)})",
-        "both": f"t = zk.transaction(); t.set_data({words(a['node'], value, version)}); "
-        f"t.set_data({words(a.get('other', ''), value)}); t.commit()",
+        "create": f"ask('create', {words(arguments['node'], value)})",
+        "delete": f"ask('delete', {words(arguments['node'], version)})",
+        "get": f"ask('get', {words(arguments['node'])})",
+        "set": f"ask('set', {words(arguments['node'], value, version)})",
+        "both": f"t = zk.transaction(); t.set_data({words(arguments['node'], value, version)}); "
+        f"t.set_data({words(arguments.get('other', ''), value)}); t.commit()",
     }[request]
 
 

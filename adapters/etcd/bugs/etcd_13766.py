@@ -2,7 +2,7 @@
 
 import time
 
-from raftmon.adapters.etcd.members import differing, writers
+from raftmon.adapters.etcd.members import compare_revisions, writers
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
@@ -37,7 +37,7 @@ def play(stage: Stage) -> str | None:
                 _kill_as_it_catches_up(stage, victim)
             writing.clear()
             stage.cluster.wait_healthy(60.0)
-            difference = differing(stage)
+            difference = compare_revisions(stage)
             if difference is not None:
                 return f"after {number * KILLS} kills of {victim}, with nothing in flight: {difference}"
     return None

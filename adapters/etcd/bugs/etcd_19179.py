@@ -34,5 +34,5 @@ _LATER = {"request": "watch", "arguments": {"revision": "oldest"}}
 PROGRAM = {**_WATCHED, "finding": "a response is wrong", "steps": [*_WATCHED["steps"], _LATER]}
 CONTROL = without(PROGRAM, _ROLL)
 _ASKED = {**PROGRAM, "steps": [*_WATCHED["steps"], {**_LATER, "request": "progress"}]}
-VARIANTS = tuple((one, without(one, _ROLL)) for one in (_WATCHED, _ASKED))
+VARIANTS = tuple((program, without(program, _ROLL)) for program in (_WATCHED, _ASKED))
 """A watch that a restart interrupts misses the delete, too, and so does one that is asked for its progress."""

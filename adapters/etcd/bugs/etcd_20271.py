@@ -27,7 +27,8 @@ SCENARIO = Scenario(
     promise="Every operation that completed is durable, and every read sees it.",
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#durability",
 )
-FILLED, MISSED = 300, 600  # writes of 10 kB before, and small ones that n3 does not get
+FILLED = 300  # writes of 10 kB at the beginning
+MISSED = 600  # small writes that n3 does not get
 TAKEN_S = 3.0
 
 

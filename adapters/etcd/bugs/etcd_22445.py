@@ -29,5 +29,5 @@ _LATER = {"request": "watch", "arguments": {"revision": "oldest"}}
 PROGRAM = {"finding": "a response is wrong", "steps": [*_WATCHED["steps"], _LATER]}
 CONTROL = without(PROGRAM, _COMPACT)
 _ASKED = {**PROGRAM, "steps": [*_WATCHED["steps"], {**_LATER, "request": "progress"}]}
-VARIANTS = tuple((one, without(one, _COMPACT)) for one in (_WATCHED, _ASKED))
+VARIANTS = tuple((program, without(program, _COMPACT)) for program in (_WATCHED, _ASKED))
 """The watches that the search opens at the end miss it, too, and so does one that is asked for its progress."""

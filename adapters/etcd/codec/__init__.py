@@ -56,7 +56,7 @@ def message_chunks(data: bytes) -> Iterator[tuple[int, int, int]]:
             yield match.start(), start, end
 
 
-def looks_like(data: bytes, start: int, end: int) -> str | None:
+def identify_stream(data: bytes, start: int, end: int) -> str | None:
     """Return the stream to which a chunk's payload belongs. None if its first frame is incomplete or invalid."""
     if not any(data[start:end]):  # link heartbeats of msgapp, unless there are enough zeros for a size
         return "msgapp" if end - start < 8 else None
@@ -198,7 +198,7 @@ class EtcdConversation:
         """See ``Conversation.join``. A stream can be joined at a complete chunk that begins with a valid frame."""
         known = body if isinstance(body, MsgAppStream | MessageStream) else self._joined
         for header, start, end in message_chunks(data):
-            kind = looks_like(data, start, end)
+            kind = identify_stream(data, start, end)
             if kind is None or (isinstance(known, MsgAppStream | MessageStream) and known.kind != kind):
                 continue
             return header, self.stream(kind, flow, known)
@@ -227,7 +227,7 @@ class _UnidentifiedStream(IgnoredBody):
         self._inner: Frames | None = None
 
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
-        if self._inner is None and (kind := looks_like(data, start, end)) is not None:
+        if self._inner is None and (kind := identify_stream(data, start, end)) is not None:
             self._inner = self._conversation.stream(kind, self._flow)
         if self._inner is not None:
             self._inner.feed(data, start, end, mark)

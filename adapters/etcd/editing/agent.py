@@ -38,7 +38,7 @@ _RESPONSE_BYTES = 65536
 _ACCEPTED = b"HTTP/1.1 204"
 _PROPOSAL = bytes([8, KINDS.index("MsgProp")])  # the beginning of a raftpb.Message of this type
 _MOST_PROPOSALS = 100  # waiting for a leader; with more, the oldest is given up
-__all__ = ["ETCD_PEER_PORT", "EtcdPeers", "PostAgent", "encode_message", "forged_message", "recorded_again"]
+__all__ = ["ETCD_PEER_PORT", "EtcdPeers", "PostAgent", "copy_message", "encode_message", "forged_message"]
 
 
 Make = Callable[[Mapping[str, int]], bytes | None]
@@ -216,7 +216,7 @@ def forged_message(link: Link, action: Forge) -> Make:
     )
 
 
-def recorded_again(message: RaftMessage, target: str) -> Make:
+def copy_message(message: RaftMessage, target: str) -> Make:
     """Return the function that creates a copy of a recorded message, addressed to ``target``."""
     return _message_factory(
         message.source or "",

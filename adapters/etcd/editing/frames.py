@@ -15,7 +15,12 @@ MAX_FRAME = 64 << 20
 
 _CHUNK = re.compile(rb"([0-9a-f]{1,4})\r\n").match
 _U64 = struct.Struct(">Q")
-_TYPE, _TERM, _INDEX, _ENTRIES = 1, 4, 6, 7  # fields of raftpb.Message
+
+# Fields of raftpb.Message
+_TYPE = 1
+_TERM = 4
+_INDEX = 6
+_ENTRIES = 7
 
 
 def find_frame_end(carrier: str, data: bytes | bytearray, start: int) -> int:

@@ -16,7 +16,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from raftmon.adapters.etcd.editing.agent import ETCD_PEER_PORT, PostAgent, forged_message, recorded_again
+from raftmon.adapters.etcd.editing.agent import ETCD_PEER_PORT, PostAgent, copy_message, forged_message
 from raftmon.adapters.etcd.editing.frames import split_chunk
 from raftmon.adapters.etcd.editing.redelivery import Redelivery
 from raftmon.adapters.etcd.editing.rewriting import MessageRewriter
@@ -157,7 +157,7 @@ class EditedRules(MessageRules):
             raise InputError("a MsgSnap is followed by its database, which is not delivered again")
         if message.kind not in KINDS:
             raise InputError(f"a {message.kind} cannot be delivered: raftpb has no such message")
-        self._agent.post(target, recorded_again(message, target))
+        self._agent.post(target, copy_message(message, target))
 
     def _forge(self, link: Link, action: Forge) -> None:
         on_failure = None if self._acting is None else self._acting.could_not_act

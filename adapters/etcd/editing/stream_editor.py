@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from raftmon.adapters.etcd.codec import looks_like, message_chunks
+from raftmon.adapters.etcd.codec import identify_stream, message_chunks
 from raftmon.adapters.etcd.editing.scanner import ENTRY_HEAD, LONGEST_PATCH, MessageScanner, Patch
 from raftmon.monitor.message_rules.comments import HELD
 from raftmon.monitor.packets.tcp_table import Flow
@@ -36,7 +36,7 @@ _APPEND_START = re.compile(rb"\x01\x00{5}.{3}\x00{4}.{4}", re.DOTALL).match
 
 
 @dataclass(slots=True)
-class Edited:
+class SegmentVerdict:
     """What happens to a segment.
 
     ``payload`` is its new payload, or None if unchanged. ``keep`` is false if the segment is held or dropped.
@@ -83,7 +83,7 @@ class _Patches:
 
 def find_frames(data: bytes) -> list[tuple[int, str]]:
     """Return the chunks in a segment that begin with a frame, in order, as (offset of the chunk's header, carrier)."""
-    carriers = {header: looks_like(data, start, end) for header, start, end in message_chunks(data)}
+    carriers = {header: identify_stream(data, start, end) for header, start, end in message_chunks(data)}
 
     # A large frame does not end in this segment, so its first bytes have to identify it.
     for header in _CHUNK_HEADER.finditer(data):
@@ -212,7 +212,7 @@ class StreamEditor:
         """Set the sequence number of the stream's first byte."""
         self._next_seq = seq & _SEQ_MASK
 
-    def segment(self, seq: int, payload: bytes, now_ns: int, token: object) -> Edited:
+    def segment(self, seq: int, payload: bytes, now_ns: int, token: object) -> SegmentVerdict:
         """Process one segment with payload. ``token`` identifies its packet if it is held."""
         if self._next_seq is None:
             self._next_seq = seq
@@ -233,7 +233,7 @@ class StreamEditor:
         self.advance(len(fresh))
         return self._hold_if_undecided(offset, payload, now_ns, token) or self._pass_with_held(offset, payload)
 
-    def _hold_if_undecided(self, offset: int, payload: bytes, now_ns: int, token: object) -> Edited | None:
+    def _hold_if_undecided(self, offset: int, payload: bytes, now_ns: int, token: object) -> SegmentVerdict | None:
         """Hold the segment if it, or an earlier held one, ends inside a header."""
         scanner = self.scanner
         undecided = scanner.undecided if scanner is not None else None
@@ -241,7 +241,7 @@ class StreamEditor:
             return None
 
         # Decided segments continue. Otherwise a long row of small messages would use up the sender's window.
-        edited = Edited(keep=False, comment=HELD)
+        edited = SegmentVerdict(keep=False, comment=HELD)
         while self._held and self._held[0][0] + len(self._held[0][1]) <= undecided:
             held_offset, held, held_token = self._held.pop(0)
             edited.released.append((held_token, self.patches.apply(held_offset, held)))
@@ -254,24 +254,24 @@ class StreamEditor:
         self._held.append((offset, payload, token))
         return edited
 
-    def _pass_with_held(self, offset: int, payload: bytes) -> Edited:
-        edited = Edited(payload=self.patches.apply(offset, payload))
+    def _pass_with_held(self, offset: int, payload: bytes) -> SegmentVerdict:
+        edited = SegmentVerdict(payload=self.patches.apply(offset, payload))
         for held_offset, held, token in self._held:
             edited.released.append((token, self.patches.apply(held_offset, held)))
         self._held.clear()
         return edited
 
-    def _handle_retransmission(self, offset: int, payload: bytes, now_ns: int) -> Edited:
+    def _handle_retransmission(self, offset: int, payload: bytes, now_ns: int) -> SegmentVerdict:
         """Repeat the edits of a retransmission. For a held segment, it acts as the timeout."""
         overlaps_held = any(
             start < offset + len(payload) and offset < start + len(data) for start, data, _ in self._held
         )
         if overlaps_held:
             if now_ns - self._held_ns < HOLD_NS:
-                return Edited(keep=False, comment=HELD)
+                return SegmentVerdict(keep=False, comment=HELD)
             self._give_up()
             return self._pass_with_held(offset, payload)
-        return Edited(payload=self.patches.apply(offset, payload))
+        return SegmentVerdict(payload=self.patches.apply(offset, payload))
 
     def _give_up(self) -> None:
         """Release the held segments with their incomplete message. The stream is joined again after it."""
@@ -279,13 +279,13 @@ class StreamEditor:
         self.tap.lose()
         self.scanner = None
 
-    def _handle_gap(self, seq: int, payload: bytes, now_ns: int, token: object) -> Edited:
+    def _handle_gap(self, seq: int, payload: bytes, now_ns: int, token: object) -> SegmentVerdict:
         """Drop a segment after a gap: it comes again. After ``_RESYNC_NS``, join the stream here instead."""
         if not self._gap_since_ns:
             self._gap_since_ns = now_ns
         cutting = self.scanner is not None and self.scanner.cutting
         if now_ns - self._gap_since_ns < _RESYNC_NS or cutting:
-            return Edited(keep=False, comment="out of order: comes again in order")
+            return SegmentVerdict(keep=False, comment="out of order: comes again in order")
 
         assert self._next_seq is not None
         self._next_offset += (seq - self._next_seq) & _SEQ_MASK

@@ -1,6 +1,6 @@
 """KIP-966: the last replica in sync loses its disk's newest writes, leads again, and has the others cut their logs."""
 
-from raftmon.adapters.kafka.logs import LOST, found_in_logs, state_at
+from raftmon.adapters.kafka.logs import LOST, find_anomaly, state_at
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
@@ -45,5 +45,5 @@ def play(stage: Stage) -> str | None:
             pass
         stage.monitor.remove(cut)
         stage.cluster.wait_healthy(stage.scenario.start_timeout_s)
-    anomaly = found_in_logs(stage, *LOST)
+    anomaly = find_anomaly(stage, *LOST)
     return f"{anomaly} ({effect.sentence})" if anomaly else None

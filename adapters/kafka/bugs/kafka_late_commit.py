@@ -6,7 +6,7 @@ The brokers are defended against it where the client asks for it: Kafka's own Ja
 from pathlib import Path
 
 from raftmon.adapters.kafka import late_ends as kafka_late_ends
-from raftmon.adapters.kafka.logs import found_in_logs
+from raftmon.adapters.kafka.logs import find_anomaly
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
@@ -38,7 +38,7 @@ def play(stage: Stage) -> str | None:
 
     with stage.clients.working("log", clients=10, transactions=4, aborts=0.5):
         stage.until_wire(lambda: count_late_commits() >= LATE, LATE_S)
-    anomaly = found_in_logs(stage, "aborted-read")
+    anomaly = find_anomaly(stage, "aborted-read")
     if anomaly is None and count_late_commits() < LATE:
         raise CouldNotSetUp(f"only {count_late_commits()} commits were late, of {LATE} that are needed")
     return f"{anomaly} ({count_late_commits()} commits were late)" if anomaly else None

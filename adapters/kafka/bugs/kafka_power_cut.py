@@ -1,6 +1,6 @@
 """Kafka leaves it to the operating system when records go to the disk: a power cut of all nodes takes them."""
 
-from raftmon.adapters.kafka.logs import LOST, found_in_logs
+from raftmon.adapters.kafka.logs import LOST, find_anomaly
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
@@ -30,5 +30,5 @@ def play(stage: Stage) -> str | None:
         with stage.cluster.fault("power-cut", node="all") as effect:
             pass
         stage.cluster.wait_healthy(stage.scenario.start_timeout_s)
-    anomaly = found_in_logs(stage, *LOST)
+    anomaly = find_anomaly(stage, *LOST)
     return f"{anomaly} ({effect.sentence})" if anomaly else None

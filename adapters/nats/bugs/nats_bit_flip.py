@@ -17,7 +17,8 @@ SCENARIO = Scenario(
     sources=("https://jepsen.io/analyses/nats-2.12.1",),
     promise="Streams stay consistent even when something fails. Nothing is said of a disk that changes data.",
 )
-FILLING, SIZE = 12, 400_000  # more than a block of 4 MB
+FILLING = 12
+SIZE = 400_000  # together more than a block of 4 MB
 MOVES = 20
 
 

@@ -25,17 +25,19 @@ PROGRAM = {
 }
 CONTROL = without(PROGRAM, _DELETE)
 """Two values of a subject: the limit removes the first, the client deletes the second."""
-_PUBLISHED, _CRASH = {**_PUBLISH, "times": 60}, {"fault": "restart-all"}
+_PUBLISHED = {**_PUBLISH, "times": 60}
+_CRASH = {"fault": "restart-all"}
 _FULL = {**PROGRAM, "objects": [{**_STREAM, "max_msgs": 30, "max_msgs_per_subject": -1}]}
 _HISTORY = {**PROGRAM, "objects": [{**_STREAM, "max_msgs_per_subject": 10}]}
 _ROLLUP = {**_PUBLISH, "arguments": {"subject": "a", "size": 0, "rollup": True}}
 _RAISED = {"request": "update", "arguments": {"limit": "max_msgs_per_subject", "value": 50}}
 _SINGLE = {**PROGRAM, "objects": [{**_STREAM, "replicas": 1, "max_msgs_per_subject": 4}]}
-_FIVE, _PURGE = {**_PUBLISH, "times": 5}, {"request": "purge", "arguments": {"subject": None, "keep": 3}}
+_FIVE = {**_PUBLISH, "times": 5}
+_PURGE = {"request": "purge", "arguments": {"subject": None, "keep": 3}}
 VARIANTS = [
     *(
-        ({**_FULL, "steps": [_PUBLISHED, one, _CRASH]}, {**_FULL, "steps": [_PUBLISHED, _CRASH]})
-        for one in (_DELETE, _ROLLUP)
+        ({**_FULL, "steps": [_PUBLISHED, removal, _CRASH]}, {**_FULL, "steps": [_PUBLISHED, _CRASH]})
+        for removal in (_DELETE, _ROLLUP)
     ),
     ({**PROGRAM, "steps": [_OTHER, _PUBLISH, _PUBLISH, _RAISED, _CRASH]}, CONTROL),
     ({**_HISTORY, "steps": [_PUBLISHED, _ROLLUP, _CRASH]}, {**_HISTORY, "steps": [_PUBLISHED, _CRASH]}),

@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from raftmon.adapters.etcd import adapter as etcd
-from raftmon.adapters.etcd.adapter import EtcdAdapter, renamed, version_numbers
+from raftmon.adapters.etcd.adapter import EtcdAdapter, translate_flags, version_numbers
 from raftmon.adapters.registry import with_server
 from raftmon.setup.topology import Topology
 
@@ -19,16 +19,16 @@ OLD = [
 
 def test_old_names_are_kept_as_long_as_etcd_knows_them():
     for version in ((), (3, 4, 23), (3, 6, 17)):
-        assert renamed(OLD, version) == tuple(OLD)
+        assert translate_flags(OLD, version) == tuple(OLD)
 
 
 def test_what_became_a_feature_gate_is_one_from_3_7_on():
-    assert renamed(OLD, (3, 7, 0)) == (
+    assert translate_flags(OLD, (3, 7, 0)) == (
         "--compaction-batch-limit=1",
         "--backend-batch-interval=30s",
         "--feature-gates=LeaseCheckpoint=true,InitialCorruptCheck=true",
     )
-    assert renamed(["--max-txn-ops=9"], (3, 7, 0)) == ("--max-txn-ops=9",)
+    assert translate_flags(["--max-txn-ops=9"], (3, 7, 0)) == ("--max-txn-ops=9",)
 
 
 def test_each_nodes_binary_is_asked_which_names_it_knows(tmp_path, monkeypatch):

@@ -13,7 +13,7 @@ import pytest
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.kafka import adapter as kafka_calls
 from raftmon.adapters.kafka.adapter import KafkaAdapter, Quorum
-from raftmon.adapters.kafka.client import KafkaClient, imported
+from raftmon.adapters.kafka.client import KafkaClient, import_library
 from raftmon.adapters.kafka.java import NEVER_SENT, SENT_ONCE
 from raftmon.adapters.kafka.server import FIRST_METADATA
 from raftmon.adapters.outcomes import judge
@@ -95,7 +95,7 @@ def test_a_release_that_is_not_whole_is_named(release: Path, tmp_path: Path) -> 
 
 def test_a_missing_client_library_is_named(tmp_path: Path) -> None:
     with pytest.raises(InputError, match="need no_such_client"):
-        imported("no_such_client", str(tmp_path))
+        import_library("no_such_client", str(tmp_path))
 
 
 class FakeLibrary:

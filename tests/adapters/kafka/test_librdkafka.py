@@ -66,7 +66,7 @@ class Library:
 @pytest.fixture
 def library(monkeypatch: pytest.MonkeyPatch) -> Library:
     made = Library()
-    monkeypatch.setattr(librdkafka, "imported", lambda *_: made)
+    monkeypatch.setattr(librdkafka, "import_library", lambda *_: made)
     return made
 
 

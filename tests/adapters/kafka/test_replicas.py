@@ -6,7 +6,7 @@ import struct
 
 from raftmon.adapters.kafka.adapter import compact_text
 from raftmon.adapters.kafka.codec_layouts import CONTROL, Reader
-from raftmon.adapters.kafka.replicas import committed
+from raftmon.adapters.kafka.replicas import read_committed
 
 
 def batch(offset: int, producer: int, value: str, attributes: int = 0) -> bytes:
@@ -28,8 +28,8 @@ def test_only_the_aborted_transaction_of_a_producer_is_left_out() -> None:
             batch(6, 7, "last"),
         ]
     )
-    assert list(committed(log, [{"producer": 7, "first": 2}])) == [(0, "first"), (3, "other"), (6, "last")]
-    assert [offset for offset, _ in committed(log, [])] == [0, 2, 3, 4, 6]
+    assert list(read_committed(log, [{"producer": 7, "first": 2}])) == [(0, "first"), (3, "other"), (6, "last")]
+    assert [offset for offset, _ in read_committed(log, [])] == [0, 2, 3, 4, 6]
 
 
 def test_a_long_path_has_a_size_of_two_bytes() -> None:
