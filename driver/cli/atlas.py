@@ -31,7 +31,7 @@ from raftmon.driver.releases.atlas import (
 from raftmon.driver.releases.atlas_page import html, markdown
 from raftmon.driver.releases.documented import with_recommended
 from raftmon.driver.releases.tables import joined
-from raftmon.driver.scenarios.loader import Loaded, load_scenario, scenarios
+from raftmon.driver.scenarios.loader import LoadedScenario, load_scenario, scenarios
 from raftmon.driver.storage.atomic_write import refuse_foreign, written_whole
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.trials.matrix import Matrix, asked_system, split_list
@@ -135,7 +135,7 @@ def _read_matrix(arguments: argparse.Namespace) -> Matrix:
     return matrix
 
 
-def _select_scenarios(names: str | None, releases: tuple[str, ...]) -> list[Loaded]:
+def _select_scenarios(names: str | None, releases: tuple[str, ...]) -> list[LoadedScenario]:
     """Return the named scenarios, or else all, of the releases' systems. Raises InputError if a system has none."""
     systems = {release.partition("@")[0] for release in releases if "@" in release}
     if without_version := [release for release in releases if "@" not in release]:

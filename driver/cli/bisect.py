@@ -45,7 +45,7 @@ from raftmon.driver.releases.builds import (
 )
 from raftmon.driver.releases.git import Repository
 from raftmon.driver.run.replay import replayed
-from raftmon.driver.scenarios.loader import Loaded, load_scenario
+from raftmon.driver.scenarios.loader import LoadedScenario, load_scenario
 from raftmon.driver.search.faults.shrinker import shrink
 from raftmon.driver.storage.run_folder import CONFIG, check_store, find_run
 from raftmon.driver.storage.trust import check_code
@@ -216,7 +216,7 @@ def _find_scenario_of_run(arguments: argparse.Namespace) -> str:
     return shrunk.path
 
 
-def _read_releases(arguments: argparse.Namespace, loaded: Loaded) -> list[list[str]]:
+def _read_releases(arguments: argparse.Namespace, loaded: LoadedScenario) -> list[list[str]]:
     """Return the rows of releases to bisect: ``--releases`` as one row, else those from ``--from`` to ``--to``."""
     if arguments.releases is None:
         return select_releases(loaded, arguments.oldest, arguments.newest, say)

@@ -25,7 +25,7 @@ from raftmon.driver.checkers.coverage import judged_words
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, print_json
 from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome
-from raftmon.driver.scenarios.runner import made_by
+from raftmon.driver.scenarios.runner import read_call_results
 from raftmon.driver.storage.index import attempt_words
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, find_run
 from raftmon.setup.errors import InputError
@@ -84,7 +84,7 @@ def _print_control_note(folder: RunFolder) -> None:
 
     name = config.get("scenario")
     print(f"this is the control of {name}, on {config.get('server')}, which should not have the bug")
-    attempts = made_by(str(config.get("call")), folder.path.parent.parent)
+    attempts = read_call_results(str(config.get("call")), folder.path.parent.parent)
     for (scenario, side, _seed), attempt in attempts.items():
         if (scenario, side, attempt["outcome"]) == (name, AFFECTED, AttemptOutcome.SHOWN):
             if attempt["run"]:

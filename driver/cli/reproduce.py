@@ -23,15 +23,15 @@ from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, machine, print_json, say
 from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.escaping import neutral
-from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, Loaded, load_scenario, scenarios
+from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, LoadedScenario, load_scenario, scenarios
 from raftmon.driver.scenarios.reproduction import (
     ReproductionConfig,
     reproduce_scenarios,
 )
 from raftmon.driver.scenarios.runner import (
-    recorded,
+    read_recorded_results,
 )
-from raftmon.driver.scenarios.tables import described, listed, page, results, time_taken
+from raftmon.driver.scenarios.tables import describe_scenarios, page, results, tabulate_scenarios, time_taken
 from raftmon.driver.search.api.report import check_scenario_report, report_scenario
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.setup.errors import EXIT_INVALID, InputError
@@ -73,9 +73,9 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.list:
         chosen = [loaded for loaded in scenarios().values() if arguments.system in (None, loaded.scenario.system)]
         if sys.stdout.isatty():
-            print("\n".join(map(neutral, described(chosen))))
+            print("\n".join(map(neutral, describe_scenarios(chosen))))
         else:
-            NeutralConsole(highlight=False, width=_PIPED_WIDTH).print(listed(chosen))
+            NeutralConsole(highlight=False, width=_PIPED_WIDTH).print(tabulate_scenarios(chosen))
         return 0
 
     chosen = _select_scenarios(arguments)
@@ -92,7 +92,7 @@ def main(arguments: argparse.Namespace) -> int:
         check_scenario_report(chosen[0])
 
     if arguments.recorded:
-        outcomes = recorded(arguments.store, chosen)
+        outcomes = read_recorded_results(arguments.store, chosen)
     else:
         config = ReproductionConfig(
             scenarios=chosen,
@@ -130,7 +130,7 @@ def main(arguments: argparse.Namespace) -> int:
     return EXIT_INVALID if EXIT_INVALID in statuses else max(statuses, default=0)
 
 
-def _select_scenarios(arguments: argparse.Namespace) -> list[Loaded]:
+def _select_scenarios(arguments: argparse.Namespace) -> list[LoadedScenario]:
     if arguments.all:
         return [loaded for loaded in scenarios().values() if arguments.system in (None, loaded.scenario.system)]
     if not arguments.names:

@@ -12,7 +12,7 @@ from raftmon.adapters.options import system_option
 from raftmon.driver.cli.console import print_json, say
 from raftmon.driver.cli.findings import SearchReport, print_finding
 from raftmon.driver.run.interruption import end_as_by_ctrl_c
-from raftmon.driver.scenarios.loader import Loaded
+from raftmon.driver.scenarios.loader import LoadedScenario
 from raftmon.driver.search.api.config import DEFAULT_SHRINK_MINUTES, ApiSearchConfig, random_seed
 from raftmon.driver.search.api.findings import FindingKind
 from raftmon.driver.search.api.records import ApiSearchResult, FoundProgram, OpenFailure
@@ -28,7 +28,7 @@ def search_programs(arguments: argparse.Namespace) -> SearchReport:
     return SearchReport(result.to_json(), result.exit_status, partial(_print_summary, result), result.interrupted)
 
 
-def shrink_program(arguments: argparse.Namespace, loaded: Loaded, target: Path) -> int:
+def shrink_program(arguments: argparse.Namespace, loaded: LoadedScenario, target: Path) -> int:
     """Shorten a scenario's program as the options of ``raftmon shrink`` say. Return the exit status."""
     end_as_by_ctrl_c()
     result = shrink_scenario(

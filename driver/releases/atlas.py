@@ -18,7 +18,7 @@ from raftmon.driver.histories.readers.encodings import utf8_of
 from raftmon.driver.releases.bisect import ScenarioAnswers
 from raftmon.driver.releases.documented import find_promise
 from raftmon.driver.releases.tables import BAD, GOOD, OPEN, AtlasCell, AtlasRow, AtlasTable, in_order
-from raftmon.driver.scenarios.loader import AttemptOutcome, Loaded, by_any_name
+from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, by_any_name
 from raftmon.driver.scenarios.runner import to_reproduce
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.trials.campaign import Workers, workers
@@ -45,7 +45,7 @@ class AtlasConfig:
     """
 
     store: Path
-    scenarios: Sequence[Loaded] = ()
+    scenarios: Sequence[LoadedScenario] = ()
     releases: Sequence[str] = ()
     runs: int = 3
     matrix: Matrix | None = None
@@ -75,7 +75,9 @@ def _measure_bugs(config: AtlasConfig, say: Callable[[str], None]) -> Iterator[A
         yield AtlasTable(f"Known bugs of {system}, by release", releases, rows, system, (config.provenance,))
 
 
-def _measure_bug(config: AtlasConfig, loaded: Loaded, releases: Sequence[str], say: Callable[[str], None]) -> AtlasRow:
+def _measure_bug(
+    config: AtlasConfig, loaded: LoadedScenario, releases: Sequence[str], say: Callable[[str], None]
+) -> AtlasRow:
     """Run a scenario until each release has ``config.runs`` attempts, and return its row."""
     say(f"{loaded.scenario.name}: {loaded.scenario.title}")
     with contextlib.closing(ScenarioAnswers(loaded, config.store, config.jobs or 1, say)) as answers:
@@ -198,7 +200,7 @@ def read_tables(path: Path) -> list[AtlasTable]:
     return [refresh_texts(table, known) for table in tables]
 
 
-def refresh_texts(table: AtlasTable, known: Mapping[str, Loaded]) -> AtlasTable:
+def refresh_texts(table: AtlasTable, known: Mapping[str, LoadedScenario]) -> AtlasTable:
     """Return a table that was measured earlier, with the present texts of systems and ``known`` scenarios."""
     if not table.system:
         return replace(table, rows=tuple(map(_add_promise, table.rows)))
@@ -206,7 +208,7 @@ def refresh_texts(table: AtlasTable, known: Mapping[str, Loaded]) -> AtlasTable:
     return replace(table, rows=tuple(rows))
 
 
-def _add_scenario_texts(row: AtlasRow, loaded: Loaded) -> AtlasRow:
+def _add_scenario_texts(row: AtlasRow, loaded: LoadedScenario) -> AtlasRow:
     """Return the row with the current name and descriptions of its scenario."""
     scenario = loaded.scenario
     control = to_reproduce(loaded).control
@@ -241,7 +243,7 @@ def _add_promise(row: AtlasRow) -> AtlasRow:
     )
 
 
-def _system_name(loaded: Loaded) -> str:
+def _system_name(loaded: LoadedScenario) -> str:
     return loaded.affected.partition("@")[0]
 
 

@@ -20,9 +20,9 @@ from typing import Any
 from raftmon.adapters.registry import with_server
 from raftmon.driver.releases.bayesian_search import Rates, RowStep, RowVerdict, next_step, rarest_of, rarest_seen
 from raftmon.driver.releases.tables import since
-from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome, Loaded
+from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome, LoadedScenario
 from raftmon.driver.scenarios.records import AttemptResult
-from raftmon.driver.scenarios.runner import Attempt, Side, not_set_up, play_all, play_once
+from raftmon.driver.scenarios.runner import Attempt, VersionResult, not_set_up, play_all, play_once
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.matrix import Cell
 from raftmon.driver.trials.repeats import Repeats
@@ -51,7 +51,7 @@ def _digest_of_raftmon() -> str:
     return digest.hexdigest()
 
 
-def state_of(loaded: Loaded, made_by: str = "") -> str:
+def state_of(loaded: LoadedScenario, made_by: str = "") -> str:
     """Return a digest of raftmon, of the user's files of a scenario, and of how its servers are made."""
     scenario = loaded.scenario
     digest = hashlib.sha256(f"{_digest_of_raftmon()} {made_by}\0".encode())
@@ -67,7 +67,7 @@ def _abbreviate(version: str) -> str:
     return version[:12] if re.fullmatch(r"[0-9a-f]{40,64}", version) else version
 
 
-def _tally(attempts: Side) -> Repeats:
+def _tally(attempts: VersionResult) -> Repeats:
     return Repeats(attempts.shown, attempts.of - attempts.shown - attempts.not_set_up)
 
 
@@ -81,7 +81,7 @@ class ScenarioAnswers:
 
     def __init__(
         self,
-        loaded: Loaded,
+        loaded: LoadedScenario,
         store: Path,
         jobs: int,
         say: Callable[[str], None],
@@ -97,7 +97,7 @@ class ScenarioAnswers:
         self._server = server
         self._play = play
         self._state = state_of(loaded, made_by)
-        self._by_version: dict[str, Side] = {}
+        self._by_version: dict[str, VersionResult] = {}
         self._unbuilt: dict[str, str] = {}
 
         try:
@@ -125,10 +125,10 @@ class ScenarioAnswers:
         """Close the ledger."""
         self._ledger.close()
 
-    def __getitem__(self, version: str) -> Side:
+    def __getitem__(self, version: str) -> VersionResult:
         """Return the attempts on a version (``nats@2.12.6``, or a binary's path)."""
         name = self._ledger_name(version)
-        return self._by_version.setdefault(name, Side(name))
+        return self._by_version.setdefault(name, VersionResult(name))
 
     def tally(self, version: str) -> Repeats:
         """Return the attempts on a version that could be set up."""
@@ -145,7 +145,7 @@ class ScenarioAnswers:
 
     def _count(self, name: str, seed: int, outcome: AttemptResult) -> None:
         self._seeds[name] = max(self._seeds[name], seed)
-        self._by_version.setdefault(name, Side(name)).add(outcome)
+        self._by_version.setdefault(name, VersionResult(name)).add(outcome)
 
     def seen(self, but: Sequence[str]) -> Repeats:
         """Return the sum of the attempts on other versions that showed the bug and were tried several times."""

@@ -21,7 +21,7 @@ from raftmon.driver.releases.builds import (
 )
 from raftmon.driver.releases.git import Repository
 from raftmon.driver.releases.tables import between, known_releases, named_by, rows
-from raftmon.driver.scenarios.loader import Loaded
+from raftmon.driver.scenarios.loader import LoadedScenario
 from raftmon.setup.binaries.release_numbers import line_of
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.registry import is_file
@@ -31,7 +31,7 @@ from raftmon.setup.plugins.registry import is_file
 class BisectConfig:
     """The scenario of a bisection. ``jobs`` attempts run at a time, and one answer may take ``max_attempts``."""
 
-    loaded: Loaded
+    loaded: LoadedScenario
     store: Path
     jobs: int = 2
     max_attempts: int | None = None
@@ -46,7 +46,7 @@ class Bisection:
 
 
 def select_releases(
-    loaded: Loaded, oldest: str | None, newest: str | None, say: Callable[[str], None]
+    loaded: LoadedScenario, oldest: str | None, newest: str | None, say: Callable[[str], None]
 ) -> list[list[str]]:
     """Return the releases of a scenario's system from ``oldest`` to ``newest``, one row per bisection."""
     scenario = loaded.scenario

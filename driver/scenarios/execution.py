@@ -12,7 +12,7 @@ from raftmon.driver.analysis.results.verdict import explain_run
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.plan import ClusterPlan
 from raftmon.driver.run.finish import tidy
-from raftmon.driver.scenarios.loader import AttemptOutcome, Loaded, Play
+from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, Play
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, PlayResult
 from raftmon.driver.scenarios.scenario import CouldNotSetUp
 from raftmon.driver.scenarios.stage import Stage
@@ -43,7 +43,7 @@ def call_play(play: Play, stage: Stage) -> PlayResult:
 class ScenarioExecution:
     """One attempt of a scenario. An experiment overrides what is saved: ``create_folder`` and ``conclude``."""
 
-    def __init__(self, loaded: Loaded, request: AttemptRequest) -> None:
+    def __init__(self, loaded: LoadedScenario, request: AttemptRequest) -> None:
         self.scenario = loaded.scenario
         self.request = request
         self._loaded = loaded

@@ -35,7 +35,7 @@ class AttemptOutcome(enum.StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Loaded:
+class LoadedScenario:
     """A scenario and its program; ``where`` loads it again in another process.
 
     ``data`` are the variables of its module. ``folder`` is that of a user's file.
@@ -64,7 +64,7 @@ def _plain_name(system: str) -> str:
     return system.rsplit("/", 1)[-1].partition(".py")[0].removesuffix(".toml")
 
 
-def _read_module(module: ModuleType, where: str, name: str, system: str = "") -> Loaded:
+def _read_module(module: ModuleType, where: str, name: str, system: str = "") -> LoadedScenario:
     """Return the scenario of a module. ``name`` and ``system`` are those of a scenario that has none itself."""
     data = vars(module)
     scenario = data.get("SCENARIO")
@@ -91,7 +91,7 @@ def _read_module(module: ModuleType, where: str, name: str, system: str = "") ->
         system=scenario.system or system,
         promise_source=scenario.promise_source or promises_page,
     )
-    return Loaded(scenario, play, where, data)
+    return LoadedScenario(scenario, play, where, data)
 
 
 def _make_default_play(data: Mapping[str, Any]) -> Play:
@@ -116,7 +116,7 @@ def _list_bug_modules() -> Iterator[str]:
             )
 
 
-def scenarios() -> dict[str, Loaded]:
+def scenarios() -> dict[str, LoadedScenario]:
     """Return the scenarios of raftmon by name."""
     by_scenario_name = {}
     for name in sorted(_list_bug_modules(), key=lambda dotted_name: dotted_name.rpartition(".")[2]):
@@ -126,13 +126,13 @@ def scenarios() -> dict[str, Loaded]:
     return by_scenario_name
 
 
-def by_any_name() -> dict[str, Loaded]:
+def by_any_name() -> dict[str, LoadedScenario]:
     """Return the scenarios of raftmon by name and by former name."""
     current = scenarios()
     return current | {former_name: loaded for loaded in current.values() for former_name in loaded.scenario.formerly}
 
 
-def _load_file(name: str) -> Loaded:
+def _load_file(name: str) -> LoadedScenario:
     """Return the scenario of a user's file. The paths that it names are resolved from the file's folder."""
     path = Path(name).resolve()
     if not path.is_file():
@@ -151,7 +151,7 @@ def _load_file(name: str) -> Loaded:
     return replace(loaded, scenario=scenario, folder=folder)
 
 
-def load_scenario(name: str) -> Loaded:
+def load_scenario(name: str) -> LoadedScenario:
     """Return a scenario, given its name, a former name, or a ``.py`` file. Raises InputError if there is none."""
     if name.endswith(".py"):
         return _load_file(name)

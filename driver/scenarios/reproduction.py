@@ -8,20 +8,20 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from raftmon.driver.quantities import counted
-from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome, Loaded
+from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome, LoadedScenario
 from raftmon.driver.scenarios.records import AttemptResult
 from raftmon.driver.scenarios.runner import (
     Attempt,
-    Reproduced,
-    Side,
+    ScenarioResult,
+    VersionResult,
     attempts,
     call_to_resume,
     left_s,
-    made_by,
     new_call,
     not_set_up,
     play_all,
     play_once,
+    read_call_results,
     to_reproduce,
 )
 from raftmon.driver.storage.run_folder import RunFolder
@@ -34,7 +34,7 @@ _SHORTEST_ESTIMATE_S = 45  # a shorter remaining time is not reported
 class ReproductionConfig:
     """The scenarios to reproduce. ``affected`` and ``control`` replace their versions, and ``only`` selects a side."""
 
-    scenarios: list[Loaded]
+    scenarios: list[LoadedScenario]
     store: Path
     affected: str | None = None
     control: str | None = None
@@ -45,14 +45,16 @@ class ReproductionConfig:
     resume: bool = False
 
 
-def reproduce_scenarios(config: ReproductionConfig, say: Callable[[str], None]) -> list[tuple[Loaded, Reproduced]]:
+def reproduce_scenarios(
+    config: ReproductionConfig, say: Callable[[str], None]
+) -> list[tuple[LoadedScenario, ScenarioResult]]:
     """Run the missing attempts, and return each scenario with its result. ``say`` gets the progress."""
     results = [(loaded, to_reproduce(loaded, config.affected, config.control)) for loaded in config.scenarios]
     wanted = attempts(results, config.repeat, config.seed, config.only)
     call = (call_to_resume(config.store, results) if config.resume else None) or new_call(results)
     progress = _Progress(results, len(wanted), config.jobs, say)
 
-    earlier = made_by(call, config.store) if config.resume else {}
+    earlier = read_call_results(call, config.store) if config.resume else {}
     for attempt in wanted:
         if (outcome := earlier.get((*attempt.of, attempt.seed))) is not None:
             progress.count(attempt, outcome)
@@ -84,7 +86,7 @@ class _Progress:
     """Adds each attempt to the result of its scenario, and reports it."""
 
     def __init__(
-        self, results: list[tuple[Loaded, Reproduced]], total: int, jobs: int, say: Callable[[str], None]
+        self, results: list[tuple[LoadedScenario, ScenarioResult]], total: int, jobs: int, say: Callable[[str], None]
     ) -> None:
         self._results = {loaded.scenario.name: (loaded.scenario, result) for loaded, result in results}
         self._say = say
@@ -107,7 +109,7 @@ class _Progress:
         resumed = f", {self._done_count} of them there already" if self._done_count else ""
         self._say(f"{counted(self._total, 'attempt')}{resumed}, {min(self._jobs, max(len(missing), 1))} at a time")
 
-    def count(self, attempt: Attempt, outcome: AttemptResult) -> Side:
+    def count(self, attempt: Attempt, outcome: AttemptResult) -> VersionResult:
         """Add an attempt to the affected version or the control, and return that side."""
         _, result = self._results[attempt.loaded.scenario.name]
         side = result.affected if attempt.side == AFFECTED else result.control

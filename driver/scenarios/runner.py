@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, cast
 
 from raftmon.adapters.registry import with_servers
-from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, Loaded, by_any_name
+from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, LoadedScenario, by_any_name
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentSettings
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, list_runs
@@ -26,7 +26,7 @@ from raftmon.setup.process.limits import START_S
 
 
 @dataclass(slots=True)
-class Side:
+class VersionResult:
     """The attempts on one version; ``options`` are those of the control alone.
 
     ``said`` has the first sentence of each outcome, and ``folders`` the first run. ``mistakes`` are those of
@@ -101,12 +101,12 @@ class Side:
 
 
 @dataclass(slots=True)
-class Reproduced:
+class ScenarioResult:
     """The results of a scenario on both sides."""
 
     scenario: Scenario
-    affected: Side
-    control: Side | None
+    affected: VersionResult
+    control: VersionResult | None
 
     @property
     def exit_status(self) -> int:
@@ -144,7 +144,7 @@ class Reproduced:
         }
 
 
-def to_reproduce(loaded: Loaded, affected: str | None = None, control: str | None = None) -> Reproduced:
+def to_reproduce(loaded: LoadedScenario, affected: str | None = None, control: str | None = None) -> ScenarioResult:
     """Return a scenario without attempts, on these or its default versions. ``control`` may be ``none``."""
     scenario = loaded.scenario
     affected_version = affected or loaded.affected
@@ -161,11 +161,11 @@ def to_reproduce(loaded: Loaded, affected: str | None = None, control: str | Non
     else:
         control_version = "none"
 
-    control_side = None if control_version == "none" else Side(control_version, control_options)
-    return Reproduced(scenario, Side(affected_version), control_side)
+    control_side = None if control_version == "none" else VersionResult(control_version, control_options)
+    return ScenarioResult(scenario, VersionResult(affected_version), control_side)
 
 
-Reproductions = Sequence[tuple[Loaded, Reproduced]]
+Reproductions = Sequence[tuple[LoadedScenario, ScenarioResult]]
 
 
 def new_call(reproductions: Reproductions) -> str:
@@ -179,7 +179,7 @@ def call_to_resume(store: Path, reproductions: Reproductions) -> str | None:
     return max((call for call in calls if call.endswith(f"-{_digest(reproductions)}")), default=None)
 
 
-def made_by(call: str, store: Path) -> dict[tuple[str, str, int], AttemptResult]:
+def read_call_results(call: str, store: Path) -> dict[tuple[str, str, int], AttemptResult]:
     """Return the results of a call by scenario, side and seed, without those that could not be set up."""
     results = {}
     for config, attempt in _read_attempts(store):
@@ -189,7 +189,9 @@ def made_by(call: str, store: Path) -> dict[tuple[str, str, int], AttemptResult]
     return results
 
 
-def recorded(store: Path, scenarios: Sequence[Loaded]) -> list[tuple[Loaded, Reproduced]]:
+def read_recorded_results(
+    store: Path, scenarios: Sequence[LoadedScenario]
+) -> list[tuple[LoadedScenario, ScenarioResult]]:
     """Return the recorded results of scenarios on their default versions. Those without attempts are left out."""
     results = {loaded.scenario.name: to_reproduce(loaded) for loaded in scenarios}
     for config, attempt in _read_attempts(store):
@@ -233,14 +235,12 @@ ATTEMPT_S = 300.0
 _MOST_SERVERS = 8
 """The number of additional servers that the steps of a scenario may name."""
 
-Outcome = AttemptResult
-
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
     """A planned attempt. ``side`` is AFFECTED or CONTROL. ``experiment`` is set for a published experiment."""
 
-    loaded: Loaded
+    loaded: LoadedScenario
     side: str
     version: str
     seed: int
@@ -266,7 +266,7 @@ class Attempt:
 
 
 def attempts(
-    reproductions: Sequence[tuple[Loaded, Reproduced]], repeat: int, seed: int, only: str | None = None
+    reproductions: Sequence[tuple[LoadedScenario, ScenarioResult]], repeat: int, seed: int, only: str | None = None
 ) -> list[Attempt]:
     """Return the attempts in rounds, one on each version, so that an interruption leaves no scenario without any."""
     planned = []
@@ -279,8 +279,8 @@ def attempts(
 
 
 def play_all(
-    wanted: Iterable[Attempt], jobs: int, play: Callable[[Attempt], Outcome], say: Callable[[str], None]
-) -> Iterator[tuple[Attempt, Outcome]]:
+    wanted: Iterable[Attempt], jobs: int, play: Callable[[Attempt], AttemptResult], say: Callable[[str], None]
+) -> Iterator[tuple[Attempt, AttemptResult]]:
     """Run every attempt once, up to ``jobs`` at a time, and yield them in the order in which they end.
 
     Some scenarios require to run alone. An attempt that could not be set up next to others is repeated alone, which is
@@ -289,7 +289,7 @@ def play_all(
     """
     hopeless: set[tuple[str, str]] = set()
 
-    def needs_retry_alone(attempt: Attempt, outcome: Outcome) -> bool:
+    def needs_retry_alone(attempt: Attempt, outcome: AttemptResult) -> bool:
         is_retried = outcome["outcome"] == AttemptOutcome.NOT_SET_UP and not outcome.get("mistake")
         if is_retried:
             name = attempt.loaded.scenario.name
@@ -323,8 +323,8 @@ def left_s(left: Collection[Attempt], spent_s: Mapping[tuple[str, str], Sequence
     return serial_s + parallel_s / jobs
 
 
-def play_once(attempt: Attempt, store: Path, call: str) -> Outcome:
-    """Make one attempt in its own process. ``call`` is saved in the run's folder (see ``made_by``).
+def play_once(attempt: Attempt, store: Path, call: str) -> AttemptResult:
+    """Make one attempt in its own process. ``call`` is saved in the run's folder (see ``read_call_results``).
 
     A server that is missing is installed first, which may take longer than an attempt. Raises RaftmonError, with the
     exit status of the attempt, if raftmon itself failed or refused.
@@ -357,7 +357,9 @@ def play_once(attempt: Attempt, store: Path, call: str) -> Outcome:
     return cast(AttemptResult, result)
 
 
-def play_on(version: str, loaded: Loaded, repeat: int, store: Path, say: Callable[[str], None]) -> Side:
+def play_on(
+    version: str, loaded: LoadedScenario, repeat: int, store: Path, say: Callable[[str], None]
+) -> VersionResult:
     """Run the attempts on one version in turn. ``say`` is called for each. Raises as ``play_once`` does."""
     result = to_reproduce(loaded, version, "none")
     call = new_call([(loaded, result)])
@@ -368,7 +370,7 @@ def play_on(version: str, loaded: Loaded, repeat: int, store: Path, say: Callabl
     return result.affected
 
 
-def not_set_up(why: str, began_s: float) -> Outcome:
+def not_set_up(why: str, began_s: float) -> AttemptResult:
     """Return the result of an attempt that could not be set up. ``began_s`` is UNIX time."""
     now_s = time.time()
     return {

@@ -10,12 +10,12 @@ from rich.table import Table
 
 from raftmon.driver.escaping import markdown_link, markdown_table, markdown_text
 from raftmon.driver.quantities import counted
-from raftmon.driver.scenarios.loader import Loaded
-from raftmon.driver.scenarios.runner import Reproduced, Side, to_reproduce
+from raftmon.driver.scenarios.loader import LoadedScenario
+from raftmon.driver.scenarios.runner import ScenarioResult, VersionResult, to_reproduce
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.scenarios.status import format_status, link_report, link_status
 
-Reproductions = Sequence[tuple[Loaded, Reproduced]]
+Reproductions = Sequence[tuple[LoadedScenario, ScenarioResult]]
 HEAD = """# Bugs that raftmon reproduces
 
 `raftmon reproduce NAME` runs a scenario on an affected version and on a control. *m of n*: attempts that showed it.
@@ -84,7 +84,7 @@ def results(reproductions: Reproductions) -> Table:
     return table
 
 
-def listed(scenarios: Iterable[Loaded]) -> Table:
+def tabulate_scenarios(scenarios: Iterable[LoadedScenario]) -> Table:
     """Return what ``raftmon reproduce --list`` prints into a file or a pipe: one line per scenario."""
     table = Table(box=None, pad_edge=False, header_style="dim")
     for name in ("name", "what", "needs", "affected", "control", "tried", "report", "status"):
@@ -94,14 +94,14 @@ def listed(scenarios: Iterable[Loaded]) -> Table:
     return table
 
 
-def described(scenarios: Iterable[Loaded]) -> Iterator[str]:
+def describe_scenarios(scenarios: Iterable[LoadedScenario]) -> Iterator[str]:
     """Yield the lines that ``raftmon reproduce --list`` prints on a terminal: a paragraph per scenario."""
     for loaded in scenarios:
         yield f"{loaded.scenario.name}: {loaded.scenario.title}"
         yield from (f"  {name:<9} {fact}" for name, fact in _list_facts(loaded))
 
 
-def _list_facts(loaded: Loaded) -> Iterator[tuple[str, str]]:
+def _list_facts(loaded: LoadedScenario) -> Iterator[tuple[str, str]]:
     scenario = loaded.scenario
     control = to_reproduce(loaded).control
     yield "needs", scenario.needs
@@ -138,7 +138,7 @@ def page(reproductions: Reproductions, machine: str, old_page: str = "") -> str:
     return _format_page(f"Measured on {_AND.join(dict.fromkeys(machines))}.", rows)
 
 
-def renewed(old_page: str, known: Mapping[str, Loaded]) -> str:
+def refresh_page(old_page: str, known: Mapping[str, LoadedScenario]) -> str:
     """Return ``old_page`` with its counts, but with the current texts of the ``known`` scenarios."""
     measured = _MEASURED.search(old_page)
     page_rows = _parse_rows(old_page)
@@ -169,7 +169,7 @@ def _format_page(measured: str, rows: Mapping[str, _Row]) -> str:
     return HEAD + "\n\n".join(paragraphs) + "\n"
 
 
-def _make_row(loaded: Loaded, result: Reproduced, affected_count: str, control_count: str) -> _Row:
+def _make_row(loaded: LoadedScenario, result: ScenarioResult, affected_count: str, control_count: str) -> _Row:
     scenario = loaded.scenario
     plain_cells = (
         scenario.name,
@@ -215,11 +215,11 @@ def _parse_rows(old_page: str) -> dict[str, _Row]:
     return rows
 
 
-def _format_counts(side: Side) -> str:
+def _format_counts(side: VersionResult) -> str:
     """``4 of 5``, and how many of them could not be set up."""
     broken = f" ({side.not_set_up} not set up)" if side.not_set_up else ""
     return f"{side.shown} of {side.of}{broken}"
 
 
-def _list_sides(reproductions: Reproductions) -> list[Side]:
+def _list_sides(reproductions: Reproductions) -> list[VersionResult]:
     return [side for _, result in reproductions for side in (result.affected, result.control) if side is not None]

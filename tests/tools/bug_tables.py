@@ -18,7 +18,7 @@ from raftmon.driver.releases.tables import AtlasCell, AtlasTable
 from raftmon.driver.scenarios.loader import by_any_name
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.scenarios.status import link_status
-from raftmon.driver.scenarios.tables import format_report_cell, renewed
+from raftmon.driver.scenarios.tables import format_report_cell, refresh_page
 
 ATLAS = Path(__file__).parents[2] / "docs" / "atlas.json"
 IN_README = ("kafka-old-retention", "nats-raised-limit", "nats-two-limits", "etcd-13766", "nats-cas", "hashicorp-695")
@@ -73,7 +73,7 @@ def _summarize_machines(table: AtlasTable) -> AtlasTable:
 
 def reproduced(page: str) -> str:
     """``docs/atlas-bugs.md`` with the counts that it has."""
-    return renewed(page, by_any_name())
+    return refresh_page(page, by_any_name())
 
 
 def readme(page: str) -> str:

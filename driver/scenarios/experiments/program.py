@@ -21,7 +21,7 @@ from raftmon.driver.scenarios.experiments.published import (
     measure,
     successes,
 )
-from raftmon.driver.scenarios.loader import AttemptOutcome, Loaded
+from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentFindings, ExperimentSettings
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
@@ -45,7 +45,7 @@ class ExperimentProgram:
         self._experiment = published
         self._settings = settings
 
-    def to_scenario(self, start_timeout_s: float) -> Loaded:
+    def to_scenario(self, start_timeout_s: float) -> LoadedScenario:
         """Return the scenario that plays this program."""
         scenario = Scenario(
             name=self._experiment.name,
@@ -54,7 +54,7 @@ class ExperimentProgram:
             nodes=self._experiment.nodes,
             start_timeout_s=start_timeout_s,
         )
-        return Loaded(scenario, self.play, where=scenario.name)
+        return LoadedScenario(scenario, self.play, where=scenario.name)
 
     def play(self, stage: Stage) -> None:
         """Let clients work before, during and after the faults. Raises CouldNotSetUp if a fault was not done."""

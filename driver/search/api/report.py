@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from raftmon.adapters.api_spec import RECREATE, Api, ApiScript
-from raftmon.driver.scenarios.loader import Loaded
-from raftmon.driver.scenarios.runner import Reproduced
+from raftmon.driver.scenarios.loader import LoadedScenario
+from raftmon.driver.scenarios.runner import ScenarioResult
 from raftmon.driver.search.api import markdown
 from raftmon.driver.search.api.causes import is_private
 from raftmon.driver.search.api.findings import FindingKind
@@ -229,7 +229,7 @@ PRIVATE = (
 )
 
 
-def write_report(target: Path, loaded: Loaded, version: str, rates: Mapping[str, str], seen: str) -> ScriptRun:
+def write_report(target: Path, loaded: LoadedScenario, version: str, rates: Mapping[str, str], seen: str) -> ScriptRun:
     """Run the scripts of a scenario and of its control, and write the report. Return the scenario's script.
 
     ``version`` is ``SYSTEM@RELEASE``. ``rates`` maps versions to results, such as ``8 of 8``.
@@ -299,7 +299,7 @@ def _describe_client(api: Api, server: Path) -> str:
     return f"{package} of the same release"
 
 
-def _module_variables(loaded: Loaded) -> Mapping[str, Any]:
+def _module_variables(loaded: LoadedScenario) -> Mapping[str, Any]:
     """Return the variables of a scenario's module. Raises InputError if it has no ``PROGRAM``."""
     if "PROGRAM" not in loaded.data:
         raise InputError(
@@ -309,13 +309,13 @@ def _module_variables(loaded: Loaded) -> Mapping[str, Any]:
     return loaded.data
 
 
-def check_scenario_report(loaded: Loaded) -> None:
+def check_scenario_report(loaded: LoadedScenario) -> None:
     """Raise InputError if no report can be written about a scenario."""
     api, data = declared_api(loaded.scenario.system), _module_variables(loaded)
     script_of(api, program_of(data["PROGRAM"], api.requests))
 
 
-def report_scenario(target: Path, loaded: Loaded, result: Reproduced) -> ScriptRun:
+def report_scenario(target: Path, loaded: LoadedScenario, result: ScenarioResult) -> ScriptRun:
     """Write the report of a scenario that was reproduced. Return its script."""
     rates = {}
     for version, suffix in ((result.affected, ""), (result.control, ", control")):

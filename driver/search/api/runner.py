@@ -11,7 +11,7 @@ import psutil
 
 from raftmon.adapters.api_spec import Api
 from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
-from raftmon.driver.scenarios.loader import Loaded, load_scenario, scenarios
+from raftmon.driver.scenarios.loader import LoadedScenario, load_scenario, scenarios
 from raftmon.driver.search.api import markdown
 from raftmon.driver.search.api.causes import KnownFault, earlier_faults, known_faults, remember
 from raftmon.driver.search.api.config import ApiSearchConfig
@@ -68,7 +68,7 @@ def search_api(config: ApiSearchConfig, listener: SearchListener = _SILENT) -> A
 
 
 def shrink_scenario(
-    loaded: Loaded,
+    loaded: LoadedScenario,
     source: str,
     *,
     output: Path,

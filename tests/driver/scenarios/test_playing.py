@@ -7,26 +7,28 @@ import pytest
 
 from raftmon.driver.cli import main
 from raftmon.driver.scenarios import reproduction
-from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, Loaded, load_scenario, scenarios
+from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, LoadedScenario, load_scenario, scenarios
 from raftmon.driver.scenarios.runner import (
     attempts,
     call_to_resume,
     left_s,
-    made_by,
     new_call,
     play_all,
-    recorded,
+    read_call_results,
+    read_recorded_results,
     to_reproduce,
 )
 from raftmon.driver.scenarios.scenario import Scenario
-from raftmon.driver.scenarios.tables import page, renewed, time_taken
+from raftmon.driver.scenarios.tables import page, refresh_page, time_taken
 from raftmon.driver.storage.run_folder import RunFolder, find_run
 
 SHOWN, NOT, BROKEN = "shown", "not shown", "could not be set up"
 
 
 def _loaded(name, control=("etcd@2",), **options):
-    return Loaded(Scenario(name, "etcd", "t", "s", "n", ("etcd@1",), control, **options), lambda stage: None, name)
+    return LoadedScenario(
+        Scenario(name, "etcd", "t", "s", "n", ("etcd@1",), control, **options), lambda stage: None, name
+    )
 
 
 def _outcome(outcome, began_s=0.0, ended_s=2.0, sentence="said"):
@@ -132,7 +134,7 @@ def test_a_page_is_renewed_with_today_s_words_and_the_counts_of_today_s_versions
     one = _loaded("a", fixed_in=("2.1",), fixed_source="https://example.org/fix", formerly=("old",))
     two = _loaded("b", control=(), fixed="a setting avoids it")
     old = "Measured on Linux 6.\n| old | x | y | etcd@1 | 1 of 1 | etcd@7 | 0 of 1 | 3.5 |\n"
-    text = renewed(old, {"old": one, "a": one, "b": two})
+    text = refresh_page(old, {"old": one, "a": one, "b": two})
     assert "Measured on Linux 6.\n" in text
     assert text.splitlines()[-2:] == [
         "| a | s | n | etcd@1 | 1 of 1 | etcd@2 | not measured | [fixed in 2.1](https://example.org/fix) "
@@ -225,7 +227,7 @@ def test_only_a_call_for_the_same_scenarios_and_versions_is_gone_on_with(tmp_pat
         folder.save("results.json", {"scenario": _outcome(outcome)})
     assert call_to_resume(tmp_path, here) == call
     assert call_to_resume(tmp_path, here[1:]) is None
-    assert list(made_by(call, tmp_path)) == [("nats-cas", AFFECTED, 1)]  # the other gets another chance
+    assert list(read_call_results(call, tmp_path)) == [("nats-cas", AFFECTED, 1)]  # the other gets another chance
 
 
 def test_attempts_under_a_scenario_s_former_name_count(tmp_path):
@@ -233,7 +235,7 @@ def test_attempts_under_a_scenario_s_former_name_count(tmp_path):
     config = {"config": {"seed": "1"}, "scenario": "etcd-20418", "control": False, "server": "etcd@3.5.30"}
     folder.save("config.json", config)
     folder.save("results.json", {"scenario": _outcome(SHOWN)})
-    ((loaded, found),) = recorded(tmp_path, [load_scenario("etcd-20418")])
+    ((loaded, found),) = read_recorded_results(tmp_path, [load_scenario("etcd-20418")])
     assert (loaded.scenario.name, found.affected.shown) == ("etcd-copied-read", 1)
 
 

@@ -21,7 +21,7 @@ from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.cluster.options import RULES, first_rules
 from raftmon.driver.scenarios.execution import call_play
 from raftmon.driver.scenarios.loader import AttemptOutcome, load_scenario, scenarios
-from raftmon.driver.scenarios.runner import Reproduced, Side, recorded, to_reproduce
+from raftmon.driver.scenarios.runner import ScenarioResult, VersionResult, read_recorded_results, to_reproduce
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.scenarios.templates import KINDS, new_scenario
@@ -35,7 +35,7 @@ EXAMPLES = Path(__file__).parents[3] / "examples" / "systems"
 
 
 def _side(version, *outcomes):
-    side = Side(version)
+    side = VersionResult(version)
     for outcome in outcomes:
         side.add(
             {
@@ -69,12 +69,12 @@ PLAIN = Scenario("x", "etcd", "a bug", "it is seen", "nothing")
     ],
 )
 def test_the_exit_status_says_what_came_of_it(affected, control, status):
-    found = Reproduced(PLAIN, _side("a", *affected), _side("b", *control) if control else None)
+    found = ScenarioResult(PLAIN, _side("a", *affected), _side("b", *control) if control else None)
     assert found.exit_status == status
 
 
 def test_json_names_both_versions_with_counts_and_the_mean_time():
-    value = Reproduced(PLAIN, _side("a", SHOWN, NOT), _side("b", NOT)).to_json()
+    value = ScenarioResult(PLAIN, _side("a", SHOWN, NOT), _side("b", NOT)).to_json()
     assert {name: value["affected"][name] for name in ("version", "shown", "of", "seconds")} == {
         "version": "a",
         "shown": 1,
@@ -240,14 +240,14 @@ def test_attempts_in_a_store_are_counted_like_those_of_one_call(tmp_path):
     attempt("nats-cas", "nats@2.10.27", "not shown", control=True)
     attempt("nats-cas", "nats@2.15.1", "shown")  # another version than the default one
     attempt("nats-lazy-fsync", "nats@2.10.27", "not shown", control=True)
-    ((loaded, found),) = recorded(tmp_path, list(scenarios().values()))
+    ((loaded, found),) = read_recorded_results(tmp_path, list(scenarios().values()))
     assert loaded.scenario.name == "nats-cas"
     assert (found.affected.shown, found.affected.of, found.control.shown, found.control.of) == (1, 2, 0, 1)
 
 
 def test_a_control_that_is_a_setting_is_named_with_it():
     scenario = load_scenario("nats-lazy-fsync").scenario
-    side = Side(scenario.control[0], scenario.control_options)
+    side = VersionResult(scenario.control[0], scenario.control_options)
     assert side.label == "nats@2.10.27 (sync_interval=always)"
     assert side.to_json()["options"] == {"sync_interval": "always"}
 
@@ -283,7 +283,7 @@ def test_a_mistake_in_a_scenario_is_told_with_its_line_and_fails_that_attempt_al
     assert "mine.py, line 4, in play" in sentence
     side = _side("a")
     side.add({"outcome": NO_SET_UP, "sentence": sentence, "mistake": True, "seconds": 1.0, "run": "r"})
-    assert Reproduced(PLAIN, side, None).exit_status == 64
+    assert ScenarioResult(PLAIN, side, None).exit_status == 64
 
 
 def test_help_explains_every_field_and_method_and_the_page_names_those_of_a_stage():

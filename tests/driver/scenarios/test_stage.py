@@ -9,7 +9,7 @@ import pytest
 
 from raftmon.adapters.base import Indefinite
 from raftmon.driver.scenarios import runner, stage
-from raftmon.driver.scenarios.loader import AFFECTED, Loaded
+from raftmon.driver.scenarios.loader import AFFECTED, LoadedScenario
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.setup.binaries.servers import ServerMissing
@@ -81,7 +81,7 @@ def test_an_attempt_that_lacks_a_server_is_made_again_once_it_is_installed(monke
     monkeypatch.setattr(runner, "with_servers", lambda *_: None)
     monkeypatch.setattr(runner, "resolve", installed.append)
     scenario = Scenario("a", "etcd", "t", "s", "n", ("etcd@3.5.16",))
-    one = runner.Attempt(Loaded(scenario, lambda _stage: None, "a"), AFFECTED, "etcd@3.5.16", 1)
+    one = runner.Attempt(LoadedScenario(scenario, lambda _stage: None, "a"), AFFECTED, "etcd@3.5.16", 1)
     assert runner.play_once(one, Path("store"), "call") == {"outcome": "shown"}
     assert installed == ["etcd@3.6.4"]
 

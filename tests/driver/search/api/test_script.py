@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftmon.driver.scenarios.loader import Loaded, load_scenario
+from raftmon.driver.scenarios.loader import LoadedScenario, load_scenario
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.search.api import report
 from raftmon.driver.search.api import report as script
@@ -215,7 +215,7 @@ def test_a_report_says_what_the_script_printed_and_whether_to_publish(
     assert not is_private(api, known.kind, known.program)
     scenario = Scenario(title="it is lost", seen="", needs="", system="nats")
     data = {"PROGRAM": {"finding": FindingKind.ENDED, **known.program.to_json()}}
-    own = Loaded(scenario, lambda _stage: None, "", data, folder=tmp_path)
+    own = LoadedScenario(scenario, lambda _stage: None, "", data, folder=tmp_path)
     report.write_report(tmp_path / "r.md", own, "nats@2.15.3", {"nats@2.15.3": "8 of 8"}, "seen")
     text = (tmp_path / "r.md").read_text()
     assert text.startswith("# It is lost (nats 2.15.3)\n\n**Do not publish this.**")

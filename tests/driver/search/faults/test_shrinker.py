@@ -15,7 +15,7 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.scenarios import stage as stages
 from raftmon.driver.scenarios.loader import load_scenario
-from raftmon.driver.scenarios.runner import Side
+from raftmon.driver.scenarios.runner import VersionResult
 from raftmon.driver.search.faults import shrinker as module
 from raftmon.driver.search.faults.recorded import recorded_faults
 from raftmon.driver.search.faults.scenario_file import scenario_text
@@ -75,8 +75,8 @@ class Runs:
 
 
 def shrunk(folder: RunFolder, runs: Runs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, **config: Any) -> Any:
-    def played(version, loaded, repeat, *_: object) -> Side:
-        return Side(version, shown=repeat - 1, of=repeat)
+    def played(version, loaded, repeat, *_: object) -> VersionResult:
+        return VersionResult(version, shown=repeat - 1, of=repeat)
 
     monkeypatch.setattr(module, "play_on", played)
     oracle = Oracle(frozenset({"set"}), tmp_path, lambda _text: None, runs)
