@@ -20,7 +20,12 @@ from raftmon.adapters.etcd.editing.agent import ETCD_PEER_PORT, EtcdPeers, encod
 from raftmon.adapters.polling import http_date
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.search.messages.controlled_network import Asked, ControlledNetwork, SentAsked, Start
+from raftmon.driver.search.messages.controlled_network import (
+    ControlledNetwork,
+    PendingOperation,
+    SocketOperation,
+    Start,
+)
 from raftmon.driver.search.messages.steps import ADD, REMOVE
 from raftmon.monitor.control.client import TakenMessage, TakenMessages
 from raftmon.monitor.raft.message import KINDS
@@ -33,7 +38,7 @@ LIST = "list"
 """The request for the list of members."""
 
 
-class EtcdAsked(SentAsked):
+class EtcdOperation(SocketOperation):
     """A write, a read, a read of the node's own data (``HELD``), or a change or list of members. Values are integers.
 
     ``key`` is the address of a member to ``ADD``, or the id of one to ``REMOVE``. ``strangers`` are the ids of members
@@ -59,7 +64,7 @@ class EtcdAsked(SentAsked):
         super().__init__((address, CLIENT_PORT), header.encode() + data, "read" if f == HELD else f, node, key, value)
 
     def poll(self) -> bool:
-        """See ``Asked``. The outcome of a refused request is unknown, except for a read, which has failed."""
+        """The outcome of a refused request is unknown, except for a read, which has failed."""
         if self.ended:
             return True
         if not self._closed():
@@ -111,7 +116,7 @@ class EtcdNetwork(ControlledNetwork):
     """The initial time limit for an election. A busy machine needs longer."""
     serves_s = 1.0
     """The initial time limit for a node to serve clients."""
-    even_s = 60.0
+    converge_s = 60.0
     """The time limit for making all nodes ready after a schedule."""
     ask_again_s = 10.0
     """How long to wait for a single response.
@@ -129,7 +134,7 @@ class EtcdNetwork(ControlledNetwork):
         self._first = first
         self._highest_term = 0  # the newest term that any node may know
         self._rejoining: dict[str, TakenMessage | None] = {}  # restarted nodes, and the proposals with their names
-        self._changes: list[EtcdAsked] = []
+        self._changes: list[EtcdOperation] = []
         self._added = 0
 
     def _learn_member_ids(self) -> None:
@@ -148,7 +153,7 @@ class EtcdNetwork(ControlledNetwork):
 
     def _new(self) -> list[TakenMessage]:
         messages = self._taken.new()
-        self._grown(messages)
+        self._advance_start_index(messages)
         for message in messages:
             self._highest_term = max(self._highest_term, message.term)
             awaits_proposal = message.source in self._rejoining and self._rejoining[message.source] is None
@@ -187,18 +192,20 @@ class EtcdNetwork(ControlledNetwork):
     def revive(self, node: str) -> None:
         self._rejoining[node] = None
         super().revive(node)
-        eventually(lambda: self._are_listening([node], _SOON_S), f"that {node} takes messages", self.even_s, _POLL_S)
+        eventually(
+            lambda: self._are_listening([node], _SOON_S), f"that {node} takes messages", self.converge_s, _POLL_S
+        )
 
-    def ask(self, f: str, node: str, key: str, value: int | None) -> Asked:
-        return EtcdAsked(self._addresses[node], f, node, key, value)
+    def ask(self, f: str, node: str, key: str, value: int | None) -> PendingOperation:
+        return EtcdOperation(self._addresses[node], f, node, key, value)
 
-    def change(self, f: str, node: str) -> Asked | None:
+    def change(self, f: str, node: str) -> PendingOperation | None:
         """See ``ControlledNetwork``. A member can be removed only after a node has reported that it was added."""
         strangers = [stranger for change in self._changes for stranger in change.strangers]
         if f == REMOVE and not strangers:
             return None
         member = strangers[0] if f == REMOVE else self._make_unused_url()
-        self._changes.append(EtcdAsked(self._addresses[node], f, node, member))
+        self._changes.append(EtcdOperation(self._addresses[node], f, node, member))
         return self._changes[-1]
 
     def _make_unused_url(self) -> str:
@@ -206,16 +213,18 @@ class EtcdNetwork(ControlledNetwork):
         self._added += 1
         return f"http://127.1.{self._added // 250 % 250}.{self._added % 250 + 1}:1"
 
-    def _last_reads(self, key: str) -> list[Asked]:
+    def _last_reads(self, key: str) -> list[PendingOperation]:
         """Read through the leader, which informs the others of the commit index, then read the others' own data."""
-        (leader_read,) = self._answered([self.ask("read", self._first, key, None)])
+        (leader_read,) = self._await_responses([self.ask("read", self._first, key, None)])
         others = [node for node in self.nodes if node != self._first]
-        local_reads: list[Asked] = [EtcdAsked(self._addresses[node], HELD, node, key, None) for node in others]
-        return [leader_read, *self._answered(local_reads)]
+        local_reads: list[PendingOperation] = [
+            EtcdOperation(self._addresses[node], HELD, node, key, None) for node in others
+        ]
+        return [leader_read, *self._await_responses(local_reads)]
 
-    def even(self) -> None:
+    def converge(self) -> None:
         self._peers.give_up_proposals()
-        self._rejoining.update(dict.fromkeys(self._start_again()))
+        self._rejoining.update(dict.fromkeys(self._restart_down_nodes()))
         self._rejoin_restarted_nodes()
         if self._changes:
             self._elect_first_node()
@@ -228,27 +237,29 @@ class EtcdNetwork(ControlledNetwork):
         A node proposes that only once in 25 s. A proposal that it forwarded is sent again here. If the node was itself
         the leader, and was replaced too early, the proposal is lost, and the node is restarted.
         """
-        deadline = time.monotonic() + self.even_s
+        deadline = time.monotonic() + self.converge_s
         within_s = self.serves_s
         while self._rejoining:
-            self._pump(lambda: self._are_listening(self.nodes, 1.0), self.even_s)
+            self._deliver_until(lambda: self._are_listening(self.nodes, 1.0), self.converge_s)
             self._elect_first_node()
 
             self.give_all(proposal for proposal in self._rejoining.values() if proposal is not None)
-            reads: list[Asked] = [EtcdAsked(self._addresses[node], HELD, node, _UNUSED_KEY) for node in self._rejoining]
-            silent = [read.node for read in self._answered(reads, within_s) if read.outcome is not Outcome.OK]
+            reads: list[PendingOperation] = [
+                EtcdOperation(self._addresses[node], HELD, node, _UNUSED_KEY) for node in self._rejoining
+            ]
+            silent = [read.node for read in self._await_responses(reads, within_s) if read.outcome is not Outcome.OK]
             if silent and time.monotonic() > deadline:
                 raise RaftmonError(f"{', '.join(silent)} served no client {self.even_s:g} s after a schedule")
 
             for node in silent:
                 self.kill(node)
-            self._rejoining = dict.fromkeys(self._start_again())
+            self._rejoining = dict.fromkeys(self._restart_down_nodes())
             within_s *= _TIMEOUT_GROWTH
 
     def _elect_first_node(self) -> Start:
         """Make the first node the leader. If it lacks entries, another one leads until all nodes have them."""
         others = [node for node in self.nodes if node != self._first]
-        deadline = time.monotonic() + self.even_s
+        deadline = time.monotonic() + self.converge_s
         node = self._first
         turn = 0
         within_s = self.election_s
@@ -269,16 +280,16 @@ class EtcdNetwork(ControlledNetwork):
         return all(http_date(target, "/version", within_s) is not None for target in targets)
 
     def _remove_added_members(self) -> None:
-        deadline = time.monotonic() + self.even_s
+        deadline = time.monotonic() + self.converge_s
         address = self._addresses[self._first]
         while time.monotonic() < deadline:
-            listing = EtcdAsked(address, LIST, self._first)
-            self._answered([listing])
+            listing = EtcdOperation(address, LIST, self._first)
+            self._await_responses([listing])
             if listing.outcome is Outcome.OK and not listing.strangers:
                 self._changes.clear()
                 return
             for stranger in listing.strangers:
-                self._answered([EtcdAsked(address, REMOVE, self._first, stranger)])
+                self._await_responses([EtcdOperation(address, REMOVE, self._first, stranger)])
         raise RaftmonError(f"a member that a schedule added is still there {self.even_s:g} s after it")
 
     def _try_election(self, node: str, within_s: float) -> Start | None:
@@ -305,7 +316,7 @@ class EtcdNetwork(ControlledNetwork):
             # The node has lost if all others have voted, and it still sends no append.
             return len(vote_times) == len(self.nodes) - 1 and time.monotonic() - max(vote_times.values()) > self.wins_s
 
-        if self._pump(is_decided, within_s, note) and last_index:
+        if self._deliver_until(is_decided, within_s, note) and last_index:
             return Start(node, leader_term, last_index)
         return None
 

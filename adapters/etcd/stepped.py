@@ -17,7 +17,7 @@ class SteppedEtcd(SteppedNetwork, EtcdNetwork):
     # These nodes are slower: they use a disk, and their own timers.
     wins_s = 0.3
     election_s = 3.0
-    even_s = 240.0
+    converge_s = 240.0
     answer_s = ask_again_s = 60.0
 
     def __init__(self, cluster: Cluster) -> None:

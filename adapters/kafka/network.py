@@ -6,7 +6,7 @@ import contextlib
 import time
 
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.search.messages.spliced_network import EVEN_S, MARK, InOrderNetwork
+from raftmon.driver.search.messages.spliced_network import CONVERGE_S, MARK, InOrderNetwork
 from raftmon.monitor.control.client import TakenMessage, TakenMessages
 from raftmon.setup.errors import RaftmonError
 
@@ -25,12 +25,12 @@ class KafkaNetwork(InOrderNetwork):
                 groups.add(message.group)
 
         # Write a register, to learn from the resulting append which group replicates the registers.
-        deadline = time.monotonic() + EVEN_S
+        deadline = time.monotonic() + CONVERGE_S
         while not groups:  # partitions have no leader until the brokers are known again
             if time.monotonic() > deadline:
-                raise RaftmonError(f"no log of Kafka's took a write within {EVEN_S:g} s")
-            with contextlib.closing(self._asked(self.nodes[0], self.nodes[0], "write", MARK, 0)) as write:
-                self._pump(write.poll, self.ask_again_s, note)
+                raise RaftmonError(f"no log of Kafka's took a write within {CONVERGE_S:g} s")
+            with contextlib.closing(self._begin_operation(self.nodes[0], self.nodes[0], "write", MARK, 0)) as write:
+                self._deliver_until(write.poll, self.ask_again_s, note)
 
         self._taken.close()
         self._taken = TakenMessages(cluster.folder.control_socket, "search", groups.pop(), in_order=True)

@@ -19,7 +19,7 @@ from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.live_run import carry_out
 from raftmon.driver.search.debugger.commands import commands_help
-from raftmon.driver.search.debugger.console import Desk, PageDesk, Script, Terminal
+from raftmon.driver.search.debugger.console import Console, PageConsole, Script, Terminal
 from raftmon.driver.search.debugger.runner import SYSTEMS, DebugConfig, plan_session, run_session
 from raftmon.driver.search.engine.subject import Subject
 
@@ -73,12 +73,12 @@ def main(arguments: argparse.Namespace) -> int:
         faults=arguments.faults,
     )
     plan = plan_session(config)
-    desk = _choose_console(serve=arguments.serve)
+    console = _choose_console(serve=arguments.serve)
 
     folder, results, output = carry_out(
         plan.run,
         arguments.store,
-        lambda cluster, _run_plan: run_session(plan, desk, cluster),
+        lambda cluster, _run_plan: run_session(plan, console, cluster),
         serve=arguments.serve,
         in_memory=True,
     )
@@ -86,7 +86,7 @@ def main(arguments: argparse.Namespace) -> int:
     return results.valid.exit_status
 
 
-def _choose_console(*, serve: bool) -> Desk:
+def _choose_console(*, serve: bool) -> Console:
     """Return where the commands come from: a web page, the terminal, or the lines of standard input."""
     if not serve:
         return Terminal() if sys.stdin.isatty() else Script(sys.stdin)
@@ -94,4 +94,4 @@ def _choose_console(*, serve: bool) -> Desk:
     # Another program that reads all output may wait for the end before it shows the page's address.
     outputs_are_pipes = all(stat.S_ISFIFO(os.fstat(descriptor).st_mode) for descriptor in (1, 2))
     is_captured = outputs_are_pipes and not sys.stdin.isatty()
-    return PageDesk(patience_s=_PATIENCE_S if is_captured else None)
+    return PageConsole(patience_s=_PATIENCE_S if is_captured else None)

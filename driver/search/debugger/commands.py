@@ -14,8 +14,20 @@ from typing import NamedTuple
 
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.search.debugger.session import FAULT, StepSession
-from raftmon.driver.search.debugger.view import words_of
-from raftmon.driver.search.messages.steps import ADD, AGAIN, BEAT, DO, GIVE, KILL, LOSE, REMOVE, START, WAIT, checked
+from raftmon.driver.search.debugger.view import describe_message
+from raftmon.driver.search.messages.steps import (
+    ADD,
+    AGAIN,
+    BEAT,
+    DO,
+    GIVE,
+    KILL,
+    LOSE,
+    REMOVE,
+    START,
+    WAIT,
+    parse_steps,
+)
 from raftmon.setup.errors import InputError
 
 LOOKS = ("info", "bt", "backtrace", "where", "print", "p", "x", "list", "ptype", "whatis", "disassemble")
@@ -24,7 +36,7 @@ _COMMAND = re.compile(r"(?P<name>[^\s/]+)(?P<format>/\w*)?(?P<of>\s.*)?", re.DOT
 _EXPRESSION = re.compile(r"[\w \t.,:$*&@%/\[\]<>+-]*")
 
 
-def check_look(command: str) -> None:
+def check_gdb_command(command: str) -> None:
     """Raise InputError unless the gdb command only inspects the process."""
     if not command:
         raise InputError("on this page gdb needs a command: gdb n1 info threads")
@@ -65,7 +77,7 @@ def carry_out(session: StepSession, line: str) -> str | None:
     if not words:
         return None
     if words[0] in (DO, GIVE, AGAIN, LOSE, BEAT):  # a step as raftmon search writes it
-        return _require_possible(session, checked([line], session.network.nodes)[0])
+        return _require_possible(session, parse_steps([line], session.network.nodes)[0])
     if words[0] not in COMMANDS:
         raise InputError(f"there is no command {words[0]!r}: help lists them")
     return COMMANDS[words[0]].carry_out(session, words[1:])
@@ -92,7 +104,7 @@ def _go(session: StepSession, words: list[str]) -> str | None:
     if session.plan and not words:
         return session.walk()
     lasting_s = duration_s(" ".join(words), "go") if words else None
-    if lasting_s is None and not session.desk.patient and not session.breaks:
+    if lasting_s is None and not session.console.patient and not session.breaks:
         raise InputError("nothing would stop it: write go 2s, or break MsgVote before")
     session.go(None if lasting_s is None else int(lasting_s * 1e9))
     return None
@@ -135,7 +147,7 @@ def _operation_command(what: str) -> Callable[[StepSession, list[str]], str]:
             raise InputError(f"say {usage}: a session has one register, {REGISTER}")
 
         node = _parse_node(session, ending[1])
-        (step,) = checked([" ".join((DO, what, node, *values))], session.network.nodes)
+        (step,) = parse_steps([" ".join((DO, what, node, *values))], session.network.nodes)
         return step
 
     return handle
@@ -190,16 +202,16 @@ def _break(session: StepSession, words: list[str]) -> None:
         session.breaks.append(trigger)
 
     for trigger in session.breaks:
-        session.desk.say(f"go stops at {'the start of a fault' if trigger == FAULT else trigger}")
+        session.console.say(f"go stops at {'the start of a fault' if trigger == FAULT else trigger}")
 
 
 def _look(session: StepSession, _words: list[str]) -> None:
     for node in session.world.nodes():
-        session.desk.say(str(node))
+        session.console.say(str(node))
     for pending in session.in_flight():
-        session.desk.say(f"in flight {pending.number:>3}  {words_of(pending.message)}")
+        session.console.say(f"in flight {pending.number:>3}  {describe_message(pending.message)}")
     if session.plan:
-        session.desk.say(f"next        {session.plan[0]}")
+        session.console.say(f"next        {session.plan[0]}")
 
 
 def _gdb(session: StepSession, words: list[str]) -> None:
@@ -207,17 +219,17 @@ def _gdb(session: StepSession, words: list[str]) -> None:
         raise InputError("gdb needs a node: gdb n1, or gdb n1 info threads")
     node = _parse_node(session, words[0])
     command = " ".join(words[1:])
-    if session.desk.is_page:
-        check_look(command)
+    if session.console.is_page:
+        check_gdb_command(command)
     output = session.world.debug(node, command)
     if output:
-        session.desk.say(output)
+        session.console.say(output)
 
 
 def _save(session: StepSession, words: list[str]) -> None:
     if len(words) != 1:
         raise InputError("save needs a file: save election.py")
-    if session.desk.is_page and Path(words[0]).name != words[0]:
+    if session.console.is_page and Path(words[0]).name != words[0]:
         raise InputError(f"this page saves in the folder in which raftmon step began: save {Path(words[0]).name}")
     session.save(words[0])
 
@@ -243,6 +255,6 @@ COMMANDS: dict[str, Command] = {
     "back": Command("back [to 4]", "the same steps again up to step 4, or without the last, on an even cluster", _back),
     "gdb": Command("gdb n1 [COMMAND]", "looks at a node with gdb", _gdb),
     "save": Command("save election.py", "writes the steps as a scenario", _save),
-    "help": Command("help", "lists the commands", lambda session, _words: session.desk.say(commands_help())),
+    "help": Command("help", "lists the commands", lambda session, _words: session.console.say(commands_help())),
     "quit": Command("quit", "ends the session, and judges what clients saw", lambda session, _words: session.quit()),
 }

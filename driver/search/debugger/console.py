@@ -25,7 +25,7 @@ PROMPT = "(cluster) "
 _SAY = partial(print, flush=True)  # a program may wait for the answer
 
 
-class Desk:
+class Console:
     """The console of a session."""
 
     patient = False
@@ -52,7 +52,7 @@ class Desk:
         return False
 
 
-class Script(Desk):
+class Script(Console):
     """A list of commands, one per line. ``#`` begins a comment. Commands are displayed as if they had been typed."""
 
     def __init__(self, lines: Iterable[str], say: Callable[[str], None] = _SAY) -> None:
@@ -66,7 +66,7 @@ class Script(Desk):
         return line
 
 
-class Terminal(Desk):
+class Terminal(Console):
     """A prompt with a command history. Ctrl-C stops a running cluster. Otherwise it clears the line."""
 
     patient = True
@@ -112,7 +112,7 @@ _LOOK_S = 0.05
 _MOST_LINES = 300
 
 
-class PageDesk(Desk):
+class PageConsole(Console):
     """The console of a web page. Call ``open`` before all other methods. Ctrl-C in the terminal ends the session.
 
     With ``patience_s``, the session also ends if no page is opened within this time.

@@ -56,7 +56,7 @@ class _RunningFault(NamedTuple):
     until_ns: int
 
 
-class OwnFaults(FaultWorkers):
+class SessionFaults(FaultWorkers):
     """Executes the faults of a session, without threads. Times are the cluster's own, in ns.
 
     ``leader`` returns the leader or None. It is known from the messages, so no node is queried.
@@ -160,7 +160,7 @@ def own_time(pauses: Sequence[tuple[int, int]]) -> Callable[[int], int]:
     return to_own_time
 
 
-def leave_out(folder: Path, pauses: Sequence[tuple[int, int]]) -> None:
+def remove_pauses(folder: Path, pauses: Sequence[tuple[int, int]]) -> None:
     """Remove the pauses from all times in a run's folder. Its monitor must have ended."""
     if not pauses:
         return
@@ -170,11 +170,11 @@ def leave_out(folder: Path, pauses: Sequence[tuple[int, int]]) -> None:
         path = folder / name
         if path.exists():
             with written_whole(path) as partial, path.open("rb") as lines, partial.open("wb") as out:
-                out.writelines(orjson.dumps(moved(orjson.loads(line), convert)) + b"\n" for line in lines)
+                out.writelines(orjson.dumps(convert_times(orjson.loads(line), convert)) + b"\n" for line in lines)
 
     counters_file = folder / "monitor.json"
     if counters_file.exists():
-        counters = moved(orjson.loads(counters_file.read_bytes()), convert)
+        counters = convert_times(orjson.loads(counters_file.read_bytes()), convert)
         counters["node_acts"] = [act for act in counters.get("node_acts", []) if act["what"] != "frozen"]
         with written_whole(counters_file) as partial:
             partial.write_bytes(orjson.dumps(counters, option=orjson.OPT_INDENT_2))
@@ -184,12 +184,12 @@ def leave_out(folder: Path, pauses: Sequence[tuple[int, int]]) -> None:
         _move_packets(folder / "packets.pcapng", convert, offset_ns)
 
 
-def moved(value: Any, convert: Callable[[int], int], name: str = "") -> Any:
+def convert_times(value: Any, convert: Callable[[int], int], name: str = "") -> Any:
     """Return a JSON value with all monotonic times converted. ``name`` is the key of ``value`` in its object."""
     if isinstance(value, dict):
-        return {key: moved(member, convert, key) for key, member in value.items()}
+        return {key: convert_times(member, convert, key) for key, member in value.items()}
     if isinstance(value, list):
-        return [moved(element, convert, name) for element in value]
+        return [convert_times(element, convert, name) for element in value]
 
     is_monotonic_time = name.endswith(_TIMES) and type(value) is int and value < _WALL_NS
     return convert(value) if is_monotonic_time else value

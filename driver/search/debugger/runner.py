@@ -18,15 +18,15 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.registry import fault_kind, random_faults
 from raftmon.driver.run.faults.schedule import PlannedFault, check_triggers, plan_faults
 from raftmon.driver.search.debugger.commands import REGISTER, carry_out
-from raftmon.driver.search.debugger.console import Desk, PageDesk, Terminal
-from raftmon.driver.search.debugger.faults import OwnFaults, check_faults, leave_out, moved, own_time
+from raftmon.driver.search.debugger.console import Console, PageConsole, Terminal
+from raftmon.driver.search.debugger.faults import SessionFaults, check_faults, convert_times, own_time, remove_pauses
 from raftmon.driver.search.debugger.session import FAULT, StepSession
-from raftmon.driver.search.debugger.target import LiveWorld, SteppedNetwork, SteppedSystem
+from raftmon.driver.search.debugger.target import DebugTarget, SteppedNetwork, SteppedSystem
 from raftmon.driver.search.engine.subject import Subject
-from raftmon.driver.search.messages.executor import Player
+from raftmon.driver.search.messages.executor import ScheduleExecutor
 from raftmon.driver.search.messages.replay import steps_of
-from raftmon.driver.search.messages.scenario_entry import write_played
-from raftmon.driver.search.messages.steps import checked
+from raftmon.driver.search.messages.scenario_entry import write_history
+from raftmon.driver.search.messages.steps import parse_steps
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.message_rules.triggers import parse_trigger
 from raftmon.setup.errors import InputError, RaftmonError
@@ -132,7 +132,7 @@ def _read_subject_and_steps(config: DebugConfig) -> tuple[Subject, list[str]]:
     return subject, steps
 
 
-def run_session(plan: DebugPlan, desk: Desk, cluster: Cluster) -> Callable[[RunFolder, RunFacts], None]:
+def run_session(plan: DebugPlan, console: Console, cluster: Cluster) -> Callable[[RunFolder, RunFacts], None]:
     """Let the user step through a cluster. Return the function that removes the pauses from the run's records."""
     nodes = cluster.topology.node_names()
     groups = _DATA_GROUPS.get(cluster.adapter.name, "")
@@ -145,39 +145,39 @@ def run_session(plan: DebugPlan, desk: Desk, cluster: Cluster) -> Callable[[RunF
     freezer.prepare()
 
     with contextlib.ExitStack() as stack:
-        stack.enter_context(_open_console(desk, cluster.folder))
+        stack.enter_context(_open_console(console, cluster.folder))
         network = stack.enter_context(contextlib.closing(_take_network(cluster, groups)))
         if network.clients is not None:
             client_pids.append(network.clients)
-        executor = stack.enter_context(contextlib.closing(Player(network, REGISTER)))
+        executor = stack.enter_context(contextlib.closing(ScheduleExecutor(network, REGISTER)))
         history = stack.enter_context(contextlib.closing(EventWriter(cluster.folder.history)))
         stack.callback(freezer.thaw)
 
-        world = LiveWorld(cluster, freezer, plan.server, groups)
-        session = StepSession(network, freezer, world, desk, carry_out, checked(plan.steps, nodes))
+        world = DebugTarget(cluster, freezer, plan.server, groups)
+        session = StepSession(network, freezer, world, console, carry_out, parse_steps(plan.steps, nodes))
         session.breaks += plan.breaks
-        faults = OwnFaults(cluster, plan.faults, cluster.options.seed, session.living_leader)
+        faults = SessionFaults(cluster, plan.faults, cluster.options.seed, session.living_leader)
         session.faults = faults if plan.faults else None
         _run_schedules(session, executor, history)
 
     def finish(folder: RunFolder, facts: RunFacts) -> None:
-        leave_out(folder.path, freezer.pauses)
+        remove_pauses(folder.path, freezer.pauses)
         # The facts get no end, so that a time without operations does not count as an outage.
         facts.began_ns = session.began_ns
         to_own_time = own_time(freezer.pauses)
-        facts.faults = [moved(record.to_json(), to_own_time) for record in faults.records]
+        facts.faults = [convert_times(record.to_json(), to_own_time) for record in faults.records]
 
     return finish
 
 
 @contextlib.contextmanager
-def _open_console(desk: Desk, folder: RunFolder) -> Iterator[None]:
+def _open_console(console: Console, folder: RunFolder) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
-        if isinstance(desk, PageDesk):
-            desk.open(folder.path)
-            stack.callback(desk.close)
-        elif isinstance(desk, Terminal):
-            desk.open()
+        if isinstance(console, PageConsole):
+            console.open(folder.path)
+            stack.callback(console.close)
+        elif isinstance(console, Terminal):
+            console.open()
         else:  # without a terminal, Ctrl-C ends the session
             signal.signal(signal.SIGINT, signal.getsignal(signal.SIGTERM))
         yield
@@ -192,7 +192,7 @@ def _take_network(cluster: Cluster, groups: str) -> SteppedNetwork:
     return network
 
 
-def _run_schedules(session: StepSession, executor: Player, history: EventWriter) -> None:
+def _run_schedules(session: StepSession, executor: ScheduleExecutor, history: EventWriter) -> None:
     """Run schedules until the user leaves. Each command ``back`` begins a new one."""
     first_process = 0
     while not session.over:
@@ -202,7 +202,7 @@ def _run_schedules(session: StepSession, executor: Player, history: EventWriter)
             session.over = True
             result = executor.played
 
-        write_played(history, result, first_process)
+        write_history(history, result, first_process)
         first_process += _PROCESSES_PER_SCHEDULE
         if result.wrong is not None:
-            session.desk.say(f"what clients saw cannot be: {result.wrong}")
+            session.console.say(f"what clients saw cannot be: {result.wrong}")

@@ -1,4 +1,4 @@
-"""A schedule whose steps the user chooses. The cluster is stopped while the player waits for the next step."""
+"""A schedule whose steps the user chooses. The cluster is stopped while the executor waits for the next step."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict
 from typing import Any, NamedTuple
 
-from raftmon.driver.search.debugger.console import Desk
-from raftmon.driver.search.debugger.faults import OwnFaults
-from raftmon.driver.search.debugger.target import LiveWorld, SteppedNetwork
+from raftmon.driver.search.debugger.console import Console
+from raftmon.driver.search.debugger.faults import SessionFaults
+from raftmon.driver.search.debugger.target import DebugTarget, SteppedNetwork
 from raftmon.driver.search.debugger.view import (
-    Repeatable,
+    RepeatableSteps,
     comes_anyway,
+    describe_message,
     difference,
-    drawn,
-    is_beat,
-    repeatable,
-    with_leader,
-    words_of,
+    draw_diagram,
+    is_idle_heartbeat,
+    make_repeatable,
+    swap_leader,
 )
 from raftmon.driver.search.messages.executor import ScheduleResult, Situation
 from raftmon.driver.search.messages.steps import AGAIN, GIVE, LOSE
@@ -37,7 +37,7 @@ _LOOK_S = 0.005
 _HAPPENED = {GIVE: "delivered", AGAIN: "delivered once more", LOSE: "lost"}
 
 
-class InFlight(NamedTuple):
+class NumberedMessage(NamedTuple):
     """A message in flight, with its number in the session and its name in steps."""
 
     number: int
@@ -64,28 +64,28 @@ class StepSession:
         self,
         network: SteppedNetwork,
         time: Freezer,
-        world: LiveWorld,
-        desk: Desk,
+        world: DebugTarget,
+        console: Console,
         carry_out: Callable[[StepSession, str], str | None],
         plan: Iterable[str] = (),
     ) -> None:
         self.network = network
         self.time = time
         self.world = world
-        self.desk = desk
+        self.console = console
 
         self._file_steps = tuple(plan)
         if network.why_not is not None:
             possible = tuple(step for step in self._file_steps if not step.startswith((GIVE, AGAIN, LOSE)))
             if omitted := len(self._file_steps) - len(possible):
-                desk.say(
+                console.say(
                     f"{omitted} of the file's {len(self._file_steps)} steps deliver messages, which pass by themselves"
                 )
             self._file_steps = possible
         self.plan = deque(self._file_steps)
 
         self.breaks: list[str] = []
-        self.faults: OwnFaults | None = None
+        self.faults: SessionFaults | None = None
         self.over = False
         self.leaving = False
         self.now: Situation
@@ -150,10 +150,10 @@ class StepSession:
         old_leader = self._first_leader
         leader = self.leader()
         self._first_leader = leader
-        self._steps_to_repeat = deque(with_leader(self._steps_to_repeat, old_leader, leader))
+        self._steps_to_repeat = deque(swap_leader(self._steps_to_repeat, old_leader, leader))
         if self._expected_state is not None:
-            self._expected_state = tuple(with_leader(self._expected_state, old_leader, leader))
-        self.plan = deque(with_leader(self.plan, _FIRST, leader))
+            self._expected_state = tuple(swap_leader(self._expected_state, old_leader, leader))
+        self.plan = deque(swap_leader(self.plan, _FIRST, leader))
 
         if self.faults is not None:
             self.faults.begin(self.time.now_ns())
@@ -199,15 +199,15 @@ class StepSession:
 
         step = self._next_message() if self._deliveries_left else None
         while step is None and not self.leaving:
-            self.desk.show(self.scene)
-            line = self.desk.ask()
+            self.console.show(self.scene)
+            line = self.console.ask()
             if line is None:
                 self.quit()
                 break
             try:
                 step = self._carry_out(self, line)
             except InputError as error:
-                self.desk.say(str(error))
+                self.console.say(str(error))
         return step
 
     def _prepare_step(self, step: str) -> None:
@@ -229,7 +229,7 @@ class StepSession:
         self._deliveries_left = times
         step = self._next_message()
         if step is None:
-            self.desk.say("nothing is in flight: write, read, stand or go")
+            self.console.say("nothing is in flight: write, read, stand or go")
         return step
 
     def _next_message(self) -> str | None:
@@ -245,7 +245,7 @@ class StepSession:
             return None
 
         self._deliveries_left -= 1
-        oldest = min(deliverable, key=lambda pending: is_beat(pending.message))
+        oldest = min(deliverable, key=lambda pending: is_idle_heartbeat(pending.message))
         return f"{GIVE} {oldest.name}"
 
     def _remember_step(self, step: str) -> str:
@@ -260,7 +260,7 @@ class StepSession:
         if message is not None and verb in _HAPPENED:
             # The copy of a lost message is its first delivery.
             happened = GIVE if verb == AGAIN and not self.played.has_delivered(name) else verb
-            self._last_step = f"{words_of(message)} {_HAPPENED[happened]}"
+            self._last_step = f"{describe_message(message)} {_HAPPENED[happened]}"
         return step
 
     def leader(self) -> str:
@@ -290,13 +290,13 @@ class StepSession:
 
     def say(self, text: str) -> None:
         """Display one line, with the cluster's time before it."""
-        self.desk.say(f"{self._seconds():8.3f} s  {text}")
+        self.console.say(f"{self._seconds():8.3f} s  {text}")
 
     def more(self, text: str) -> None:
         """Display a continuation line, without a time."""
-        self.desk.say(f"            {text}")
+        self.console.say(f"            {text}")
 
-    def in_flight(self) -> list[InFlight]:
+    def in_flight(self) -> list[NumberedMessage]:
         """Return the messages in flight, the oldest first."""
         messages = []
         for name, message in self.now.flight.waiting():
@@ -304,10 +304,10 @@ class StepSession:
                 continue
             number = self._numbers.setdefault(message.message, len(self._numbers) + 1)
             self._names[number] = name
-            messages.append(InFlight(number, name, message))
+            messages.append(NumberedMessage(number, name, message))
         return messages
 
-    def _find_in_flight(self, name: str) -> InFlight | None:
+    def _find_in_flight(self, name: str) -> NumberedMessage | None:
         return next((pending for pending in self.in_flight() if pending.name == name), None)
 
     def name_of(self, number: int) -> str | None:
@@ -317,9 +317,9 @@ class StepSession:
     def print_new(self) -> None:
         """Display the messages and responses that are new since the last call."""
         for pending in self.in_flight():
-            if pending.number not in self._shown_messages and not is_beat(pending.message):
+            if pending.number not in self._shown_messages and not is_idle_heartbeat(pending.message):
                 self._shown_messages.add(pending.number)
-                self.more(f"sent {pending.number:>3}  {words_of(pending.message)}")
+                self.more(f"sent {pending.number:>3}  {describe_message(pending.message)}")
         for operation in self.played.asked:
             if operation.poll() and id(operation) not in self._shown_responses:
                 self._shown_responses.add(id(operation))
@@ -331,9 +331,11 @@ class StepSession:
         return {
             "at_s": round(self._seconds(), 3),
             "nodes": [asdict(node) for node in self.world.nodes()],
-            "flight": [{"number": pending.number, "text": words_of(pending.message)} for pending in self.in_flight()],
+            "flight": [
+                {"number": pending.number, "text": describe_message(pending.message)} for pending in self.in_flight()
+            ],
             "next": self.plan[0] if self.plan else None,
-            **drawn(self.now.flight.came, self._came_at, self.played.steps),
+            **draw_diagram(self.now.flight.came, self._came_at, self.played.steps),
         }
 
     def _note_arrivals(self) -> None:
@@ -348,10 +350,10 @@ class StepSession:
     def save(self, file: str) -> None:
         """Write the steps so far as a scenario file. Raises InputError if that is impossible."""
         steps_with_effects = self._make_repeatable(self.played.steps, self.played.trace, self._visible_state()).steps
-        steps = with_leader((step for step, _ in steps_with_effects), self._first_leader, _FIRST)
-        trace = with_leader((effect for _, effect in steps_with_effects), self._first_leader, _FIRST)
+        steps = swap_leader((step for step, _ in steps_with_effects), self._first_leader, _FIRST)
+        trace = swap_leader((effect for _, effect in steps_with_effects), self._first_leader, _FIRST)
         self.world.keep(list(zip(steps, trace, strict=True)), file)
-        self.desk.say(f"{len(steps_with_effects)} steps are in {file}: raftmon step {file} walks them again")
+        self.console.say(f"{len(steps_with_effects)} steps are in {file}: raftmon step {file} walks them again")
 
     def back(self, number: int) -> None:
         """Reset the cluster, and repeat the first ``number`` steps. Raises InputError if there were fewer."""
@@ -372,11 +374,11 @@ class StepSession:
 
         self.leaving = True
 
-    def _make_repeatable(self, steps: Sequence[str], trace: Sequence[str], there: Sequence[str]) -> Repeatable:
-        """Return the steps that a player can repeat."""
+    def _make_repeatable(self, steps: Sequence[str], trace: Sequence[str], there: Sequence[str]) -> RepeatableSteps:
+        """Return the steps that an executor can repeat."""
         if self.network.stands:
-            return repeatable(steps, trace, there)
-        return Repeatable(list(zip(steps, trace, strict=True)), list(there))
+            return make_repeatable(steps, trace, there)
+        return RepeatableSteps(list(zip(steps, trace, strict=True)), list(there))
 
     def _visible_state(self) -> tuple[str, ...]:
         """Return the messages in flight and the responses, by which two executions of the same steps are compared."""
@@ -409,7 +411,7 @@ class StepSession:
         """Describe the message that stopped the nodes. ``fired_at`` has the monitor's description, by trigger."""
         for pending in self.in_flight():
             if pending.message.message == stop.at:
-                return words_of(pending.message)
+                return describe_message(pending.message)
         return fired_at.get(stop.stopped, "")
 
     def _update_faults(self, fired: str | None = None) -> bool:
@@ -437,14 +439,14 @@ class StepSession:
 
             if self._update_faults(fired) and FAULT in self.breaks:
                 return None
-            if self.desk.stop_asked() or (until_ns is not None and self.time.now_ns() >= until_ns):
+            if self.console.stop_asked() or (until_ns is not None and self.time.now_ns() >= until_ns):
                 return None
 
             waiting = flight.waiting()
             self.network.give_all([message for _, message in waiting])
             for name, message in waiting:
                 flight.take(name)
-                if not is_beat(message):
+                if not is_idle_heartbeat(message):
                     self.played.steps.append(f"{GIVE} {name}")
                     self.played.trace.append("")
             self.network.wait(_LOOK_S)

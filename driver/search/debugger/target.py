@@ -15,8 +15,8 @@ from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.search.debugger.view import NodeView, nodes_now
 from raftmon.driver.search.engine.report import check_scenario_file, write_scenario_file
 from raftmon.driver.search.engine.subject import Subject
-from raftmon.driver.search.messages.adapter_clients import OwnClients
-from raftmon.driver.search.messages.controlled_network import Asked, ControlledNetwork, Start
+from raftmon.driver.search.messages.adapter_clients import AdapterClients
+from raftmon.driver.search.messages.controlled_network import ControlledNetwork, PendingOperation, Start
 from raftmon.driver.search.messages.executor import ScheduleResult
 from raftmon.driver.search.messages.scenario_file import format_scenario
 from raftmon.driver.search.messages.systems import searched_system
@@ -27,7 +27,7 @@ from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.freezer.freezer import Freezer
 
 _MARK = "raftmon-even"
-_EVEN_S = 240.0
+_CONVERGE_S = 240.0
 _CALM_S = 0.3  # without new entries
 _COPIED = 5000  # messages that have arrived and can come once more
 
@@ -65,7 +65,7 @@ class SteppedSystem(SteppedNetwork):
     answer_s = 60.0
     ask_again_s = 3.0
     needs_all = False
-    _clients: OwnClients
+    _clients: AdapterClients
 
     def __init__(self, cluster: Cluster, group: str = "") -> None:
         super().__init__(cluster)
@@ -74,7 +74,7 @@ class SteppedSystem(SteppedNetwork):
         except InputError as error:
             self.why_not = str(error)
             self._taken = TakenMessages(cluster.folder.control_socket, "step", takes=False)
-        self._clients = OwnClients(cluster)
+        self._clients = AdapterClients(cluster)
         self.clients = self._clients.pid
         self._lost: set[int] = set()
         self._given: deque[int] = deque()
@@ -119,25 +119,25 @@ class SteppedSystem(SteppedNetwork):
             self._monitor.lose(*lost)
             self._lost.update(lost)
 
-    def ask(self, f: str, node: str, key: str, value: int | None) -> Asked:
+    def ask(self, f: str, node: str, key: str, value: int | None) -> PendingOperation:
         return self._clients.ask(f, node, key, value)
 
-    def even(self) -> None:
+    def converge(self) -> None:
         """See ``ControlledNetwork``. Returns after a write was acknowledged and no more entries are sent."""
-        self._start_again()
-        deadline = time.monotonic() + _EVEN_S
+        self._restart_down_nodes()
+        deadline = time.monotonic() + _CONVERGE_S
         while time.monotonic() < deadline:
             self._marks += 1
             mark = self.ask("write", self.nodes[self._marks % len(self.nodes)], _MARK, self._marks)
-            self._pump(mark.poll, self.ask_again_s)
+            self._deliver_until(mark.poll, self.ask_again_s)
             self._wrote_s = max(self._wrote_s, time.monotonic())
 
-            if mark.outcome is Outcome.OK and self._pump(self._is_calm, self.ask_again_s):
+            if mark.outcome is Outcome.OK and self._deliver_until(self._is_calm, self.ask_again_s):
                 seen = self._cluster.find_leader()
                 if seen is not None and (self.why_not is not None or seen.node != self.start.leader):
                     self.start = Start(seen.node, seen.term, self.start.index)
                 return
-        raise RaftmonError(f"no write was acknowledged within {_EVEN_S:g} s, or the nodes never had done with it")
+        raise RaftmonError(f"no write was acknowledged within {_CONVERGE_S:g} s, or the nodes never had done with it")
 
     def _is_calm(self) -> bool:
         return time.monotonic() - self._wrote_s > _CALM_S
@@ -146,7 +146,7 @@ class SteppedSystem(SteppedNetwork):
 _ANSWER_S = 60.0
 
 
-class LiveWorld:
+class DebugTarget:
     """The cluster of a session. ``server`` is its specification as the user gave it; ``freezer`` stops the nodes.
 
     Only Raft groups whose names begin with ``groups`` are displayed.

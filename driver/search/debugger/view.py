@@ -28,7 +28,7 @@ _STAND = f"{DO} stand "
 _FORGED = 2  # by how much the term rises when a timer is made to run out
 
 
-class Repeatable(NamedTuple):
+class RepeatableSteps(NamedTuple):
     """``steps`` with the effect of each, and the messages that should be in flight (``there``) after them."""
 
     steps: list[tuple[str, str]]
@@ -66,8 +66,8 @@ class _ForcedElections:
         return _TERM.sub(lambda term: str(self._terms.get(int(term[0]), term[0])), text)
 
 
-def repeatable(steps: Sequence[str], trace: Sequence[str], there: Sequence[str] = ()) -> Repeatable:
-    """Convert steps for a player that forces every election. ``there`` are the messages in flight at the end."""
+def make_repeatable(steps: Sequence[str], trace: Sequence[str], there: Sequence[str] = ()) -> RepeatableSteps:
+    """Convert steps for an executor that forces every election. ``there`` are the messages in flight at the end."""
     elections = _ForcedElections()
     converted: list[tuple[str, str]] = []
 
@@ -83,7 +83,7 @@ def repeatable(steps: Sequence[str], trace: Sequence[str], there: Sequence[str] 
         converted += elections_after
 
     converted += elections.missing_steps("; ".join(there))
-    return Repeatable(converted, [elections.translate(name) for name in there])
+    return RepeatableSteps(converted, [elections.translate(name) for name in there])
 
 
 def comes_anyway(name: str) -> bool:
@@ -91,7 +91,7 @@ def comes_anyway(name: str) -> bool:
     return _LEFT_OUT.search(name) is not None and not _READ.search(name)
 
 
-def with_leader(steps: Iterable[str], before: str, now: str) -> list[str]:
+def swap_leader(steps: Iterable[str], before: str, now: str) -> list[str]:
     """Return the steps with the node names ``before`` and ``now`` exchanged."""
     names = {before: now, now: before}
     return [re.sub(r"\bn\d+\b", lambda name: names.get(name[0], name[0]), step) for step in steps]
@@ -106,7 +106,7 @@ def difference(then: Sequence[str], now: Sequence[str]) -> str | None:
 _FATES = {GIVE: "arrived", LOSE: "lost", AGAIN: "again"}
 
 
-def drawn(came: Sequence[str], came_at: Sequence[int], steps: Sequence[str]) -> dict[str, list[dict[str, Any]]]:
+def draw_diagram(came: Sequence[str], came_at: Sequence[int], steps: Sequence[str]) -> dict[str, list[dict[str, Any]]]:
     """Return the diagram for a page: ``arrows`` are messages, ``marks`` are other steps, such as a crash.
 
     ``came`` has the names of all messages as they came, ``came_at`` the number of steps before each. An arrow has
@@ -211,12 +211,12 @@ def nodes_now(folder: Path, alive: Collection[str], groups: str = "") -> list[No
     return sorted(views, key=lambda view: (view.group, view.name))
 
 
-def is_beat(message: TakenMessage) -> bool:
+def is_idle_heartbeat(message: TakenMessage) -> bool:
     """Whether the message is a heartbeat or its response, and no read waits for it."""
     return message.kind in ("MsgHeartbeat", "MsgHeartbeatResp") and not message.context
 
 
-def words_of(message: TakenMessage) -> str:
+def describe_message(message: TakenMessage) -> str:
     """Format a message: ``n1->n2 MsgApp term 3 index 12 1 entry``. Terms and indexes are absolute."""
     words = [f"{message.source}->{message.target} {message.kind}"]
     if message.term:

@@ -12,12 +12,12 @@ import orjson
 
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.search.messages.controlled_network import Asked
+from raftmon.driver.search.messages.controlled_network import PendingOperation
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.python_child import module_command
 
 
-class OwnClients:
+class AdapterClients:
     """The process of the clients, on the first client host. Freeze ``pid`` to stop its clocks."""
 
     def __init__(self, cluster: Cluster) -> None:
@@ -48,7 +48,7 @@ class OwnClients:
         """Return the process id."""
         return self._process.pid
 
-    def ask(self, f: str, node: str, key: str, value: Any, *, name: str = "") -> Asked:
+    def ask(self, f: str, node: str, key: str, value: Any, *, name: str = "") -> PendingOperation:
         """Begin an operation through ``node``. ``name`` is the node's name in the result, if it differs."""
         self._number += 1
         operation = _AdapterOperation(self, self._number, f, name or node, key, value)
@@ -83,8 +83,8 @@ class OwnClients:
             raise RaftmonError("its clients have ended; clients/asked.log in its folder says why") from error
 
 
-class _AdapterOperation(Asked):
-    def __init__(self, clients: OwnClients, number: int, f: str, node: str, key: str, value: Any) -> None:
+class _AdapterOperation(PendingOperation):
+    def __init__(self, clients: AdapterClients, number: int, f: str, node: str, key: str, value: Any) -> None:
         super().__init__(f, node, key, value, time.monotonic_ns())
         self._clients = clients
         self._number = number
@@ -97,4 +97,4 @@ class _AdapterOperation(Asked):
         return self.ended
 
     def close(self) -> None:
-        """See ``Asked``. Its answer is left to the process."""
+        """See ``PendingOperation``. Its answer is left to the process."""

@@ -1,4 +1,4 @@
-"""Controls the messages, timers and clients of a running cluster for a player of schedules."""
+"""Controls the messages, timers and clients of a running cluster for an executor of schedules."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Start:
     index: int
 
 
-class Asked:
+class PendingOperation:
     """An operation of a client, which may still be in progress. ``poll`` never blocks."""
 
     def __init__(self, f: str, node: str, key: str, value: Any, call_ns: int) -> None:
@@ -45,7 +45,7 @@ class Asked:
         """Whether ``poll`` has seen a response."""
         return self.return_ns is not None
 
-    def precedes(self, other: Asked) -> bool:
+    def precedes(self, other: PendingOperation) -> bool:
         """Whether this operation ended before the other one began."""
         return self.return_ns is not None and self.return_ns < other.call_ns
 
@@ -85,7 +85,7 @@ class Asked:
 _CONNECT_S = 2.0
 
 
-class SentAsked(Asked):
+class SocketOperation(PendingOperation):
     """An operation that sends ``request`` to ``address``. Raises RaftmonError if the node cannot be reached."""
 
     def __init__(self, address: tuple[str, int], request: bytes, f: str, node: str, key: str, value: Any) -> None:
@@ -126,7 +126,7 @@ class ControlledNetwork:
     """A running cluster whose messages are held. ``new`` returns them, and only ``give`` delivers them."""
 
     beats: bool
-    """Whether nodes send heartbeats by their own timers. The player then waits for them."""
+    """Whether nodes send heartbeats by their own timers. The executor then waits for them."""
     lasts_s: float
     """Maximum duration of a schedule. After it, the nodes' own election timers would expire."""
     naps_s = 0.0
@@ -140,7 +140,7 @@ class ControlledNetwork:
 
     _taken: TakenMessages
     _clients: Any = None
-    """The process of ``OwnClients``, if operations go through the adapter's clients."""
+    """The process of ``AdapterClients``, if operations go through the adapter's clients."""
 
     def __init__(self, cluster: Cluster) -> None:
         if cluster.monitor is None:
@@ -185,12 +185,12 @@ class ControlledNetwork:
         """Deliver a leader's heartbeat to ``target``. Raises InputError if the system does not support it."""
         raise InputError(f"{leader} beats when its own timer says so")
 
-    def change(self, f: str, node: str) -> Asked | None:
+    def change(self, f: str, node: str) -> PendingOperation | None:
         """Ask a node to ``add`` a member that never starts, or to ``remove`` it. None if there is none to remove."""
         raise InputError(f"{node} cannot {f} a member: of etcd alone the steps know how")
 
     def kill(self, node: str) -> None:
-        """Crash the node. ``even`` restarts it."""
+        """Crash the node. ``converge`` restarts it."""
         raise NotImplementedError
 
     def _crash(self, node: str, *, host: bool = True) -> None:
@@ -204,17 +204,17 @@ class ControlledNetwork:
         self._cluster.start(node)
 
     def deaths(self) -> list[str]:
-        """Return a message for each node that has crashed by itself since the last call. ``even`` restarts them."""
+        """Return a message for each node that has crashed by itself since the last call. ``converge`` restarts them."""
         deaths = self._cluster.deaths()
         if deaths:
             self._down |= {node for node in self.nodes if not self._cluster.processes(node)}
         return deaths
 
-    def ask(self, f: str, node: str, key: str, value: int | None) -> Asked:
+    def ask(self, f: str, node: str, key: str, value: int | None) -> PendingOperation:
         """Begin a write or a read through a node."""
         raise NotImplementedError
 
-    def even(self) -> None:
+    def converge(self) -> None:
         """Deliver all messages until there is a leader and all logs are equal. Raises RaftmonError on a timeout."""
         raise NotImplementedError
 
@@ -224,13 +224,13 @@ class ControlledNetwork:
         if self._clients is not None:
             self._clients.close()
 
-    def ends(self, key: str) -> list[Asked]:
+    def ends(self, key: str) -> list[PendingOperation]:
         """Read a key through each node until all agree or time is up. Return the last reads. Raises RaftmonError."""
         deadline = time.monotonic() + self.answer_s
         rounds = 0
         while True:
             rounds += 1
-            reads = self._answered([self.ask("read", node, key, None) for node in self.nodes])
+            reads = self._await_responses([self.ask("read", node, key, None) for node in self.nodes])
             answered = [read for read in reads if read.outcome is Outcome.OK]
             silent = ", ".join(read.node for read in reads if read.outcome is not Outcome.OK)
             if not silent and len({read.value for read in reads}) == 1:
@@ -242,10 +242,10 @@ class ControlledNetwork:
                     return answered
                 raise RaftmonError(f"{silent} answered no read within {self.answer_s:g} s")
 
-    def _answered(self, reads: list[Asked], within_s: float | None = None) -> list[Asked]:
+    def _await_responses(self, reads: list[PendingOperation], within_s: float | None = None) -> list[PendingOperation]:
         """Return the reads once all have a response, or after ``within_s`` (default: ``ask_again_s``)."""
         within_s = self.ask_again_s if within_s is None else within_s
-        self._pump(lambda: all([read.poll() for read in reads]), within_s)  # noqa: C419 - all are polled
+        self._deliver_until(lambda: all([read.poll() for read in reads]), within_s)  # noqa: C419 - all are polled
         for read in reads:
             read.close()
         return reads
@@ -254,10 +254,10 @@ class ControlledNetwork:
         """Return the messages held since the last call, with the nodes' real names."""
         messages = self._taken.new()
         self._waiting.update((message.message, message) for message in messages)
-        self._grown(messages)
+        self._advance_start_index(messages)
         return messages
 
-    def _grown(self, messages: list[TakenMessage]) -> None:
+    def _advance_start_index(self, messages: list[TakenMessage]) -> None:
         """Advance the index at which the next schedule starts, if these messages show a longer log of the leader."""
         for message in messages:
             if message.kind in LEADER_KINDS and message.term == self.start.term:
@@ -270,14 +270,14 @@ class ControlledNetwork:
                 self._monitor.give(*self._waiting)
             self._waiting.clear()
 
-    def _start_again(self) -> list[str]:
+    def _restart_down_nodes(self) -> list[str]:
         started = sorted(self._down)
         self._down.clear()
         for node in started:
             self._cluster.start(node)
         return started
 
-    def _pump(
+    def _deliver_until(
         self, done: Callable[[], bool], within_s: float, note: Callable[[TakenMessage], None] = lambda _one: None
     ) -> bool:
         """Deliver all messages until ``done()``. Return False after ``within_s`` without it."""

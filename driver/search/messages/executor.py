@@ -14,9 +14,9 @@ from raftmon.driver.checkers.linearizability.search import search
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.search.messages.controlled_network import Asked, ControlledNetwork
-from raftmon.driver.search.messages.in_flight import Flight
-from raftmon.driver.search.messages.quiescence import Quiet
+from raftmon.driver.search.messages.controlled_network import ControlledNetwork, PendingOperation
+from raftmon.driver.search.messages.in_flight import InFlightMessages
+from raftmon.driver.search.messages.quiescence import QuiescenceWatcher
 from raftmon.driver.search.messages.steps import (
     AGAIN,
     BEAT,
@@ -59,9 +59,9 @@ class ScheduleResult:
 
     steps: list[str] = field(default_factory=list)
     trace: list[str] = field(default_factory=list)
-    asked: list[Asked] = field(default_factory=list)
-    changes: list[Asked] = field(default_factory=list)
-    ends: list[Asked] = field(default_factory=list)
+    asked: list[PendingOperation] = field(default_factory=list)
+    changes: list[PendingOperation] = field(default_factory=list)
+    ends: list[PendingOperation] = field(default_factory=list)
     states: set[str] = field(default_factory=set)
     wrong: str | None = None
     on_wire: bool = False
@@ -95,7 +95,7 @@ class ScheduleResult:
         return not {f"{GIVE} {name}", f"{AGAIN} {name}"}.isdisjoint(self.steps)
 
     @property
-    def requests(self) -> tuple[Asked, ...]:
+    def requests(self) -> tuple[PendingOperation, ...]:
         """Return the operations and the membership changes."""
         return (*self.asked, *self.changes)
 
@@ -104,7 +104,7 @@ class ScheduleResult:
 class Situation:
     """The messages in flight, whether a client is still waiting for a response, and the schedule so far."""
 
-    flight: Flight
+    flight: InFlightMessages
     waiting: bool
     played: ScheduleResult = field(default_factory=ScheduleResult)
 
@@ -116,7 +116,7 @@ class Chooser(Protocol):
         """Return a step (``steps.py``), or None at the end."""
 
 
-class Recorded:
+class RecordedSteps:
     """Repeats known steps.
 
     If ``alike`` and a step's message is missing, the next one of its kind on that link is used. This is needed if steps
@@ -134,11 +134,11 @@ class Recorded:
 
         verb, _, message = step.partition(" ")
         if verb in (GIVE, LOSE):
-            return f"{verb} {now.flight.like(message)}"
-        return f"{verb} {now.flight.delivered_like(message)}" if verb == AGAIN else step
+            return f"{verb} {now.flight.similar_waiting(message)}"
+        return f"{verb} {now.flight.similar_delivered(message)}" if verb == AGAIN else step
 
 
-class Player:
+class ScheduleExecutor:
     """Runs schedules, each on a new key. ``played`` is the current or last schedule.
 
     With ``local_reads``, only the reads after a schedule must be up to date.
@@ -151,9 +151,9 @@ class Player:
         self._local_reads = local_reads
         self._number = 0
         self.played = ScheduleResult()
-        self._quiescence = Quiet(on_disk=network.on_disk)
+        self._quiescence = QuiescenceWatcher(on_disk=network.on_disk)
         self._quiescence.watch(network.pids())
-        network.even()
+        network.converge()
 
     def close(self) -> None:
         """Stop watching the processes."""
@@ -190,7 +190,7 @@ class Player:
     def _execute_steps(self, chooser: Chooser, most_steps: int, result: ScheduleResult, key: str) -> list[str]:
         """Execute steps until the chooser or the time ends. If a step crashes nodes, return a message for each."""
         start = self._network.start
-        flight = Flight(RelativeNames(start.term, start.index), beats=self._network.beats)
+        flight = InFlightMessages(RelativeNames(start.term, start.index), beats=self._network.beats)
         flight.leaders[start.leader] = start.term
         deadline_ns = result.began_ns + round(self._network.lasts_s * 1e9)
 
@@ -226,11 +226,11 @@ class Player:
     def _converge(self) -> list[str]:
         """Make all logs equal again. Return a message for each node that a late message has crashed."""
         try:
-            self._network.even()
+            self._network.converge()
         except RaftmonError:
             if not (deaths := until(self._network.deaths, _DIES_S, _LOOK_S)):
                 raise
-            self._network.even()
+            self._network.converge()
             return deaths
         return []
 
@@ -238,7 +238,7 @@ class Player:
         """Drop late messages of the last schedule, or deliver them if the channel is a stream."""
         for _ in range(_LATE_ROUNDS):
             start = self._network.start
-            late = Flight(RelativeNames(start.term, start.index), beats=self._network.beats)
+            late = InFlightMessages(RelativeNames(start.term, start.index), beats=self._network.beats)
             if not self._settle(late):
                 return
 
@@ -246,11 +246,11 @@ class Player:
                 for _, message in late.waiting():
                     self._network.give(message)
             elif self._network.start != start:  # a late proposal has made the leader's log longer
-                self._network.even()
+                self._network.converge()
             else:
                 return
 
-    def _execute_step(self, step: str, flight: Flight, result: ScheduleResult, key: str) -> None:
+    def _execute_step(self, step: str, flight: InFlightMessages, result: ScheduleResult, key: str) -> None:
         """Perform a step, and add its consequences to the result. An impossible step is only counted."""
         is_copy = step.startswith(f"{AGAIN} ") and result.has_delivered(step.partition(" ")[2])
         result.steps.append(step)  # before its execution, because the step may crash a node
@@ -265,7 +265,7 @@ class Player:
         result.states.add(flight.state())
         result.trace.append("; ".join(sorted(new_messages) + responses))
 
-    def _perform(self, step: str, flight: Flight, result: ScheduleResult, key: str) -> bool:
+    def _perform(self, step: str, flight: InFlightMessages, result: ScheduleResult, key: str) -> bool:
         """Act on the network as a step says. Return False if the step is impossible."""
         verb, _, operand = step.partition(" ")
         if verb == DO:
@@ -292,7 +292,7 @@ class Player:
             return True
         return self._move_message(verb, operand, flight, result)
 
-    def _move_message(self, verb: str, name: str, flight: Flight, result: ScheduleResult) -> bool:
+    def _move_message(self, verb: str, name: str, flight: InFlightMessages, result: ScheduleResult) -> bool:
         """Deliver a message, deliver it again, or lose it. Return False if there is no message of this name."""
         message = flight.delivered(name) if verb == AGAIN else flight.take(name)
         if message is None and verb != AGAIN and self._network.beats:
@@ -327,7 +327,7 @@ class Player:
         result.asked.append(self._network.ask(operation, node, key, value))
         return True
 
-    def _await_message(self, flight: Flight, name: str, within_s: float) -> TakenMessage | None:
+    def _await_message(self, flight: InFlightMessages, name: str, within_s: float) -> TakenMessage | None:
         """Return a message that a node's own timer or a busy machine has yet to bring, or None."""
         deadline = time.monotonic() + within_s
         while (message := flight.take(name)) is None and (left_s := deadline - time.monotonic()) > 0:
@@ -335,7 +335,7 @@ class Player:
             flight.add(self._network.new())
         return message
 
-    def _settle(self, flight: Flight) -> list[str]:
+    def _settle(self, flight: InFlightMessages) -> list[str]:
         """Wait until all processes sleep and no new message comes. Return the names of the new messages."""
         names: list[str] = []
         now_s = time.monotonic()
@@ -355,7 +355,7 @@ class Player:
             self._network.wait(naps_end_s - now_s)
 
 
-def held_to_wire(played: ScheduleResult, broken: Callable[[], list[RuleViolation]]) -> ScheduleResult:
+def check_wire(played: ScheduleResult, broken: Callable[[], list[RuleViolation]]) -> ScheduleResult:
     """Return the schedule. If it has no violation yet, add the first rule of Raft that its messages broke."""
     if played.wrong is None:
         violations = [violation for violation in broken() if violation.time_ns >= played.began_ns]
@@ -374,7 +374,7 @@ def _required_nodes(step: str) -> set[str]:
     return set(words[1:2])  # the node of ``do write n1``, or the target of ``give n1 n2 MsgApp``
 
 
-def _check_history(requests: Sequence[Asked]) -> str | None:
+def _check_history(requests: Sequence[PendingOperation]) -> str | None:
     """Return why these operations on one register, initially empty, are not linearizable. None if they are."""
     operations = [request.operation(number) for number, request in enumerate(requests)]
     if search(operations, CasRegister()).valid is not Valid.NO:
@@ -382,11 +382,11 @@ def _check_history(requests: Sequence[Asked]) -> str | None:
     return RegisterChecker().check(History(operations)).sentence.removeprefix("invalid: ")
 
 
-def _has_stale_read(requests: Sequence[Asked]) -> bool:
+def _has_stale_read(requests: Sequence[PendingOperation]) -> bool:
     """Whether a read returned a value that was certainly replaced before the read began. None is the initial value."""
     successes = [request for request in requests if request.outcome is Outcome.OK]
 
-    def values_before(request: Asked) -> set[int | None]:
+    def values_before(request: PendingOperation) -> set[int | None]:
         return {None, *(other.value for other in successes if other.precedes(request))}
 
     for read in successes:
@@ -397,7 +397,7 @@ def _has_stale_read(requests: Sequence[Asked]) -> bool:
     return False
 
 
-def _check_final_reads(reads: Sequence[Asked]) -> str | None:
+def _check_final_reads(reads: Sequence[PendingOperation]) -> str | None:
     """Return why these last reads, one through each node, cannot all be right. None if they can."""
     if len({read.value for read in reads}) <= 1:
         return None

@@ -114,7 +114,7 @@ _COPIES = "copies"
 
 
 @dataclass(frozen=True, slots=True)
-class Draw:
+class ScheduleParameters:
     """The parameters of a schedule: ``changes`` of priorities, and the shares of messages that are copied and lost.
 
     Messages of the kinds ``never`` are not copied. Later messages of the channel overtake a share ``late``. With
@@ -131,10 +131,10 @@ class Draw:
     crashes: bool = False
 
 
-class Priorities:
+class PctScheduler:
     """Chooses steps by priority. Equal programs, draws and seeds lead to equal choices if the same messages arrive."""
 
-    def __init__(self, program: Program, nodes: Sequence[str], draw: Draw, random: Random) -> None:
+    def __init__(self, program: Program, nodes: Sequence[str], draw: ScheduleParameters, random: Random) -> None:
         self._program = deque(program)
         self._copies = deque[str]()
         self._nodes = nodes
@@ -163,14 +163,14 @@ class Priorities:
 
         if self._crashed:
             return None
-        if self._draw.crashes and not now.waiting and now.flight.taken_back(len(self._nodes)):
+        if self._draw.crashes and not now.waiting and now.flight.majority_lost_entry(len(self._nodes)):
             return self._crash_leader(now)
 
         has_late_copies = self._copies and self._copies_outlast_clients
         if not (self._program or now.waiting or has_late_copies):
             return None  # whatever else is on its way is late, and lost
 
-        next_messages = now.flight.heads(self._overtaken)
+        next_messages = now.flight.next_messages(self._overtaken)
         ready = list(next_messages)
         awaits_response = self._next_instruction() == AWAIT and now.waiting and bool(next_messages)
         if self._program and not awaits_response:
@@ -271,11 +271,11 @@ _LONGEST_PIECE = 3  # of a program that a mutation inserts or removes
 
 
 @dataclass(frozen=True, slots=True)
-class Drawn:
+class GeneratedSchedule:
     """A schedule: the program of clients and elections, and its priorities."""
 
     program: tuple[tuple[str, str], ...]
-    draw: Draw
+    draw: ScheduleParameters
     seed: int
     mutated: bool = field(default=False, compare=False)
 
@@ -286,7 +286,7 @@ class Drawn:
         return f"{steps}; changes {self.draw.changes}, copies {self.draw.copies:g}, seed {self.seed}"
 
     def to_json(self) -> dict[str, Any]:
-        """Return the schedule as JSON for the corpus. ``OrderDrawer.read`` parses it."""
+        """Return the schedule as JSON for the corpus. ``ScheduleGenerator.read`` parses it."""
         return {
             "program": self.program,
             "changes": self.draw.changes,
@@ -294,30 +294,30 @@ class Drawn:
             "seed": self.seed,
         }
 
-    def priorities(self, nodes: Sequence[str]) -> Priorities:
+    def priorities(self, nodes: Sequence[str]) -> PctScheduler:
         """Return the chooser of the schedule's steps."""
-        return Priorities(list(self.program), nodes, self.draw, Random(self.seed))
+        return PctScheduler(list(self.program), nodes, self.draw, Random(self.seed))
 
 
 @dataclass(slots=True)
-class OrderDrawer:
+class ScheduleGenerator:
     """Draws schedules for a system. ``draw`` has the common parameters, and the maximum share of copies."""
 
     system: SearchedSystem
     nodes: Sequence[str]
     random: Random
-    draw: Draw
+    draw: ScheduleParameters
 
-    def fresh(self) -> Drawn:
+    def fresh(self) -> GeneratedSchedule:
         """Return a new schedule."""
         random = self.random
         copies_share = self.draw.copies
         program = self._program()
         copies = random.choice((0.0, copies_share, 1.0)) if copies_share else 0.0
         draw = replace(self.draw, changes=random.choice(_CHANGES), copies=copies)
-        return Drawn(tuple(program), draw, random.randrange(_SEEDS))
+        return GeneratedSchedule(tuple(program), draw, random.randrange(_SEEDS))
 
-    def changed(self, parent: Drawn, other: Drawn | None) -> Drawn:
+    def changed(self, parent: GeneratedSchedule, other: GeneratedSchedule | None) -> GeneratedSchedule:
         """Return ``parent`` in another order, or with steps removed or added. ``other`` may provide the new steps."""
         random = self.random
         program = list(parent.program)
@@ -336,12 +336,14 @@ class OrderDrawer:
             program[index:index] = source[first : first + random.randint(1, _LONGEST_PIECE)]
         return replace(parent, program=tuple(program[:_MOST_INSTRUCTIONS]), mutated=True)
 
-    def read(self, value: Mapping[str, Any]) -> Drawn:
+    def read(self, value: Mapping[str, Any]) -> GeneratedSchedule:
         """Parse a schedule of a corpus. Raises KeyError if it is of another kind."""
         program = tuple((str(instruction), str(node)) for instruction, node in value["program"])
         # An earlier search may have had copies, but the user may want none now.
         copies = float(value["copies"]) if self.draw.copies else 0.0
-        return Drawn(program, replace(self.draw, changes=int(value["changes"]), copies=copies), int(value["seed"]))
+        return GeneratedSchedule(
+            program, replace(self.draw, changes=int(value["changes"]), copies=copies), int(value["seed"])
+        )
 
     def _program(self) -> Program:
         program: Program = self.system.drawn(self.random, self.nodes, self.nodes[0])

@@ -161,11 +161,11 @@ def channel_of(message: TakenMessage) -> str:
     return f"{message.source}->{message.target}{'*' if message.carrier == 'msgapp' else ''}"
 
 
-class Flight:
+class InFlightMessages:
     """The messages that were held and not yet delivered.
 
     ``channels`` has the names of each channel's messages, the oldest first. ``came`` has the names of all messages.
-    ``down`` has the nodes that crashed. Unless ``beats``, periodic heartbeats are left out, because the player can send
+    ``down`` has the nodes that crashed. Unless ``beats``, periodic heartbeats are left out, as the executor can send
     them at any time.
     """
 
@@ -251,11 +251,11 @@ class Flight:
         """Accept messages to a node again."""
         self.down.discard(node)
 
-    def like(self, name: str) -> str:
+    def similar_waiting(self, name: str) -> str:
         """Return ``name`` if that message waits, else the name of the oldest waiting one of its kind and link."""
         return _find_similar(name, [other for other, messages in self._waiting.items() if messages])
 
-    def delivered_like(self, name: str) -> str:
+    def similar_delivered(self, name: str) -> str:
         """Return ``name`` if ``delivered`` knows it, else the name of such a message of its kind and link."""
         return _find_similar(name, list(self._delivered))
 
@@ -263,7 +263,7 @@ class Flight:
         """Return the first message of this name that ``take`` removed, or None."""
         return self._delivered.get(name)
 
-    def heads(self, aside: Collection[str] = ()) -> dict[str, str]:
+    def next_messages(self, aside: Collection[str] = ()) -> dict[str, str]:
         """Return the name of the next message of each channel, without those in ``aside``."""
         next_messages = {}
         for channel, names in self.channels.items():
@@ -273,7 +273,7 @@ class Flight:
                     break
         return next_messages
 
-    def taken_back(self, nodes: int) -> bool:
+    def majority_lost_entry(self, nodes: int) -> bool:
         """Whether a majority had an entry that, by the followers' last responses, a majority no longer has."""
         followers = nodes // 2  # that make a majority with the leader
         highest_indexes = sorted(self._highest_acknowledged.values(), reverse=True)

@@ -15,7 +15,7 @@ from raftmon.monitor.cpu import pin
 from raftmon.setup.process.python_child import wake_in_time
 
 
-def keep_to_one(spread: int) -> None:
+def pin_to_one_cpu(spread: int) -> None:
     """Restrict this process and its future children to one CPU. ``spread`` selects the CPU."""
     processors = sorted(os.sched_getaffinity(0))
     pin(processors[spread % len(processors)])
@@ -38,7 +38,7 @@ _CAREFUL_CHECKS = 5  # calls after another process has used the CPU, in which ea
 _CPU_CLOCK = 2  # clock_getcpuclockid(3): the CPU time of all threads of a process
 
 
-class Quiet:
+class QuiescenceWatcher:
     """Watches all threads of some processes. Call ``watch`` again if threads or processes may have been added.
 
     Usually the state of each thread is read. There is a faster way if all share this process's only CPU and never wait

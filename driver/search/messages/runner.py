@@ -17,7 +17,7 @@ from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES, check_minute
 from raftmon.driver.search.engine.report import check_scenario_file, exit_status, write_scenario_file, written_if_room
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.incidents import BROKEN_RULE
-from raftmon.driver.search.messages.generator import Drawn
+from raftmon.driver.search.messages.generator import GeneratedSchedule
 from raftmon.driver.search.messages.lanes import DaskLanes, Lanes, LocalLanes
 from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult, FoundSchedule, StopSignal
 from raftmon.driver.search.messages.systems import cluster_options, searched_system
@@ -136,7 +136,7 @@ def search_messages(config: MessageSearchConfig, say: Say = say_nothing) -> Mess
     say(f"seed {seed}")
 
     corpus_folder = Path(config.store, f"explore-{Path(config.system).stem}-register")
-    corpus: Corpus[Drawn] = Corpus.open(corpus_folder, None, fresh=config.fresh)
+    corpus: Corpus[GeneratedSchedule] = Corpus.open(corpus_folder, None, fresh=config.fresh)
     request = ClusterRequest(
         subject,
         seed,

@@ -9,9 +9,9 @@ from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.scenarios.stage import Stage
-from raftmon.driver.search.messages.controlled_network import Asked
-from raftmon.driver.search.messages.executor import Player, Recorded, ScheduleResult, held_to_wire
-from raftmon.driver.search.messages.steps import checked
+from raftmon.driver.search.messages.controlled_network import PendingOperation
+from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecutor, ScheduleResult, check_wire
+from raftmon.driver.search.messages.steps import parse_steps
 from raftmon.driver.search.messages.systems import searched_system
 
 _TRIES = 3
@@ -21,25 +21,25 @@ _PROCESSES_PER_RUN = 1000
 
 def play_steps(stage: Stage, steps: str | Iterable[str]) -> str | None:
     """Run the steps of a schedule, up to three times. Return the first violation, or None."""
-    for result in played_steps(stage, steps, _TRIES):
+    for result in repeat_steps(stage, steps, _TRIES):
         if result.wrong is not None:
             return result.wrong
     return None
 
 
-def played_steps(stage: Stage, steps: str | Iterable[str], times: int) -> Iterable[ScheduleResult]:
+def repeat_steps(stage: Stage, steps: str | Iterable[str], times: int) -> Iterable[ScheduleResult]:
     """Run the steps ``times`` times, each on its own key, and yield the results. Operations enter the history."""
     system = searched_system(stage.inner.system, stage.inner.options.codecs)
-    parsed_steps = checked(steps, stage.nodes)
+    parsed_steps = parse_steps(steps, stage.nodes)
     network = system.take(stage.inner)
-    player = Player(network, local_reads=has_local_reads(stage.inner.adapter))
+    player = ScheduleExecutor(network, local_reads=has_local_reads(stage.inner.adapter))
     broken = new_violations(stage.inner.folder.path)
     history = EventWriter(stage.inner.folder.history)
 
     try:
         for number in range(times):
-            result = held_to_wire(player.play(Recorded(parsed_steps)), broken)
-            write_played(history, result, number * _PROCESSES_PER_RUN)
+            result = check_wire(player.play(RecordedSteps(parsed_steps)), broken)
+            write_history(history, result, number * _PROCESSES_PER_RUN)
             yield result
     finally:
         history.close()
@@ -47,7 +47,7 @@ def played_steps(stage: Stage, steps: str | Iterable[str], times: int) -> Iterab
         network.close()
 
 
-def write_played(history: EventWriter, played: ScheduleResult, first: int) -> None:
+def write_history(history: EventWriter, played: ScheduleResult, first: int) -> None:
     """Write each operation as a separate process, numbered from ``first``. Last reads have their own numbers."""
     for process, operation in enumerate(played.asked, first):
         _write_operation(history, operation, process)
@@ -56,7 +56,7 @@ def write_played(history: EventWriter, played: ScheduleResult, first: int) -> No
     history.flush()
 
 
-def _write_operation(history: EventWriter, operation: Asked, process: int) -> None:
+def _write_operation(history: EventWriter, operation: PendingOperation, process: int) -> None:
     """Write an operation's invocation, and its completion if it has one."""
     argument = operation.value if operation.f == "write" else None
     origin = {"node": operation.node, "host": "search"}

@@ -20,8 +20,8 @@ from raftmon.driver.search.engine.loop import Engine
 from raftmon.driver.search.engine.records import Candidate, Finding, SearchResult, Slot, Trial
 from raftmon.driver.search.engine.search import Search
 from raftmon.driver.search.engine.triage import Triage
-from raftmon.driver.search.messages.executor import Player, Recorded, ScheduleResult, held_to_wire
-from raftmon.driver.search.messages.generator import Draw, Drawn, OrderDrawer
+from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecutor, ScheduleResult, check_wire
+from raftmon.driver.search.messages.generator import GeneratedSchedule, ScheduleGenerator, ScheduleParameters
 from raftmon.driver.search.messages.known_bugs import KNOWN, symptoms_of_schedule
 from raftmon.driver.search.messages.records import POLICY, ClusterRequest, ClusterResult, FoundSchedule
 from raftmon.driver.search.messages.scenario_file import format_scenario
@@ -37,7 +37,7 @@ _RECENT_SCHEDULES = 5000  # among which the one that broke a rule of Raft is loo
 
 @dataclass(frozen=True, slots=True)
 class FixedSchedule:
-    """The steps that a schedule took, to be run again. ``alike`` is as in ``Recorded``.
+    """The steps that a schedule took, to be run again. ``alike`` is as in ``RecordedSteps``.
 
     If ``checks_wire``, a run also fails by a broken rule of Raft. That is slower, because it waits for the recorder.
     """
@@ -47,7 +47,7 @@ class FixedSchedule:
     alike: bool = False
 
 
-Schedule = Drawn | FixedSchedule
+Schedule = GeneratedSchedule | FixedSchedule
 ScheduleCandidate = Candidate[Schedule, ScheduleResult]
 ScheduleFinding = Finding[Schedule, ScheduleResult]
 
@@ -63,7 +63,7 @@ class MessageSearch(Search[Schedule, ScheduleResult]):
 
     def __init__(
         self,
-        executor: Player,
+        executor: ScheduleExecutor,
         request: ClusterRequest,
         say: Callable[[str], None],
         new_violations: Callable[[], list[RuleViolation]] = list,
@@ -79,7 +79,7 @@ class MessageSearch(Search[Schedule, ScheduleResult]):
         system = searched_system(request.subject.system, request.subject.codecs)
         self.repeats = system.again
         random = Random(request.seed)
-        parameters = Draw(
+        parameters = ScheduleParameters(
             copies=request.copies,
             losses=request.losses,
             late=request.late,
@@ -87,14 +87,14 @@ class MessageSearch(Search[Schedule, ScheduleResult]):
             timers=system.timers,
             crashes=system.crashes,
         )
-        self._generator = OrderDrawer(system, executor.nodes, random, parameters)
+        self._generator = ScheduleGenerator(system, executor.nodes, random, parameters)
         self._guide = Guide(self._open_corpus(), random)
 
         self._totals = ClusterResult()
         self._order_hashes: set[int] = set()
         self._recent: deque[ScheduleResult] = deque(maxlen=_RECENT_SCHEDULES)
 
-    def _open_corpus(self) -> Corpus[Drawn]:
+    def _open_corpus(self) -> Corpus[GeneratedSchedule]:
         if self.request.corpus is None:
             return Corpus()
         return Corpus.open(self.request.corpus, self._generator.read if self.request.learns else None)
@@ -124,11 +124,11 @@ class MessageSearch(Search[Schedule, ScheduleResult]):
 
     def execute(self, case: Schedule) -> ScheduleResult:
         """Run a schedule. Raises RaftmonError if the cluster does not recover from it."""
-        if isinstance(case, Drawn):
+        if isinstance(case, GeneratedSchedule):
             return self._executor.play(case.priorities(self._executor.nodes))
 
-        result = self._executor.play(Recorded(case.steps, alike=case.alike))
-        return held_to_wire(result, self._new_violations) if case.checks_wire else result
+        result = self._executor.play(RecordedSteps(case.steps, alike=case.alike))
+        return check_wire(result, self._new_violations) if case.checks_wire else result
 
     def simplify(self, case: Schedule) -> Iterator[Schedule]:
         """Yield the schedule without each step. The last one goes first, because a step may prepare a later one."""
@@ -152,7 +152,7 @@ class MessageSearch(Search[Schedule, ScheduleResult]):
 
     def observe(self, trial: Trial[Schedule, ScheduleResult]) -> ScheduleCandidate | None:
         """Count a new schedule, and add its states to the corpus. Return a candidate if it failed."""
-        assert isinstance(trial.case, Drawn)
+        assert isinstance(trial.case, GeneratedSchedule)
         result = trial.result
         self._recent.append(result)
         self._order_hashes.add(hash(tuple(result.steps)))

@@ -13,13 +13,13 @@ from dataclasses import replace
 
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.search.messages.adapter_clients import OwnClients
-from raftmon.driver.search.messages.controlled_network import Asked, ControlledNetwork, Start
+from raftmon.driver.search.messages.adapter_clients import AdapterClients
+from raftmon.driver.search.messages.controlled_network import ControlledNetwork, PendingOperation, Start
 from raftmon.monitor.control.client import TakenMessage, TakenMessages
 from raftmon.setup.errors import RaftmonError
 
 MARK = "raftmon-even"
-EVEN_S = 90.0
+CONVERGE_S = 90.0
 _LOOK_S = 0.001
 
 
@@ -31,12 +31,12 @@ class SplicedNetwork(ControlledNetwork):
     naps_s = 0.012  # PySyncObj's loop takes 10 ms
     groups = ""
     """Prefix of the Raft groups whose messages are held."""
-    _clients: OwnClients
+    _clients: AdapterClients
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self._taken = TakenMessages(cluster.folder.control_socket, "search", self.groups, in_order=True)
-        self._clients = OwnClients(cluster)
+        self._clients = AdapterClients(cluster)
         self._marks = 0
         self._seen = ""
         self._roles = {name: name for name in self.nodes}  # a node's name in the schedule -> its real name
@@ -66,49 +66,51 @@ class SplicedNetwork(ControlledNetwork):
     def revive(self, node: str) -> None:
         super().revive(self._roles[node])
 
-    def ask(self, f: str, node: str, key: str, value: int | None) -> Asked:
-        return self._asked(self._roles[node], node, f, key, value)
+    def ask(self, f: str, node: str, key: str, value: int | None) -> PendingOperation:
+        return self._begin_operation(self._roles[node], node, f, key, value)
 
-    def _asked(self, node: str, name: str, f: str, key: str, value: int | None) -> Asked:
+    def _begin_operation(self, node: str, name: str, f: str, key: str, value: int | None) -> PendingOperation:
         """Begin an operation through ``node``, which has the name ``name`` in the schedule."""
         return self._clients.ask(f, node, key, value, name=name)
 
-    def even(self) -> None:
+    def converge(self) -> None:
         """See ``ControlledNetwork``. Messages in flight are delivered, because TCP needs seconds to repair a gap.
 
         The surviving nodes elect a leader and serve before a crashed node returns, because it might become the leader
         again.
         """
         if self._down:
-            self._marked([node for node in self.nodes if node not in self._down])
-            self._start_again()
-        start = self._marked(list(self.nodes))
+            self._replicate_marker([node for node in self.nodes if node not in self._down])
+            self._restart_down_nodes()
+        start = self._replicate_marker(list(self.nodes))
         # The leader becomes n1 of the next schedule.
         self._roles = dict(zip(self.nodes, sorted(self.nodes, key=lambda node: node != start.leader), strict=True))
         self.start = replace(start, leader=self.nodes[0])
 
-    def _marked(self, nodes: list[str]) -> Start:
+    def _replicate_marker(self, nodes: list[str]) -> Start:
         """Deliver all messages until a write is acknowledged and all of these nodes have it in their logs."""
-        deadline = time.monotonic() + EVEN_S
+        deadline = time.monotonic() + CONVERGE_S
         while time.monotonic() < deadline:
             with contextlib.suppress(RaftmonError):
-                if (start := self._mark(nodes)) is not None:
+                if (start := self._try_marker(nodes)) is not None:
                     return start
             time.sleep(_LOOK_S)
-        raise RaftmonError(f"no leader of {', '.join(nodes)} had the same log as all within {EVEN_S:g} s: {self._seen}")
+        raise RaftmonError(
+            f"no leader of {', '.join(nodes)} had the same log as all within {CONVERGE_S:g} s: {self._seen}"
+        )
 
-    def _mark(self, nodes: list[str]) -> Start | None:
-        """Make one attempt of ``_marked``, through the next node. Return None if it fails."""
+    def _try_marker(self, nodes: list[str]) -> Start | None:
+        """Make one attempt of ``_replicate_marker``, through the next node. Return None if it fails."""
         logs = _LogLengths()
         self._marks += 1
         node = nodes[self._marks % len(nodes)]
-        mark = self._asked(node, node, "write", MARK, self._marks)
+        mark = self._begin_operation(node, node, "write", MARK, self._marks)
 
         try:
-            answered = self._pump(mark.poll, self.ask_again_s, logs.note) and mark.outcome is Outcome.OK
+            answered = self._deliver_until(mark.poll, self.ask_again_s, logs.note) and mark.outcome is Outcome.OK
         finally:
             mark.close()
-        if answered and self._pump(lambda: logs.same(nodes), self.ask_again_s, logs.note):
+        if answered and self._deliver_until(lambda: logs.same(nodes), self.ask_again_s, logs.note):
             return Start(logs.leader, logs.term, logs.last)
         self._seen = str(logs)
         return None
@@ -121,7 +123,7 @@ class InOrderNetwork(SplicedNetwork):
         super().__init__(cluster)
         for node in self.nodes:
             self.kill(node)
-        self._start_again()
+        self._restart_down_nodes()
 
 
 class _LogLengths:

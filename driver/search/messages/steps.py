@@ -60,7 +60,7 @@ class RelativeNames:
         return " ".join(words)
 
 
-def checked(steps: str | Iterable[str], nodes: Iterable[str]) -> list[str]:
+def parse_steps(steps: str | Iterable[str], nodes: Iterable[str]) -> list[str]:
     """Parse steps, one per line. Blank lines and comments (#) are skipped. Raises InputError for an invalid step."""
     names = set(nodes)
     lines = steps.splitlines() if isinstance(steps, str) else steps

@@ -17,11 +17,11 @@ from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
 from raftmon.driver.search.incidents import NOT_RECOVERED, Incident, read_broken_rules
-from raftmon.driver.search.messages.executor import Player
-from raftmon.driver.search.messages.quiescence import keep_to_one
+from raftmon.driver.search.messages.executor import ScheduleExecutor
+from raftmon.driver.search.messages.quiescence import pin_to_one_cpu
 from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult, Replay, ReplayRun, StopSignal
 from raftmon.driver.search.messages.search import FixedSchedule, MessageSearch
-from raftmon.driver.search.messages.steps import checked
+from raftmon.driver.search.messages.steps import parse_steps
 from raftmon.driver.search.messages.systems import cluster_options, searched_system
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.sandbox_worker import SandboxWorker
@@ -152,7 +152,7 @@ def _serve(options: ClusterOptions, path: Path, requests: Iterator[ClusterReques
 
 
 @contextlib.contextmanager
-def _start_cluster(options: ClusterOptions, folder: RunFolder, seed: int) -> Iterator[Player]:
+def _start_cluster(options: ClusterOptions, folder: RunFolder, seed: int) -> Iterator[ScheduleExecutor]:
     """Start a cluster, take control of its messages, and yield the executor of its schedules."""
     system = searched_system(options.system, options.codecs)
     began_s = time.monotonic()
@@ -160,20 +160,20 @@ def _start_cluster(options: ClusterOptions, folder: RunFolder, seed: int) -> Ite
     # A step wakes few threads, and the nodes share the CPUs. More threads of Go would only search for work.
     os.environ.setdefault("GOMAXPROCS", "1")
     if not system.timers:
-        keep_to_one(seed)
+        pin_to_one_cpu(seed)
 
     with Cluster.star(folder, options, _NODES) as cluster:
         tell(f"three nodes of {Path(options.system).stem} after {time.monotonic() - began_s:.0f} s")
         with (
             contextlib.closing(system.take(cluster)) as network,
-            contextlib.closing(Player(network, local_reads=has_local_reads(cluster.adapter))) as executor,
+            contextlib.closing(ScheduleExecutor(network, local_reads=has_local_reads(cluster.adapter))) as executor,
         ):
             yield executor
 
 
 def _replay(search: MessageSearch, replay: Replay, nodes: tuple[str, ...]) -> ClusterResult:
     """Run known steps several times. Shrink the first failure if the request has time for it. Raises RaftmonError."""
-    schedule = FixedSchedule(checked(replay.steps, nodes), checks_wire=True)
+    schedule = FixedSchedule(parse_steps(replay.steps, nodes), checks_wire=True)
     runs = [search.execute(schedule) for _ in range(replay.times)]
     failures = [run for run in runs if run.wrong is not None]
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from raftmon.adapters.etcd.network import EtcdNetwork
-from raftmon.driver.search.messages.executor import Player, Recorded, ScheduleResult
+from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecutor, ScheduleResult
 from raftmon.driver.search.messages.systems import SEARCHED
 
 pytestmark = [pytest.mark.servers, pytest.mark.cluster(server="etcd@3.4.23", **SEARCHED["etcd"].options)]
@@ -39,23 +39,26 @@ STALE = [  # etcd issue 20418
 ]
 
 
-def undisturbed(player: Player, steps: list[str]) -> ScheduleResult:
+def undisturbed(player: ScheduleExecutor, steps: list[str]) -> ScheduleResult:
     """Play a schedule until no message was late, as one is if the machine's disk is busy."""
     for _ in range(5):
-        played = player.play(Recorded(steps))
+        played = player.play(RecordedSteps(steps))
         if not played.missed:
             break
     return played
 
 
 def test_a_copied_read_is_answered_with_an_old_value(cluster: Any) -> None:
-    with contextlib.closing(EtcdNetwork(cluster.inner)) as network, contextlib.closing(Player(network)) as player:
+    with (
+        contextlib.closing(EtcdNetwork(cluster.inner)) as network,
+        contextlib.closing(ScheduleExecutor(network)) as player,
+    ):
         plain = undisturbed(player, PLAIN)
         assert (plain.steps, plain.wrong) == (PLAIN, None)
         assert plain.trace[2].endswith("n1 acknowledges 1")
-        wrong = [player.play(Recorded(STALE)).wrong for _ in range(5)]
+        wrong = [player.play(RecordedSteps(STALE)).wrong for _ in range(5)]
         assert any(wrong), "none of five"
-        crashed = player.play(Recorded([*PLAIN, "kill n1"]))
+        crashed = player.play(RecordedSteps([*PLAIN, "kill n1"]))
         assert (crashed.steps[-1], crashed.wrong) == ("kill n1", None)
         assert undisturbed(player, PLAIN).trace == plain.trace
         for delivered in (False, True):  # the log grows between schedules
@@ -91,9 +94,12 @@ NAMELESS += ["give n1 n2 MsgApp t2 i0 e1"]  # n2 follows, and asks to have its n
 
 
 def test_a_node_crashes_and_starts_again_and_a_member_comes_and_leaves(cluster: Any) -> None:
-    with contextlib.closing(EtcdNetwork(cluster.inner)) as network, contextlib.closing(Player(network)) as player:
+    with (
+        contextlib.closing(EtcdNetwork(cluster.inner)) as network,
+        contextlib.closing(ScheduleExecutor(network)) as player,
+    ):
         for steps in (CRASHED, WIDENED, WIDENED):
-            played = player.play(Recorded(steps))
+            played = player.play(RecordedSteps(steps))
             assert (dict(zip(played.steps, played.trace, strict=True)), played.wrong) == (steps, None)
         (pid, *_) = cluster.inner.processes("n2")
 
@@ -102,9 +108,9 @@ def test_a_node_crashes_and_starts_again_and_a_member_comes_and_leaves(cluster: 
             os.kill(pid, signal.SIGABRT)
             yield from steps
 
-        wrong = player.play(Recorded(dies(iter(PLAIN)))).wrong
+        wrong = player.play(RecordedSteps(dies(iter(PLAIN)))).wrong
         assert wrong == "n2 ended by itself, with exit code 2; its last word: SIGABRT: abort"
-        assert player.play(Recorded(PLAIN)).wrong is None
+        assert player.play(RecordedSteps(PLAIN)).wrong is None
 
 
 def test_a_node_whose_name_got_lost_starts_once_more(cluster: Any, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -115,9 +121,12 @@ def test_a_node_whose_name_got_lost_starts_once_more(cluster: Any, monkeypatch: 
         yield from steps
         started.extend(cluster.inner.processes("n2"))
 
-    with contextlib.closing(EtcdNetwork(cluster.inner)) as network, contextlib.closing(Player(network)) as player:
-        played = player.play(Recorded(noted(NAMELESS)))
+    with (
+        contextlib.closing(EtcdNetwork(cluster.inner)) as network,
+        contextlib.closing(ScheduleExecutor(network)) as player,
+    ):
+        played = player.play(RecordedSteps(noted(NAMELESS)))
         assert (played.steps, played.wrong) == (NAMELESS, None)
         assert "n2 n1 MsgProp e1" in played.trace[-1]
         assert set(started).isdisjoint(cluster.inner.processes("n2"))
-        assert player.play(Recorded(PLAIN)).steps == PLAIN
+        assert player.play(RecordedSteps(PLAIN)).steps == PLAIN

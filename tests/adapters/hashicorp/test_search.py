@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftmon.driver.search.messages.executor import Player, Situation
+from raftmon.driver.search.messages.executor import ScheduleExecutor, Situation
 from raftmon.driver.search.messages.spliced_network import InOrderNetwork, SplicedNetwork
 from raftmon.driver.search.messages.systems import SEARCHED
 
@@ -30,7 +30,7 @@ def acknowledged(network: SplicedNetwork, times: int) -> None:
 
     A schedule is over before a node could stand, so where the machine stood still a while, the answer is missing.
     """
-    with contextlib.closing(network), contextlib.closing(Player(network)) as player:
+    with contextlib.closing(network), contextlib.closing(ScheduleExecutor(network)) as player:
         for _ in range(3 * times):
             played = player.play(OldestFirst())
             assert played.wrong is None

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from raftmon.adapters.nats.network import NatsNetwork
-from raftmon.driver.search.messages.executor import Player, Recorded
+from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecutor
 
 pytestmark = [pytest.mark.servers, pytest.mark.cluster(system="nats")]
 
@@ -16,9 +16,12 @@ PLAIN = ["do write n2", "give n1 n3 MsgApp t0 i0 e1", "give n3 n1 MsgAppResp t0 
 
 
 def test_a_write_is_acknowledged_once_a_follower_has_it(cluster: Any) -> None:
-    with contextlib.closing(NatsNetwork(cluster.inner)) as network, contextlib.closing(Player(network)) as player:
+    with (
+        contextlib.closing(NatsNetwork(cluster.inner)) as network,
+        contextlib.closing(ScheduleExecutor(network)) as player,
+    ):
         for _ in range(2):
-            played = player.play(Recorded(PLAIN))
+            played = player.play(RecordedSteps(PLAIN))
             assert (played.steps, played.wrong) == (PLAIN, None)
             assert "n2 acknowledges 1" not in "; ".join(played.trace[:2])
             assert [one.value for one in played.ends] == [1, 1, 1]

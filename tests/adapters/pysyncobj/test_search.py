@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from raftmon.driver.search.messages.executor import Player, Recorded
+from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecutor
 from raftmon.driver.search.messages.spliced_network import SplicedNetwork
 from raftmon.driver.search.messages.systems import SEARCHED
 
@@ -19,9 +19,12 @@ WRITE = ["do write n1", "give n1 n2 MsgApp t0 i0 e1", "give n2 n1 MsgAppResp i1"
 
 
 def test_a_write_is_acknowledged_once_a_follower_has_it(cluster: Any) -> None:
-    with contextlib.closing(SplicedNetwork(cluster.inner)) as network, contextlib.closing(Player(network)) as player:
+    with (
+        contextlib.closing(SplicedNetwork(cluster.inner)) as network,
+        contextlib.closing(ScheduleExecutor(network)) as player,
+    ):
         for _ in range(3):
-            played = player.play(Recorded(WRITE))
+            played = player.play(RecordedSteps(WRITE))
             assert (played.steps, played.wrong) == (WRITE, None)
             assert "acknowledges" not in "; ".join(played.trace[:2])
             assert "n1 acknowledges 1" in "; ".join(played.trace[2:])

@@ -10,15 +10,15 @@ from typing import Any
 
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.search.engine.subject import Subject
-from raftmon.driver.search.messages.controlled_network import Asked, Start
-from raftmon.driver.search.messages.executor import Player
+from raftmon.driver.search.messages.controlled_network import PendingOperation, Start
+from raftmon.driver.search.messages.executor import ScheduleExecutor
 from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult
 from raftmon.driver.search.messages.search import MessageSearch
 from raftmon.monitor.control.client import TakenMessage
 from raftmon.setup.errors import RaftmonError
 
 
-class FakeAsked(Asked):
+class FakeOperation(PendingOperation):
     def __init__(self, f: str, node: str, key: str, value: Any) -> None:
         super().__init__(f, node, key, value, time.monotonic_ns())
         self.answered, self.closed = False, False
@@ -45,7 +45,7 @@ class FakeNetwork:
     def __init__(self, *, forgets: bool = False) -> None:
         self.forgets, self.number, self.index, self.term = forgets, 0, 10, 3
         self.out: list[TakenMessage] = []
-        self.writes: dict[int, FakeAsked] = {}
+        self.writes: dict[int, FakeOperation] = {}
         self.values: dict[str, list[Any]] = {}
         self.given: list[int] = []
         self.stood: list[str] = []
@@ -106,19 +106,19 @@ class FakeNetwork:
     def wait(self, timeout_s: float) -> None:
         time.sleep(timeout_s)
 
-    def change(self, f: str, node: str) -> Asked | None:
+    def change(self, f: str, node: str) -> PendingOperation | None:
         if f == "remove" and not self.added:
             return None
         self.added += 1 if f == "add" else -1
-        asked = FakeAsked(f, node, "", None)
+        asked = FakeOperation(f, node, "", None)
         asked.answer(None)
         return asked
 
     def beat(self, leader: str, term: int, target: str) -> None:
         self.say(target, leader, "MsgHeartbeatResp", 0)
 
-    def ask(self, f: str, node: str, key: str, value: Any) -> Asked:
-        asked = FakeAsked(f, node, key, value)
+    def ask(self, f: str, node: str, key: str, value: Any) -> PendingOperation:
+        asked = FakeOperation(f, node, key, value)
         if f == "write":
             for other in self.nodes[1:]:
                 self.say("n1", other, "MsgApp", self.index, 1)
@@ -130,7 +130,7 @@ class FakeNetwork:
             asked.answer(there[-2 if old else -1] if there else None)
         return asked
 
-    def even(self) -> None:
+    def converge(self) -> None:
         if self.left == 0:
             raise RaftmonError("nobody leads")
         self.left -= 1
@@ -138,7 +138,7 @@ class FakeNetwork:
         self.writes.clear()
         self.start = Start("n1", self.term, self.index)
 
-    def ends(self, key: str) -> list[Asked]:
+    def ends(self, key: str) -> list[PendingOperation]:
         found = [self.ask("read", node, key, None) for node in self.nodes]
         for one in found:
             one.poll()
@@ -151,7 +151,9 @@ class FakeNetwork:
         pass
 
 
-def search_fake(executor: Player, seed: int, seconds: float, *, say=print, broken=list, **settings) -> ClusterResult:
+def search_fake(
+    executor: ScheduleExecutor, seed: int, seconds: float, *, say=print, broken=list, **settings
+) -> ClusterResult:
     """Search a fake etcd. The clock advances by 4 s for each executed schedule, however busy the machine is."""
     request = ClusterRequest(Subject("etcd"), seed, seconds, shrink_s=50_000, **settings)
     return MessageSearch(executor, request, say, broken).run(clock=lambda: 4.0 * executor._number)

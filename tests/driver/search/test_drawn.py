@@ -8,8 +8,8 @@ from random import Random
 import pytest
 
 from raftmon.driver.search.corpus import Corpus
-from raftmon.driver.search.messages.executor import Player
-from raftmon.driver.search.messages.generator import Draw, Drawn, OrderDrawer
+from raftmon.driver.search.messages.executor import ScheduleExecutor
+from raftmon.driver.search.messages.generator import GeneratedSchedule, ScheduleGenerator, ScheduleParameters
 from raftmon.driver.search.messages.in_flight import WireStates
 from raftmon.driver.search.messages.systems import SEARCHED
 from raftmon.monitor.control.client import TakenMessage
@@ -18,8 +18,8 @@ from tests.driver.search.fake import FakeNetwork, search_fake
 NODES = ("n1", "n2", "n3")
 
 
-def drawer(seed: int = 1, copies: float = 0.4) -> OrderDrawer:
-    return OrderDrawer(SEARCHED["etcd"], NODES, Random(seed), Draw(copies=copies))
+def drawer(seed: int = 1, copies: float = 0.4) -> ScheduleGenerator:
+    return ScheduleGenerator(SEARCHED["etcd"], NODES, Random(seed), ScheduleParameters(copies=copies))
 
 
 def test_a_schedule_is_the_same_when_it_is_read_again() -> None:
@@ -64,8 +64,8 @@ def test_a_state_is_the_same_whichever_node_is_in_it() -> None:
 
 def test_searches_side_by_side_learn_from_each_other(tmp_path: Path) -> None:
     draws = drawer()
-    first: Corpus[Drawn] = Corpus.open(tmp_path / "c", draws.read)
-    second: Corpus[Drawn] = Corpus.open(tmp_path / "c", draws.read)
+    first: Corpus[GeneratedSchedule] = Corpus.open(tmp_path / "c", draws.read)
+    second: Corpus[GeneratedSchedule] = Corpus.open(tmp_path / "c", draws.read)
     assert first.add(draws.fresh(), {"a", "b"}, 1.0, "") == 2
     assert second.add(draws.fresh(), {"b", "c"}, 1.0, "") == 1
     assert first.add(draws.fresh(), {"a", "b", "c"}, 2.0, "") == 0
@@ -76,7 +76,7 @@ def test_searches_side_by_side_learn_from_each_other(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_a_later_search_goes_on_with_what_an_earlier_one_has_learnt(tmp_path: Path) -> None:
     def searched(learns: bool) -> int:
-        return search_fake(Player(FakeNetwork()), 3, 260.0, corpus=tmp_path / "c", learns=learns).new
+        return search_fake(ScheduleExecutor(FakeNetwork()), 3, 260.0, corpus=tmp_path / "c", learns=learns).new
 
     first = searched(learns=False)
     assert first > 3

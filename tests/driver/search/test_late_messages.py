@@ -6,9 +6,9 @@ from random import Random
 
 import pytest
 
-from raftmon.driver.search.messages.executor import Player, Recorded, ScheduleResult, Situation
-from raftmon.driver.search.messages.generator import Draw, Priorities, drawn_writes
-from raftmon.driver.search.messages.in_flight import Flight
+from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecutor, ScheduleResult, Situation
+from raftmon.driver.search.messages.generator import PctScheduler, ScheduleParameters, drawn_writes
+from raftmon.driver.search.messages.in_flight import InFlightMessages
 from raftmon.driver.search.messages.steps import RelativeNames
 from raftmon.monitor.control.client import TakenMessage
 from tests.driver.search.fake import FakeNetwork
@@ -20,23 +20,25 @@ def message(source: str, target: str, kind: str, index: int) -> TakenMessage:
     return TakenMessage(1, source, target, kind, 3, 0, index, 0, 0, "", "route", "S-R3F", b"")
 
 
-def flight(*acknowledged: tuple[str, int]) -> Flight:
-    found = Flight(RelativeNames(3, 10), beats=True)
+def flight(*acknowledged: tuple[str, int]) -> InFlightMessages:
+    found = InFlightMessages(RelativeNames(3, 10), beats=True)
     found.add([message("n1", "n2", "MsgHeartbeat", 10)])
     found.add(message(node, "n1", "MsgAppResp", index) for node, index in acknowledged)
     return found
 
 
 def test_an_entry_is_taken_back_when_no_majority_says_any_more_that_it_has_it() -> None:
-    assert not flight(("n2", 11)).taken_back(3)
-    assert not flight(("n2", 11), ("n3", 11), ("n2", 10)).taken_back(3)
-    assert flight(("n2", 11), ("n2", 10)).taken_back(3)
-    assert flight(("n2", 11), ("n3", 11), ("n2", 10), ("n3", 9)).taken_back(3)
-    assert not flight(("n2", 11), ("n2", 10)).taken_back(5)  # one follower and the leader are no majority of five
+    assert not flight(("n2", 11)).majority_lost_entry(3)
+    assert not flight(("n2", 11), ("n3", 11), ("n2", 10)).majority_lost_entry(3)
+    assert flight(("n2", 11), ("n2", 10)).majority_lost_entry(3)
+    assert flight(("n2", 11), ("n3", 11), ("n2", 10), ("n3", 9)).majority_lost_entry(3)
+    assert not flight(("n2", 11), ("n2", 10)).majority_lost_entry(
+        5
+    )  # one follower and the leader are no majority of five
 
 
 def test_then_the_leader_crashes_and_the_schedule_is_over() -> None:
-    chooser = Priorities([("write", "n1")], NODES, Draw(crashes=True), Random(1))
+    chooser = PctScheduler([("write", "n1")], NODES, ScheduleParameters(crashes=True), Random(1))
     assert chooser.next(Situation(flight(("n2", 11), ("n2", 10)), waiting=True)) == "do write n1"
     shrunk = Situation(flight(("n2", 11), ("n2", 10)), waiting=False)
     assert chooser.next(shrunk) == "kill n1"
@@ -46,15 +48,15 @@ def test_then_the_leader_crashes_and_the_schedule_is_over() -> None:
 def test_messages_in_the_order_of_their_connections_need_nothing_that_tcp_does_not_do() -> None:
     for seed in range(10):
         random = Random(seed)
-        drawn = Priorities(drawn_writes(random, NODES, "n1"), NODES, Draw(2), random)
-        assert Player(FakeNetwork()).play(drawn).beyond_tcp == ""
+        drawn = PctScheduler(drawn_writes(random, NODES, "n1"), NODES, ScheduleParameters(2), random)
+        assert ScheduleExecutor(FakeNetwork()).play(drawn).beyond_tcp == ""
 
 
 def test_late_messages_are_overtaken_and_come_in_the_end() -> None:
     def drawn(seed: int) -> ScheduleResult:
         network, random = FakeNetwork(), Random(seed)
         program = drawn_writes(random, NODES, "n1")
-        return Player(network).play(Priorities(program, NODES, Draw(2, late=0.5), random))
+        return ScheduleExecutor(network).play(PctScheduler(program, NODES, ScheduleParameters(2, late=0.5), random))
 
     overtaken = 0
     for seed in range(20):
@@ -71,7 +73,11 @@ def test_late_messages_are_overtaken_and_come_in_the_end() -> None:
 @pytest.mark.parametrize(("first", "needs"), [("lose", ""), ("give", "messages come twice")])
 def test_a_lost_message_that_is_delivered_later_came_once(first: str, needs: str) -> None:
     random = Random(1)
-    steps = Player(FakeNetwork()).play(Priorities(drawn_writes(random, NODES, "n1"), NODES, Draw(2), random)).steps
+    steps = (
+        ScheduleExecutor(FakeNetwork())
+        .play(PctScheduler(drawn_writes(random, NODES, "n1"), NODES, ScheduleParameters(2), random))
+        .steps
+    )
     place, name = next((place, step[5:]) for place, step in enumerate(steps) if step.startswith("give "))
-    played = Player(FakeNetwork()).play(Recorded([*steps[:place], f"{first} {name}", f"again {name}"]))
+    played = ScheduleExecutor(FakeNetwork()).play(RecordedSteps([*steps[:place], f"{first} {name}", f"again {name}"]))
     assert (played.missed, played.beyond_tcp) == (0, needs)

@@ -12,7 +12,7 @@ import psutil
 import pytest
 import uvicorn
 
-from raftmon.driver.search.debugger.console import PageDesk
+from raftmon.driver.search.debugger.console import PageConsole
 from raftmon.driver.serve import app
 from raftmon.driver.serve.app import REPORT_HEADERS, application
 from raftmon.driver.storage.run_folder import LIVE, TYPED, RunFolder
@@ -28,12 +28,12 @@ def stepped(tmp_path: Path) -> Any:
     """A session on a fake cluster that waits for its page; the run's folder."""
     run = made(tmp_path / "store", "step-etcd")
     run.save(LIVE, {"outer_pid": os.getpid(), "started": psutil.Process().create_time()})
-    desk = PageDesk(lambda _text: None)
-    desk.open(run.path)
-    session = threading.Thread(target=lambda: (Stepped(desk=desk), desk.close()))
+    console = PageConsole(lambda _text: None)
+    console.open(run.path)
+    session = threading.Thread(target=lambda: (Stepped(console=console), console.close()))
     session.start()
     yield run
-    desk.end()
+    console.end()
     session.join(30)
     assert not session.is_alive()
 

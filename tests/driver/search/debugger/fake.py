@@ -10,12 +10,12 @@ from typing import cast
 from raftmon.driver.run.faults.base import Target
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.search.debugger.commands import carry_out
-from raftmon.driver.search.debugger.console import Desk, Script
-from raftmon.driver.search.debugger.faults import OwnFaults
+from raftmon.driver.search.debugger.console import Console, Script
+from raftmon.driver.search.debugger.faults import SessionFaults
 from raftmon.driver.search.debugger.session import StepSession
 from raftmon.driver.search.debugger.view import NodeView
-from raftmon.driver.search.messages.executor import Player, ScheduleResult
-from raftmon.driver.search.messages.steps import checked
+from raftmon.driver.search.messages.executor import ScheduleExecutor, ScheduleResult
+from raftmon.driver.search.messages.steps import parse_steps
 from raftmon.monitor.control.client import Stop, TakenMessage
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.eventlog import open_event_log
@@ -62,9 +62,9 @@ class SteppedFake(FakeNetwork):
         self.early = None
         super().give(message)
 
-    def even(self) -> None:
+    def converge(self) -> None:
         self.begun += 1
-        super().even()
+        super().converge()
 
     def new(self) -> list[TakenMessage]:
         found = [one for one in super().new() if self.begun < 2 or one.target != self.forgotten]
@@ -122,7 +122,7 @@ class FakeWorld:
         return f"{command} of {node}"
 
     def keep(self, steps: list[tuple[str, str]], file: str) -> None:
-        self.kept[file] = checked([step for step, _ in steps], self.network.nodes)
+        self.kept[file] = parse_steps([step for step, _ in steps], self.network.nodes)
 
 
 class Stepped:
@@ -135,21 +135,21 @@ class Stepped:
         forgotten: str = "",
         faults: Sequence[PlannedFault] = (),
         why_not: str | None = None,
-        desk: Desk | None = None,
+        console: Console | None = None,
     ) -> None:
         self.time = FakeTime()
         self.network = SteppedFake(self.time, forgotten, why_not)
         self.world = FakeWorld(self.network)
         self.said: list[str] = []
         session = StepSession(
-            self.network, self.time, self.world, desk or Script(commands, self.said.append), carry_out, plan
+            self.network, self.time, self.world, console or Script(commands, self.said.append), carry_out, plan
         )
         self.target = FakeTarget()
         if faults:
             log = open_event_log(Path(os.devnull), "test")
-            session.faults = OwnFaults(cast(Target, self.target), faults, "1", session.living_leader)
+            session.faults = SessionFaults(cast(Target, self.target), faults, "1", session.living_leader)
             session.faults.log = log
-        player = Player(self.network)
+        player = ScheduleExecutor(self.network)
         self.played: list[ScheduleResult] = []
         while not session.over:
             self.played.append(player.play(session))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.driver.search.debugger.commands import check_look
+from raftmon.driver.search.debugger.commands import check_gdb_command
 from raftmon.driver.search.debugger.console import Script
 from raftmon.setup.errors import InputError
 from tests.driver.search.debugger.fake import Stepped
@@ -28,7 +28,7 @@ from tests.driver.search.debugger.fake import Stepped
     ],
 )
 def test_what_looks_is_allowed(command: str) -> None:
-    check_look(command)
+    check_gdb_command(command)
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_what_looks_is_allowed(command: str) -> None:
 )
 def test_what_leaves_gdb_or_changes_the_process_is_refused_by_name(command: str, named: str) -> None:
     with pytest.raises(InputError) as refused:
-        check_look(command)
+        check_gdb_command(command)
     assert named in str(refused.value)
 
 
@@ -75,7 +75,7 @@ class _Page(Script):
 def test_only_a_page_is_bounded() -> None:
     lines = ["gdb n1 shell touch x", "gdb n1 info threads", "save /tmp/x.py", "save ../x.py", "save x.py"]
     said: list[str] = []
-    page = Stepped(desk=_Page(lines, said.append))
+    page = Stepped(console=_Page(lines, said.append))
     assert "gdb's shell is not allowed on this page" in " ".join(said)
     assert "info threads of n1" in said
     assert list(page.world.kept) == ["x.py"]

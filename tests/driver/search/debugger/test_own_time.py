@@ -8,7 +8,7 @@ from pathlib import Path
 import orjson
 import pytest
 
-from raftmon.driver.search.debugger.faults import leave_out, own_time
+from raftmon.driver.search.debugger.faults import own_time, remove_pauses
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.raft.database.reading import TABLES
@@ -38,7 +38,7 @@ def test_every_file_of_a_run_is_moved(tmp_path: Path) -> None:
         record.execute("INSERT INTO elections VALUES ('', 2, 'n1', 250, 'silence', 1.5, NULL, NULL, '[]', NULL)")
         record.execute("INSERT INTO events VALUES (1400, 'gap', 0, 'text', 900)")
     record.close()
-    leave_out(tmp_path, PAUSES)
+    remove_pauses(tmp_path, PAUSES)
     assert (tmp_path / "history.jsonl").read_bytes() == b'{"time_ns":300,"value":1400}\n{"time_ns":50}\n'
     moved = orjson.loads((tmp_path / "monitor.json").read_bytes())
     assert moved == {"rule_windows": [{"from_ns": 150}], "wall_ns": WALL, "node_acts": []}
@@ -52,5 +52,5 @@ def test_every_file_of_a_run_is_moved(tmp_path: Path) -> None:
 
 def test_a_session_that_never_stood_still_leaves_its_record_alone(tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_bytes(b"no JSON")
-    leave_out(tmp_path, [])
+    remove_pauses(tmp_path, [])
     assert (tmp_path / "history.jsonl").read_bytes() == b"no JSON"

@@ -6,21 +6,21 @@ import os
 import threading
 from pathlib import Path
 
-from raftmon.driver.search.debugger.console import PageDesk
+from raftmon.driver.search.debugger.console import PageConsole
 from raftmon.driver.storage.run_folder import TYPED
 
 
 def test_without_a_page_it_ends_and_says_so(tmp_path: Path) -> None:
     said: list[str] = []
-    desk = PageDesk(said.append, patience_s=0.1)
-    desk.open(tmp_path)
-    assert desk.ask() is None
+    console = PageConsole(said.append, patience_s=0.1)
+    console.open(tmp_path)
+    assert console.ask() is None
     assert said == ["the session ends: no page was opened within 0.1 s"]
 
 
 def test_with_a_page_it_waits_for_a_command(tmp_path: Path) -> None:
-    desk = PageDesk(lambda _text: None, patience_s=0.1)
-    desk.open(tmp_path)
+    console = PageConsole(lambda _text: None, patience_s=0.1)
+    console.open(tmp_path)
     os.utime(tmp_path / TYPED, (1, 1))
 
     def types() -> None:
@@ -28,4 +28,4 @@ def test_with_a_page_it_waits_for_a_command(tmp_path: Path) -> None:
             typed.write("step\n")
 
     threading.Timer(0.5, types).start()
-    assert desk.ask() == "step"
+    assert console.ask() == "step"

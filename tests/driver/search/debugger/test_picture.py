@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from raftmon.driver.search.debugger.view import drawn
+from raftmon.driver.search.debugger.view import draw_diagram
 
 APP, ANSWER, BEAT = "n1 n2 MsgApp t0 i0 e1", "n2 n1 MsgAppResp t0 i1", "n1 n2 MsgHeartbeat t0"
 
 
 def test_an_arrow_goes_from_the_step_that_sent_it_to_the_one_that_delivered_it() -> None:
     steps = ["do write n1 5", f"give {APP}", f"again {APP}", f"lose {ANSWER}", "kill n1"]
-    found = drawn([APP, BEAT, ANSWER, ANSWER], [1, 1, 2, 3], steps)
+    found = draw_diagram([APP, BEAT, ANSWER, ANSWER], [1, 1, 2, 3], steps)
     arrows = [(one["kind"], one["sent"], one["ended"], one["fate"]) for one in found["arrows"]]
     assert arrows == [
         ("MsgApp", 1, 2, "arrived"),
@@ -21,5 +21,5 @@ def test_an_arrow_goes_from_the_step_that_sent_it_to_the_one_that_delivered_it()
 
 
 def test_a_heartbeat_is_drawn_once_somebody_delivers_it() -> None:
-    assert drawn([BEAT], [0], [])["arrows"] == []
-    assert [one["ended"] for one in drawn([BEAT], [0], [f"give {BEAT}"])["arrows"]] == [1]
+    assert draw_diagram([BEAT], [0], [])["arrows"] == []
+    assert [one["ended"] for one in draw_diagram([BEAT], [0], [f"give {BEAT}"])["arrows"]] == [1]

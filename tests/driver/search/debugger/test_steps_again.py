@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from raftmon.driver.search.debugger.view import repeatable, with_leader
+from raftmon.driver.search.debugger.view import make_repeatable, swap_leader
 
 
 def steps(*played: tuple[str, str]) -> list[str]:
-    return [step for step, _ in repeatable([step for step, _ in played], [led for _, led in played]).steps]
+    return [step for step, _ in make_repeatable([step for step, _ in played], [led for _, led in played]).steps]
 
 
 def test_an_election_by_itself_is_a_timer_that_runs_out() -> None:
@@ -37,7 +37,7 @@ def test_a_timer_that_ran_out_after_a_step_stands_behind_it() -> None:
 
 
 def test_steps_follow_the_leader() -> None:
-    assert with_leader(["kill n1", "give n2 n1 MsgVote t1", "do read n3"], "n1", "n2") == [
+    assert swap_leader(["kill n1", "give n2 n1 MsgVote t1", "do read n3"], "n1", "n2") == [
         "kill n2",
         "give n1 n2 MsgVote t1",
         "do read n3",

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from raftmon.driver.search.messages.quiescence import Quiet, keep_to_one
+from raftmon.driver.search.messages.quiescence import QuiescenceWatcher, pin_to_one_cpu
 from raftmon.testing import eventually
 
 WORKS = """
@@ -33,7 +33,7 @@ def seen_until_it_sleeps(*, on_disk: bool, times: int = 10) -> None:
     with (
         subprocess.Popen([sys.executable, "-c", WORKS], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as busy,
         subprocess.Popen(["sleep", "60"]) as asleep,
-        contextlib.closing(Quiet(on_disk=on_disk)) as quiet,
+        contextlib.closing(QuiescenceWatcher(on_disk=on_disk)) as quiet,
     ):
         assert busy.stdout.readline() == b"\n"
         quiet.watch({busy.pid, asleep.pid})
@@ -56,7 +56,7 @@ def test_who_works_on_our_processor_is_seen_until_it_sleeps(strangers):
     """As a stranger leaves the processor, either we or the busy one may be next."""
 
     def work() -> None:
-        keep_to_one(1)
+        pin_to_one_cpu(1)
         others = [subprocess.Popen([sys.executable, "-c", COMES_AND_GOES]) for _ in range(strangers)]
         try:
             seen_until_it_sleeps(on_disk=False, times=20)
@@ -74,7 +74,7 @@ def test_a_cluster_keeps_to_one_processor_and_its_neighbour_to_another():
     used = []
 
     def look(spread):
-        keep_to_one(spread)
+        pin_to_one_cpu(spread)
         child = subprocess.run(
             [sys.executable, "-c", "import os; print(*os.sched_getaffinity(0))"], capture_output=True, check=True
         )
