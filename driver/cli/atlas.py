@@ -30,7 +30,7 @@ from raftmon.driver.releases.atlas import (
 )
 from raftmon.driver.releases.atlas_page import html, markdown
 from raftmon.driver.releases.documented import with_recommended
-from raftmon.driver.releases.tables import joined
+from raftmon.driver.releases.tables import merge_tables
 from raftmon.driver.scenarios.loader import LoadedScenario, load_scenario, scenarios
 from raftmon.driver.storage.atomic_write import refuse_foreign, written_whole
 from raftmon.driver.storage.run_folder import check_store
@@ -82,7 +82,7 @@ def main(arguments: argparse.Namespace) -> int:
     earlier_tables = [table for path in arguments.join for table in read_tables(path)]
     with until_full(arguments.store):
         new_tables = measure_atlas(_read_config(arguments), say)
-    tables = joined([*earlier_tables, *new_tables])
+    tables = merge_tables([*earlier_tables, *new_tables])
 
     with written_whole(arguments.output) as partial:
         partial.write_text(html(tables), encoding="utf-8")

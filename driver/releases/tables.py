@@ -27,25 +27,27 @@ def known_releases(system: str, named: Sequence[str] = ()) -> tuple[list[str], b
     such a release exists is known when it is installed. Without a registry, these are the releases with a recipe, and
     the installed ones. Releases that a scenario has ``named`` are always included. Raises InputError if there are none.
     """
-    row = next((one for one in RELEASES if one.system == system), None)
+    catalog = next((candidate for candidate in RELEASES if candidate.system == system), None)
     try:
-        listed = {version for version in releases(system) if row is not None and row.has(version)}
-        listed |= {version for version in _without_gaps(listed) if row is not None and row.has(version)}
-        whole = True
+        listed = {version for version in releases(system) if catalog is not None and catalog.has(version)}
+        listed |= {version for version in _without_gaps(listed) if catalog is not None and catalog.has(version)}
+        from_registry = True
     except RaftmonError:
         listed = {binary.version for recipe, binary in available() if recipe.system == system and binary is not None}
-        whole = False
-    found = ordered([*{*named, *own_versions(system), *listed}])
-    if not found:
+        from_registry = False
+
+    versions = ordered([*{*named, *own_versions(system), *listed}])
+    if not versions:
         raise InputError(f"no releases of {system} are known: give the versions with --releases, oldest first")
-    return found, whole
+    return versions, from_registry
 
 
 def _without_gaps(listed: Iterable[str]) -> Iterator[str]:
     newest: dict[str, int] = {}
     for version in listed:
         if re.fullmatch(r"\d+\.\d+\.\d+", version):
-            line, patch = line_of(version), int(version.rpartition(".")[2])
+            line = line_of(version)
+            patch = int(version.rpartition(".")[2])
             newest[line] = max(patch, newest.get(line, 0))
     for line, last in newest.items():
         yield from (f"{line}.{patch}" for patch in range(last + 1))
@@ -63,52 +65,57 @@ def between(known: Sequence[str], oldest: str | None, newest: str | None) -> lis
     An end may be a line: ``2.12`` begins with its first release and ends with its newest. Raises InputError for an end
     that is not among those ``known``, which come oldest first.
     """
-    finals = {one for one in known if _FINAL.fullmatch(one)}
-    places, exact = [0, len(known) - 1], set()
-    for place, (option, given) in enumerate((("--from", oldest), ("--to", newest))):
-        if given is None:
-            continue
+    finals = {version for version in known if _FINAL.fullmatch(version)}
+    included = set(finals)
+
+    def find_indexes(option: str, given: str) -> list[int]:
         bound = given.rpartition("@")[2].removeprefix("v")  # 2.12.6 of nats@v2.12.6
-        exact |= {bound} & set(known)
-        met = [number for number, one in enumerate(known) if one == bound or (one in finals and line_of(one) == bound)]
-        if not met:
-            raise InputError(f"{option} {given}: there is no such release; there are {_some(known, bound)}")
-        places[place] = met[0] if place == 0 else met[-1]
-    first, last = places
+        included.add(bound)
+        matching = {bound} | {version for version in finals if line_of(version) == bound}
+        indexes = [index for index, version in enumerate(known) if version in matching]
+        if not indexes:
+            raise InputError(
+                f"{option} {given}: there is no such release; there are {_describe_alternatives(known, bound)}"
+            )
+        return indexes
+
+    first = 0 if oldest is None else find_indexes("--from", oldest)[0]
+    last = len(known) - 1 if newest is None else find_indexes("--to", newest)[-1]
+
     if first > last:
         raise InputError(f"--from {oldest} is newer than --to {newest}: give the older release first")
-    return [one for one in known[first : last + 1] if one in finals | exact]
+    return [version for version in known[first : last + 1] if version in included]
 
 
-def _some(known: Sequence[str], bound: str) -> str:
+def _describe_alternatives(known: Sequence[str], bound: str) -> str:
     """What there is instead: the releases of that line, or the lines."""
-    line = [one for one in known if line_of(one) == line_of(bound) and _FINAL.fullmatch(one)]
-    if line:
-        return ", ".join(line)
+    same_line = [version for version in known if line_of(version) == line_of(bound) and _FINAL.fullmatch(version)]
+    if same_line:
+        return ", ".join(same_line)
     lines = list(dict.fromkeys(map(line_of, known)))
     return f"{known[0]} to {known[-1]}, in the lines {', '.join(lines)}"
 
 
 def rows(versions: Sequence[str], named: Sequence[str]) -> list[list[str]]:
-    """A row for each line. It ends, and another begins, at each release inside it that is ``named``.
+    """Split versions into a row per line of releases. A ``named`` release inside a line ends a row and begins one.
 
     So a bug that came and went within one line is found where a version that has it is known.
     """
-    made: list[list[str]] = []
+    all_rows: list[list[str]] = []
     for line in dict.fromkeys(map(line_of, versions)):
         row: list[str] = []
-        members = [one for one in versions if line_of(one) == line]
+        members = [member for member in versions if line_of(member) == line]
         for version in members:
             row.append(version)
             if version in named and len(row) > 1 and version != members[-1]:
-                made.append(row)
+                all_rows.append(row)
                 row = [version]
-        made.append(row)
-    return made
+        all_rows.append(row)
+    return all_rows
 
 
 @dataclass(frozen=True, slots=True)
-class Since:
+class BugLifetime:
     """The first releases ``with_it`` and ``without_it``, one a line of releases; ``disagrees`` is a sentence or empty.
 
     ``from_the_first`` says that the oldest release that was measured has it, so an older one may have begun it.
@@ -120,20 +127,25 @@ class Since:
     disagrees: str
 
 
-def since(has: Mapping[str, bool], fixed_in: Sequence[str] = ()) -> Since:
+def since(has: Mapping[str, bool], fixed_in: Sequence[str] = ()) -> BugLifetime:
     """Return since when a bug exists. ``has`` says for each version, oldest first, whether it showed the bug."""
-    changes: dict[bool, list[str]] = {True: [], False: []}
-    before: bool | None = None  # a line begins where the one before it began: later fixes of that one are its own
+    introduced = []
+    fixed = []
+    # A line branches off the first release of the line before it, so it lacks the later fixes of that line.
+    inherits_bug = False
     for line in dict.fromkeys(map(line_of, has)):
-        own = [version for version in has if line_of(version) == line]
-        last = before
-        for version in own:
-            if has[version] != last and (last is not None or has[version]):
-                changes[has[version]].append(version)
-            last = has[version]
-        before = has[own[0]]
+        versions = [version for version in has if line_of(version) == line]
+        had_bug = inherits_bug
+        for version in versions:
+            if has[version] and not had_bug:
+                introduced.append(version)
+            elif had_bug and not has[version]:
+                fixed.append(version)
+            had_bug = has[version]
+        inherits_bug = has[versions[0]]
+
     oldest = next(iter(has), None)
-    return Since(tuple(changes[True]), tuple(changes[False]), oldest in changes[True], _disagrees(has, fixed_in))
+    return BugLifetime(tuple(introduced), tuple(fixed), oldest in introduced, _disagrees(has, fixed_in))
 
 
 def _disagrees(has: Mapping[str, bool], mends: Sequence[str]) -> str:
@@ -152,7 +164,9 @@ def _disagrees(has: Mapping[str, bool], mends: Sequence[str]) -> str:
     return f"{', '.join(early)} should still have it, and did not show it." if early else ""
 
 
-GOOD, BAD, OPEN = "good", "bad", "open"
+GOOD = "good"
+BAD = "bad"
+OPEN = "open"
 """What a cell means to a reader; ``open``: it could not be measured, or the runs do not agree."""
 
 
@@ -198,7 +212,7 @@ class AtlasRow:
     status: str = ""
     status_source: str = ""
 
-    def since(self) -> Since:
+    def since(self) -> BugLifetime:
         """Return since when the bug exists, by the measured cells."""
         order = in_order(name for name, cell in self.cells.items() if cell.shown is not None)
         return since({name.partition("@")[2]: bool(self.cells[name].shown) for name in order}, self.fixed_in)
@@ -232,14 +246,14 @@ class AtlasTable:
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> AtlasTable:
         """Parse the result of ``to_json``. Raises KeyError, TypeError, AttributeError or ValueError if that fails."""
-        rows = tuple(_row(row) for row in value["rows"])
-        made = cls(value["title"], tuple(value["columns"]), rows, value["system"], tuple(value["measured"]))
-        if not made.columns or any(cell.means not in (GOOD, BAD, OPEN) for row in rows for cell in row.cells.values()):
+        rows = tuple(_parse_row(row) for row in value["rows"])
+        table = cls(value["title"], tuple(value["columns"]), rows, value["system"], tuple(value["measured"]))
+        if not table.columns or any(cell.means not in (GOOD, BAD, OPEN) for row in rows for cell in row.cells.values()):
             raise ValueError("no table of an atlas")
-        return made
+        return table
 
 
-_WORDS = (
+_TEXT_FIELDS = (
     "name",
     "about",
     "fixed",
@@ -253,13 +267,13 @@ _WORDS = (
 )
 
 
-def _row(value: Mapping[str, Any]) -> AtlasRow:
-    cells = {name: _cell(cell) for name, cell in value["cells"].items()}
-    words = {name: value[name] for name in _WORDS if name in value}
+def _parse_row(value: Mapping[str, Any]) -> AtlasRow:
+    cells = {name: _parse_cell(cell) for name, cell in value["cells"].items()}
+    words = {name: value[name] for name in _TEXT_FIELDS if name in value}
     return AtlasRow(**words, cells=cells, sources=tuple(value["sources"]), fixed_in=tuple(value.get("fixed_in", ())))
 
 
-def _cell(value: Mapping[str, Any]) -> AtlasCell:
+def _parse_cell(value: Mapping[str, Any]) -> AtlasCell:
     given = {**value, "facts": tuple(value.get("facts", ()))}
     if counted := re.fullmatch(r"shown ((\d+) of \d+)", given["said"]):  # so the first atlases said it, in words alone
         given |= {"said": counted[1], "shown": int(counted[2])}
@@ -268,28 +282,28 @@ def _cell(value: Mapping[str, Any]) -> AtlasCell:
 
 def in_order(releases: Iterable[str]) -> tuple[str, ...]:
     """``nats@2.9.10`` before ``nats@2.12.1``."""
-    by_version = {one.partition("@")[2]: one for one in releases}
+    by_version = {release.partition("@")[2]: release for release in releases}
     return tuple(by_version[version] for version in ordered(list(by_version)))
 
 
-def joined(tables: Iterable[AtlasTable]) -> list[AtlasTable]:
-    """Tables of one title become one. Where two have the same cell, the later one's stands."""
-    found: dict[str, AtlasTable] = {}
+def merge_tables(tables: Iterable[AtlasTable]) -> list[AtlasTable]:
+    """Merge the tables that have the same title. If two have the same cell, the later one wins."""
+    by_title: dict[str, AtlasTable] = {}
     for table in tables:
-        there = found.get(table.title)
-        found[table.title] = table if there is None else _both(there, table)
-    return list(found.values())
+        earlier = by_title.get(table.title)
+        by_title[table.title] = table if earlier is None else _merge(earlier, table)
+    return list(by_title.values())
 
 
-def _both(one: AtlasTable, other: AtlasTable) -> AtlasTable:
-    columns = tuple(dict.fromkeys((*one.columns, *other.columns)))
+def _merge(earlier: AtlasTable, later: AtlasTable) -> AtlasTable:
+    columns = tuple(dict.fromkeys((*earlier.columns, *later.columns)))
     rows: dict[str, AtlasRow] = {}
-    for row in (*one.rows, *other.rows):
-        before = rows[row.name].cells if row.name in rows else {}
-        rows[row.name] = replace(row, cells={**before, **row.cells})
+    for row in (*earlier.rows, *later.rows):
+        earlier_cells = rows[row.name].cells if row.name in rows else {}
+        rows[row.name] = replace(row, cells={**earlier_cells, **row.cells})
     return replace(
-        other,
-        columns=in_order(columns) if one.system else columns,
+        later,
+        columns=in_order(columns) if earlier.system else columns,
         rows=tuple(rows.values()),
-        measured=tuple(dict.fromkeys((*one.measured, *other.measured))),
+        measured=tuple(dict.fromkeys((*earlier.measured, *later.measured))),
     )

@@ -52,12 +52,13 @@ _new_tuple = tuple.__new__  # faster than the constructor of a named tuple
 _MOST_NAMES = 100  # of requests that are not understood
 
 
-def _recent(rows: Sequence[OperationRow], before_ns: int) -> tuple[list[OperationRow], list[OperationRow]]:
+def _select_recent(rows: Sequence[OperationRow], before_ns: int) -> tuple[list[OperationRow], list[OperationRow]]:
     """Return the operations since ``before_ns``, changes during these, and older deletes that may still come."""
     is_recent = [(row.call_ns if row.outcome == INFO else row.end_ns) >= before_ns for row in rows]
     first_ns: dict[str, int] = {}
     for row in compress(rows, is_recent):
         first_ns[row.key] = min(row.call_ns, first_ns.get(row.key, NEVER))
+
     kept = []
     deleted = []
     for row, stays in zip(rows, is_recent, strict=True):
@@ -69,66 +70,86 @@ def _recent(rows: Sequence[OperationRow], before_ns: int) -> tuple[list[Operatio
     return kept, deleted
 
 
-def _optional(row: OperationRow) -> OperationRow:
+def _make_optional(row: OperationRow) -> OperationRow:
     """Return a successful change as one that may or may not have happened."""
     if row.outcome != OK:
         return row
     return row._replace(f=DELETE if row.value_after is None else WRITE, value=row.value_after, outcome=INFO)
 
 
-def _explain(rows: list[OperationRow], outside: int, start_ns: int, *, closed: bool, empty: bool) -> set[str]:
+def _seen_value(f: int, value: Any) -> Any:
+    """Return the value that a successful operation found, or _SOMETHING if it does not show one."""
+    if f == READ:
+        return value
+    return value[0] if f == CAS else _SOMETHING
+
+
+def _add_outside_writes(
+    rows: list[OperationRow], outside: int, start_ns: int, *, closed: bool, empty: bool
+) -> set[str]:
     """Add a write by another client for each value that no captured write explains.
 
     Returns the keys on which other clients wrote during the capture. If the capture is ``closed``, the only unexplained
     value of a key was its value from before the capture. If the servers were ``empty`` then, a value that was read
     during its first write is not an older one.
     """
-    written: dict[tuple[str, str | None], int] = {}
-    first_write: dict[str, int] = {}
-    first_end: dict[str, int] = {}  # until then, a key may have its value from before the capture
+    value_written_ns: dict[tuple[str, str | None], int] = {}
+    key_written_ns: dict[str, int] = {}
+    key_overwritten_ns: dict[str, int] = {}  # until then, a key may have its value from before the capture
     for _, f, key, value, call_ns, end_ns, outcome, _, _ in rows:
-        if f in (WRITE, CAS) and outcome == OK and end_ns < first_end.get(key, NEVER):
-            first_end[key] = end_ns
+        if f in (WRITE, CAS) and outcome == OK and end_ns < key_overwritten_ns.get(key, NEVER):
+            key_overwritten_ns[key] = end_ns
         if f in (WRITE, CAS) and outcome != FAIL:
-            handle = (key, value if f == WRITE else value[1])
-            if call_ns < written.get(handle, NEVER) and not (f == CAS and value[0] == value[1]):
-                written[handle] = call_ns
-            if call_ns < first_write.get(key, NEVER):
-                first_write[key] = call_ns
+            key_and_value = (key, value if f == WRITE else value[1])
+            if call_ns < value_written_ns.get(key_and_value, NEVER) and not (f == CAS and value[0] == value[1]):
+                value_written_ns[key_and_value] = call_ns
+            if call_ns < key_written_ns.get(key, NEVER):
+                key_written_ns[key] = call_ns
+
+    # Find the values that were seen before a captured write of them began, or that may predate such a write.
     unexplained: dict[tuple[str, str], tuple[int, Any]] = {}
-    rewritten: dict[tuple[str, str], int] = {}
+    maybe_older: dict[tuple[str, str], int] = {}
     for _, f, key, value, call_ns, end_ns, outcome, extra, _ in rows:
-        saw = value if f == READ else value[0] if f == CAS else _SOMETHING
-        if outcome != OK or f == WRITE or saw is None or (f == DELETE and not (extra or {}).get(FOUND)):
+        seen_value = _seen_value(f, value)
+        if outcome != OK or f == WRITE or seen_value is None or (f == DELETE and not (extra or {}).get(FOUND)):
             continue
+
         version = None if extra is None else extra.get("version")
-        if (first_write.get(key, NEVER) if saw is _SOMETHING else written.get((key, saw), NEVER)) <= end_ns:
-            if call_ns <= first_end.get(key, NEVER) and version is None:
-                rewritten[key, saw] = min(end_ns, rewritten.get((key, saw), NEVER))
-        elif end_ns < unexplained.get((key, saw), (NEVER, None))[0]:
-            unexplained[key, saw] = (end_ns, version)
-    others = {key for (key, _), (seen_ns, _) in unexplained.items() if seen_ns > first_write.get(key, NEVER)}
-    number = Counter(key for key, _ in unexplained)
+        if seen_value is _SOMETHING:
+            written_ns = key_written_ns.get(key, NEVER)
+        else:
+            written_ns = value_written_ns.get((key, seen_value), NEVER)
+        if written_ns <= end_ns:
+            if call_ns <= key_overwritten_ns.get(key, NEVER) and version is None:
+                maybe_older[key, seen_value] = min(end_ns, maybe_older.get((key, seen_value), NEVER))
+        elif end_ns < unexplained.get((key, seen_value), (NEVER, None))[0]:
+            unexplained[key, seen_value] = (end_ns, version)
+
+    # Add a write for each of them that begins before the capture.
+    shared_keys = {key for (key, _), (seen_ns, _) in unexplained.items() if seen_ns > key_written_ns.get(key, NEVER)}
+    unexplained_count = Counter(key for key, _ in unexplained)
     for (key, value), (seen_ns, version) in unexplained.items():
-        initial = closed and number[key] == 1 and key not in others
+        initial = closed and unexplained_count[key] == 1 and key not in shared_keys
         more = None if version is None else {"version": version}
         end_ns = start_ns - 1 if initial else seen_ns
         rows.append(OperationRow(outside, WRITE, key, value, start_ns - 2, end_ns, OK, more))
-    for (key, value), end_ns in () if empty else rewritten.items():
+    for (key, value), end_ns in () if empty else maybe_older.items():
         outcome = INFO if value is _SOMETHING else OK  # it may have been the captured write
         rows.append(OperationRow(outside, WRITE, key, value, start_ns - 2, end_ns, outcome))
-    return others
+    return shared_keys
 
 
-def _history(
+def _make_history(
     rows: list[OperationRow], clients: dict[int, NamedProcess], servers: Mapping[int, str | None], meta: Meta
 ) -> History:
     """Return the operations as a history. ``servers`` has the server of each client."""
     rows.sort(key=attrgetter("call_ns"))
     process, f, key, value, call_ns, end_ns, outcome, extra, _ = zip(*rows, strict=True) if rows else [()] * 9
-    places, keys = Values(), Values()
+    places = Values()
+    keys = Values()
     place_of = {client: places.code((servers[client], None)) for client in dict.fromkeys(process)}
     outcomes = np.array(outcome, np.int8)
+
     columns = Columns(
         process=np.array(process, np.int64),
         f=np.array(f, np.int64),
@@ -156,18 +177,19 @@ class Observed:
 
     def __init__(self, *, skew_ns: int = 0, strict: bool = False, names: Mapping[str, str] | None = None) -> None:
         self._names = names or {}
-        self._skew_ns, self._strict = skew_ns, strict
+        self._skew_ns = skew_ns
+        self._strict = strict
         self._registers: list[OperationRow] = []
         self._versions: list[OperationRow] = []
         self._keys: dict[str, str] = {}  # one object for each, as each row has its key
-        self._told: dict[tuple[int, bool], dict[str, Any]] = {}
+        self._version_extras: dict[tuple[int, bool], dict[str, Any]] = {}
         self._effects: dict[TimedEffect, None] = {}
         self._data_sets: dict[int, DataSet] = {}
         self._clients: dict[int, NamedProcess] = {}
         self._servers: dict[int, str | None] = {}
         self._next_client = 0
-        self._left: set[int] = set()
-        self._same: dict[bytes, dict[str, None]] = {}
+        self._ended_clients: set[int] = set()
+        self._servers_by_data_set: dict[bytes, dict[str, None]] = {}
         self.logs = ObservedLogs(one_cluster=bool(names))
         self.late_by_promise = 0
         self.others: set[str] = set()
@@ -181,7 +203,8 @@ class Observed:
 
     def client(self, name: str, server: str | None, protocol: str = "", space: str = "") -> int:
         """Return the number of a new client of ``server``. For ``space`` see ``DataSet``."""
-        number, self._next_client = self._next_client, self._next_client + 1
+        number = self._next_client
+        self._next_client = self._next_client + 1
         self._clients[number] = NamedProcess(number, name)
         self._servers[number] = server if server is None else self._names.get(server.rpartition(":")[0], server)
         if server is not None:
@@ -190,7 +213,7 @@ class Observed:
 
     def same_data(self, name: bytes, server: str) -> None:
         """Note that ``server`` has the data set ``name``. All servers with this name have the same data."""
-        self._same.setdefault(name, {})[server] = None
+        self._servers_by_data_set.setdefault(name, {})[server] = None
 
     def cluster_of(self, server: str) -> str:
         """Return a name that only servers share which are known from the start to be one cluster."""
@@ -198,7 +221,7 @@ class Observed:
 
     def leave(self, client: int) -> None:
         """Note that a client has ended."""
-        self._left.add(client)
+        self._ended_clients.add(client)
 
     def begin_unknown(self, client: int, name: str, reaches: Iterable[Reach], call_ns: int) -> list[TimedEffect]:
         """Note a request that may do anything to ``reaches``, in any space, until ``end_unknown`` is called."""
@@ -244,15 +267,17 @@ class Observed:
         call_ns -= self._skew_ns
         if call_ns < self.start_ns:
             self.start_ns = call_ns
+
         if version and outcome == OK and f in (READ, WRITE, CAS):
             text = f"{value[1] if f == CAS else value}@{version}"
             kind = READ if f == READ else WRITE
-            extra = self._told.get((version, late))
+            extra = self._version_extras.get((version, late))
             if extra is None:
-                extra = self._told[version, late] = {"version": version, "synced": not late}
+                extra = self._version_extras[version, late] = {"version": version, "synced": not late}
             self._versions.append(
                 _new_tuple(OperationRow, (client, kind, key, text, call_ns, end_ns, OK, extra, proof))
             )
+
         if late and not self._strict:
             self.late_by_promise += 1
             return
@@ -283,9 +308,9 @@ class Observed:
     def forget(self, before_ns: int) -> None:
         """Forget operations that ended before ``before_ns``, as if the capture had begun then."""
         self.logs.forget(before_ns)
-        self._told.clear()
-        self._registers, deleted = _recent(self._registers, before_ns)
-        self._versions, _ = _recent(self._versions, before_ns)
+        self._version_extras.clear()
+        self._registers, deleted = _select_recent(self._registers, before_ns)
+        self._versions, _ = _select_recent(self._versions, before_ns)
         self._keys = {row.key: row.key for row in self._registers}
         self.start_ns = min((row.call_ns for row in chain(self._registers, self._versions)), default=NEVER)
         self._forgotten_ns = before_ns
@@ -294,9 +319,9 @@ class Observed:
         self._forget_effects(min(before_ns, self.start_ns))
 
         busy = self._clients_of_rows() | self.logs.clients() | {timed.client for timed in self._effects}
-        for client in self._left - busy:
+        for client in self._ended_clients - busy:
             del self._clients[client], self._servers[client], self._data_sets[client]
-        self._left &= busy
+        self._ended_clients &= busy
 
     def _forget_effects(self, before_ns: int) -> None:
         """Forget the effects that ended before ``before_ns``. Any key may have an expiry from before a capture."""
@@ -315,18 +340,18 @@ class Observed:
         sorter = self._make_sorter(1 if closed else _SHARED_VALUES)
         registers = self._registers
         if self._forgotten_ns:  # changes from before are optional, as others that happened then were forgotten
-            registers = [_optional(row) if row.end_ns < self._forgotten_ns else row for row in registers]
+            registers = [_make_optional(row) if row.end_ns < self._forgotten_ns else row for row in registers]
         registers = sorter.sort_values(registers, self.client(_EXPLAINER, None), began_empty=bool(self._names))
         versions = sorter.sort_versions(self._versions)
         self.excuses = sorter.counts
 
         closed = closed and not self._forgotten_ns
-        self.others = _explain(registers, outside, self.start_ns, closed=closed, empty=bool(self._names))
-        _explain(versions, outside, self.start_ns, closed=False, empty=True)
+        self.others = _add_outside_writes(registers, outside, self.start_ns, closed=closed, empty=bool(self._names))
+        _add_outside_writes(versions, outside, self.start_ns, closed=False, empty=True)
         meta = Meta(source=source, format="capture", initial_known=True)
         return (
-            _history(registers, self._clients, self._servers, meta),
-            _history(versions, self._clients, self._servers, meta),
+            _make_history(registers, self._clients, self._servers, meta),
+            _make_history(versions, self._clients, self._servers, meta),
         )
 
     def log_history(self, source: Path) -> History:
@@ -338,7 +363,7 @@ class Observed:
 
     def _make_sorter(self, enough: int) -> RegisterSorter:
         """Return a sorter for which clients have the same data if ``enough`` values have passed between them."""
-        clusters: list[Iterable[str]] = [self._names.values(), *self._same.values()]
+        clusters: list[Iterable[str]] = [self._names.values(), *self._servers_by_data_set.values()]
         data_sets = join_servers(self._data_sets, chain(self._registers, self._versions), clusters, enough)
         data_sets = join_spaces(data_sets, self._registers, self._versions, self._effects, enough)
 

@@ -24,9 +24,12 @@ _EVERY_PROTOCOL = 3  # ETH_P_ALL: packets in both directions
 _IP = (0x0800, 0x86DD)
 _LARGEST = 1 << 17
 _BUFFER_BYTES = 64 << 20
-_SO_ATTACH_FILTER, _SO_RCVBUFFORCE, _SO_TIMESTAMPNS = 26, 33, 35
+_SO_ATTACH_FILTER = 26
+_SO_RCVBUFFORCE = 33
+_SO_TIMESTAMPNS = 35
 _TIMESPEC = struct.Struct("qq")
-_SOL_PACKET, _PACKET_STATISTICS = 263, 6
+_SOL_PACKET = 263
+_PACKET_STATISTICS = 6
 
 
 class PacketSocket(socket.socket):
@@ -42,9 +45,10 @@ class PacketSocket(socket.socket):
     ) -> None:
         super().__init__(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(_EVERY_PROTOCOL))
         program = _filter_interfaces(interfaces) + _filter(ports)
-        kept = ctypes.create_string_buffer(program)
-        where = struct.pack("HL", len(program) // 8, ctypes.addressof(kept))
-        self.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, where)
+        program_buffer = ctypes.create_string_buffer(program)
+        sock_fprog = struct.pack("HL", len(program) // 8, ctypes.addressof(program_buffer))
+        self.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, sock_fprog)
+
         try:
             self.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
         except PermissionError:  # only the host's root may exceed net.core.rmem_max
@@ -85,30 +89,44 @@ def _filter_interfaces(names: Sequence[str]) -> bytes:
 
 def _filter(ports: Sequence[int] | None) -> bytes:
     """Return a classic BPF program that selects packets (see ``PacketSocket``)."""
-    load_byte, load_port, load_length, set_x, mask, equal, jump, end = 0x30, 0x48, 0xB1, 0x01, 0x54, 0x15, 0x05, 0x06
-    load_interface, load_direction = (0x20, 0, 0, 0xFFFFF008), (0x20, 0, 0, 0xFFFFF004)
+    load_byte = 0x30
+    load_port = 0x48
+    load_length = 0xB1
+    set_x = 0x01
+    mask = 0x54
+    equal = 0x15
+    jump = 0x05
+    end = 0x06
+
+    # An instruction is (opcode, jump if true, jump if false, operand). Jumps count the instructions to skip.
+    load_interface = (0x20, 0, 0, 0xFFFFF008)
+    load_direction = (0x20, 0, 0, 0xFFFFF004)
     accept_or_drop = [(end, 0, 0, _LARGEST), (end, 0, 0, 0)]
     program = [load_interface, (equal, 0, 3, 1), load_direction, (equal, 0, 1, 4), accept_or_drop[1]]  # loopback, sent
     if ports is None:
         return _packed(program + accept_or_drop)
-    before, left = len(program), 2 * len(ports) + 2 if ports else 0
+
+    prefix_length = len(program)
+    port_instructions = 2 * len(ports) + 2 if ports else 0
     program += [
         (load_byte, 0, 0, 0),
         (mask, 0, 0, 0xF0),
-        (equal, 4, 0, 0x60),
-        (load_byte, 0, 0, 9),
-        (equal, 0, 6 + left, 6),
-        (load_length, 0, 0, 0),
+        (equal, 4, 0, 0x60),  # is the IP version 6?
+        (load_byte, 0, 0, 9),  # IPv4: the protocol
+        (equal, 0, 6 + port_instructions, socket.IPPROTO_TCP),
+        (load_length, 0, 0, 0),  # X is the offset of the TCP header
         (jump, 0, 0, 3),
-        (load_byte, 0, 0, 6),
-        (equal, 0, 2 + left, 6),
+        (load_byte, 0, 0, 6),  # IPv6: the next header
+        (equal, 0, 2 + port_instructions, socket.IPPROTO_TCP),
         (set_x, 0, 0, 40),
     ]
-    for side in (0, 2) if ports else ():
-        program.append((load_port, 0, 0, side))
+
+    # Compare the source port, then the destination port. The last comparison drops the packet if it fails.
+    for port_offset in (0, 2) if ports else ():
+        program.append((load_port, 0, 0, port_offset))
         for port in ports:
-            accept = before + 9 + left - len(program)
-            program.append((equal, accept, accept + 1 if (side, port) == (2, ports[-1]) else 0, port))
+            accept = prefix_length + 9 + port_instructions - len(program)
+            program.append((equal, accept, accept + 1 if (port_offset, port) == (2, ports[-1]) else 0, port))
     return _packed(program + accept_or_drop)
 
 

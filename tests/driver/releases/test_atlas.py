@@ -12,7 +12,7 @@ from markdown_it import MarkdownIt
 from raftmon.driver.cli import main
 from raftmon.driver.releases import atlas, bisect
 from raftmon.driver.releases.atlas_page import html, markdown
-from raftmon.driver.releases.tables import AtlasCell, AtlasRow, AtlasTable, joined
+from raftmon.driver.releases.tables import AtlasCell, AtlasRow, AtlasTable, merge_tables
 from raftmon.driver.scenarios.loader import by_any_name
 from raftmon.driver.trials.matrix import Matrix
 from raftmon.setup.errors import RaftmonError
@@ -279,7 +279,7 @@ def test_systems_that_were_measured_apart_stand_in_one_table():
         row = AtlasRow(system, "", {fault: AtlasCell("x", "good", "y")})
         return AtlasTable(f"Systems under faults, workload {workload}", (fault,), (row,))
 
-    one, other = joined(
+    one, other = merge_tables(
         [faults("set", "nats", "none"), faults("queue", "nats", "none"), faults("set", "etcd", "halves")]
     )
     assert (one.columns, [row.name for row in one.rows]) == (("none", "halves"), ["nats", "etcd"])
