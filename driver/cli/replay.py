@@ -11,22 +11,13 @@ raftmon replay store/etcd-register/20261125T101010.000000Z --by-time --json
 from __future__ import annotations
 
 import argparse
-import dataclasses
-from pathlib import Path
 
-from raftmon.driver.analysis.run_diff import differences
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json, say
-from raftmon.driver.run.config import RunConfig
-from raftmon.driver.run.faults.schedule import schedule_text
-from raftmon.driver.run.plan import make_plan
-from raftmon.driver.run.replay import options_of, replayed
-from raftmon.driver.search.faults.recorded import recorded_faults, with_nth_trigger
+from raftmon.driver.search.faults.replay import replay_run
 from raftmon.driver.search.messages.replay import steps_again
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder, check_store, find_run
-from raftmon.driver.trials.oracle import SPARE_S
-from raftmon.driver.trials.single_run import run_or_raise
-from raftmon.setup.errors import EXIT_INVALID, InputError
+from raftmon.driver.storage.run_folder import check_store, find_run
+from raftmon.setup.errors import EXIT_INVALID
 
 
 @command(__doc__)
@@ -38,49 +29,22 @@ def parser(options: CommandParser) -> None:
     options.add_store()
 
 
-def by_messages(folder: RunFolder, config: RunConfig) -> RunConfig | None:
-    """Return the configuration with faults that wait for messages. None if the system does not support that."""
-    results = folder.load(RESULTS) or {}
-    faults = []
-    for fault, row in recorded_faults(config, results):
-        waiting = (
-            fault if fault.when is not None else with_nth_trigger(folder, fault, row, results.get("began_ns") or 0)
-        )
-        faults.append(fault if waiting is None else waiting)
-    if not any(fault.when for fault in faults):
-        return None
-    changed = dataclasses.replace(config, faults=schedule_text(faults))
-    try:
-        make_plan(changed)
-    except InputError:
-        return None
-    return changed
-
-
 def main(arguments: argparse.Namespace) -> int:
     """Run it again, and compare."""
     if str(arguments.run).endswith(".py"):
         return _steps(arguments)
+
     folder = find_run(arguments.run, arguments.store)
-    config = replayed(folder, trusted=arguments.trust)
-    results = folder.load(RESULTS)
-    if not isinstance(results, dict):
-        raise InputError(f"{folder.path} has no results: only a run that ended can be replayed")
-    check_store(arguments.store)
-    timed = [fault for fault, _ in recorded_faults(config, results)]
-    again = None if arguments.by_time else by_messages(folder, config)
-    how = "by messages" if again is not None else "by time"
-    again = again or (dataclasses.replace(config, faults=schedule_text(timed)) if timed else config)
-    say(f"{how}: {again.faults}")
-    row = run_or_raise(options_of(again), arguments.store, timeout_s=config.duration_s + SPARE_S)
-    found = differences(folder, RunFolder(Path(row["path"])))
+    replay = replay_run(folder, arguments.store, say, by_time=arguments.by_time, trusted=arguments.trust)
+
+    row = replay.row
     if arguments.json:
-        value = {"path": row["path"], "verdict": row["verdict"], "how": how}
-        print_json({**value, "schedule": again.faults, "differences": found})
+        output = {"path": row["path"], "verdict": row["verdict"], "how": replay.how}
+        print_json({**output, "schedule": replay.schedule, "differences": replay.differences})
     else:
         print(f"{row['verdict']}: {row['sentence']}\n  run  {row['path']}")
-        print("nothing that is compared differed" if not found else f"{len(found)} differences:")
-        for sentence in found:
+        print(f"{len(replay.differences)} differences:" if replay.differences else "nothing that is compared differed")
+        for sentence in replay.differences:
             print(f"  {sentence}")
     return int(row["exit_status"])
 

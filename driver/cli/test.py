@@ -86,20 +86,22 @@ def parser(options: CommandParser) -> None:
     options.add_store()
 
 
-def _contract(arguments: argparse.Namespace) -> list[str]:
+def _make_contract_command(arguments: argparse.Namespace) -> list[str]:
     if arguments.path is None:
         raise InputError("raftmon test adapter needs a system: a name or the path of a .py file")
     if arguments.junit is not None or arguments.k is not None:
         raise InputError("raftmon test adapter has neither --junit nor -k: it prints one line for each promise")
+
     command = [*module_command("raftmon.adapters.contract"), arguments.path, "--nodes", str(arguments.nodes)]
     command += ["--start-timeout", f"{arguments.start_timeout:g}"]
     options = with_server(arguments.path, arguments.server, dict(map(system_option, arguments.system_option)))
     return [*command, "--options", orjson.dumps(options).decode()]
 
 
-def _codec(arguments: argparse.Namespace) -> int:
+def _check_codec(arguments: argparse.Namespace) -> int:
     if arguments.path is None or arguments.capture is None:
         raise InputError("raftmon test codec needs a codec (a name or a .py file) and a capture of its protocol")
+
     built_in = {codec.name: codec for codec in BUILT_IN}
     codec = built_in.get(arguments.path) or codec_from(arguments.path)
     promises = test_codec(codec, arguments.capture, arguments.seed)
@@ -118,17 +120,18 @@ def main(arguments: argparse.Namespace) -> int:
         for option in ("server-flag", "codec", "rule", "rule-option", "jobs", "exitfirst"):
             if getattr(arguments, option.replace("-", "_")):
                 raise InputError(f"--{option} is an option of the scripts: leave it out of test {arguments.script}")
+
     if arguments.script == "codec":
-        return _codec(arguments)
+        return _check_codec(arguments)
     if arguments.capture is not None:
         raise InputError(f"raftmon test {arguments.script} takes no {str(arguments.capture)!r}")
     if arguments.script == "adapter":
-        contract = _contract(arguments)
-        behind = [
+        contract = _make_contract_command(arguments)
+        monitored_contract = [
             *module_command("raftmon.driver.testing.monitored_contract"),
             *contract[contract.index(arguments.path) :],
         ]
-        return _rounds(contract, arguments.repeat, None) or _rounds(behind, 1, None)
+        return _run_rounds(contract, arguments.repeat, None) or _run_rounds(monitored_contract, 1, None)
     if arguments.path is not None:
         raise InputError(f"raftmon test {arguments.script} takes no {arguments.path!r}; use --system {arguments.path}")
     return _run_scripts(arguments)
@@ -176,17 +179,18 @@ def _run_scripts(arguments: argparse.Namespace) -> int:
         command += ["-k", arguments.k]
     if arguments.exitfirst:
         command.append("--exitfirst")
-    return _rounds(command, arguments.repeat, arguments.junit)
+    return _run_rounds(command, arguments.repeat, arguments.junit)
 
 
-def _rounds(command: list[str], rounds: int, junit: Path | None) -> int:
-    """Run it so many times, until a round fails; each round has its own JUnit file."""
+def _run_rounds(command: list[str], rounds: int, junit: Path | None) -> int:
+    """Run a command ``rounds`` times or until it fails, and return the exit status. Each round has its JUnit file."""
     for number in range(1, rounds + 1):
         if rounds > 1:
             print(f"round {number} of {rounds}", flush=True)
         file = junit.with_stem(f"{junit.stem}-{number}") if junit is not None and rounds > 1 else junit
         argv = [*command, *([f"--junit-xml={file}"] if file else [])]
         status = subprocess.run(argv, check=False, preexec_fn=end_with_parent).returncode
+
         if status == _NO_TESTS:
             raise InputError("no test of the script has a name that fits -k: leave -k out to run them all")
         if status:

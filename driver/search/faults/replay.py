@@ -1,0 +1,70 @@
+"""Executes a recorded run again, with each fault after the same message or at the same time."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable
+from pathlib import Path
+
+from raftmon.driver.analysis.run_diff import differences
+from raftmon.driver.run.config import RunConfig
+from raftmon.driver.run.faults.schedule import schedule_text
+from raftmon.driver.run.plan import make_plan
+from raftmon.driver.run.replay import options_of, replayed
+from raftmon.driver.search.faults.recorded import recorded_faults, with_nth_trigger
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder, check_store
+from raftmon.driver.trials.oracle import SPARE_S
+from raftmon.driver.trials.single_run import Row, run_or_raise
+from raftmon.setup.errors import InputError
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class RunReplay:
+    """The new run's row, its faults, whether they began ``by messages`` or ``by time``, and what differed."""
+
+    row: Row
+    schedule: str
+    how: str
+    differences: list[str]
+
+
+def replay_run(
+    folder: RunFolder, store: Path, say: Callable[[str], None], *, by_time: bool = False, trusted: bool = False
+) -> RunReplay:
+    """Execute a recorded run again, and compare the two. Raises InputError if the recorded run has not ended."""
+    config = replayed(folder, trusted=trusted)
+    results = folder.load(RESULTS)
+    if not isinstance(results, dict):
+        raise InputError(f"{folder.path} has no results: only a run that ended can be replayed")
+    check_store(store)
+
+    how = "by time"
+    if not by_time and (with_triggers := _add_message_triggers(folder, config)) is not None:
+        how = "by messages"
+        config = with_triggers
+    elif timed_faults := [fault for fault, _ in recorded_faults(config, results)]:
+        config = dataclasses.replace(config, faults=schedule_text(timed_faults))
+    say(f"{how}: {config.faults}")
+
+    row = run_or_raise(options_of(config), store, timeout_s=config.duration_s + SPARE_S)
+    return RunReplay(row, config.faults, how, differences(folder, RunFolder(Path(row["path"]))))
+
+
+def _add_message_triggers(folder: RunFolder, config: RunConfig) -> RunConfig | None:
+    """Return the configuration with faults that wait for messages. None if the system does not support that."""
+    results = folder.load(RESULTS) or {}
+    faults = []
+    for fault, row in recorded_faults(config, results):
+        triggered = None
+        if fault.when is None:
+            triggered = with_nth_trigger(folder, fault, row, results.get("began_ns") or 0)
+        faults.append(fault if triggered is None else triggered)
+    if not any(fault.when for fault in faults):
+        return None
+
+    changed = dataclasses.replace(config, faults=schedule_text(faults))
+    try:
+        make_plan(changed)
+    except InputError:
+        return None
+    return changed
