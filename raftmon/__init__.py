@@ -23,6 +23,8 @@ this one: ``raftmon.monitor`` and so on. What your own files import is small:
     scenarios for ``raftmon reproduce``
 ``raftmon.search``
     the API of a system of your own, for ``raftmon search``
+``raftmon.campaigns``
+    starts searches, and shrinks runs
 
 ``raftmon.load(run)`` gives a recorded run as pandas data frames, for notebooks.
 """
