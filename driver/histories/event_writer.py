@@ -21,7 +21,7 @@ from raftmon.setup.errors import RaftmonError
 
 MOST_BYTES = 1 << 20
 """The largest value that a history takes, as JSON."""
-_MOST_TEXT = 10_000
+_MAX_ERROR_CHARACTERS = 10_000
 _NO_TEXT: Any = object.__str__  # what it gives is <object at 0x…>, or a set as {1, 2}
 
 
@@ -31,7 +31,7 @@ def said(error: BaseException) -> str:
         text = str(error)
     except Exception:
         text = ""
-    return (text or type(error).__name__)[:_MOST_TEXT].encode(errors="replace").decode()
+    return (text or type(error).__name__)[:_MAX_ERROR_CHARACTERS].encode(errors="replace").decode()
 
 
 def why_not_recordable(value: Any) -> str | None:
@@ -49,18 +49,21 @@ def why_not_recordable(value: Any) -> str | None:
         return None if -(1 << 63) <= value < 1 << 64 else "an integer beyond 64 bits"
     if kind is str and len(value) <= MOST_BYTES // 4 and value.isascii():
         return None
+
     try:
-        size = len(orjson.dumps(value, default=_text, option=orjson.OPT_NON_STR_KEYS))
-        number = _not_a_number(value)
+        size = len(orjson.dumps(value, default=_to_json_text, option=orjson.OPT_NON_STR_KEYS))
+        non_finite = _describe_non_finite(value)
     except Exception as error:  # recursive, too deep, not UTF-8, an object whose own text fails: then the cause says it
-        why = error.__cause__ or error
-        return f"no JSON value ({str(why)[:200] or type(why).__name__})"
+        cause = error.__cause__ or error
+        return f"no JSON value ({str(cause)[:200] or type(cause).__name__})"
+
     if size > MOST_BYTES:
         return f"{size:,} bytes long, more than {MOST_BYTES:,}"
-    return number
+    return non_finite
 
 
-def _text(value: Any) -> str:
+def _to_json_text(value: Any) -> str:
+    """Return the text of an object that JSON lacks. Raises TypeError for bytes and objects without their own text."""
     if isinstance(value, bytes | bytearray | memoryview) or type(value).__str__ is _NO_TEXT:
         raise TypeError(
             f"{type(value).__name__}, which JSON does not have: give what was written, by json.loads or list"
@@ -68,13 +71,14 @@ def _text(value: Any) -> str:
     return str(value)
 
 
-def _not_a_number(value: Any) -> str | None:
+def _describe_non_finite(value: Any) -> str | None:
+    """Return a description of the first NaN or infinity in a value, or None."""
     if isinstance(value, float):
         return None if math.isfinite(value) else f"{value}, which JSON does not have"
     if isinstance(value, dict):
         value = [*value, *value.values()]
     if isinstance(value, list | tuple):
-        return next((found for one in value if (found := _not_a_number(one)) is not None), None)
+        return next((problem for item in value if (problem := _describe_non_finite(item)) is not None), None)
     return None
 
 
@@ -90,6 +94,7 @@ class EventWriter:
             self._descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
         except OSError as error:
             raise RaftmonError(f"the history {path} cannot be written: {error.strerror}") from error
+
         self._path = path
         self._index = itertools.count(first, step)
         self._lines: deque[bytes] = deque()
@@ -118,6 +123,7 @@ class EventWriter:
             chunk = b"".join([lines.popleft() for _ in range(len(lines))])
             if not chunk:
                 return
+
             try:
                 written = os.write(self._descriptor, chunk)
             except OSError as error:

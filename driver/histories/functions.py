@@ -71,7 +71,7 @@ _ROWS = [row.split(None, 4) for row in _TABLE.strip().splitlines()]
 VOCABULARY = {name: Function(does, int(takes), answers) for name, does, takes, answers, *_ in _ROWS}
 _OTHER_NAMES = {name.replace("-", ""): name for name in VOCABULARY if "-" in name and name != "compare-and-set"}
 _OTHER_NAMES |= {other: row[0] for row in _ROWS for other in "".join(row[4:]).partition("|")[0].split()}
-_LOOSELY = {other: row[0] for row in _ROWS for other in "".join(row[4:]).partition("|")[2].split()}
+_LOOSE_NAMES = {other: row[0] for row in _ROWS for other in "".join(row[4:]).partition("|")[2].split()}
 
 
 def words(text: str) -> frozenset[str]:
@@ -104,31 +104,37 @@ MUTATING = FILLED_IN | doing("delete") | COUNTING.keys()
 (A delete may return the deleted value, and a counter its new one.)
 """
 
-_ENDS = (
+_QUEUE_FUNCTION_PAIRS = (
     "put take", "offer poll", "offer take", "send receive", "send recv", "produce consume", "publish consume",
     "publish receive", "publish deliver", "publish next-message", "lpush rpop", "rpush lpop",
 )  # fmt: skip
 """Names of the two functions of a queue, in histories without reads."""
-_SPACE = re.compile(r".*[/.:]")
+_NAMESPACE = re.compile(r".*[/.:]")
 
 
 def function_named(name: str, *, loosely: bool = True) -> str:
     """Return the usual name of a function: ``cas`` for ``CompareAndSwap``. Others are unchanged."""
     name = name.strip().removeprefix(":")  # a keyword of Clojure's
-    lower, plain = name.lower(), re.sub(r"[\s_-]+", "", name).lower()
+    lower = name.lower()
+    plain = re.sub(r"[\s_-]+", "", name).lower()
     if lower in VOCABULARY:
         return lower
-    return _OTHER_NAMES.get(plain) or (_LOOSELY.get(plain, name) if loosely else name)
+    return _OTHER_NAMES.get(plain) or (_LOOSE_NAMES.get(plain, name) if loosely else name)
 
 
 def in_usual_words(names: Sequence[str]) -> list[str]:
     """Return the usual names of a history's functions, without a common prefix (``:register/read``)."""
-    spaces = {_SPACE.match(name) for name in names}
-    if len({space and space[0] for space in spaces}) == 1 and None not in spaces:
-        inner = [function_named(_SPACE.sub("", name), loosely=False) for name in names]
-        names = inner if {*inner} <= VOCABULARY.keys() else names
+    prefixes = {_NAMESPACE.match(name) for name in names}
+    if len({prefix and prefix[0] for prefix in prefixes}) == 1 and None not in prefixes:
+        unprefixed = [function_named(_NAMESPACE.sub("", name), loosely=False) for name in names]
+        names = unprefixed if {*unprefixed} <= VOCABULARY.keys() else names
+
     names = [function_named(name, loosely=False) for name in names]
-    there = {name.lower() for name in names}
-    ends = next((pair.split() for pair in _ENDS if {*pair.split()} <= there and not READS & there), [])
-    usual = dict(zip(ends, ("enqueue", "dequeue"), strict=False))
-    return [usual.get(name.lower(), name) for name in names]
+
+    # A history with put and take, say, and without reads is that of a queue.
+    present = {name.lower() for name in names}
+    queue_functions = next(
+        (pair.split() for pair in _QUEUE_FUNCTION_PAIRS if {*pair.split()} <= present and not READS & present), []
+    )
+    queue_names = dict(zip(queue_functions, ("enqueue", "dequeue"), strict=False))
+    return [queue_names.get(name.lower(), name) for name in names]

@@ -19,6 +19,7 @@ from raftmon.driver.histories.operation import NEVER as NEVER
 from raftmon.driver.histories.operation import NamedProcess, Operation, Outcome
 
 OUTCOMES = (Outcome.OK, Outcome.FAIL, Outcome.INFO)  # a Columns.outcome is an index into this
+OUTCOME_OK, OUTCOME_FAIL, OUTCOME_INFO = range(len(OUTCOMES))
 READABLE = "every line is an event"
 ONE_IN_FLIGHT = "one operation in flight per process"
 MONOTONIC = "a monotonic clock"
@@ -74,21 +75,22 @@ class Values:
 
     def code(self, value: Any) -> int:
         """Return the code of ``value``."""
-        handle = freeze(value)
-        found = self._codes.get(handle)
-        if found is None:
-            found = self._codes[handle] = len(self.objects)
+        frozen = freeze(value)
+        code = self._codes.get(frozen)
+        if code is None:
+            code = self._codes[frozen] = len(self.objects)
             self.objects.append(value)
-        return found
+        return code
 
     def codes(self, values: Sequence[Any]) -> Iterable[int]:
         """Return the code of each value. Plain values are looked up without Python code per item."""
         if set(map(type, values)) - {int, str, type(None)}:
             return map(self.code, values)
-        fresh = [*dict.fromkeys(values)]  # they are their own frozen form
-        fresh = [value for value in fresh if value not in self._codes] if self._codes else fresh
-        self._codes.update(zip(fresh, range(len(self.objects), len(self.objects) + len(fresh)), strict=True))
-        self.objects += fresh
+
+        new_values = [*dict.fromkeys(values)]  # they are their own frozen form
+        new_values = [value for value in new_values if value not in self._codes] if self._codes else new_values
+        self._codes.update(zip(new_values, range(len(self.objects), len(self.objects) + len(new_values)), strict=True))
+        self.objects += new_values
         return map(self._codes.__getitem__, values)
 
     def __len__(self) -> int:
@@ -136,6 +138,7 @@ def freeze(value: Any) -> Any:
         return ("{}", frozenset((freeze(key), freeze(item)) for key, item in value.items()))
     if kind is set or kind is frozenset:
         return ("#{}", frozenset(map(freeze, value)))
+
     try:
         hash(value)
     except TypeError:
@@ -172,12 +175,13 @@ class Columns:
 
     def are_of(self, functions: Collection[str]) -> NDArray[np.bool_]:
         """Return a mask of the operations with these functions."""
-        found: NDArray[np.bool_] = np.array([name in functions for name in self.f_names] or [False])[self.f]
-        return found
+        mask: NDArray[np.bool_] = np.array([name in functions for name in self.f_names] or [False])[self.f]
+        return mask
 
     def operation(self, row: int) -> Operation:
         """Return row ``row`` as an Operation."""
-        return_ns, process = int(self.return_ns[row]), int(self.process[row])
+        return_ns = int(self.return_ns[row])
+        process = int(self.process[row])
         node, host = self.places[int(self.place[row])]
         operation = Operation(
             self.clients.get(process, process),
@@ -191,6 +195,7 @@ class Columns:
             node,
             host,
         )
+
         for name, value in self.rare.get(row, {}).items():
             setattr(operation, name, value)
         return operation
@@ -199,9 +204,10 @@ class Columns:
         """Return all rows as Operations. It converts by column, which takes a fifth of the time."""
         process = self.process.tolist()
         if self.clients:
-            process = [self.clients.get(one, one) for one in process]
+            process = [self.clients.get(number, number) for number in process]
         places = [self.places[code] for code in self.place.tolist()]
-        made = list(
+
+        operations = list(
             map(
                 Operation,
                 process,
@@ -216,18 +222,21 @@ class Columns:
                 [host for _, host in places],
             )
         )
+
         for row, fields in self.rare.items():
             for name, value in fields.items():
-                setattr(made[row], name, value)
-        return made
+                setattr(operations[row], name, value)
+        return operations
 
     @classmethod
     def of(cls, operations: Iterable[Operation]) -> Columns:
         """Return the columns of ``operations``, in their order."""
-        listed = list(operations)
-        f_names, keys, places = Values(), Values(), Values()
+        rows = list(operations)
+        f_names = Values()
+        keys = Values()
+        places = Values()
         rare: dict[int, dict[str, Any]] = {}
-        for row, operation in enumerate(listed):
+        for row, operation in enumerate(rows):
             if operation.has_seen or operation.error is not None or operation.extra is not None:
                 rare[row] = {
                     "seen": operation.seen,
@@ -237,23 +246,23 @@ class Columns:
                 }
 
         def integers(column: Iterable[int]) -> Integers:
-            return np.fromiter(column, np.int64, len(listed))
+            return np.fromiter(column, np.int64, len(rows))
 
         return cls(
-            process=integers(o.process for o in listed),
-            f=integers(f_names.codes([o.f for o in listed])),
+            process=integers(o.process for o in rows),
+            f=integers(f_names.codes([o.f for o in rows])),
             f_names=f_names.objects,
-            key=integers(keys.codes([o.key for o in listed])),
+            key=integers(keys.codes([o.key for o in rows])),
             keys=keys,
-            value=[o.value for o in listed],
-            call_ns=integers(o.call_ns for o in listed),
-            return_ns=integers(NEVER if o.return_ns is None else o.return_ns for o in listed),
-            outcome=np.fromiter((_OUTCOME_CODE[o.outcome] for o in listed), np.int8, len(listed)),
-            index=integers(o.index for o in listed),
-            place=integers(places.code((o.node, o.host)) for o in listed),
+            value=[o.value for o in rows],
+            call_ns=integers(o.call_ns for o in rows),
+            return_ns=integers(NEVER if o.return_ns is None else o.return_ns for o in rows),
+            outcome=np.fromiter((_OUTCOME_CODE[o.outcome] for o in rows), np.int8, len(rows)),
+            index=integers(o.index for o in rows),
+            place=integers(places.code((o.node, o.host)) for o in rows),
             places=places.objects,
             rare=rare,
-            clients={int(o.process): o.process for o in listed if isinstance(o.process, NamedProcess)},
+            clients={int(o.process): o.process for o in rows if isinstance(o.process, NamedProcess)},
         )
 
 
@@ -278,6 +287,7 @@ class History:
         if columns is None:
             self._operations = sorted(operations or (), key=lambda operation: operation.call_ns)
         self._columns = columns
+
         self.problems: list[Problem] = list(problems)
         self.notes: list[Problem] = list(notes)
         self.meta = meta or Meta()

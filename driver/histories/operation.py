@@ -30,7 +30,8 @@ LAST_READS = range(1_000_000_000, 2_000_000_000)
 """Process ids of a run's final reads (``raftmon.driver.run.final_reads``), above those of all clients."""
 
 
-FOUND, MAY_HAVE_FOUND = "found", "found?"
+FOUND = "found"
+MAY_HAVE_FOUND = "found?"
 """Fields that say whether an element or key was present. The second one is a guess."""
 
 
@@ -49,9 +50,9 @@ class NamedProcess(int):
 
     def __new__(cls, number: int, name: str) -> NamedProcess:
         """Return process ``number`` with the name ``name``."""
-        made = super().__new__(cls, number)
-        made.name = name
-        return made
+        process = super().__new__(cls, number)
+        process.name = name
+        return process
 
     def __getnewargs__(self) -> tuple[int, str]:  # type: ignore[override]  # the arguments for pickle
         """Return number and name."""
@@ -121,5 +122,7 @@ class Operation:
 
 def was_there(extra: dict[str, Any] | None) -> bool | None:
     """Return whether an operation found its key or element, or None. ``deleted`` is the number that etcd removed."""
-    found = next((extra[name] for name in (FOUND, "deleted", MAY_HAVE_FOUND) if name in extra), None) if extra else None
-    return bool(found) if isinstance(found, int) else None
+    if not extra:
+        return None
+    presence = next((extra[name] for name in (FOUND, "deleted", MAY_HAVE_FOUND) if name in extra), None)
+    return bool(presence) if isinstance(presence, int) else None

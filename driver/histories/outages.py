@@ -7,14 +7,14 @@ from collections.abc import Iterable
 import numpy as np
 from numpy.typing import NDArray
 
-from raftmon.driver.histories.history import NEVER, History, Integers
+from raftmon.driver.histories.history import NEVER, OUTCOME_OK, History, Integers
 
 
 def successes(history: History) -> Integers:
     """Return when each successful operation returned (CLOCK_MONOTONIC), unordered."""
     columns = history.columns
-    found: Integers = columns.return_ns[(columns.outcome == 0) & (columns.return_ns != NEVER)]
-    return found
+    returns_ns: Integers = columns.return_ns[(columns.outcome == OUTCOME_OK) & (columns.return_ns != NEVER)]
+    return returns_ns
 
 
 def silences(answers_ns: Iterable[int] | Integers, start_ns: int, stop_ns: int) -> tuple[Integers, NDArray[np.float64]]:

@@ -48,35 +48,43 @@ def simulate(
     The share ``indefinite`` of them ends as *info*, half of these without an effect. Their process continues under a
     new number. Latencies are uniform up to twice ``latency_ns``.
     """
-    state, next_process = initial, processes
-    made: list[Operation] = []
-    waiting: list[tuple[int, int, int, int]] = []  # (moment, tie breaker, process, call)
+    state = initial
+    next_process = processes
+    history: list[Operation] = []
+    pending: list[tuple[int, int, int, int]] = []  # (moment, tie breaker, process, call)
     for process in range(processes):
         call_ns = rng.randint(0, latency_ns)
-        heapq.heappush(waiting, (call_ns + rng.randint(0, latency_ns), process, process, call_ns))
+        heapq.heappush(pending, (call_ns + rng.randint(0, latency_ns), process, process, call_ns))
+
     for number in range(operations):
-        moment, _, process, call_ns = heapq.heappop(waiting)
+        effect_ns, _, process, call_ns = heapq.heappop(pending)
         deed = behaviour(state, rng, process)
-        lost = rng.random() < indefinite
-        if not lost or rng.random() < 0.5:
+        response_lost = rng.random() < indefinite
+        if not response_lost or rng.random() < 0.5:
             state = deed.after
-        return_ns = moment + rng.randint(0, latency_ns)
+
+        return_ns = effect_ns + rng.randint(0, latency_ns)
         operation = Operation(process, deed.f, deed.key, deed.value, call_ns, return_ns, deed.outcome)
-        operation.seen, operation.has_seen = deed.seen, deed.has_seen
+        operation.seen = deed.seen
+        operation.has_seen = deed.has_seen
         if deed.outcome is Outcome.FAIL and not deed.has_seen:
             operation.extra = {"mismatch": True}
-        if lost and deed.outcome is Outcome.OK:
-            operation.outcome, operation.return_ns = Outcome.INFO, None
+        if response_lost and deed.outcome is Outcome.OK:
+            operation.outcome = Outcome.INFO
+            operation.return_ns = None
             if deed.f in ("read", "get", "dequeue"):
                 operation.value = None  # its answer was lost with it
-            process, next_process = next_process, next_process + 1
-        made.append(operation)
+            process = next_process
+            next_process = next_process + 1
+        history.append(operation)
+
         call_ns = return_ns + rng.randint(1, max(1, latency_ns // 5))
-        heapq.heappush(waiting, (call_ns + rng.randint(0, latency_ns), processes + number, process, call_ns))
-    made.sort(key=lambda operation: operation.call_ns)
-    for index, operation in enumerate(made):
+        heapq.heappush(pending, (call_ns + rng.randint(0, latency_ns), processes + number, process, call_ns))
+
+    history.sort(key=lambda operation: operation.call_ns)
+    for index, operation in enumerate(history):
         operation.index = index
-    return History(made)
+    return History(history)
 
 
 def register_deeds(
@@ -90,21 +98,24 @@ def register_deeds(
     values = iter(range(1, 1 << 62))
 
     def behave(state: dict[str, Any], rng: random.Random, process: int) -> Deed:
-        key, choice = f"k{rng.randrange(keys)}", rng.random()
-        held = state.get(key)
+        key = f"k{rng.randrange(keys)}"
+        choice = rng.random()
+        current = state.get(key)
         if choice < write:
             new = next(values)
             return Deed("write", new, {**state, key: new}, key)
         if choice < write + cas:
             new = next(values)
-            if held is None or rng.random() < 0.5:
-                return Deed("cas", [held, new], {**state, key: new}, key)
+            if current is None or rng.random() < 0.5:
+                return Deed("cas", [current, new], {**state, key: new}, key)
             stale = rng.randint(0, new)
-            if stale != held:
-                tells = rng.random() < tell
-                return Deed("cas", [stale, new], state, key, Outcome.FAIL, held if tells else None, tells)
+            if stale != current:
+                reports_value = rng.random() < tell
+                return Deed(
+                    "cas", [stale, new], state, key, Outcome.FAIL, current if reports_value else None, reports_value
+                )
         elif choice < write + cas + delete:
             return Deed("delete", None, {**state, key: None}, key)
-        return Deed("read", held, state, key)
+        return Deed("read", current, state, key)
 
     return behave

@@ -22,22 +22,24 @@ BAR_WIDTH = 60
 def name_operation(operation: Operation) -> str:
     """Return a short description of an operation."""
     if operation.f == "txn" and isinstance(operation.value, (list, tuple)):
-        text = " ; ".join(" ".join(map(_word, item)) for item in operation.value if isinstance(item, (list, tuple)))
+        text = " ; ".join(
+            " ".join(map(_format_value, item)) for item in operation.value if isinstance(item, (list, tuple))
+        )
     else:
-        key = "" if operation.key is None else f" {_word(operation.key)}"
+        key = "" if operation.key is None else f" {_format_value(operation.key)}"
         arrow = " ->" if operation.f.startswith("r") else ""
-        value = "" if operation.value is None and not arrow else f"{arrow} {_word(operation.value)}"
+        value = "" if operation.value is None and not arrow else f"{arrow} {_format_value(operation.value)}"
         text = f"{operation.f}{key}{value}"
     if len(text) > MAX_TEXT:
         text = text[: MAX_TEXT - 1] + "…"
     return text
 
 
-def _word(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if value is None:
         return "nil"
     if isinstance(value, (list, tuple)):
-        return "[" + " ".join(map(_word, value)) + "]"
+        return "[" + " ".join(map(_format_value, value)) + "]"
     return str(value)
 
 
@@ -46,17 +48,18 @@ def bars(operations: Sequence[Operation]) -> list[str]:
     times = {operation.call_ns for operation in operations}
     times.update(operation.return_ns for operation in operations if operation.return_ns is not None)
     step = max(1, min(6, BAR_WIDTH // (len(times) + 1)))
-    place = {time_ns: rank * step for rank, time_ns in enumerate(sorted(times))}
+    column_at = {time_ns: rank * step for rank, time_ns in enumerate(sorted(times))}
     end = len(times) * step
-    drawn = []
+
+    lines = []
     for operation in operations:
-        left = place[operation.call_ns]
+        left = column_at[operation.call_ns]
         if operation.return_ns is None:
             bar = "|" + "." * max(end - left - 1, 1) + ">"
         else:
-            bar = "|" + "=" * max(place[max(operation.return_ns, operation.call_ns)] - left - 1, 0) + "|"
-        drawn.append(f"{' ' * left + bar:<{end + 2}}")
-    return drawn
+            bar = "|" + "=" * max(column_at[max(operation.return_ns, operation.call_ns)] - left - 1, 0) + "|"
+        lines.append(f"{' ' * left + bar:<{end + 2}}")
+    return lines
 
 
 def draw_timeline(operations: Sequence[Operation]) -> str:
@@ -64,11 +67,14 @@ def draw_timeline(operations: Sequence[Operation]) -> str:
     shown = sorted(operations, key=lambda operation: operation.call_ns)[:MAX_LINES]
     if not shown:
         return ""
-    who = max(len(str(operation.process)) for operation in shown)
+
+    process_width = max(len(str(operation.process)) for operation in shown)
     lines = []
     for operation, bar in zip(shown, bars(shown), strict=True):
         note = {Outcome.OK: "", Outcome.FAIL: " (failed)", Outcome.INFO: " (indefinite)"}[operation.outcome]
-        lines.append(f"process {operation.process!s:<{who}}  {bar}  {name_operation(operation)}{note}".rstrip())
+        lines.append(
+            f"process {operation.process!s:<{process_width}}  {bar}  {name_operation(operation)}{note}".rstrip()
+        )
     if len(operations) > MAX_LINES:
         lines.append(f"… and {len(operations) - MAX_LINES} more")
     return "\n".join(lines)

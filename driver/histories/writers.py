@@ -25,9 +25,9 @@ from raftmon.setup.errors import InputError
 
 Event = dict[str, Any]
 _MOST_PROBLEMS = 20
-_ASKING = READING | {"drain", "generate"}
+_WITHOUT_ARGUMENT = READING | {"drain", "generate"}
 """Functions that are called without a value."""
-_OF_PARTS = frozenset(("txn", "send", "poll"))
+_WITH_MICRO_OPERATIONS = frozenset(("txn", "send", "poll"))
 
 
 def events_of(history: History) -> Iterator[Event]:
@@ -36,30 +36,34 @@ def events_of(history: History) -> Iterator[Event]:
     A process that continues after an unknown outcome gets a new number, as in Jepsen. Problems of the history's own
     file that may change the verdict are in a last event without a client.
     """
-    moments: list[tuple[int, int, int, Event]] = []
-    processes = _processes(history.columns)
+    # Each entry: time, 0 for a call or 1 for a return, number of the operation, event.
+    timed_events: list[tuple[int, int, int, Event]] = []
+    processes = _assign_processes(history.columns)
     for number, operation in enumerate(history.operations):
         common = {"process": processes[number], "f": operation.f, "key": operation.key}
-        call: Event = {**common, "type": "invoke", "value": _sent(operation), "time_ns": operation.call_ns}
+        call: Event = {**common, "type": "invoke", "value": _argument_of(operation), "time_ns": operation.call_ns}
         for name in ("node", "host"):
             if getattr(operation, name) is not None:
                 call[name] = getattr(operation, name)
-        moments.append((operation.call_ns, 0, number, call))
+        timed_events.append((operation.call_ns, 0, number, call))
+
         if operation.return_ns is not None:
-            moments.append((operation.return_ns, 1, number, _completion(operation, common, operation.return_ns)))
+            timed_events.append((operation.return_ns, 1, number, _completion(operation, common, operation.return_ns)))
         elif operation.error is not None or operation.extra:
-            moments.append((operation.call_ns, 1, number, _completion(operation, common, operation.call_ns)))
-    moments.sort(key=lambda moment: moment[:3])
+            timed_events.append((operation.call_ns, 1, number, _completion(operation, common, operation.call_ns)))
+
+    timed_events.sort(key=lambda entry: entry[:3])
     index = -1
-    for index, (*_, event) in enumerate(moments):
+    for index, (*_, event) in enumerate(timed_events):
         yield {"index": index, **event}
-    broken = [[str(problem), problem.breaks] for problem in history.problems if problem.breaks][:_MOST_PROBLEMS]
-    if broken:
-        last = {"process": "nemesis", "type": "info", "f": "convert", "key": None, "value": None}
-        yield {"index": index + 1, **last, "time_ns": moments[-1][0] if moments else 0, INHERITED: broken}
+
+    problems = [[str(problem), problem.breaks] for problem in history.problems if problem.breaks][:_MOST_PROBLEMS]
+    if problems:
+        marker = {"process": "nemesis", "type": "info", "f": "convert", "key": None, "value": None}
+        yield {"index": index + 1, **marker, "time_ns": timed_events[-1][0] if timed_events else 0, INHERITED: problems}
 
 
-def _processes(columns: Columns) -> list[int]:
+def _assign_processes(columns: Columns) -> list[int]:
     """Return the process of each operation for writing. None is negative, and each has one operation at a time."""
     ended = (columns.outcome != OUTCOMES.index(Outcome.INFO)) & (columns.return_ns != NEVER)
     end = np.where(ended, columns.return_ns, columns.call_ns) + 1  # at equal times, invocations are written first
@@ -68,15 +72,19 @@ def _processes(columns: Columns) -> list[int]:
     return written
 
 
-def _sent(operation: Operation) -> Any:
+def _argument_of(operation: Operation) -> Any:
     """Return the argument of an operation, without results."""
-    if operation.f in _ASKING:
+    if operation.f in _WITHOUT_ARGUMENT:
         return None
     value = operation.value
-    return [_asked(part) for part in value] if operation.f in _OF_PARTS and isinstance(value, list | tuple) else value
+    return (
+        [_without_result(part) for part in value]
+        if operation.f in _WITH_MICRO_OPERATIONS and isinstance(value, list | tuple)
+        else value
+    )
 
 
-def _asked(part: Any) -> Any:
+def _without_result(part: Any) -> Any:
     """Return a part of a transaction without its results: values read, polled records, a record's offset."""
     match part:
         case [f, key, _] if isinstance(f, str) and f in READING:
@@ -89,7 +97,7 @@ def _asked(part: Any) -> Any:
 
 
 def _completion(operation: Operation, common: Event, time_ns: int) -> Event:
-    value = operation.value if operation.ok else _sent(operation)
+    value = operation.value if operation.ok else _argument_of(operation)
     event: Event = {**common, "type": operation.outcome.value, "value": value, "time_ns": time_ns}
     if operation.has_seen:
         event["seen"] = operation.seen
@@ -100,12 +108,12 @@ def _completion(operation: Operation, common: Event, time_ns: int) -> Event:
 
 _KEYWORD = re.compile(r"[A-Za-z*!_?<>=+-][\w*!?<>=.+/-]*")
 _NUMBER = re.compile(r"-?\d{1,18}")
-_OTHER = re.compile(r"[^\w*!?<>=.+-]+")
-_PARTS = {"read": "r", "write": "w"}
-_OF_LOGS = frozenset(("send", "poll"))
-_POSITION = ("index", "time", "process", "type", "f", "value")
-_OF_PORCUPINE = {"read": "get", "write": "put", "set": "put"}
-_IN_PORCUPINE = {"get", "put", "append", *_OF_PORCUPINE}
+_NOT_IN_KEYWORDS = re.compile(r"[^\w*!?<>=.+-]+")
+_SHORT_NAMES = {"read": "r", "write": "w"}
+_LOG_FUNCTIONS = frozenset(("send", "poll"))
+_LEADING_FIELDS = ("index", "time", "process", "type", "f", "value")
+_PORCUPINE_NAMES = {"read": "get", "write": "put", "set": "put"}
+_PORCUPINE_FUNCTIONS = {"get", "put", "append", *_PORCUPINE_NAMES}
 
 
 def edn(value: Any) -> str:
@@ -119,19 +127,19 @@ def edn(value: Any) -> str:
     if isinstance(value, list | tuple):
         return "[" + " ".join(map(edn, value)) + "]"
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{_name(name)} {edn(item)}" for name, item in value.items()) + "}"
+        return "{" + ", ".join(f"{_format_map_key(name)} {edn(item)}" for name, item in value.items()) + "}"
     return repr(value) if isinstance(value, int | float) else edn(str(value))
 
 
-def _name(name: Any) -> str:
+def _format_map_key(name: Any) -> str:
     text = str(name)
     if _NUMBER.fullmatch(text):
         return str(int(text))
     return f":{text}" if _KEYWORD.fullmatch(text) else edn(text)
 
 
-def _function(name: str) -> str:
-    return f":{name}" if _KEYWORD.fullmatch(name) else f":{_OTHER.sub('-', name).strip('-') or 'unnamed'}"
+def _format_function(name: str) -> str:
+    return f":{name}" if _KEYWORD.fullmatch(name) else f":{_NOT_IN_KEYWORDS.sub('-', name).strip('-') or 'unnamed'}"
 
 
 def write_edn(history: History, file: BinaryIO) -> None:
@@ -140,25 +148,27 @@ def write_edn(history: History, file: BinaryIO) -> None:
     is_set = "add" in history.functions() <= {"add", "remove", "read"}
     for event in events_of(history):
         event["time"] = event.pop("time_ns")
-        value, key = event["value"], event.pop("key")
+        value = event["value"]
+        key = event.pop("key")
         text = value_text(event["f"], value)
         if (
             is_set
             and event["f"] == "read"
             and isinstance(value, list)
-            and len({repr(one) for one in value}) == len(value)
+            and len({repr(element) for element in value}) == len(value)
         ):
             text = "#{" + " ".join(map(edn, value)) + "}"
         if keyed and key is not None:
             text = f"[{edn(key)} {text}]"
         elif key is not None:
             event["key"] = key
-        fields = {"type": f":{event['type']}", "f": _function(event["f"]), "value": text}
+
+        fields = {"type": f":{event['type']}", "f": _format_function(event["f"]), "value": text}
         if event["process"] == "nemesis":
             fields["process"] = ":nemesis"
-        rest = {_OTHER.sub("-", name): edn(found) for name, found in event.items() if name not in fields}
-        words = {name: (fields | rest)[name] for name in _POSITION} | rest
-        file.write(("{" + ", ".join(f":{name} {word}" for name, word in words.items()) + "}\n").encode())
+        rest = {_NOT_IN_KEYWORDS.sub("-", name): edn(content) for name, content in event.items() if name not in fields}
+        ordered = {name: (fields | rest)[name] for name in _LEADING_FIELDS} | rest
+        file.write(("{" + ", ".join(f":{name} {formatted}" for name, formatted in ordered.items()) + "}\n").encode())
 
 
 def keys_in_values(history: History) -> bool:
@@ -171,23 +181,26 @@ def keys_in_values(history: History) -> bool:
 
 def value_text(f: str, parts: Any) -> str:
     """Return the value of an operation as EDN. Functions in transactions and logs are keywords."""
-    if f not in ("txn", *_OF_LOGS) or not isinstance(parts, list | tuple):
+    if f not in ("txn", *_LOG_FUNCTIONS) or not isinstance(parts, list | tuple):
         return edn(parts)
     named = [part for part in parts if isinstance(part, list | tuple) and part and isinstance(part[0], str)]
-    if len(named) != len(parts) or (f != "txn" and not {part[0] for part in named} <= _OF_LOGS):
+    if len(named) != len(parts) or (f != "txn" and not {part[0] for part in named} <= _LOG_FUNCTIONS):
         return edn(parts)
-    return "[" + " ".join(map(_part, named)) + "]"
+    return "[" + " ".join(map(_format_micro_operation, named)) + "]"
 
 
-def _part(part: Sequence[Any]) -> str:
+def _format_micro_operation(part: Sequence[Any]) -> str:
+    """Return a part of a transaction as EDN: ``[:r "x" 1]``."""
     f, *rest = part
     if f == "poll" and len(rest) == 1 and isinstance(rest[0], dict):  # by the names that sends give the logs
-        return "[:poll {" + ", ".join(f"{_log(log)} {edn(records)}" for log, records in rest[0].items()) + "}]"
-    words = [_log(rest[0]), *map(edn, rest[1:])] if f == "send" and rest else map(edn, rest)
-    return "[" + " ".join((f":{_PARTS.get(f, f)}", *words)) + "]"
+        return (
+            "[:poll {" + ", ".join(f"{_format_log_name(log)} {edn(records)}" for log, records in rest[0].items()) + "}]"
+        )
+    words = [_format_log_name(rest[0]), *map(edn, rest[1:])] if f == "send" and rest else map(edn, rest)
+    return "[" + " ".join((f":{_SHORT_NAMES.get(f, f)}", *words)) + "]"
 
 
-def _log(name: Any) -> str:
+def _format_log_name(name: Any) -> str:
     """Return the name of a log, which is always a text as a key of a JSON map."""
     return str(int(name)) if isinstance(name, str) and _NUMBER.fullmatch(name) else edn(name)
 
@@ -195,17 +208,22 @@ def _log(name: Any) -> str:
 def write_append_kv(history: History, file: BinaryIO) -> None:
     """Write the lines of Porcupine's key-value files, or EDN if these cannot hold the history. They have no times."""
     columns = history.columns
-    kinds = {type(value) for value in columns.value} - {type(None)}
-    if not history.functions() <= _IN_PORCUPINE or not (kinds <= {str} or kinds <= {int}) or history.problems:
+    value_types = {type(value) for value in columns.value} - {type(None)}
+    if (
+        not history.functions() <= _PORCUPINE_FUNCTIONS
+        or not (value_types <= {str} or value_types <= {int})
+        or history.problems
+    ):
         write_edn(history, file)
         return
+
     for event in events_of(history):
-        f = _OF_PORCUPINE.get(event["f"], event["f"])
-        words = f":f :{f}, :key {edn(_text(event['key']))}, :value {edn(_text(event['value']))}"
-        file.write(f"{{:process {event['process']}, :type :{event['type']}, {words}}}\n".encode())
+        f = _PORCUPINE_NAMES.get(event["f"], event["f"])
+        fields = f":f :{f}, :key {edn(_integer_as_text(event['key']))}, :value {edn(_integer_as_text(event['value']))}"
+        file.write(f"{{:process {event['process']}, :type :{event['type']}, {fields}}}\n".encode())
 
 
-def _text(value: Any) -> Any:
+def _integer_as_text(value: Any) -> Any:
     return str(value) if isinstance(value, int) else value
 
 
@@ -216,6 +234,7 @@ def _write_text_log(history: History, file: BinaryIO) -> None:
             for sentence, breaks in event[INHERITED]:
                 file.write(f"INFO  jepsen.util - :nemesis\t:info\t:convert\t{edn([sentence, breaks])}\n".encode())
             continue
+
         text = value_text(event["f"], event["value"])
         key = event["key"] if isinstance(event["key"], str | int | float) else edn(event["key"])
         text = f"[{edn(key)} {text}]" if keyed else text
@@ -244,13 +263,14 @@ def write_history(history: History, path: Path | str, format: str = "auto") -> s
     written. A text log has no times, and loses the value that a failed cas found.
     """
     path = Path(path)
-    plain = Path(path.stem) if path.suffix == ".gz" else path
+    uncompressed = Path(path.stem) if path.suffix == ".gz" else path
     if format == "auto":
-        if plain.suffix not in _ENDINGS:
+        if uncompressed.suffix not in _ENDINGS:
             raise InputError(f"{path}: the ending tells no format; name one with --to: {', '.join(WRITERS)}")
-        format = _ENDINGS[plain.suffix]
+        format = _ENDINGS[uncompressed.suffix]
     if format not in WRITERS:
         raise InputError(f"unknown format {format!r} (available: {', '.join(WRITERS)})")
+
     try:
         with gzip.open(path, "wb") if path.suffix == ".gz" else path.open("wb") as file:
             WRITERS[format](history, file)  # type: ignore[arg-type]  # GzipFile is a BinaryIO in all but name

@@ -1,4 +1,8 @@
-"""Parses the cells of tables: values as written in JSON, even slightly wrong, Python, Clojure and spreadsheets."""
+"""Parses the cells of tables: values as written in JSON, even slightly wrong, Python, Clojure and spreadsheets.
+
+JSON5 is converted to JSON by a regular expression. The package ``json5`` does not serve: it is a parser in pure Python
+that takes many times as long, and it rejects the ``undefined`` that JavaScript prints.
+"""
 
 from __future__ import annotations
 
@@ -39,20 +43,23 @@ def is_remark(text: str) -> bool:
 def plainly_json(text: str) -> str:
     """Convert JSON5, and objects as JavaScript prints them, to JSON."""
 
-    def plain(match: re.Match[str]) -> str:
-        text, name = match["text"], match["name"]
-        if text is not None:
-            return json.dumps(re.sub(r"\\(.)", r"\1", text), ensure_ascii=False)
-        return match["kept"] or (f'"{name}"' if name else "null" if match["nothing"] else "")
+    def convert_token(match: re.Match[str]) -> str:
+        if match["text"] is not None:
+            return json.dumps(re.sub(r"\\(.)", r"\1", match["text"]), ensure_ascii=False)
+        if match["name"]:
+            return f'"{match["name"]}"'
+        if match["nothing"]:
+            return "null"
+        return match["kept"] or ""  # comments and trailing commas are removed
 
-    return _AS_JAVASCRIPT.sub(plain, text)
+    return _AS_JAVASCRIPT.sub(convert_token, text)
 
 
 _NAME = re.compile(r"([{,]\s*)([A-Za-z_$][\w$]*)\s*:")
 _WORDS = {"None": "null", "undefined": "null", "True": "true", "False": "false"}
 _WORD = re.compile(rf'("[\w$]*"\s*:\s*)({"|".join(_WORDS)})(?=\s*[,}}])')
 
-_LONG = re.compile(r"\d{19}")  # what may not fit 64 bits, which orjson makes a fraction of
+_LONG_NUMBER = re.compile(r"\d{19}")  # what may not fit 64 bits, which orjson makes a fraction of
 
 
 def quickly_json(text: str) -> Any:
@@ -61,7 +68,7 @@ def quickly_json(text: str) -> Any:
     Only texts with one kind of quotes and no escapes are parsed, so no value contains a quote. If a word inside a value
     were mistaken for a key, the quotes would not match.
     """
-    if "\\" in text or ("'" in text and '"' in text) or _LONG.search(text):
+    if "\\" in text or ("'" in text and '"' in text) or _LONG_NUMBER.search(text):
         return None
     plain = _NAME.sub(r'\1"\2":', text.replace("'", '"'))
     plain = _WORD.sub(lambda match: match[1] + _WORDS[match[2]], plain)
@@ -76,21 +83,23 @@ def mended_json(text: str) -> Any:
     text = text.strip("\ufeff \t\r\n").removesuffix(",")
     if isinstance(quick := quickly_json(text), dict):
         return quick
-    wrong: str | None = None  # not the error, whose traceback would keep this frame in memory
-    for change, read in (
+
+    first_error: str | None = None  # not the error, whose traceback would keep this frame in memory
+    for repair, parse in (
         (str, _DECODER.decode),
         (plain_quotes, _DECODER.decode),
         (str, python_value),
         (plainly_json, _DECODER.decode),
     ):
         try:
-            value = _whole(read(change(text)))
+            value = _normalize(parse(repair(text)))
         except (ValueError, RecursionError) as error:
-            wrong = wrong or str(error) or type(error).__name__
+            first_error = first_error or str(error) or type(error).__name__
             continue
-        if wrong is None or isinstance(value, dict):
+        # After a repair only an object counts, because too much free text would pass as another value.
+        if first_error is None or isinstance(value, dict):
             return value
-    raise ValueError(wrong)
+    raise ValueError(first_error)
 
 
 def python_value(text: str) -> Any:
@@ -103,23 +112,23 @@ def python_value(text: str) -> Any:
         raise ValueError(str(error)) from error
 
 
-def _whole(value: Any) -> Any:
+def _normalize(value: Any) -> Any:
     """Return a value without lone surrogates, and with lists instead of tuples and sets."""
     if isinstance(value, str):
         return whole_text(value)
     if isinstance(value, dict):
-        return {whole_text(str(name)): _whole(item) for name, item in value.items()}
+        return {whole_text(str(name)): _normalize(item) for name, item in value.items()}
     if isinstance(value, set | frozenset):
-        return sorted(map(_whole, value), key=repr)
-    return [_whole(item) for item in value] if isinstance(value, list | tuple) else value
+        return sorted(map(_normalize, value), key=repr)
+    return [_normalize(item) for item in value] if isinstance(value, list | tuple) else value
 
 
 _NOTHING = frozenset(("", "null", "none", "nil", "<nil>", "nan", "n/a", "#n/a"))
 BLANK = _NOTHING | {"-"}
 """Texts, in lower case, that mean no time and no outcome. As a value, a dash may be a text."""
 _TRUTHS = {"TRUE": "true", "True": "true", "FALSE": "false", "False": "false"}  # spreadsheets and Python
-_WHOLE = re.compile(r"(-?\d{1,18})\.0+")
-_MOST_KEPT = 1 << 16
+_INTEGRAL_FLOAT = re.compile(r"(-?\d{1,18})\.0+")
+_MAX_CACHED_TEXTS = 1 << 16
 
 
 class Memo(dict[str, Any]):
@@ -131,10 +140,10 @@ class Memo(dict[str, Any]):
 
     def __missing__(self, text: str) -> Any:
         """Return the value, and cache it if the cache is not full."""
-        if len(self) > _MOST_KEPT:
+        if len(self) > _MAX_CACHED_TEXTS:
             self.clear()
-        made = self[text] = self._make(text)
-        return made
+        value = self[text] = self._make(text)
+        return value
 
 
 GUARD = "\ue000"
@@ -152,33 +161,39 @@ def value_of(text: str) -> Any:
     It is parsed as JSON (``2000.0`` is 2000), then as a list or map of Python or Clojure, and is otherwise the text.
     Empty cells and texts that mean nothing give None.
     """
-    inner = text.strip()
-    if inner.lower() in _NOTHING:
+    stripped = text.strip()
+    if stripped.lower() in _NOTHING:
         return None
-    whole = _WHOLE.fullmatch(inner)
-    if whole is not None:  # pandas writes a column of whole numbers so, as soon as a cell of it is empty
-        return int(whole[1])
+
+    integral = _INTEGRAL_FLOAT.fullmatch(stripped)
+    if integral is not None:  # pandas writes a column of whole numbers so, as soon as a cell of it is empty
+        return int(integral[1])
+
     try:
-        found = orjson.loads(_TRUTHS.get(inner, inner))
+        value = orjson.loads(_TRUTHS.get(stripped, stripped))
     except orjson.JSONDecodeError:
-        found = _container(inner, text) if inner[0] in "[({#" else text
-    if isinstance(found, float) and found.is_integer() and abs(found) < 1 << 53:  # 1E+03 is a spreadsheet's 1000
-        return int(found)
-    if found is not text:
-        return text if isinstance(found, list | dict) and too_deep(found) else found
-    digits = plain_digits(inner)
-    return int(digits) if digits != inner and digits.isdecimal() and len(digits) < 19 else text
+        value = _parse_container(stripped, text) if stripped[0] in "[({#" else text
+    if isinstance(value, float) and value.is_integer() and abs(value) < 1 << 53:  # 1E+03 is a spreadsheet's 1000
+        return int(value)
+    if value is not text:
+        return text if isinstance(value, list | dict) and too_deep(value) else value
+
+    digits = plain_digits(stripped)
+    return int(digits) if digits != stripped and digits.isdecimal() and len(digits) < 19 else text
 
 
-def _container(inner: str, text: str) -> Any:
-    if inner[0] == "(" and says_nothing(inner):
+def _parse_container(stripped: str, text: str) -> Any:
+    """Return the list or map that Python or Clojure printed, or ``text`` if it is neither."""
+    if stripped[0] == "(" and says_nothing(stripped):
         return text  # (empty)
+
     try:
-        return _whole(python_value(inner))
+        return _normalize(python_value(stripped))
     except (ValueError, RecursionError):
         pass
+
     try:
-        value, behind = first_form(inner)
+        value, rest = first_form(stripped)
     except EdnError:
         return text
-    return text if behind else value
+    return text if rest else value

@@ -19,13 +19,13 @@ from raftmon.driver.histories.readers.field_overrides import are_fields
 from raftmon.driver.histories.readers.jepsen import check_last, take_keys_apart
 from raftmon.driver.histories.readers.memory_limit import LOOKS, check_memory
 from raftmon.driver.histories.readers.records import Records, read_records
-from raftmon.driver.histories.readers.timestamps import UNITS, moment_of
+from raftmon.driver.histories.readers.timestamps import ROUNDED, UNITS, moment_of
 
 _DELIMITERS = ",;\t|"
-_MOST_ABOVE = 100  # rows above the header
-_SPACED = 500  # characters in which the names of columns stand that only spaces separate
+_MAX_ROWS_ABOVE_HEADER = 100  # rows above the header
+_HEADER_CHARACTERS = 500  # characters in which the names of columns stand that only spaces separate
 _UNIT = re.compile(rf"(?:{'|'.join(UNITS)}|[-–—]*)")
-_NOT_SHOWN = re.compile(r"#{3,}|#[A-Z]+(?:/0)?[!?]")
+_SPREADSHEET_ERROR = re.compile(r"#{3,}|#[A-Z]+(?:/0)?[!?]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class Header:
     begin: int
 
 
-def _rows_in(text: str, delimiter: str, begin: int = 0) -> Any:
+def _csv_reader(text: str, delimiter: str, begin: int = 0) -> Any:
     """Return a ``csv.reader`` of ``text`` from ``begin`` on. A line end inside quotes belongs to its cell."""
     csv.field_size_limit(sys.maxsize)
     lines = io.StringIO(text, newline="")
@@ -49,24 +49,26 @@ def _rows_in(text: str, delimiter: str, begin: int = 0) -> Any:
 def find_header(text: str) -> Header | None:
     """Return the first of the first hundred rows that names the fields of events or operations, or None."""
     begin = 0
-    for line in range(1, _MOST_ABOVE + 1):
+    for line in range(1, _MAX_ROWS_ABOVE_HEADER + 1):
         end = text.find("\n", begin)
         row = (text[begin:] if end < 0 else text[begin:end]).strip("\r")
         for delimiter in sorted(filter(row.__contains__, _DELIMITERS), key=row.count, reverse=True):
-            cells: list[str] = next(_rows_in(row, delimiter), [])
+            cells: list[str] = next(_csv_reader(row, delimiter), [])
             if are_fields(cells):
-                return _with_units(Header(_apart(cells), delimiter, line, len(text) if end < 0 else end + 1), text)
+                return _with_units(
+                    Header(_make_unique(cells), delimiter, line, len(text) if end < 0 else end + 1), text
+                )
         if end < 0:
             return None
         begin = end + 1
     return None
 
 
-def _apart(cells: list[str]) -> tuple[str, ...]:
+def _make_unique(cells: list[str]) -> tuple[str, ...]:
     """Return unique names, by adding spaces to repeated ones."""
     return tuple(
-        cell.strip() + " " * cells[:place].count(cell) if cell.strip() else " " * (place + 1)
-        for place, cell in enumerate(cells)
+        cell.strip() + " " * cells[:position].count(cell) if cell.strip() else " " * (position + 1)
+        for position, cell in enumerate(cells)
     )
 
 
@@ -74,9 +76,10 @@ def _with_units(header: Header, text: str) -> Header:
     """Return the header with the units in the row below it, if there is such a row. A dash means no unit."""
     end = text.find("\n", header.begin)
     row = text[header.begin :] if end < 0 else text[header.begin : end]
-    cells = [cell.strip(" []():").lower() for cell in next(iter(_rows_in(row, header.delimiter)), [])]
+    cells = [cell.strip(" []():").lower() for cell in next(iter(_csv_reader(row, header.delimiter)), [])]
     if len(cells) < len(header.names) or not any(cells) or not all(map(_UNIT.fullmatch, cells)):
         return header
+
     names = tuple(
         f"{name} ({cell})" if cell in UNITS and role_of(name) in TIMES else name
         for cell, name in zip(cells, header.names, strict=False)
@@ -91,7 +94,7 @@ def is_table(text: str) -> bool:
 
 def is_spaced(text: str) -> bool:
     """Whether a text begins with a table that has only spaces between its columns, so that empty cells are unclear."""
-    return is_table(re.sub(" +", ",", text[:_SPACED]))
+    return is_table(re.sub(" +", ",", text[:_HEADER_CHARACTERS]))
 
 
 def read_csv(text: str) -> Events:
@@ -101,27 +104,32 @@ def read_csv(text: str) -> Events:
     if header is None:
         if text.strip():
             events.lines = 1
-            events.complain(1, _without_header(text), READABLE)
+            events.complain(1, _explain_missing_header(text), READABLE)
         return events
-    lines, rows = [], []
-    for line, cells in _rows(_guarded(text, header.delimiter), header, events):
+
+    lines = []
+    rows = []
+    for line, cells in _read_rows(_guard_outer_spaces(text, header.delimiter), header, events):
         lines.append(line)
         rows.append(cells)
         if not len(rows) % LOOKS:
             check_memory()
+
     columns = dict(zip(header.names, map(list, zip(*rows, strict=True)), strict=True)) if rows else {}
     _check_cells(events, lines, columns)
     read_records(Records(lines, columns, texts=True), events)
+
     if not events.calls and text[-1:] not in "\r\n":
         check_last(events)
     take_keys_apart(events)
     return events
 
 
-def _without_header(text: str) -> str:
+def _explain_missing_header(text: str) -> str:
     if is_spaced(text):
         return "its columns stand apart by spaces alone: save the table with commas or tabs between them"
-    rows = [re.split(r"\s*[,;\t|]\s*", line) for line in text[:_SPACED].splitlines() if line.strip("|-: ")]
+
+    rows = [re.split(r"\s*[,;\t|]\s*", line) for line in text[:_HEADER_CHARACTERS].splitlines() if line.strip("|-: ")]
     names, first = [*rows, [], []][:2]
     return lacking(dict(zip_longest(names, first[: len(names)], fillvalue=""))) or (
         "no row names the columns of a table: process, type, f, value for events, or process, f, value, start, end for "
@@ -129,7 +137,7 @@ def _without_header(text: str) -> str:
     )
 
 
-def _guarded(text: str, delimiter: str) -> str:
+def _guard_outer_spaces(text: str, delimiter: str) -> str:
     """Return ``text`` with guards in the quoted cells that begin or end with a space."""
     edge = rf"[{re.escape(delimiter)}\r\n]"
     if '"' not in text or not re.search(rf'(?:^|{edge}) *"\s|\s" *(?:{edge}|$)', text):
@@ -142,52 +150,62 @@ def _guarded(text: str, delimiter: str) -> str:
     return re.sub(rf'((?:^|{edge}) *)"((?:[^"]|"")*)"', guard, text)
 
 
-def _rows(text: str, header: Header, events: Events) -> Iterator[tuple[int, list[str]]]:
+def _read_rows(text: str, header: Header, events: Events) -> Iterator[tuple[int, list[str]]]:
     """Yield each row that is not empty, with the number of its first line and one cell per column."""
-    size, roles = len(header.names), by_role(header.names)
-    needed = [header.names.index(roles[role][0]) for role in ("f", "key", "value", "call") if role in roles]
-    least = size if "type" in roles and "return" not in roles else max(needed, default=size)  # of one without an end
-    last = 0 if text[-1:] in "\r\n" else text.count("\n") + 1  # the line that may be cut off
-    rows = _rows_in(text, header.delimiter, header.begin)
+    width = len(header.names)
+    roles = by_role(header.names)
+    required_columns = [header.names.index(roles[role][0]) for role in ("f", "key", "value", "call") if role in roles]
+    min_cells = (
+        width if "type" in roles and "return" not in roles else max(required_columns, default=width)
+    )  # of one without an end
+    unterminated_line = 0 if text[-1:] in "\r\n" else text.count("\n") + 1  # the line that may be cut off
+
+    rows = _csv_reader(text, header.delimiter, header.begin)
     names = [name.strip() for name in header.names]
-    begun = line = above = header.line + 1
+    row_line = next_line = first_line = header.line + 1
     cells: list[str] = []
     for cells in rows:
-        begun, line = line, above + rows.line_num
+        row_line = next_line
+        next_line = first_line + rows.line_num
         cells = list(map(str.strip, cells))
         if not any(cells) or cells == names or cells[0].startswith("```"):
             continue
-        if len(cells) > size and not any(cells[size:]):
-            cells = cells[:size]
-        if len(cells) == size:
-            yield begun, cells
-        elif len(cells) < size and begun == last:
-            events.complain(begun, "the last line is cut off")
-            if len(cells) > least:
-                yield begun, cells[:-1] + [""] * (size - len(cells) + 1)
+
+        if len(cells) > width and not any(cells[width:]):
+            cells = cells[:width]
+        if len(cells) == width:
+            yield row_line, cells
+        elif len(cells) < width and row_line == unterminated_line:
+            events.complain(row_line, "the last line is cut off")
+            if len(cells) > min_cells:
+                yield row_line, cells[:-1] + [""] * (width - len(cells) + 1)
         elif not cells[0].startswith("#"):  # a comment
-            events.complain(begun, f"{len(cells)} cells under {size} columns", READABLE)
-    events.lines = line - above
-    if cells and "\n" in cells[-1]:
-        try:
-            list(
-                csv.reader(
-                    [text.split("\n", begun - 1)[-1]], delimiter=header.delimiter, skipinitialspace=True, strict=True
-                )
-            )
-        except csv.Error as error:
-            if "unexpected end" in str(error):
-                events.complain(begun, "a quote that never ends: what follows is part of its cell", READABLE)
+            events.complain(row_line, f"{len(cells)} cells under {width} columns", READABLE)
+
+    events.lines = next_line - first_line
+    if cells and "\n" in cells[-1] and _has_open_quote(text.split("\n", row_line - 1)[-1], header.delimiter):
+        events.complain(row_line, "a quote that never ends: what follows is part of its cell", READABLE)
+
+
+def _has_open_quote(row: str, delimiter: str) -> bool:
+    try:
+        list(csv.reader([row], delimiter=delimiter, skipinitialspace=True, strict=True))
+    except csv.Error as error:
+        return "unexpected end" in str(error)
+    return False
 
 
 def _check_cells(events: Events, lines: list[int], columns: dict[str, list[str]]) -> None:
     """Report values that a spreadsheet has damaged: ``1.23457E+11``, ``####``, ``#REF!``."""
     for name, column in columns.items():
-        for text in set(column) if role_of(name) not in (*TIMES, "process", "index") else ():
-            moment = moment_of(text) if "E+" in text else None
-            if text[:1] == "#" and _NOT_SHOWN.fullmatch(text):
-                moment = (
+        if role_of(name) in (*TIMES, "process", "index"):
+            continue
+
+        for text in set(column):
+            damage = moment_of(text) if "E+" in text else None
+            if text[:1] == "#" and _SPREADSHEET_ERROR.fullmatch(text):
+                damage = (
                     "is what a spreadsheet shows where it has none: widen the column or mend the formula, and save it"
                 )
-            if isinstance(moment, str) and ("rounded" in moment or text[:1] == "#"):
-                events.complain(lines[column.index(text)], f"the value {text} {moment}", READABLE)
+            if isinstance(damage, str) and (damage == ROUNDED or text[:1] == "#"):
+                events.complain(lines[column.index(text)], f"the value {text} {damage}", READABLE)

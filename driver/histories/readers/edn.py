@@ -46,7 +46,7 @@ _FLOAT = re.compile(r"[-+]?\d+(?:\.\d*)?(?:[eE][-+]?\d+)?M?$")
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", '"': '"', "\\": "\\", "b": "\b", "f": "\f"}
 _CHARACTERS = {"newline": "\n", "space": " ", "tab": "\t", "return": "\r"}
 _MAX_DIGITS = 4000  # Python itself refuses to read longer integers (CVE-2020-10735)
-_WORDS = {"nil": None, "true": True, "false": False}
+_LITERALS = {"nil": None, "true": True, "false": False}
 
 
 class EdnError(ValueError):
@@ -58,11 +58,11 @@ class EdnError(ValueError):
         self.cut = cut
 
 
-def _atom(text: str) -> Any:
+def _parse_atom(text: str) -> Any:
     if text[0] == ":":
         return text[1:]
-    if text in _WORDS:
-        return _WORDS[text]
+    if text in _LITERALS:
+        return _LITERALS[text]
     if _NUMBER.match(text):
         return int(text.rstrip("N")) if len(text) <= _MAX_DIGITS else text
     if _FLOAT.match(text):
@@ -70,7 +70,7 @@ def _atom(text: str) -> Any:
     return text
 
 
-def _string(text: str) -> str:
+def _unescape_string(text: str) -> str:
     if "\\" not in text:
         return text
 
@@ -88,16 +88,17 @@ def whole_text(text: str) -> str:
     return text.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "replace")
 
 
-def _scalar(match: re.Match[str]) -> Any:
+def _parse_scalar(match: re.Match[str]) -> Any:
     if match["string"] is not None:
-        return _string(match["string"])
+        return _unescape_string(match["string"])
     if match["atom"]:
-        return _atom(match["atom"])
+        return _parse_atom(match["atom"])
+    # A character is written as \a, \newline or \u0041.
     name = match["character"]
     return whole_text(chr(int(name[1:], 16))) if len(name) == 5 and name[0] == "u" else _CHARACTERS.get(name, name)
 
 
-def _built(opener: str, items: list[Any]) -> Any:
+def _build_collection(opener: str, items: list[Any]) -> Any:
     if opener != "{":
         return items
     pairs = iter(items)
@@ -121,36 +122,42 @@ def forms(  # noqa: C901  (one branch a kind of token)
     value. Raises EdnError after the values before the error.
     """
     stack: list[tuple[str, int, list[Any]]] = []
-    position, end = 0, len(text)
+    position = 0
+    end = len(text)
     pending_discards: list[int] = []  # depths at which the next value is to be thrown away
     while position < end:
         match = _TOKEN.match(text, position)
         if match is None:
             raise EdnError(f"no EDN at {text[position : position + 20]!r}", position, cut=text[position] == '"')
-        start, position = position, match.end()
+        start = position
+        position = match.end()
         kind = match.lastgroup
         if kind is None or kind == "tag":
             continue
+
         if kind == "discard":
             pending_discards.append(len(stack))
             continue
         if kind == "open":
             opener = match["open"]
             if flatten and not stack and opener in "[(":
-                opener, flatten = "top", False
+                opener = "top"
+                flatten = False
             stack.append((opener, start, []))
             if len(stack) > MAX_DEPTH:
                 raise EdnError(f"a value nested more than {MAX_DEPTH} deep", start)
             continue
+
         if kind == "close":
             if not stack or (stack[-1][0] != "top" and _CLOSES[stack[-1][0]] != match["close"]):
                 raise EdnError(f"a {match['close']} that closes nothing", start)
             opener, start, items = stack.pop()
             if opener == "top":
                 continue
-            value = _built(opener, items)
+            value = _build_collection(opener, items)
         else:
-            value = _scalar(match)
+            value = _parse_scalar(match)
+
         if pending_discards and pending_discards[-1] == len(stack):
             pending_discards.pop()
         elif not stack or stack[-1][0] == "top":
@@ -159,5 +166,6 @@ def forms(  # noqa: C901  (one branch a kind of token)
             yield start, value
         else:
             stack[-1][2].append(value)
+
     if stack and stack[-1][0] != "top":
         raise EdnError("the text ends inside a value", stack[-1][1], cut=True)

@@ -12,35 +12,41 @@ _MARKS = (  # the longer ones first: UTF-32's little-endian mark begins with UTF
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
-_LOOKED_AT = 4096
+_SAMPLE_BYTES = 4096
 
 
-def _wide(head: bytes) -> str | None:
+def _detect_wide_encoding(head: bytes) -> str | None:
     """Return the encoding if characters have 2 or 4 bytes, by the byte order mark or the zeros of ASCII letters."""
     for mark, name in _MARKS:
         if head.startswith(mark):
             return name
-    part = head[: min(len(head), _LOOKED_AT) & ~3]
-    if len(part) < 8 or part.count(0) * 3 < len(part):
+
+    # In ASCII text, half of the bytes of UTF-16 are zero, and three quarters of those of UTF-32.
+    sample = head[: min(len(head), _SAMPLE_BYTES) & ~3]
+    if len(sample) < 8 or sample.count(0) * 3 < len(sample):
         return None
-    first, last = part[::4].count(0), part[3::4].count(0)
-    if part.count(0) * 8 > len(part) * 5:
-        return "utf-32-be" if first > last else "utf-32-le"
-    return "utf-16-be" if part[::2].count(0) > part[1::2].count(0) else "utf-16-le"
+
+    leading_zeros = sample[::4].count(0)
+    trailing_zeros = sample[3::4].count(0)
+    if sample.count(0) * 8 > len(sample) * 5:
+        return "utf-32-be" if leading_zeros > trailing_zeros else "utf-32-le"
+    return "utf-16-be" if sample[::2].count(0) > sample[1::2].count(0) else "utf-16-le"
 
 
 def as_utf8(blocks: Iterator[bytes]) -> Iterator[bytes]:
     """Yield a file as UTF-8, without a byte order mark, with newlines as line ends. ``decoded`` handles the rest."""
-    head = next(blocks, b"")
-    encoding = _wide(head)
+    block = next(blocks, b"")
+    encoding = _detect_wide_encoding(block)
     decoder = None if encoding is None else codecs.getincrementaldecoder(encoding)(errors="replace")
-    head = head.removeprefix(_BOM) if decoder is None else decoder.decode(head).encode()
-    returns = b"\r" in head and b"\n" not in head  # lines as Macs ended them once, and spreadsheets on Macs do
-    while head:
-        yield head.replace(b"\r", b"\n") if returns else head
-        head = next(blocks, b"")
+    block = block.removeprefix(_BOM) if decoder is None else decoder.decode(block).encode()
+    has_mac_line_ends = (
+        b"\r" in block and b"\n" not in block
+    )  # lines as Macs ended them once, and spreadsheets on Macs do
+    while block:
+        yield block.replace(b"\r", b"\n") if has_mac_line_ends else block
+        block = next(blocks, b"")
         if decoder is not None:
-            head = decoder.decode(head, final=not head).encode("utf-8", "replace")
+            block = decoder.decode(block, final=not block).encode("utf-8", "replace")
 
 
 def utf8_of(data: bytes) -> bytes:
@@ -61,7 +67,7 @@ def text_of(data: bytes) -> str:
     return decoded(utf8_of(data))[0]
 
 
-def _windows(error: UnicodeError) -> tuple[str, int]:
+def _decode_as_windows(error: UnicodeError) -> tuple[str, int]:
     assert isinstance(error, UnicodeDecodeError)
     bad = error.object[error.start : error.end]
     return "".join(_CHARACTERS[byte] for byte in bad), error.end
@@ -69,4 +75,4 @@ def _windows(error: UnicodeError) -> tuple[str, int]:
 
 _AS_WINDOWS = "raftmon-windows-1252"
 _CHARACTERS = [bytes((byte,)).decode("cp1252", "ignore") or chr(byte) for byte in range(256)]
-codecs.register_error(_AS_WINDOWS, _windows)
+codecs.register_error(_AS_WINDOWS, _decode_as_windows)

@@ -53,79 +53,88 @@ def reported(text: str) -> dict[str, Any]:
     """Return ``Input`` and ``Output`` of a description. Raises ValueError if it is not one of etcd's."""
     arrow = _ARROW.match(text)
     assert arrow is not None
-    answer = text[arrow.end() + 4 :]
-    if (found := _asked(text[: arrow.end()])) is None:
+    response = text[arrow.end() + len(" -> ") :]
+    if (parsed := _parse_described_request(text[: arrow.end()])) is None:
         raise ValueError(f"the description {text!r:.60} is none of etcd's")
-    kind, conditions, then, otherwise = found
-    revision = re.search(r"(?:^|, )rev: (\d+)$", answer)
+    kind, conditions, then, otherwise = parsed
+
+    revision = re.search(r"(?:^|, )rev: (\d+)$", response)
     output: dict[str, Any] = {"Revision": int(revision[1]) if revision else 0}
-    result = answer[: revision.start()] if revision else answer
+    result = response[: revision.start()] if revision else response
     if result.startswith("err: "):
-        output["Error"] = result[5:]
+        output["Error"] = result.removeprefix("err: ")
     elif result == "unknown":
         output["Persisted"] = True
     elif kind == "range":
-        output["Range"] = _results(result, then)[0]
+        output["Range"] = _parse_results(result, then)[0]
     elif kind == "txn":
         branch = re.fullmatch(r"(success|failure)\((.*)\)", result, re.DOTALL)
         failed = branch is not None and branch[1] == "failure"
-        results = _results(branch[2] if branch else result, otherwise if failed else then)
+        results = _parse_results(branch[2] if branch else result, otherwise if failed else then)
         output["Txn"] = {"Failure": failed, "Results": results}
-    given: dict[str, Any] = {"Type": kind}
+
+    request: dict[str, Any] = {"Type": kind}
     if kind == "range":
-        given["Range"] = then[0]["Range"]
+        request["Range"] = then[0]["Range"]
     elif kind == "txn":
-        given["Txn"] = {"Conditions": conditions, "OperationsOnSuccess": then, "OperationsOnFailure": otherwise}
-    return {"Input": given, "Output": output}
+        request["Txn"] = {"Conditions": conditions, "OperationsOnSuccess": then, "OperationsOnFailure": otherwise}
+    return {"Input": request, "Output": output}
 
 
-def _asked(text: str) -> tuple[str, list[Any], list[Any], list[Any]] | None:
+def _parse_described_request(text: str) -> tuple[str, list[Any], list[Any], list[Any]] | None:
     """Return the type, the conditions, and the operations for the case that these hold or do not hold."""
     call = call_in(text, 0)
     if call is None:
         return None
     name, arguments, named, _ = call
+
     if name.startswith("guaranteed"):
         key = arguments[0]
         step = _put(key, arguments[1]) if name != "guaranteedDelete" else _delete(key)
         read = {"Type": "range-operation", "Range": {"Start": key, "End": ""}}
         return "txn", [{"Key": key, "ExpectedRevision": named.get("mod_rev", 0)}], [step], [read]
+
     if name == "if":
-        found = _BRANCHES.match(text)
-        if found is None:
+        branches = _BRANCHES.match(text)
+        if branches is None:
             return None
-        then, _, otherwise = found[2].partition(").else(")
+        then, _, otherwise = branches[2].partition(").else(")
         expected = [
             {"Key": key, "ExpectedRevision" if kind == "mod_rev" else "ExpectedVersion": int(number)}
-            for kind, key, number in _CONDITION.findall(found[1] + ")" if not found[1].endswith(")") else found[1])
+            for kind, key, number in _CONDITION.findall(
+                branches[1] + ")" if not branches[1].endswith(")") else branches[1]
+            )
         ]
-        return "txn", expected, _steps(then), _steps(otherwise)
+        return "txn", expected, _parse_steps(then), _parse_steps(otherwise)
+
     if name in ("leaseGrant", "leaseRevoke", "defragment", "compact"):
         return name, [], [], []
-    steps = _steps(text)
+    steps = _parse_steps(text)
     if not steps:
         return None
     return "range" if len(steps) == 1 and "Range" in steps[0] else "txn", [], steps, []
 
 
-def _steps(text: str) -> list[dict[str, Any]]:
+def _parse_steps(text: str) -> list[dict[str, Any]]:
+    """Return the steps in a description such as ``get("a"), put("b", "1")``. Empty if one is unknown."""
     steps: list[dict[str, Any]] = []
-    place = 0
-    while (call := call_in(text, place)) is not None:
-        name, arguments, named, place = call
+    offset = 0
+    while (call := call_in(text, offset)) is not None:
+        name, arguments, named, offset = call
         if name.split("[")[0] in _RANGES and arguments:
-            steps.append({"Type": "range-operation", "Range": _range(name, arguments, named)})
+            steps.append({"Type": "range-operation", "Range": _range_request(name, arguments, named)})
         elif name == "put" and len(arguments) >= 2:
             steps.append(_put(arguments[0], arguments[1]))
         elif name == "delete" and arguments:
             steps.append(_delete(arguments[0]))
         else:
             return []
-        place += len(text[place:]) - len(text[place:].lstrip(", "))
+        offset += len(text[offset:]) - len(text[offset:].lstrip(", "))
     return steps
 
 
-def _range(name: str, arguments: list[Any], named: dict[str, Any]) -> dict[str, Any]:
+def _range_request(name: str, arguments: list[Any], named: dict[str, Any]) -> dict[str, Any]:
+    """Return the ``Range`` of a report for a described get, range or list."""
     first = str(arguments[0])
     if name == "get":
         end = ""
@@ -145,45 +154,47 @@ def _delete(key: Any) -> dict[str, Any]:
 
 
 def _value(value: Any) -> dict[str, Any]:
-    found = re.fullmatch(r"<hash:(\d+)>", str(value))
-    return {"Hash": int(found[1])} if found else {"Value": "" if value is None else str(value)}
+    hashed = re.fullmatch(r"<hash:(\d+)>", str(value))
+    return {"Hash": int(hashed[1])} if hashed else {"Value": "" if value is None else str(value)}
 
 
-def _results(text: str, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    made: list[dict[str, Any]] = []
+def _parse_results(text: str, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Return the result of each step, from a description such as ``"1", ok, deleted: 1``."""
+    results: list[dict[str, Any]] = []
     for step in steps:
         text = text.lstrip(", ")
         items: list[dict[str, Any]] = []
-        if step.get("Range", {}).get("End") and (listed := _LISTED.match(text)) is not None:
-            values = step["Range"]["KeysOnly"]
-            pairs = [(key, "nil") for key in listed[1].split(",") if key] if values else _ITEM.findall(listed[1])
-            items = [{"Key": key, "Value": _literal(value)} for key, value in pairs]
-            made.append({"KVs": items, "Count": int(listed[2])})
-            text = text[listed.end() :]
+        if step.get("Range", {}).get("End") and (listing := _LISTED.match(text)) is not None:
+            keys_only = step["Range"]["KeysOnly"]
+            pairs = [(key, "nil") for key in listing[1].split(",") if key] if keys_only else _ITEM.findall(listing[1])
+            items = [{"Key": key, "Value": _parse_literal(value)} for key, value in pairs]
+            results.append({"KVs": items, "Count": int(listing[2])})
+            text = text[listing.end() :]
             continue
-        one = re.match(rf"{_VALUE}|ok|deleted: (\d+)", text)
-        word = one[0] if one else ""
-        if "Range" in step and word != "nil" and word:
-            items = [{"Key": step["Range"]["Start"], "Value": _literal(word)}]
-        made.append({"KVs": items, "Count": len(items), "Deleted": int(one[1]) if one and one[1] else 0})
-        text = text[len(word) :]
-    return made
+
+        match = re.match(rf"{_VALUE}|ok|deleted: (\d+)", text)
+        token = match[0] if match else ""
+        if "Range" in step and token != "nil" and token:
+            items = [{"Key": step["Range"]["Start"], "Value": _parse_literal(token)}]
+        results.append({"KVs": items, "Count": len(items), "Deleted": int(match[1]) if match and match[1] else 0})
+        text = text[len(token) :]
+    return results
 
 
-def _literal(text: str) -> dict[str, Any]:
+def _parse_literal(text: str) -> dict[str, Any]:
     call = call_in(f"value({text})", 0)
     return _value(call[1][0] if call and call[1] else None)
 
 
-_LONGEST = 19  # bytes of a value that reports keep; of longer ones they keep a hash
+_MAX_VALUE_BYTES = 19  # bytes of a value that reports keep; of longer ones they keep a hash
 
 
 def _hash(text: str) -> int:
     """FNV-1a of 32 bits, as etcd's ``ToValueOrHash``."""
-    found = 0x811C9DC5
+    digest = 0x811C9DC5
     for byte in text.encode(errors="replace"):
-        found = (found ^ byte) * 0x01000193 & 0xFFFFFFFF
-    return found
+        digest = (digest ^ byte) * 0x01000193 & 0xFFFFFFFF
+    return digest
 
 
 def value_told(value: Any) -> Any:
@@ -191,7 +202,7 @@ def value_told(value: Any) -> Any:
     if not isinstance(value, Mapping):
         return value
     text = value.get("Value")
-    if isinstance(text, str) and len(text.encode(errors="replace")) > _LONGEST:
+    if isinstance(text, str) and len(text.encode(errors="replace")) > _MAX_VALUE_BYTES:
         return f"hash {_hash(text)}"
     return f"hash {value['Hash']}" if not text and value.get("Hash") else text
 
@@ -215,86 +226,108 @@ class EtcdRequest:
     at: int = 0
 
 
-def _request(given: Mapping[str, Any], answer: Mapping[str, Any]) -> EtcdRequest:
-    """Parse the request in ``given``, which has its ``Type`` and the part of that name."""
-    kind = str(given.get("Type") or "unknown")
+def _parse_request(reported_input: Mapping[str, Any], output: Mapping[str, Any]) -> EtcdRequest:
+    """Parse a request. ``reported_input`` has its ``Type`` and the part of that name."""
+    kind = str(reported_input.get("Type") or "unknown")
     if kind == "range":
-        asked, result = given.get("Range") or {}, answer.get("Range") or {}
-        found, at = result.get("KVs"), asked.get("Revision") or 0
-        f = "range-read" if asked.get("End") or at else "read"
+        body = reported_input.get("Range") or {}
+        result = output.get("Range") or {}
+        key_values = result.get("KVs")
+        revision = body.get("Revision") or 0
+        f = "range-read" if body.get("End") or revision else "read"
         return EtcdRequest(
             f,
-            asked.get("Start") or asked.get("Key"),
-            value_told(found[0].get("Value")) if found and f == "read" else None,
+            body.get("Start") or body.get("Key"),
+            value_told(key_values[0].get("Value")) if key_values and f == "read" else None,
             reads=True,
-            steps=[{"Type": "range-operation", "Range": asked}],
+            steps=[{"Type": "range-operation", "Range": body}],
             results=[result],
-            at=at,
+            at=revision,
         )
+
     if kind != "txn":
-        return EtcdRequest(kind, value=(given.get("LeaseRevoke") or {}).get("LeaseID"))
-    asked, result = given.get("Txn") or {}, answer.get("Txn") or {}
-    done, otherwise = asked.get("OperationsOnSuccess") or [], asked.get("OperationsOnFailure") or []
-    made = EtcdRequest("transaction", changes=_changes([*done, *otherwise]), results=result.get("Results") or [])
-    made.succeeded = not result.get("Failure") if result else None
-    made.steps, made.conditions = otherwise if made.succeeded is False else done, asked.get("Conditions") or []
-    made.reads = not made.changes
-    if len(done) != 1 or _changes(otherwise):
-        return made
-    step = done[0]
+        return EtcdRequest(kind, value=(reported_input.get("LeaseRevoke") or {}).get("LeaseID"))
+
+    body = reported_input.get("Txn") or {}
+    result = output.get("Txn") or {}
+    on_success = body.get("OperationsOnSuccess") or []
+    on_failure = body.get("OperationsOnFailure") or []
+    request = EtcdRequest(
+        "transaction", changes=_changes_of([*on_success, *on_failure]), results=result.get("Results") or []
+    )
+    request.succeeded = not result.get("Failure") if result else None
+    request.steps = on_failure if request.succeeded is False else on_success
+    request.conditions = body.get("Conditions") or []
+    request.reads = not request.changes
+
+    # A transaction of a single step is an operation on a register.
+    if len(on_success) != 1 or _changes_of(on_failure):
+        return request
+    step = on_success[0]
     if step.get("Type") == "put-operation":
         put = step.get("Put") or {}
-        made.f, made.key, made.value = "write", put.get("Key"), value_told(put.get("Value"))
-    elif step.get("Type") == "delete-operation" and not made.conditions:
-        made.f, made.key = "delete", (step.get("Delete") or {}).get("Key")
+        request.f = "write"
+        request.key = put.get("Key")
+        request.value = value_told(put.get("Value"))
+    elif step.get("Type") == "delete-operation" and not request.conditions:
+        request.f = "delete"
+        request.key = (step.get("Delete") or {}).get("Key")
     elif step.get("Type") == "range-operation":
-        made.f = "range-read"
-    return made
+        request.f = "range-read"
+    return request
 
 
-def _details(request: EtcdRequest, revision: Any) -> dict[str, Any]:
+def _log_fields(request: EtcdRequest, revision: Any) -> dict[str, Any]:
     """Return the fields for the checker of the log. The request must have a response."""
-    found: dict[str, Any] = {"revision": revision} if type(revision) is int and revision > 0 else {}
-    changes, reads = [], []
+    fields: dict[str, Any] = {"revision": revision} if type(revision) is int and revision > 0 else {}
+    changes = []
+    reads = []
     for step, result in zip(request.steps, request.results, strict=False):
         if step.get("Type") == "range-operation":
-            asked, listed = step.get("Range") or {}, result.get("KVs") or ()
-            keys = {"keys": True} if asked.get("KeysOnly") else {}
-            values = [None if keys else value_told(item.get("Value")) for item in listed]
-            items = [[one.get("Key"), value, one.get("ModRevision")] for one, value in zip(listed, values, strict=True)]
-            cut = (result.get("Count") or 0) > len(items)
-            span = {"from": asked.get("Start"), "to": asked.get("End") or "", "at": request.at}
-            reads.append({**span, "items": items, "cut": cut, **keys})
+            key_range = step.get("Range") or {}
+            key_values = result.get("KVs") or ()
+            keys_only = {"keys": True} if key_range.get("KeysOnly") else {}
+            values = [None if keys_only else value_told(item.get("Value")) for item in key_values]
+            items = [
+                [item.get("Key"), value, item.get("ModRevision")]
+                for item, value in zip(key_values, values, strict=True)
+            ]
+            is_truncated = (result.get("Count") or 0) > len(items)
+            span = {"from": key_range.get("Start"), "to": key_range.get("End") or "", "at": request.at}
+            reads.append({**span, "items": items, "cut": is_truncated, **keys_only})
         elif step.get("Type") == "put-operation" or result.get("Deleted"):
-            changes += _changes([step])
-    found |= {} if request.reads else {"changes": changes}
-    found |= {"reads": reads} if reads else {}
+            changes += _changes_of([step])
+
+    fields |= {} if request.reads else {"changes": changes}
+    fields |= {"reads": reads} if reads else {}
     if request.conditions:
         expected = [
-            [one.get("Key"), one.get("ExpectedRevision")]
-            for one in request.conditions
-            if not one.get("ExpectedVersion")
+            [condition.get("Key"), condition.get("ExpectedRevision")]
+            for condition in request.conditions
+            if not condition.get("ExpectedVersion")
         ]
-        found |= {"expected": expected, "succeeded": bool(request.succeeded)}
-    return found
+        fields |= {"expected": expected, "succeeded": bool(request.succeeded)}
+    return fields
 
 
-def _changes(steps: Sequence[Mapping[str, Any]]) -> list[list[Any]]:
-    made: list[list[Any]] = []
+def _changes_of(steps: Sequence[Mapping[str, Any]]) -> list[list[Any]]:
+    """Return ``[key, value]`` for each put, and ``[key, None]`` for each delete."""
+    changes: list[list[Any]] = []
     for step in steps:
         if step.get("Type") == "put-operation":
             put = step.get("Put") or {}
-            made.append([put.get("Key"), value_told(put.get("Value"))])
+            changes.append([put.get("Key"), value_told(put.get("Value"))])
         elif step.get("Type") == "delete-operation":
-            made.append([(step.get("Delete") or {}).get("Key"), None])
-    return made
+            changes.append([(step.get("Delete") or {}).get("Key"), None])
+    return changes
 
 
-_OPERATIONS, _WATCH = "operations.json", "watch.json"
-_LONE = re.compile(  # an escaped surrogate that is no half of a pair: no file can hold it
+_OPERATIONS = "operations.json"
+_WATCH = "watch.json"
+_LONE_SURROGATE = re.compile(  # an escaped surrogate that is no half of a pair: no file can hold it
     r"(?<!\\)(?:\\ud[89ab][0-9a-f]{2}(?!\\ud[c-f])|(?<!\\ud[89ab][0-9a-f]{2})\\ud[c-f][0-9a-f]{2})", re.IGNORECASE
 )
-_OF_A_CLIENT = re.compile(
+_CLIENT_REPORT = re.compile(
     r'\s*\[?\s*\{\s*"(?:Call|ClientI[dD]|Input)"\s*:.{0,4000}?"Type"\s*:\s*"(?:txn|range|lease\w+|defragment|compact)"'
     r'|\s*\[?\s*\{\s*"Re(?:quest|sponses)"\s*:.{0,200}?"(?:Key|Events)"\s*:',
     re.DOTALL,
@@ -311,27 +344,27 @@ def read_robustness(folder: Path) -> Events:
     """Return the operations and watches of all clients in ``folder``."""
     events = Events()
     clients = sorted(folder.glob("client-*"), key=lambda path: (len(path.name), path.name))
-    files = [path for name in (_OPERATIONS, _WATCH) for one in clients if (path := one / name).exists()]
-    found = (
-        (item, path.parent.name, f"{path}: object {place}")
+    files = [path for name in (_OPERATIONS, _WATCH) for client in clients if (path := client / name).exists()]
+    objects = (
+        (item, path.parent.name, f"{path}: object {position}")
         for path in files
-        for place, item in _objects(text_of(path.read_bytes()), str(path), events)
+        for position, item in _read_objects(text_of(path.read_bytes()), str(path), events)
     )
-    return add_reported(events, ((number, *one) for number, one in enumerate(found, 1)))
+    return add_reported(events, ((number, *entry) for number, entry in enumerate(objects, 1)))
 
 
 def read_report(text: str) -> Events:
     """Return the operations or the watches in the text of one client's file."""
     events = Events()
-    items = _objects(text, "it", events)
+    items = _read_objects(text, "it", events)
     return add_reported(events, ((number, item, "client", f"object {number}") for number, item in items))
 
 
-def _objects(text: str, where: str, events: Events) -> Iterator[tuple[int, dict[str, Any]]]:
+def _read_objects(text: str, where: str, events: Events) -> Iterator[tuple[int, dict[str, Any]]]:
     """Yield the objects in JSON values with their numbers from 1."""
     number = 0
     try:
-        for number, item in enumerate(json_values(_LONE.sub("\\\\ufffd", text)), 1):
+        for number, item in enumerate(json_values(_LONE_SURROGATE.sub("\\\\ufffd", text)), 1):
             if isinstance(item, dict):
                 yield number, item
     except (ValueError, RecursionError) as error:
@@ -340,7 +373,7 @@ def _objects(text: str, where: str, events: Events) -> Iterator[tuple[int, dict[
 
 def is_reported(head: str) -> bool:
     """Whether a file that begins with ``head`` is the report of a client."""
-    return _OF_A_CLIENT.match(head) is not None
+    return _CLIENT_REPORT.match(head) is not None
 
 
 def add_reported(events: Events, items: Iterable[tuple[int, Mapping[str, Any], Any, str]]) -> Events:
@@ -352,12 +385,14 @@ def add_reported(events: Events, items: Iterable[tuple[int, Mapping[str, Any], A
     rare: dict[int, dict[str, Any]] = {}
     for events.lines, item, client, where in items:
         is_watch = "Call" not in item and ("Responses" in item or "Request" in item)
-        found = (_watch if is_watch else _operation)(events, item, client)
-        if found is None:
+        parsed = _watch_row(events, item, client) if is_watch else _operation_row(events, item, client)
+        if parsed is None:
             events.complain(None, f"{where} is no operation (Call, Input, Output, Return)", READABLE)
             continue
-        row, fields = found
-        rare |= {len(rows): fields} if fields else {}
+
+        row, fields = parsed
+        if fields:
+            rare[len(rows)] = fields
         rows.append((events.lines, *row, 0))
     events.add_operations(rows, rare)
     return events
@@ -367,56 +402,65 @@ _Row = tuple[tuple[Any, ...], dict[str, Any]]
 """A row of ``Events.add_operations`` from the process to the outcome, and further fields."""
 
 
-def _operation(events: Events, item: Mapping[str, Any], client: Any) -> _Row | None:
-    call, back = item.get("Call"), item.get("Return")
-    given, answer = item.get("Input") or item.get("Request") or {}, item.get("Output") or item.get("Response") or {}
-    if type(call) is not int or not isinstance(given, Mapping) or not isinstance(answer, Mapping):
+def _operation_row(events: Events, item: Mapping[str, Any], client: Any) -> _Row | None:
+    """Return the row of a reported operation, or None if the object is malformed."""
+    call_ns = item.get("Call")
+    return_ns = item.get("Return")
+    reported_input = item.get("Input") or item.get("Request") or {}
+    output = item.get("Output") or item.get("Response") or {}
+    if type(call_ns) is not int or not isinstance(reported_input, Mapping) or not isinstance(output, Mapping):
         return None
-    request = _request(given, answer)
-    error = str(answer.get("Error") or answer.get("ClientError") or "")
-    unknown = answer.get("Persisted") or answer.get("PartialResponse") or answer.get("PersistedRevision")
+
+    request = _parse_request(reported_input, output)
+    error = str(output.get("Error") or output.get("ClientError") or "")
+    is_partial = output.get("Persisted") or output.get("PartialResponse") or output.get("PersistedRevision")
     if request.f == "write" and request.succeeded is False:
-        kind, error = FAIL, "the transaction's condition did not hold"
-    elif answer.get("ClientError"):
-        kind = FAIL
-    elif error or unknown or type(back) is not int or not answer:
-        kind = FAIL if request.reads else INFO
+        outcome = FAIL
+        error = "the transaction's condition did not hold"
+    elif output.get("ClientError"):
+        outcome = FAIL
+    elif error or is_partial or type(return_ns) is not int or not output:
+        outcome = FAIL if request.reads else INFO
     else:
-        kind = OK
-    answered = kind == OK or (kind == FAIL and request.succeeded is False)
-    extra = (
-        _details(request, answer.get("Revision"))
-        if answered
-        else {"requested": request.changes}
-        if request.changes
-        else {}
-    )
+        outcome = OK
+
+    answered = outcome == OK or (outcome == FAIL and request.succeeded is False)
+    if answered:
+        extra = _log_fields(request, output.get("Revision"))
+    else:
+        extra = {"requested": request.changes} if request.changes else {}
+
     row = (
         events.process_code(item.get("ClientId", item.get("ClientID", client))),
         events.f_names.code(request.f),
         events.keys.code(request.key),
         None if request.f == "read" else request.value,
-        request.value if request.f != "read" or kind == OK else None,
-        call,
-        back if type(back) is int and back < MOST else None,
-        kind,
+        request.value if request.f != "read" or outcome == OK else None,
+        call_ns,
+        return_ns if type(return_ns) is int and return_ns < MOST else None,
+        outcome,
     )
     return row, {**extra, **({"error": error} if error else {})}
 
 
-def _watch(events: Events, item: Mapping[str, Any], client: Any) -> _Row:
-    asked, answers = item.get("Request") or {}, item.get("Responses") or []
-    key = asked.get("Key") if asked.get("Key") and not asked.get("WithPrefix") else None
+def _watch_row(events: Events, item: Mapping[str, Any], client: Any) -> _Row:
+    """Return a watch as one operation that lasts from its first response to its last."""
+    request = item.get("Request") or {}
+    reported_responses = item.get("Responses") or []
+    key = request.get("Key") if request.get("Key") and not request.get("WithPrefix") else None
     responses = [
         {
             "revision": response.get("Revision"),
             "time_ns": response.get("Time"),
-            "events": [_event(event, bool(asked.get("WithPrevKV"))) for event in response.get("Events") or ()],
+            "events": [
+                _convert_watch_event(event, bool(request.get("WithPrevKV"))) for event in response.get("Events") or ()
+            ],
         }
-        for response in answers
+        for response in reported_responses
         if isinstance(response, dict) and not response.get("Error")
     ]
-    times = [one["time_ns"] for one in responses if isinstance(one["time_ns"], int)] or [0]
+
+    times = [response["time_ns"] for response in responses if isinstance(response["time_ns"], int)] or [0]
     row = (
         events.process_code(f"{client} watch {events.lines}"),
         events.f_names.code("watch"),
@@ -427,14 +471,14 @@ def _watch(events: Events, item: Mapping[str, Any], client: Any) -> _Row:
         max(times),
         OK,
     )
-    return row, {"start_revision": asked.get("Revision") or 0, "prev_kv": bool(asked.get("WithPrevKV"))}
+    return row, {"start_revision": request.get("Revision") or 0, "prev_kv": bool(request.get("WithPrevKV"))}
 
 
-def _event(event: Mapping[str, Any], previous: bool) -> dict[str, Any]:
+def _convert_watch_event(event: Mapping[str, Any], with_previous: bool) -> dict[str, Any]:
     kind = _TYPES.get(str(event.get("Type")), str(event.get("Type")))
-    made = {"type": kind, "key": event.get("Key"), "revision": event.get("Revision")}
-    made["value"] = None if kind == "delete" else value_told(event.get("Value"))
-    if previous:
+    converted = {"type": kind, "key": event.get("Key"), "revision": event.get("Revision")}
+    converted["value"] = None if kind == "delete" else value_told(event.get("Value"))
+    if with_previous:
         before = event.get("PrevValue")
-        made["prev"] = before and {"value": value_told(before.get("Value")), "revision": before.get("ModRevision")}
-    return made
+        converted["prev"] = before and {"value": value_told(before.get("Value")), "revision": before.get("ModRevision")}
+    return converted

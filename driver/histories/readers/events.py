@@ -48,7 +48,7 @@ NOTHING, PLAIN, NESTED, OF_LISTS = range(4)
 
 NO_KEY = 0  # Events.key of an event without one: the code of None
 
-_LOOKED_BACK = 10_000  # events
+_MAX_LOOKBACK = 10_000  # events
 MAX_PROBLEMS = 1000  # a file of another kind would otherwise fill the memory with complaints
 
 
@@ -104,7 +104,7 @@ class Events:
     suppressed: int = 0
     clients: dict[int, NamedProcess] = field(default_factory=dict)
     _names: dict[str, int] = field(default_factory=dict)
-    _code_page: bool = False
+    _noted_code_page: bool = False
 
     def __post_init__(self) -> None:
         self.places.code((None, None))
@@ -118,8 +118,8 @@ class Events:
         for name in ("line", "time", "process", "type", "f", "key", "value", "shape", "index", "place"):
             getattr(self, name).reverse()
         last = len(self) - 1
-        self.rare = {last - row: found for row, found in self.rare.items()}
-        self.fractions = {last - row: found for row, found in self.fractions.items()}
+        self.rare = {last - row: fields for row, fields in self.rare.items()}
+        self.fractions = {last - row: time for row, time in self.fractions.items()}
 
     def complain(self, line: int | None, sentence: str, breaks: str | None = None) -> None:
         """Record a problem. Beyond a limit, problems are only counted."""
@@ -138,23 +138,24 @@ class Events:
 
     def text(self, data: bytes, line: int = 1) -> str:
         """Return ``data`` as text. Add a note if it is the first that is not UTF-8. ``line`` is its line number."""
-        text, place = decoded(data)
-        if place is not None and not self._code_page:
-            self._code_page = True
-            begin = data.rfind(b"\n", 0, place) + 1
-            shown = decoded(data[max(begin, place - 20) : place + 20].partition(b"\n")[0])[0].strip()
+        text, offset = decoded(data)
+        if offset is not None and not self._noted_code_page:
+            self._noted_code_page = True
+            line_start = data.rfind(b"\n", 0, offset) + 1
+            sample = decoded(data[max(line_start, offset - 20) : offset + 20].partition(b"\n")[0])[0].strip()
             note = (
-                f"{shown!r} is not written in UTF-8, and read as windows-1252. If letters look wrong, save the file as "
-                "UTF-8; the verdict is the same"
+                f"{sample!r} is not written in UTF-8, and read as windows-1252. If letters look wrong, save the file "
+                "as UTF-8; the verdict is the same"
             )
-            self.note(line + data.count(b"\n", 0, place), note)
+            self.note(line + data.count(b"\n", 0, offset), note)
         return text
 
-    def _inherit(self, problems: Any) -> None:
+    def _inherit_problems(self, problems: Any) -> None:
         """Add the problems of the file from which this one was converted."""
-        for one in problems if isinstance(problems, list) else ():
-            if isinstance(one, list) and len(one) == 2 and all(isinstance(part, str) for part in one):
-                self.complain(None, f"in the original, {one[0]}", one[1])
+        for problem in problems if isinstance(problems, list) else ():
+            if isinstance(problem, list) and len(problem) == 2 and all(isinstance(part, str) for part in problem):
+                sentence, breaks = problem
+                self.complain(None, f"in the original, {sentence}", breaks)
 
     def process_code(self, process: Any) -> int:
         """Return the number of a process. Names get negative numbers."""
@@ -162,6 +163,7 @@ class Events:
             return process
         if isinstance(process, float) and process.is_integer() and abs(process) < MOST:
             return int(process)
+
         name = str(process)
         if name.isdecimal() and len(name) < 19:
             return int(name)
@@ -176,12 +178,13 @@ class Events:
 
     def add(self, line: int, event: dict[str, Any]) -> None:
         """Append one event with the fields of ``raftmon.driver.histories.operation``, or report a problem."""
-        kind, process, f = event.get("type"), event.get("process"), event.get("f")
+        kind = event.get("type")
+        process = event.get("process")
+        f = event.get("f")
         if process is None and kind in ("ok", "fail", "info") and are_micro_operations(event.get("value")):
             process = f"of line {line}"  # Elle's histories of completions alone: each is its own process
-        if (
-            process is None and f is None and not any(role_of(name) in _OF_CLIENTS for name in event)
-        ):  # it marks a phase of the run
+        if process is None and f is None and not any(role_of(name) in _CLIENT_ROLES for name in event):
+            # The line marks a phase of the run.
             self.marks.append(line)
             return
         if process is None or isinstance(process, dict | list | bool):
@@ -189,16 +192,18 @@ class Events:
             return
         if process == "nemesis":
             self.others += 1
-            self._inherit(event.get(INHERITED))
+            self._inherit_problems(event.get(INHERITED))
             return
+
         code = type_code(kind)
         if code is None:
             self.complain(line, f"an event of unknown type {kind!r} (available: invoke, ok, fail, info)", READABLE)
             return
+
         if (f is None or (isinstance(f, str) and f in PLAIN_FUNCTIONS)) and are_micro_operations(event.get("value")):
             f = "txn"
         if f is None and code != INVOKE:
-            f = self._asked_by(self.process_code(process))
+            f = self._pending_function(self.process_code(process))
         if not isinstance(f, str):
             self.complain(line, f"an event whose function is {f!r}", READABLE)
             return
@@ -206,16 +211,18 @@ class Events:
         if any(isinstance(item, list | dict) and too_deep(item) for item in event.values()):
             self.complain(line, f"a value nested more than {MAX_DEPTH} deep", READABLE)
             return
-        moment = event.get("time_ns", event.get("time"))
-        if moment is not None and not (type(moment) is int and abs(moment) < MOST):
-            moment_ns = moment_of(moment)
-            if isinstance(moment_ns, str):
-                self.complain(line, f"the time {moment!r:.60} {moment_ns}", MONOTONIC)
-            moment = None if isinstance(moment_ns, str) else moment_ns
+
+        time = event.get("time_ns", event.get("time"))
+        if time is not None and not (type(time) is int and abs(time) < MOST):
+            parsed_time = moment_of(time)
+            if isinstance(parsed_time, str):
+                self.complain(line, f"the time {time!r:.60} {parsed_time}", MONOTONIC)
+            time = None if isinstance(parsed_time, str) else parsed_time
+
         index = event.get("index")
         row = self.append(
             line,
-            MISSING if moment is None else moment,
+            MISSING if time is None else time,
             self.process_code(process),
             code,
             self.f_names.code(f),
@@ -228,11 +235,13 @@ class Events:
         if rare:
             self.rare[row] = rare
 
-    def _asked_by(self, process: int) -> str | None:
+    def _pending_function(self, process: int) -> str | None:
         """Return the function of the last invocation of a process, since its completion may omit it."""
         size = len(self.type)
-        last = (row for row in range(size - 1, max(-1, size - _LOOKED_BACK), -1) if self.process[row] == process)
-        row = next(last, None)
+        rows_backwards = (
+            row for row in range(size - 1, max(-1, size - _MAX_LOOKBACK), -1) if self.process[row] == process
+        )
+        row = next(rows_backwards, None)
         return None if row is None or self.type[row] != INVOKE else str(self.f_names.objects[self.f[row]])
 
     def append(
@@ -244,6 +253,7 @@ class Events:
             check_memory()
         if isinstance(time, Fraction):
             self.fractions[row] = time
+
         self.line.append(line)
         self.time.append(time)
         self.process.append(process)
@@ -258,27 +268,31 @@ class Events:
 
     def put(self, row: int, value: Any) -> None:
         """Replace the value of a row."""
-        self.value[row], self.shape[row] = value, shape_of(value)
+        self.value[row] = value
+        self.shape[row] = shape_of(value)
 
     def are_of(self, functions: Collection[str]) -> NDArray[np.bool_]:
         """Return a mask of the rows with these functions."""
-        known = np.array([name in functions for name in self.f_names.objects] or [False])
-        found: NDArray[np.bool_] = known[np.frombuffer(self.f, np.int32)]
-        return found
+        is_selected = np.array([name in functions for name in self.f_names.objects] or [False])
+        mask: NDArray[np.bool_] = is_selected[np.frombuffer(self.f, np.int32)]
+        return mask
 
     def add_operations(self, rows: Sequence[tuple[Any, ...]], rare: dict[int, dict[str, Any]]) -> None:
         """Append (line, process, f, key, sent, answer, call, back or None, kind, place) and ``rare`` fields."""
         if not rows:
             return
         check_memory()
-        line, process, f, key, sent, answer, call, back, kind, place = zip(*rows, strict=True)
-        size = len(self.type)
-        self.calls.extend(range(size, size + 2 * len(rows), 2))
-        self.returns.extend(-1 if end is None else size + 2 * row + 1 for row, end in enumerate(back))
-        ends = [begin if end is None else end for begin, end in zip(call, back, strict=True)]
-        kinds = [INFO if end is None else one for one, end in zip(kind, back, strict=True)]
+        line, process, f, key, sent, answer, call, returned, kind, place = zip(*rows, strict=True)
+
+        # Each operation becomes two adjacent events: its invocation and its completion.
+        first_row = len(self.type)
+        self.calls.extend(range(first_row, first_row + 2 * len(rows), 2))
+        self.returns.extend(-1 if end is None else first_row + 2 * row + 1 for row, end in enumerate(returned))
+        ends = [begin if end is None else end for begin, end in zip(call, returned, strict=True)]
+        kinds = [INFO if end is None else outcome for outcome, end in zip(kind, returned, strict=True)]
+
         missing = [MISSING] * len(rows)
-        for column, first, second in (
+        for column, of_calls, of_returns in (
             (self.line, line, line),
             (self.time, call, ends),
             (self.process, process, process),
@@ -288,18 +302,20 @@ class Events:
             (self.index, missing, missing),
             (self.place, place, place),
         ):
-            both = np.empty(2 * len(rows), column.typecode)
-            both[::2], both[1::2] = first, second
-            column.frombytes(both.tobytes())
+            interleaved = np.empty(2 * len(rows), column.typecode)
+            interleaved[::2] = of_calls
+            interleaved[1::2] = of_returns
+            column.frombytes(interleaved.tobytes())
+
         self.fractions |= {
-            size + at: time
-            for at, time in enumerate(chain.from_iterable(zip(call, ends, strict=True)))
+            first_row + offset: time
+            for offset, time in enumerate(chain.from_iterable(zip(call, ends, strict=True)))
             if type(time) is Fraction
         }
         values = list(chain.from_iterable(zip(sent, answer, strict=True)))
         self.value += values
         self.shape.extend(map(shape_of, values))
-        self.rare |= {size + 2 * row: fields for row, fields in rare.items()}
+        self.rare |= {first_row + 2 * row: fields for row, fields in rare.items()}
 
 
 PLAIN_FUNCTIONS = frozenset(("read", "write", "r", "w"))
@@ -339,7 +355,7 @@ def are_micro_operations(value: Any) -> bool:
     )
 
 
-_OF_CLIENTS = frozenset(("process", "f", "key", "value", "answer"))
+_CLIENT_ROLES = frozenset(("process", "f", "key", "value", "answer"))
 """Roles of fields that only clients' events have."""
 _COMMON = frozenset(("type", "process", "f", "time_ns", "time", "index", "key", "value", "node", "host"))
 

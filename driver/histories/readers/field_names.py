@@ -46,7 +46,7 @@ NAMES = {
 The ``parts`` are those of a transaction. A ``space`` names a key together with the field ``key``: the same key in two
 buckets is two keys.
 """
-_PERHAPS = {
+_WEAK_NAMES = {
     "process": "clientname threadname workerid sessionid goroutine p",
     "f": "cmd verb operationname opname",
     "key": "keyid objectkey recordkey rowkey id",
@@ -68,9 +68,9 @@ RESPONSES = frozenset(("response", "resp", "res", "reply", "ret", "responsetime"
 TIMES = ("call", "return", "latency", "time")
 _RANKED = frozenset(("process", "f", "type", "call", "return", "time"))
 """Roles of which the most usual name counts, and not the first field."""
-_MOMENT = frozenset(("ts", "timestamp", "tstamp", "stamp"))
+_TIME_SUFFIXES = frozenset(("ts", "timestamp", "tstamp", "stamp"))
 """Words for a time at the end of a name: ``invoke_ts``. (``response_time`` is usually a latency.)"""
-_BEFORE = frozenset(("t", "ts"))
+_TIME_PREFIXES = frozenset(("t", "ts"))
 """Words for a time at the beginning of a name: ``t_invoke``."""
 
 
@@ -86,24 +86,32 @@ class Spelled(NamedTuple):
 def spelled(name: str) -> Spelled:
     """Parse the name of a field: ``Call (ms)`` is ``call``, in milliseconds."""
     plain = unicodedata.normalize("NFKC", name).strip().strip("\"'“”").strip()
+    # Split at punctuation, at underscores, and between the parts of camelCase.
     words = [word for word in re.split(r"[^\w%]+|_", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", plain).lower()) if word]
     unit = UNITS.get(words[-1]) if len(words) > 1 else None
     bare = words[:-1] if unit else words
+
     if len(bare) > 1:
-        bare = [*bare[1:], "at"] if bare[0] in _BEFORE else [*bare[:-1], "at"] if bare[-1] in _MOMENT else bare
+        # t_invoke and invoke_ts both become invoke_at.
+        if bare[0] in _TIME_PREFIXES:
+            bare = [*bare[1:], "at"]
+        elif bare[-1] in _TIME_SUFFIXES:
+            bare = [*bare[:-1], "at"]
         words = [*bare, words[-1]] if unit else bare
     return Spelled(plain, ("".join(words), "".join(words[:-1] if unit else words)), unit)
 
 
-def _table(names: dict[str, str]) -> dict[str, dict[str, int]]:
-    found: dict[str, dict[str, int]] = {}
-    for role, listed in names.items():
-        for rank, name in enumerate(listed.split()):
-            found.setdefault(name, {})[role] = rank
-    return found
+def _index_by_name(names: dict[str, str]) -> dict[str, dict[str, int]]:
+    """Map each name of a field to its roles, with its rank among the names of that role."""
+    ranks: dict[str, dict[str, int]] = {}
+    for role, spellings in names.items():
+        for rank, name in enumerate(spellings.split()):
+            ranks.setdefault(name, {})[role] = rank
+    return ranks
 
 
-_USUAL, _WEAK = _table(NAMES), _table(_PERHAPS)
+_USUAL = _index_by_name(NAMES)
+_WEAK = _index_by_name(_WEAK_NAMES)
 
 
 @functools.lru_cache(4096)
@@ -119,28 +127,33 @@ def role_of(name: str) -> str:
 
 def by_role(names: Iterable[str]) -> dict[str, list[str]]:
     """Return the fields that may have each role, the most likely first."""
-    listed = list(names)
-    if "amount" in listed:  # from and to are accounts then
-        listed = [name for name in listed if name not in ("from", "to")]
-    found: dict[str, list[str]] = {}
+    fields = list(names)
+    if "amount" in fields:  # from and to are accounts then
+        fields = [name for name in fields if name not in ("from", "to")]
+
+    roles: dict[str, list[str]] = {}
+    # Weak names get only the roles that no usual name has taken.
     for weak in (False, True):
-        more: dict[str, list[str]] = {}
-        for name in listed:
+        new_roles: dict[str, list[str]] = {}
+        for name in fields:
             for role in _ranks(name, weak):
-                if role not in found and not (weak and _ranks(name, False)):
-                    more.setdefault(role, []).append(name)
-        found |= more
-    for role in _RANKED & found.keys():
-        found[role].sort(key=lambda name: (_ranks(name, False) or _ranks(name, True))[role])
-    return found
+                if role not in roles and not (weak and _ranks(name, False)):
+                    new_roles.setdefault(role, []).append(name)
+        roles |= new_roles
+
+    for role in _RANKED & roles.keys():
+        roles[role].sort(key=lambda name: (_ranks(name, False) or _ranks(name, True))[role])
+    return roles
 
 
 def describe_operations(names: Sequence[str]) -> bool:
     """Whether records with these fields are events or operations."""
     roles = by_role(names)
-    asked = "f" in roles or "parts" in roles or len(roles.get("type", ())) > 1 or {"type", "call"} <= roles.keys()
-    timed = "call" in roles or {"return", "latency"} <= roles.keys()
-    return asked and (timed or {"type", "process"} <= roles.keys())
+    has_function = (
+        "f" in roles or "parts" in roles or len(roles.get("type", ())) > 1 or {"type", "call"} <= roles.keys()
+    )
+    has_times = "call" in roles or {"return", "latency"} <= roles.keys()
+    return has_function and (has_times or {"type", "process"} <= roles.keys())
 
 
 def lacking(row: Mapping[str, Any]) -> str:
@@ -149,39 +162,46 @@ def lacking(row: Mapping[str, Any]) -> str:
     if {"f", "time", "latency"} <= roles.keys():
         time = roles["time"][0].strip()
         return f"{time} may be the time of the call or of the response: add --read 'begin={time}', or 'end={time}'"
-    guessed = _guessed(row, roles.keys())
-    known = len({likely[0] for likely in roles.values()}) > 1 or "function" in guessed
-    if not known or describe_operations(list(row)):
+
+    guessed = _guess_roles(row, roles.keys())
+    looks_like_history = len({likely[0] for likely in roles.values()}) > 1 or "function" in guessed
+    if not looks_like_history or describe_operations(list(row)):
         return ""
+
     needed = {"f": "function", "call": "begin"} | ({} if "return" in roles else {"latency": "end"})
     missing = [word for role, word in needed.items() if role not in roles]
     if not missing:
         return ""
-    what = f"none of its fields ({', '.join(filter(None, map(str.strip, row)))}) is known as {', '.join(missing)}"
-    left, advice, condition = [word for word in missing if word not in guessed], [], ""
-    if "time" in roles and left == ["begin", "end"]:
-        guessed, left = guessed | dict.fromkeys(left, roles["time"][0].strip()), []
+
+    problem = f"none of its fields ({', '.join(filter(None, map(str.strip, row)))}) is known as {', '.join(missing)}"
+    unguessed = [word for word in missing if word not in guessed]
+    advice = []
+    condition = ""
+    if "time" in roles and unguessed == ["begin", "end"]:
+        guessed = guessed | dict.fromkeys(unguessed, roles["time"][0].strip())
+        unguessed = []
         condition = " (only if each operation had ended before the next one began; otherwise add the second time)"
     if guessed:
         advice.append(f"say which is which, as in --read '{', '.join(map('='.join, guessed.items()))}'{condition}")
-    if {"begin", "end"}.intersection(left):
-        advice.append(f"add {' and '.join(left)} (without a clock, count the steps: 1, 2, 3)")
-    elif left:
+    if {"begin", "end"}.intersection(unguessed):
+        advice.append(f"add {' and '.join(unguessed)} (without a clock, count the steps: 1, 2, 3)")
+    elif unguessed:
         advice.append("add function (read, write)")
-    return f"{what}: {'; '.join(advice)}"
+    return f"{problem}: {'; '.join(advice)}"
 
 
-def _guessed(row: Mapping[str, Any], known: Collection[str]) -> dict[str, str]:
+def _guess_roles(row: Mapping[str, Any], known: Collection[str]) -> dict[str, str]:
     """Return the fields without a role that may be the client, the function, the begin and the end, by their values."""
     unknown = [name for name in row if name.strip() and not role_of(name)]
     numbers = [name for name in unknown if str(row[name])[:1].isdigit()]
     texts = [name for name in unknown if name not in numbers]
     functions = [name for name in texts if function_named(str(row[name]).partition(" ")[0]) in VOCABULARY]
     clients = [name for name in texts if name not in functions[:1]]
-    times = [word for role, word in (("call", "begin"), ("return", "end")) if role not in known]
-    found = {}
-    if "process" not in known and (clients or len(numbers) > len(times)):
-        found["client"] = clients[0] if clients else numbers.pop(0)
+    missing_times = [word for role, word in (("call", "begin"), ("return", "end")) if role not in known]
+
+    guesses = {}
+    if "process" not in known and (clients or len(numbers) > len(missing_times)):
+        guesses["client"] = clients[0] if clients else numbers.pop(0)
     if "f" not in known and functions:
-        found["function"] = functions[0]
-    return found | (dict(zip(times, numbers, strict=True)) if len(times) == len(numbers) else {})
+        guesses["function"] = functions[0]
+    return guesses | (dict(zip(missing_times, numbers, strict=True)) if len(missing_times) == len(numbers) else {})

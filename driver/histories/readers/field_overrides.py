@@ -38,8 +38,9 @@ class Correction:
     def __init__(self, text: str, source: str = "--read") -> None:
         self.source = source
         self._roles: dict[str, list[str]] = {}
-        self._there: set[str] = set()
+        self._present_fields: set[str] = set()
         self.available: dict[str, None] = {}
+
         rest = "\n".join(line for line in text.splitlines() if not line.lstrip().startswith("#")).strip()
         while rest:
             part = _PART.match(rest)
@@ -47,9 +48,10 @@ class Correction:
                 raise InputError(f"{source}: {rest!r:.60} does not say ROLE=FIELD, as 'value=payload.val' does")
             self._add(part[1], _JOINED.split(part[2]))
             rest = rest[part.end() :]
+
         if not self._roles:
             raise InputError(f"{source} names no field: write ROLE=FIELD, as in 'value=payload.val'")
-        self._named = [name for names in self._roles.values() for name in names]
+        self._assigned_fields = [name for names in self._roles.values() for name in names]
 
     def _add(self, word: str, names: list[str]) -> None:
         role = _IGNORE if word.lower() == _IGNORE else role_of(word)
@@ -61,55 +63,67 @@ class Correction:
 
     def is_about(self, names: Sequence[str]) -> bool:
         """Whether the user assigned a role to one of these fields."""
-        there = {name.strip() for name in names}
-        return any(one in there or _UNIT.sub("", one) in there for one in self._named)
+        present = {name.strip() for name in names}
+        return any(field in present or _UNIT.sub("", field) in present for field in self._assigned_fields)
 
     def opened(self, row: dict[str, Any]) -> set[str]:
         """Return the fields of ``row`` that contain a field to which the user assigned a role."""
-        return {name for name in row if any(_is_inside(one, name) for one in self._named)}
+        return {name for name in row if any(_is_inside(field, name) for field in self._assigned_fields)}
 
     def applied(
         self, columns: dict[str, list[Any]], *, texts: bool
     ) -> tuple[dict[str, list[Any]], dict[str, list[str]]]:
         """Return the columns without the ignored ones, and the fields of each assigned role."""
-        made = {name.strip() or name: column for name, column in columns.items()}
+        expanded = {name.strip() or name: column for name, column in columns.items()}
         opened: dict[str, list[str]] = {}
-        for name in self._named:
-            plain = name if name in made else _UNIT.sub("", name)
-            while plain not in made:
-                outer = next((one for one in made if one not in opened and _is_inside(plain, one)), None)
+        # Open nested objects until each field that the user named is a column.
+        for name in self._assigned_fields:
+            unitless = name if name in expanded else _UNIT.sub("", name)
+            while unitless not in expanded:
+                outer = next(
+                    (
+                        candidate
+                        for candidate in expanded
+                        if candidate not in opened and _is_inside(unitless, candidate)
+                    ),
+                    None,
+                )
                 if outer is None:
                     break
-                parts = _parts(outer, made[outer], texts=texts)
+                parts = _split_column(outer, expanded[outer], texts=texts)
                 opened[outer] = list(parts)
-                made |= {name: column for name, column in parts.items() if name not in made}
-            if plain in made:
-                self._there.add(name)
-                made[name] = made[plain]
-                if plain != name:
-                    opened.setdefault(plain, [])
-        self.available |= dict.fromkeys(made)
+                expanded |= {name: column for name, column in parts.items() if name not in expanded}
+            if unitless in expanded:
+                self._present_fields.add(name)
+                expanded[name] = expanded[unitless]
+                if unitless != name:
+                    opened.setdefault(unitless, [])
+
+        self.available |= dict.fromkeys(expanded)
         roles = {role: list(names) for role, names in self._roles.items() if role != _IGNORE}
-        others = by_role(name for name in made if name not in self._named)
-        for at, name in enumerate(roles.get("key", ())):
-            if name not in made and role_of(name) == "key" in others:  # key=tenant+key, where the file says register
-                roles["key"][at] = others["key"][0]
-                self._there.add(name)
-        gone = opened.keys() - set(self._named) | set(self._roles.get(_IGNORE, ()))
-        kept = {name: column for name, column in made.items() if name not in gone}
+        others = by_role(name for name in expanded if name not in self._assigned_fields)
+        for position, name in enumerate(roles.get("key", ())):
+            if (
+                name not in expanded and role_of(name) == "key" in others
+            ):  # key=tenant+key, where the file says register
+                roles["key"][position] = others["key"][0]
+                self._present_fields.add(name)
+
+        removed = opened.keys() - set(self._assigned_fields) | set(self._roles.get(_IGNORE, ()))
+        kept = {name: column for name, column in expanded.items() if name not in removed}
         for outer, inner in opened.items():
             for part in inner:  # the remaining fields of an object keep their inner names
                 bare = part[len(outer) :].lstrip(".")
-                if part in kept and part not in self._named and bare not in kept and bare[0] != "[":
+                if part in kept and part not in self._assigned_fields and bare not in kept and bare[0] != "[":
                     kept[bare] = kept.pop(part)
         return kept, {role: [name for name in names if name in kept] for role, names in roles.items()}
 
     def finish(self, path: Path) -> None:
         """Raise InputError if the history lacks a field that the user named."""
-        for name in self._named:
-            if name not in self._there:
-                there = ", ".join(filter(None, self.available)) or "none with a name"
-                raise InputError(f"{self.source}: {path} has no field {name!r} (available: {there})")
+        for name in self._assigned_fields:
+            if name not in self._present_fields:
+                available = ", ".join(filter(None, self.available)) or "none with a name"
+                raise InputError(f"{self.source}: {path} has no field {name!r} (available: {available})")
 
 
 _current: ContextVar[Correction | None] = ContextVar("correction", default=None)
@@ -129,46 +143,49 @@ def are_fields(names: Sequence[str]) -> bool:
 @contextmanager
 def corrected(text: str | None, path: Path) -> Iterator[None]:
     """Apply ``text``, or the file next to ``path``, to what is read inside. Raises InputError if a field is missing."""
-    beside, made = path.parent / (path.name + BESIDE), None  # the path "." has no name
+    companion_file, overrides = path.parent / (path.name + BESIDE), None  # the path "." has no name
     if text is not None:
-        made = Correction(text)
-    elif path.is_file() and beside.is_file():
-        made = Correction(text_of(beside.read_bytes()), str(beside))
-    before = _current.set(made)
+        overrides = Correction(text)
+    elif path.is_file() and companion_file.is_file():
+        overrides = Correction(text_of(companion_file.read_bytes()), str(companion_file))
+
+    token = _current.set(overrides)
     try:
         yield
     except InputError:
-        if made is not None and made.available:
-            made.finish(path)  # a field that is not there is the better reason
+        if overrides is not None and overrides.available:
+            overrides.finish(path)  # a field that is not there is the better reason
         raise
     else:
-        if made is not None:
-            made.finish(path)
+        if overrides is not None:
+            overrides.finish(path)
     finally:
-        _current.reset(before)
+        _current.reset(token)
 
 
 def _is_inside(name: str, outer: str) -> bool:
     return name.startswith(outer) and name[len(outer) : len(outer) + 1] in tuple(".[")
 
 
-def _parts(outer: str, column: list[Any], *, texts: bool) -> dict[str, list[Any]]:
+def _split_column(outer: str, column: list[Any], *, texts: bool) -> dict[str, list[Any]]:
     """Return the fields of the objects, or the items of the lists, in a column."""
     values = [value_in(cell) if texts and isinstance(cell, str) else cell for cell in column]
-    rows = [
-        {f"{outer}.{name}": one for name, one in value.items()}
-        if isinstance(value, dict)
-        else {f"{outer}[{at}]": one for at, one in enumerate(value)}
-        if isinstance(value, list)
-        else {}
-        for value in values
-    ]
-    nothing, names = "" if texts else None, dict.fromkeys(name for row in rows for name in row)
-    return {
-        name: [nothing if row.get(name) is None else _cell(row[name]) if texts else row[name] for row in rows]
-        for name in names
-    }
+    rows = [_inner_fields(outer, value) for value in values]
+    names = dict.fromkeys(name for row in rows for name in row)
+    if texts:
+        return {name: [_as_cell(row.get(name)) for row in rows] for name in names}
+    return {name: [row.get(name) for row in rows] for name in names}
 
 
-def _cell(value: Any) -> str:
+def _inner_fields(outer: str, value: Any) -> dict[str, Any]:
+    if isinstance(value, dict):
+        return {f"{outer}.{name}": item for name, item in value.items()}
+    if isinstance(value, list):
+        return {f"{outer}[{position}]": item for position, item in enumerate(value)}
+    return {}
+
+
+def _as_cell(value: Any) -> str:
+    if value is None:
+        return ""
     return value if isinstance(value, str) and value_in(value) == value else orjson.dumps(value).decode()

@@ -34,9 +34,11 @@ class Records:
     @classmethod
     def of(cls, rows: Iterable[tuple[int, dict[str, Any]]]) -> Records:
         """Return the records for pairs of a line number and an object."""
-        listed = list(rows)
-        names = dict.fromkeys(name for _, row in listed for name in row)
-        return cls([line for line, _ in listed], {name: [row.get(name) for _, row in listed] for name in names})
+        numbered_rows = list(rows)
+        names = dict.fromkeys(name for _, row in numbered_rows for name in row)
+        return cls(
+            [line for line, _ in numbered_rows], {name: [row.get(name) for _, row in numbered_rows] for name in names}
+        )
 
 
 class Fields:
@@ -48,23 +50,30 @@ class Fields:
     """
 
     def __init__(self, records: Records, events: Events) -> None:
-        self.events, self.lines, self.raw, self.texts = events, records.lines, records.columns, records.texts
+        self.events = events
+        self.lines = records.lines
+        self.raw = records.columns
+        self.texts = records.texts
         values = Memo(value_in)
         self.columns = {
             name: [values[cell] for cell in column] if records.texts and role_of(name) not in TIMES else column
             for name, column in self.raw.items()
         }
+
         self._used: set[str] = set()
         self._given = records.given
-        roles = self._commands(self._likely())
-        self.roles = {role: names if role in self._given else self._varying(names) for role, names in roles.items()}
-        self.kinds = self._kinds()
+        roles = self._split_commands(self._candidate_fields())
+        self.roles = {
+            role: names if role in self._given else self._drop_constant_fields(names) for role, names in roles.items()
+        }
+        self.kinds = self._read_event_types()
         if self.roles.keys() & {"call", "return", "latency"} == {"call"} and self.kinds is None:
-            self._name_response()
-        self.process = self._processes()
-        self.f = self._functions()
-        self.sent = self._sent()
-        self.keys = self._keys()
+            self._use_response_as_end()
+
+        self.process = self._read_processes()
+        self.f = self._read_functions()
+        self.sent = self._read_arguments()
+        self.keys = self._read_keys()
 
     def column(self, role: str) -> list[Any]:
         """Return the values of the most likely field with this role, or None for each record."""
@@ -98,7 +107,7 @@ class Fields:
             name.strip(): column for name, column in self.columns.items() if name not in self._used and name.strip()
         }
 
-    def _likely(self) -> dict[str, list[str]]:
+    def _candidate_fields(self) -> dict[str, list[str]]:
         """Return the possible fields of each role. A role that the user assigned has no others."""
         given = {name for names in self._given.values() for name in names}
         roles = by_role(name for name in self.columns if name not in given)
@@ -106,180 +115,221 @@ class Fields:
             self.use(roles[role])
         return roles | self._given
 
-    def _varying(self, names: list[str]) -> list[str]:
+    def _drop_constant_fields(self, names: list[str]) -> list[str]:
         """Return these fields without those that have the same value in every record, unless all have."""
-        kept = names if len(names) < 2 else [name for name in names if self._differ(name)] or names
+        kept = names if len(names) < 2 else [name for name in names if self._varies(name)] or names
         self.use(set(names).difference(kept))
         return kept
 
-    def _differ(self, name: str) -> bool:
+    def _varies(self, name: str) -> bool:
         column = self.columns[name]
-        return any(one != column[0] for one in column)
+        return any(cell != column[0] for cell in column)
 
-    def _commands(self, roles: dict[str, list[str]]) -> dict[str, list[str]]:
+    def _split_commands(self, roles: dict[str, list[str]]) -> dict[str, list[str]]:
         """Split ``SET x 1`` and ``["SET", "x", "1"]`` into function, key and value, if every function has this form."""
         if "f" not in roles or roles.keys() & {"key", "value", "type"}:
             return roles
-        commands = [_command(value) for value in self.columns[roles["f"][0]]]
+        commands = [_parse_command(value) for value in self.columns[roles["f"][0]]]
         if None in commands:
             return roles
+
         self.use(roles["f"])
         for role, column in zip(("f", "key", "value"), zip(*filter(None, commands), strict=True), strict=True):
             roles[role] = [f"{role} of the command"]
             self.columns[roles[role][0]] = list(column)
         return roles
 
-    def _kinds(self) -> list[int | None] | None:
+    def _read_event_types(self) -> list[int | None] | None:
         """Return the types of events, or None for operations. The values determine which field contains them."""
         for name in self.roles.get("type", ()):
-            kinds = [type_code(one) for one in self.columns[name]]
-            if 2 * sum(kind is not None for kind in kinds) > sum(one is not None for one in self.columns[name]):
-                self.roles["type"] = [other for other in self.roles["type"] if other != name]
-                times = self.roles.keys() & {"call", "return", "latency"}
-                if "call" not in times or len(times) < 2:
-                    self.roles["event"] = self.use([name])
-                    return kinds
+            kinds = [type_code(cell) for cell in self.columns[name]]
+            recognized = sum(kind is not None for kind in kinds)
+            filled = sum(cell is not None for cell in self.columns[name])
+            if 2 * recognized <= filled:
+                continue
+
+            self.roles["type"] = [other for other in self.roles["type"] if other != name]
+            times = self.roles.keys() & {"call", "return", "latency"}
+            if "call" in times and len(times) > 1:
+                # A record with a beginning and an end is a whole operation, so its "ok" is an outcome.
                 self.roles.setdefault("outcome", []).append(name)
                 return None
+
+            self.roles["event"] = self.use([name])
+            return kinds
         return None
 
-    def _name_response(self) -> None:
+    def _use_response_as_end(self) -> None:
         """Use the time of the response as the end, because textbooks call the two times invocation and response."""
-        call, answers = self.roles["call"][0], self.roles.get("answer", [])
+        call = self.roles["call"][0]
+        answers = self.roles.get("answer", [])
         if not spelled(call).words[1].startswith(("inv", "call", "req")) or not ("value" in self.roles or answers[1:]):
             return
+
         for name in self.columns:
-            begun = [value_in(one) if isinstance(one, str) else one for one in self.columns[call]]
-            pairs = [pair for pair in zip(begun, self.columns[name], strict=True) if pair[1] is not None]
-            timed = all(
+            call_times = [value_in(cell) if isinstance(cell, str) else cell for cell in self.columns[call]]
+            pairs = [pair for pair in zip(call_times, self.columns[name], strict=True) if pair[1] is not None]
+            follows_calls = all(
                 type(end) in (int, float) and type(begin) in (int, float) and end >= begin for begin, end in pairs
             )
-            if spelled(name).words[1] in RESPONSES and pairs and timed:
+            if spelled(name).words[1] in RESPONSES and pairs and follows_calls:
                 self.roles["return"] = [name]
                 self.roles["answer"] = [other for other in answers if other != name]
                 return
 
-    def _processes(self) -> list[Any]:
+    def _read_processes(self) -> list[Any]:
         """Return the clients. A missing client is 0 if the others are 1, 2, …, because Go omits zeros."""
-        given = [None if isinstance(one, dict | list | bool) else one for one in self.column("process")]
+        clients = [None if isinstance(client, dict | list | bool) else client for client in self.column("process")]
         if self.texts:
-            return [None if isinstance(one, str) and one[:1] == "#" else one for one in given]  # a spreadsheet's #REF!
-        known = {one for one in given if one is not None}
-        if self.kinds is None or None not in given or not known or not all(type(one) is int and one for one in known):
-            return given
-        names = [*self.roles.get("f", ()), *self.roles.get("value", ())]
-        missing = [
-            row
-            for row, one in enumerate(given)
-            if one is None and any(self.columns[name][row] is not None for name in names)
-        ]
-        for row in missing:
-            given[row] = 0
-        if missing:
-            note = "the process is missing, and the others are 1 or more: taken for 0, which some programs omit"
-            self.events.note(self.lines[missing[0]], note)
-        return given
+            return [
+                None if isinstance(client, str) and client[:1] == "#" else client for client in clients
+            ]  # a spreadsheet's #REF!
 
-    def _functions(self) -> list[str | None]:
+        distinct = {client for client in clients if client is not None}
+        if (
+            self.kinds is None
+            or None not in clients
+            or not distinct
+            or not all(type(client) is int and client for client in distinct)
+        ):
+            return clients
+
+        names = [*self.roles.get("f", ()), *self.roles.get("value", ())]
+        rows_without_client = [
+            row
+            for row, client in enumerate(clients)
+            if client is None and any(self.columns[name][row] is not None for name in names)
+        ]
+        for row in rows_without_client:
+            clients[row] = 0
+        if rows_without_client:
+            note = "the process is missing, and the others are 1 or more: taken for 0, which some programs omit"
+            self.events.note(self.lines[rows_without_client[0]], note)
+        return clients
+
+    def _read_functions(self) -> list[str | None]:
+        """Return the function of each record, under its usual name."""
         name = next(iter([*self.roles.get("f", ()), *self.roles.get("type", ())]), None)
         if name is None:
             return ["txn" if "parts" in self.roles else None] * len(self.lines)
         self.use([name])
         names = Memo(function_named)
-        words = [None if one in (None, "") else names[str(one)] for one in self.columns[name]]
-        named = list(dict.fromkeys(filter(None, words)))
-        usual: dict[str | None, str] = dict(zip(named, in_usual_words(named), strict=True))
+        words = [None if cell in (None, "") else names[str(cell)] for cell in self.columns[name]]
+        distinct = list(dict.fromkeys(filter(None, words)))
+        usual: dict[str | None, str] = dict(zip(distinct, in_usual_words(distinct), strict=True))
         functions = [usual.get(word) for word in words]
-        asked: dict[str, str | None] = {}
-        kinds = self.kinds or []
-        for row, f in enumerate(functions) if kinds and None in functions else ():
+
+        kinds = self.kinds
+        if not kinds or None not in functions:
+            return functions
+
+        last_invoked: dict[str, str | None] = {}
+        for row, f in enumerate(functions):
             if kinds[row] == INVOKE:
-                asked[str(self.process[row])] = f
+                last_invoked[str(self.process[row])] = f
             elif f is None:
-                functions[row] = asked.get(str(self.process[row]))  # a completion need not repeat it
+                functions[row] = last_invoked.get(str(self.process[row]))  # a completion need not repeat it
         return functions
 
-    def _sent(self) -> list[Any]:
+    def _read_arguments(self) -> list[Any]:
+        """Return the value of each record: the first that its fields of values have, joined with an expected one."""
         if "parts" in self.roles and "f" not in self.roles:
             return list(map(_micro_operations, self.column("parts")))
         columns = [self.columns[name] for name in self.use(self.roles.get("value", ()))]
         if len(columns) < 2:
-            sent = list(columns[0]) if columns else [None] * len(self.lines)
+            arguments = list(columns[0]) if columns else [None] * len(self.lines)
         else:
-            sent = [next((one for one in row if one is not None), None) for row in zip(*columns, strict=True)]
-        for row, old in enumerate(self.column("expected")) if "expected" in self.roles else ():
-            if self.f[row] in SWAPPING and not is_pair(sent[row]) and sent[row] is not None:
-                sent[row] = [old, sent[row]]
-            elif self.f[row] in _REMOVING and sent[row] is None and old != "":
-                sent[row] = old
-        return sent
+            arguments = [next((cell for cell in row if cell is not None), None) for row in zip(*columns, strict=True)]
+        if "expected" not in self.roles:
+            return arguments
 
-    def _keys(self) -> list[Any]:
+        for row, old in enumerate(self.column("expected")):
+            if self.f[row] in SWAPPING and not is_pair(arguments[row]) and arguments[row] is not None:
+                arguments[row] = [old, arguments[row]]
+            elif self.f[row] in _REMOVING and arguments[row] is None and old != "":
+                arguments[row] = old
+        return arguments
+
+    def _read_keys(self) -> list[Any]:
         """Return the keys, from one field, several fields, or the first argument of each function."""
-        names, spaces = self.roles.get("key", [])[:1], self.roles.get("space", [])
+        names = self.roles.get("key", [])[:1]
+        namespaces = self.roles.get("space", [])
         if names and spelled(names[0]).words[1] == "id" and not self._are_shared(names[0]):
             names = []  # it is the operation's
-        names = [*(name for name in spaces if self._differ(name) and self._are_shared(name)), *names]
+        names = [*(name for name in namespaces if self._varies(name) and self._are_shared(name)), *names]
         if "key" in self._given:
             names = self._given["key"]
-            self.use(spaces)
+            self.use(namespaces)
         self.key_names = self.use(names)
+
         columns = [self.columns[name] for name in names]
         if not names and any(spelled(name).words[0] in LISTED for name in self.roles.get("value", ())):
-            return self._arguments()
+            return self._take_keys_from_arguments()
         if len(columns) < 2:
             return columns[0] if columns else [None] * len(self.lines)
-        return [None if all(one is None for one in row) else list(row) for row in zip(*columns, strict=True)]
+        return [None if all(cell is None for cell in row) else list(row) for row in zip(*columns, strict=True)]
 
     def _are_shared(self, name: str) -> bool:
         """Whether several operations have the same value in this field. Otherwise it identifies the operation."""
-        begun = [one for row, one in enumerate(self.columns[name]) if self.kinds is None or self.kinds[row] == INVOKE]
-        return len(set(map(repr, begun))) <= max(1, len(begun) // 2)
+        cells = [cell for row, cell in enumerate(self.columns[name]) if self.kinds is None or self.kinds[row] == INVOKE]
+        return len(set(map(repr, cells))) <= max(1, len(cells) // 2)
 
-    def _arguments(self) -> list[Any]:
+    def _take_keys_from_arguments(self) -> list[Any]:
         """Return the first arguments as keys if every function has one argument more than it needs."""
-        takes = [VOCABULARY[f].takes if f in VOCABULARY else None for f in self.f]
-        pairs = list(zip(self.sent, takes, strict=True))
-        keyed = {len(given) - count for given, count in pairs if isinstance(given, list) and count is not None} == {1}
-        for row, (given, count) in enumerate(pairs):
-            if count == 0 and isinstance(given, str) and any(str(one).startswith(f"{given}=") for one in self.sent):
-                what = f"{self.f[row]} was given {given!r:.40}, which may be a key: give keys a column"
-                self.events.complain(self.lines[row], what, READABLE)
+        arities = [VOCABULARY[f].takes if f in VOCABULARY else None for f in self.f]
+        pairs = list(zip(self.sent, arities, strict=True))
+        keyed = {
+            len(arguments) - arity for arguments, arity in pairs if isinstance(arguments, list) and arity is not None
+        } == {1}
+        for row, (arguments, arity) in enumerate(pairs):
+            if (
+                arity == 0
+                and isinstance(arguments, str)
+                and any(str(other).startswith(f"{arguments}=") for other in self.sent)
+            ):
+                problem = f"{self.f[row]} was given {arguments!r:.40}, which may be a key: give keys a column"
+                self.events.complain(self.lines[row], problem, READABLE)
+
         keys: list[Any] = []
-        for row, given in enumerate(self.sent):
-            listed = isinstance(given, list)
-            keys.append(given[0] if keyed and listed and given else None)
-            rest = given[1:] if keyed and listed else given
-            alone = listed and len(rest) < 2 and not isinstance(next(iter(rest), None), list)
-            self.sent[row] = next(iter(rest), None) if alone else rest
+        for row, arguments in enumerate(self.sent):
+            is_list = isinstance(arguments, list)
+            keys.append(arguments[0] if keyed and is_list and arguments else None)
+            rest = arguments[1:] if keyed and is_list else arguments
+            is_single = is_list and len(rest) < 2 and not isinstance(next(iter(rest), None), list)
+            self.sent[row] = next(iter(rest), None) if is_single else rest
         return keys
 
 
-def _command(value: Any) -> tuple[str, Any, Any] | None:
+def _parse_command(value: Any) -> tuple[str, Any, Any] | None:
+    """Return the function, key and value of ``SET x 1``, or None if the value is not such a command."""
     words = value if isinstance(value, list) else str(value).split()
     f = function_named(str(words[0])) if words else ""
-    sent = words[2:] if isinstance(value, list) else list(map(value_in, words[2:]))
-    if len(words) < 2 or f not in VOCABULARY or len(sent) not in (VOCABULARY[f].takes, 0 if f in COUNTING else -1):
+    arguments = words[2:] if isinstance(value, list) else list(map(value_in, words[2:]))
+    if len(words) < 2 or f not in VOCABULARY:
         return None
-    return f, words[1], sent if len(sent) > 1 else next(iter(sent), None)
+
+    omits_amount = f in COUNTING and not arguments
+    if len(arguments) != VOCABULARY[f].takes and not omits_amount:
+        return None
+    return f, words[1], arguments if len(arguments) > 1 else next(iter(arguments), None)
 
 
 def _micro_operations(value: Any) -> Any:
     """Convert a transaction whose operations are objects to Elle's notation: ``[["w", key, value]]``."""
     if not isinstance(value, list) or not all(isinstance(part, dict) for part in value):
         return value
-    made = []
+    converted = []
     for part in value:
         roles = by_role(part)
-        operations = {
+        fields = {
             role: next((part[name] for name in names if part[name] is not None), None) for role, names in roles.items()
         }
-        f = function_named(str(operations.get("f") or operations.get("type")))
-        made.append(
+        f = function_named(str(fields.get("f") or fields.get("type")))
+        converted.append(
             [
                 _MICRO.get(f, f),
-                operations.get("key"),
-                operations["value"] if operations.get("value") is not None else operations.get("answer"),
+                fields.get("key"),
+                fields["value"] if fields.get("value") is not None else fields.get("answer"),
             ]
         )
-    return made
+    return converted

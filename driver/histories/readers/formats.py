@@ -58,7 +58,7 @@ IN_A_FOLDER = tuple(name + suffix for name in _HISTORY_NAMES for suffix in _PACK
 MOST_UNPACKED_BYTES = 4 << 30
 """Maximal size after decompression, to protect the disk and the memory."""
 _BLOCK = 1 << 20
-_PACKED = {
+_COMPRESSION_MAGIC = {
     "gzip": b"\x1f\x8b",
     "zstd": b"\x28\xb5\x2f\xfd",
     "lz4": b"\x04\x22\x4d\x18",
@@ -98,19 +98,20 @@ class HistorySource:
 
     def __init__(self, path: Path, reading: Reading | None = None) -> None:
         self.wrong: str | None = None
-        self._path, self._reading = path, reading or Reading()
+        self._path = path
+        self._reading = reading or Reading()
         self._file = path.open("rb")
         self._reading.size = path.stat().st_size
         try:
             magic = self._file.peek(16)[:16]
-            self._refuse(magic)
-            kind = next((name for name, start in _PACKED.items() if magic.startswith(start)), None)
-            self._blocks = as_utf8(self._plain() if kind is None else self._unpacked(kind))
+            self._refuse_foreign_format(magic)
+            kind = next((name for name, start in _COMPRESSION_MAGIC.items() if magic.startswith(start)), None)
+            self._blocks = as_utf8(self._read_plain() if kind is None else self._read_compressed(kind))
             self.head = next(self._blocks, b"")
         except BaseException:
             self._file.close()
             raise
-        self._first: bytes | None = self.head
+        self._unread_head: bytes | None = self.head
 
     def __enter__(self) -> HistorySource:
         """Return the source."""
@@ -134,27 +135,28 @@ class HistorySource:
         return b"".join(parts)
 
     def _next(self) -> bytes:
-        if self._first:
-            first, self._first = self._first, None
+        if self._unread_head:
+            first = self._unread_head
+            self._unread_head = None
             return first
         return next(self._blocks, b"")
 
-    def _refuse(self, magic: bytes) -> None:
+    def _refuse_foreign_format(self, magic: bytes) -> None:
         magic = b"JEPSEN" if self._path.suffix == ".fressian" else magic
         for start, what in _FOREIGN.items():
             if magic.startswith(start):
                 raise InputError(f"{self._path} is {what}")
 
-    def _plain(self) -> Iterator[bytes]:
+    def _read_plain(self) -> Iterator[bytes]:
         while block := self._file.read(min(_BLOCK, self._reading.size + 1)):  # a buffer of this size is allocated
             self._reading.done += len(block)
             check_memory()
             yield block
 
-    def _unpacked(self, kind: str) -> Iterator[bytes]:
+    def _read_compressed(self, kind: str) -> Iterator[bytes]:
         total = 0
         try:
-            with self._unpacker(kind) as packed:
+            with self._open_compressed(kind) as packed:
                 read = getattr(packed, "read1", packed.read)  # read() of a damaged file loses what came before
                 while block := read(_BLOCK):
                     total += len(block)
@@ -169,7 +171,7 @@ class HistorySource:
         except _DAMAGE as error:
             self.wrong = f"the {kind} file is damaged ({error}); what came before is read"
 
-    def _unpacker(self, kind: str) -> BinaryIO:
+    def _open_compressed(self, kind: str) -> BinaryIO:
         file = self._file
         if kind == "zstd":
             unpacker = zstandard.ZstdDecompressor(max_window_size=1 << 27)
@@ -185,13 +187,14 @@ class HistorySource:
     def _only_member(self) -> BinaryIO:
         """Return the only file in a zip archive (macOS adds others), or the history among a test's files."""
         archive = zipfile.ZipFile(self._file)
-        names = [one.filename for one in archive.infolist() if not one.is_dir()]
+        names = [member.filename for member in archive.infolist() if not member.is_dir()]
         if "[Content_Types].xml" in names or "content.xml" in names:
             raise InputError(f"{self._path} is a workbook or a document: save the sheet as CSV")
+
         names = [name for name in names if not name.startswith("__MACOSX/") and not name.endswith(".DS_Store")]
-        known = [name for wanted in IN_A_FOLDER for name in names if name.rpartition("/")[2] == wanted]
-        if known and len({name.rpartition("/")[0] for name in known}) == 1:  # a test's folder
-            names = known[:1]
+        histories = [name for wanted in IN_A_FOLDER for name in names if name.rpartition("/")[2] == wanted]
+        if histories and len({name.rpartition("/")[0] for name in histories}) == 1:  # a test's folder
+            names = histories[:1]
         if len(names) != 1:
             raise InputError(f"{self._path} holds {len(names)} files: unpack it, and name the history or its folder")
         return cast(BinaryIO, archive.open(names[0]))
@@ -201,7 +204,7 @@ _FLAT_OBJECT = re.compile(r"\{[^{}]*\}")
 _LINE = re.compile(r"\S.*")
 _FIELD_BYTES = 130
 """Minimum size of an operation's field in memory, with a margin (156 to 230 bytes were measured)."""
-_TEXTS = 3  # the file is in memory as bytes, as text, and as a table
+_COPIES_IN_MEMORY = 3  # the file is in memory as bytes, as text, and as a table
 
 
 def refuse_too_large(beginning: bytes, size: int) -> None:
@@ -215,15 +218,20 @@ def refuse_too_large(beginning: bytes, size: int) -> None:
     first = _first_operation(head)
     if first is None:
         return
-    begin = rf"\{{\s*[\"']?{re.escape(next(iter(first)))}\b" if "{" in head else r"\n"
-    operations = len(re.findall(begin, head)) * size / len(head)
-    check_memory(int(_TEXTS * size + operations * len(first) * _FIELD_BYTES))
+
+    record_start = rf"\{{\s*[\"']?{re.escape(next(iter(first)))}\b" if "{" in head else r"\n"
+    operations = len(re.findall(record_start, head)) * size / len(head)
+    check_memory(int(_COPIES_IN_MEMORY * size + operations * len(first) * _FIELD_BYTES))
 
 
 def _first_operation(head: str) -> dict[str, object] | None:
-    found, line = _FLAT_OBJECT.search(head), _LINE.search(head)
+    flat_object = _FLAT_OBJECT.search(head)
+    line = _LINE.search(head)
+    if line is None:
+        return None
+
     try:
-        row = mended_json(found[0]) if found is not None else None if line is None else in_line(line[0])
+        row = in_line(line[0]) if flat_object is None else mended_json(flat_object[0])
     except ValueError:
         return None
     return row if isinstance(row, dict) and are_records(orjson.dumps(row, default=str).decode()) else None
@@ -245,7 +253,7 @@ _YAML = re.compile(r"(?:(?:---|#[^\n]*|\w+:)\s*\n)*\s*- (?:\{\s*)?\w+:\s")
 _GO_PRINTED = re.compile(r"\s*[\[&]*\{[A-Za-z]\w*:[^{},\n]*:\{")  # a struct in a struct; plain ones are read
 _RESULTS = re.compile(r"\s*\{(?:(?!:process\b|:f\s|:type\s).){0,2000}?:valid\?\s", re.DOTALL)
 _TIMELINE = re.compile(r"\s*<html>.{0,4000}?<div class=\"ops\">", re.DOTALL)
-_UNREAD = (
+_UNSUPPORTED = (
     (_RESULTS, "is what a test of Jepsen's found, not its history: check history.edn, which lies beside it"),
     (
         _TIMELINE,
@@ -270,13 +278,13 @@ _EXAMPLES = (
     "(docs/histories.md)"
 )
 _OBJECTS = frozenset(("jsonl", "json", "edn"))
-_MAY_BE_OTHERS = _OBJECTS | {"csv"}
-_OWN = re.compile(rb'\{"index":\d+,"(?:time_ns":-?\d+,"process"|process":-?\d+,"f":"[^"]*","key")')
+_FORMATS_WITH_FIELDS = _OBJECTS | {"csv"}
+_RAFTMON_LINE = re.compile(rb'\{"index":\d+,"(?:time_ns":-?\d+,"process"|process":-?\d+,"f":"[^"]*","key")')
 """A line written by raftmon, whose fields have their documented meaning."""
 _QUICKLY_READ = 1 << 20  # bytes
-_OF_A_RUN = ("config.json", *(f"history.jsonl{suffix}" for suffix in _PACKED_SUFFIXES))
-_OF_JEPSEN = {"results.edn", "test.jepsen", "test.fressian"}
-_DEEPEST = 4  # folders below the one that was named: store/NAME/TIME, and one that a zip put around them
+_RUN_FILES = ("config.json", *(f"history.jsonl{suffix}" for suffix in _PACKED_SUFFIXES))
+_JEPSEN_FILES = {"results.edn", "test.jepsen", "test.fressian"}
+_MAX_FOLDER_DEPTH = 4  # folders below the one that was named: store/NAME/TIME, and one that a zip put around them
 _MOST_FOLDERS = 10_000
 
 
@@ -287,33 +295,39 @@ class Format(NamedTuple):
     summary: str
 
 
-def _bytes(read: Callable[[bytes], Events]) -> Callable[[BinaryIO], Events]:
+def _from_bytes(read: Callable[[bytes], Events]) -> Callable[[BinaryIO], Events]:
     return lambda file: read(utf8_of(file.read()))
 
 
-def _text(read: Callable[[str], Events]) -> Callable[[BinaryIO], Events]:
-    def whole(file: BinaryIO) -> Events:
+def _from_text(read: Callable[[str], Events]) -> Callable[[BinaryIO], Events]:
+    """Return a reader of files that decodes the whole file and passes its text to ``read``."""
+
+    def read_file(file: BinaryIO) -> Events:
         data = utf8_of(file.read())
-        text, foreign = decoded(data)
+        text, non_utf8_offset = decoded(data)
         events = read(text)
-        if foreign is not None:
-            events.text(data)  # which says so
+        if non_utf8_offset is not None:
+            events.text(data)  # adds a note about the encoding
         return events
 
-    return whole
+    return read_file
 
 
 FORMATS: dict[str, Format] = {
     "jsonl": Format(read_jsonl, "raftmon's own: one JSON event a line"),
     "json": Format(read_json_array, "one JSON array of events"),
-    "edn": Format(_bytes(read_edn), "Jepsen's history.edn, Knossos' histories: EDN maps, one a line or in a vector"),
-    "jepsen-log": Format(_text(read_text_log), "Jepsen's text log or history.txt"),
-    "csv": Format(_text(read_csv), "a table of events or operations with a header (process, type, f, value, …)"),
-    "porcupine": Format(_text(read_porcupine), "Porcupine's visualisation (HTML, or the JSON in it) or operations"),
-    "etcd-robustness": Format(
-        _text(read_report), "a client's operations.json or watch.json of etcd's robustness tests"
+    "edn": Format(
+        _from_bytes(read_edn), "Jepsen's history.edn, Knossos' histories: EDN maps, one a line or in a vector"
     ),
-    "append-kv": Format(_bytes(read_edn), "Porcupine's key-value files: EDN maps with get, put and append"),
+    "jepsen-log": Format(_from_text(read_text_log), "Jepsen's text log or history.txt"),
+    "csv": Format(_from_text(read_csv), "a table of events or operations with a header (process, type, f, value, …)"),
+    "porcupine": Format(
+        _from_text(read_porcupine), "Porcupine's visualisation (HTML, or the JSON in it) or operations"
+    ),
+    "etcd-robustness": Format(
+        _from_text(read_report), "a client's operations.json or watch.json of etcd's robustness tests"
+    ),
+    "append-kv": Format(_from_bytes(read_edn), "Porcupine's key-value files: EDN maps with get, put and append"),
 }
 _CELLS = re.compile(r"[^{}\[\]():,;|\t]*([,;|\t][^{}\[\]():,;|\t]*){2,}$|\w+[,;\t]\w+$")
 """A row of any table."""
@@ -326,6 +340,7 @@ def detect(head: bytes) -> str:
         return "etcd-robustness"
     if is_porcupine(text):
         return "porcupine"
+
     first = next((line for line in text.splitlines() if line.strip() and not line.lstrip().startswith(";")), "")
     start = first.lstrip()
     if _OVER_LINES.match(text) or _LIST_INSIDE.match(text):
@@ -345,29 +360,32 @@ def detect(head: bytes) -> str:
 
 def is_history_folder(path: Path) -> bool:
     """Whether a folder is one history: of a run, of Jepsen's store, or a report of etcd's robustness tests."""
-    if is_robustness_report(path) or any((path / name).exists() for name in _OF_A_RUN):
+    if is_robustness_report(path) or any((path / name).exists() for name in _RUN_FILES):
         return True
-    names = {one.name for one in path.iterdir()}
-    known = any(name in names for name in IN_A_FOLDER)
-    return known and (bool(names & _OF_JEPSEN) or all(name.startswith("history.") for name in names))
+    names = {entry.name for entry in path.iterdir()}
+    has_history = any(name in names for name in IN_A_FOLDER)
+    return has_history and (bool(names & _JEPSEN_FILES) or all(name.startswith("history.") for name in names))
 
 
 def histories_below(folder: Path) -> Iterator[Path]:
     """Yield the subfolders that are histories. Links are not followed, because ``latest`` is one."""
-    left = [(folder, 0)]
+    pending = [(folder, 0)]
     for _ in range(_MOST_FOLDERS):
-        if not left:
+        if not pending:
             return
-        path, depth = left.pop()
+        path, depth = pending.pop()
         try:
-            whole = depth > 0 and is_history_folder(path)
-            below = [one for one in path.iterdir() if one.is_dir() and not one.is_symlink() and one.name[0] != "."]
+            is_history = depth > 0 and is_history_folder(path)
+            subfolders = [
+                entry for entry in path.iterdir() if entry.is_dir() and not entry.is_symlink() and entry.name[0] != "."
+            ]
         except OSError:
             continue  # not readable
-        if whole:
+
+        if is_history:
             yield path
-        elif depth < _DEEPEST:
-            left += [(one, depth + 1) for one in sorted(below, reverse=True)]
+        elif depth < _MAX_FOLDER_DEPTH:
+            pending += [(entry, depth + 1) for entry in sorted(subfolders, reverse=True)]
 
 
 def read_history(
@@ -399,70 +417,77 @@ def _read(path: Path, format: str, reading: Reading | None) -> History:
     folder = path if path.is_dir() else path.parent
     if path.is_dir():
         if is_robustness_report(path):
-            return _made(read_robustness(path), path, folder, "etcd-robustness", None)
+            return _build_history(read_robustness(path), path, folder, "etcd-robustness", None)
         path = next((path / name for name in IN_A_FOLDER if (path / name).exists()), path)
         if path.is_dir():
             raise InputError(f"{path} holds no {', '.join(_HISTORY_NAMES)}; name a run's folder or a history")
+
     with HistorySource(path, reading) as source:
         if format == "auto":
             head = text_of(source.head)
-            for begins, why in _UNREAD:
-                if begins.match(head):
+            for pattern, why in _UNSUPPORTED:
+                if pattern.match(head):
                     raise InputError(f"{path} {why.format(path=path)}")
             format = detect(source.head[:_HEAD_BYTES])
+
         read = FORMATS[format].read
-        if (given := correction()) is not None and format not in _MAY_BE_OTHERS:
-            raise InputError(f"{given.source} names fields, and {path}, read as {format}, has none")
-        if format in ("jsonl", "json") and (given or are_records(text_of(source.head[:_HEAD_BYTES]))):
-            read = _text(read_objects)
-        if format in _MAY_BE_OTHERS and source.least_size > _QUICKLY_READ:
+        if (overrides := correction()) is not None and format not in _FORMATS_WITH_FIELDS:
+            raise InputError(f"{overrides.source} names fields, and {path}, read as {format}, has none")
+        if format in ("jsonl", "json") and (overrides or are_records(text_of(source.head[:_HEAD_BYTES]))):
+            read = _from_text(read_objects)
+        if format in _FORMATS_WITH_FIELDS and source.least_size > _QUICKLY_READ:
             refuse_too_large(source.head, source.least_size)
         events = read(cast(BinaryIO, source))
-        printed = _AS_JAVASCRIPT.match(text_of(source.head[:_HEAD_BYTES]).lstrip())  # by a program, in its log
-        if (not len(events) or (printed and events.problems)) and format in _MAY_BE_OTHERS:
-            with HistorySource(path) as again:
-                others = _text(_read_otherwise)(cast(BinaryIO, again))
-            events = others if others.lines else events
-        events.own = given is None and _OWN.match(source.head) is not None
-        if not events.calls and not events.by_roles and format in _MAY_BE_OTHERS and not events.own:
+
+        is_javascript = _AS_JAVASCRIPT.match(text_of(source.head[:_HEAD_BYTES]).lstrip())  # by a program, in its log
+        if (not len(events) or (is_javascript and events.problems)) and format in _FORMATS_WITH_FIELDS:
+            with HistorySource(path) as reopened:
+                embedded = _from_text(_read_embedded)(cast(BinaryIO, reopened))
+            events = embedded if embedded.lines else events
+
+        events.own = overrides is None and _RAFTMON_LINE.match(source.head) is not None
+        if not events.calls and not events.by_roles and format in _FORMATS_WITH_FIELDS and not events.own:
             events = read_events_again(events)
         if not len(events) and format in _OBJECTS and (why := why_none(text_of(source.head[:_HEAD_BYTES]))):
             events.problems.insert(0, Problem(1, why, READABLE))
-        return _made(events, path, folder, format, source.wrong)
+        return _build_history(events, path, folder, format, source.wrong)
 
 
-def _read_otherwise(text: str) -> Events:
+def _read_embedded(text: str) -> Events:
     """Return the events if they are inside one value or in the lines of a log. Otherwise ``lines`` is 0."""
     framed = read_frame(text)
     return framed if framed.lines else read_logged(text)
 
 
-def _made(events: Events, path: Path, folder: Path, format: str, wrong: str | None) -> History:
-    if wrong:
-        events.complain(None, wrong)
+def _build_history(events: Events, path: Path, folder: Path, format: str, damage: str | None) -> History:
+    """Pair the events, and add the run's configuration. Raises InputError if no line of the file is an event."""
+    if damage:
+        events.complain(None, damage)
     if events.marks and len(events):
-        what = f"{len(events.marks)} lines have neither a client nor a function, and were skipped"
-        events.note(events.marks[0], what)
-    for line in () if len(events) else events.marks[:1]:
-        events.complain(line, "an event without a process", READABLE)
+        message = f"{len(events.marks)} lines have neither a client nor a function, and were skipped"
+        events.note(events.marks[0], message)
+    elif events.marks:
+        events.complain(events.marks[0], "an event without a process", READABLE)
+
     if not len(events):
         if events.lines and not events.others and any(problem.line is not None for problem in events.problems):
             first = events.problems[0]
-            what = f"{path}: nothing in it is an event of a history (read as {format}); {first}"
+            message = f"{path}: nothing in it is an event of a history (read as {format}); {first}"
             read_as = f" Its fields were read as {events.read_as}: --read corrects that." if events.read_as else ""
-            raise InputError(f"{what}.{read_as} {_EXAMPLES}")
+            raise InputError(f"{message}.{read_as} {_EXAMPLES}")
         events.complain(None, "the file is empty" if not events.lines else "there is no event of a client in it")
+
     meta = Meta(source=path, format=format, read_as=events.read_as)
     config = folder / "config.json"
     if config.is_file():
         meta.folder = folder
-        meta.config = _config(config)
+        meta.config = _read_config(config)
     return pair(events, meta)
 
 
-def _config(path: Path) -> dict[str, object]:
+def _read_config(path: Path) -> dict[str, object]:
     try:
-        found = run_config(path, orjson.loads(path.read_bytes()))
+        config = run_config(path, orjson.loads(path.read_bytes()))
     except (OSError, orjson.JSONDecodeError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return config if isinstance(config, dict) else {}

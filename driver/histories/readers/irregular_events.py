@@ -17,40 +17,45 @@ _TYPE_WORDS = ("invoke", "ok", "fail", "info")
 def pair_odd(events: Events, strange: Integers, rows: Integers) -> tuple[Integers, Integers]:
     """Return the rows of calls, and of completions or NO_ROW, in the processes ``strange``. Report irregular events."""
     open_rows: dict[int, list[int]] = {int(process): [] for process in strange}
-    last: dict[int, int] = {}
+    last_completion: dict[int, int] = {}
     calls: list[int] = []
     returns: list[int] = []
+
     for row in rows.tolist():
-        process, waiting, client = events.process[row], open_rows[events.process[row]], events.client(row)
+        process = events.process[row]
+        open_calls = open_rows[events.process[row]]
+        client = events.client(row)
         if events.type[row] == INVOKE:
-            if waiting:
+            if open_calls:
                 events.complain(
                     events.line[row],
-                    f"process {client} begins {in_words(events, row)} while its {in_words(events, waiting[-1])} "
-                    f"(line {events.line[waiting[-1]]}) has not ended",
+                    f"process {client} begins {in_words(events, row)} while its {in_words(events, open_calls[-1])} "
+                    f"(line {events.line[open_calls[-1]]}) has not ended",
                     ONE_IN_FLIGHT,
                 )
-            waiting.append(row)
+            open_calls.append(row)
             continue
-        call = _fitting(events, waiting, row)
+
+        call = _find_invocation(events, open_calls, row)
         if call is not None:
-            waiting.remove(call)
+            open_calls.remove(call)
             calls.append(call)
             returns.append(row)
-        elif process in last and _same(events, last[process], row):
+        elif process in last_completion and _are_duplicates(events, last_completion[process], row):
             events.complain(events.line[row], f"process {client} ends {in_words(events, row)} a second time")
         else:
-            fate = _adopt(events, row, calls, returns)
+            consequence = _adopt_orphan(events, row, calls, returns)
             what = f"process {client} ends {in_words(events, row)} ({_TYPE_WORDS[events.type[row]]})"
-            events.complain(events.line[row], f"{what} which it never began; {fate}")
-        last[process] = row
-    for waiting in open_rows.values():
-        calls += waiting
-        returns += [NO_ROW] * len(waiting)
+            events.complain(events.line[row], f"{what} which it never began; {consequence}")
+        last_completion[process] = row
+
+    for open_calls in open_rows.values():
+        calls += open_calls
+        returns += [NO_ROW] * len(open_calls)
     return np.array(calls, np.int64), np.array(returns, np.int64)
 
 
-def _adopt(events: Events, row: int, calls: list[int], returns: list[int]) -> str:
+def _adopt_orphan(events: Events, row: int, calls: list[int], returns: list[int]) -> str:
     """Keep a completion without an invocation if it contains information. Return what was done, for the message."""
     reads = events.f_names.objects[events.f[row]] in READING
     if events.type[row] == FAIL or (events.type[row] == INFO and (reads or events.value[row] is None)):
@@ -60,23 +65,25 @@ def _adopt(events: Events, row: int, calls: list[int], returns: list[int]) -> st
     return "it may have begun at any time"
 
 
-def _fitting(events: Events, waiting: list[int], row: int) -> int | None:
+def _find_invocation(events: Events, open_calls: list[int], row: int) -> int | None:
     """Return the open operation of a completion: same function, same key and, if possible, same value."""
-    same = [call for call in waiting if events.f[call] == events.f[row]]
+    candidates = [call for call in open_calls if events.f[call] == events.f[row]]
     if events.key[row] != NO_KEY:
-        same = [call for call in same if events.key[call] in (NO_KEY, events.key[row])]
-    exact = [call for call in same if freeze(events.value[call]) == freeze(events.value[row])]
+        candidates = [call for call in candidates if events.key[call] in (NO_KEY, events.key[row])]
+
+    exact = [call for call in candidates if freeze(events.value[call]) == freeze(events.value[row])]
     if exact:
         return exact[0]
-    written = events.f_names.objects[events.f[row]] in MUTATING
-    if len(same) > 1 and written and events.type[row] == OK and events.value[row] is not None:
+
+    is_write = events.f_names.objects[events.f[row]] in MUTATING
+    if len(candidates) > 1 and is_write and events.type[row] == OK and events.value[row] is not None:
         return None
-    return same[0] if same else None
+    return candidates[0] if candidates else None
 
 
-def _same(events: Events, one: int, two: int) -> bool:
+def _are_duplicates(events: Events, row: int, other_row: int) -> bool:
     return all(
-        freeze(column[one]) == freeze(column[two]) for column in (events.type, events.f, events.key, events.value)
+        freeze(column[row]) == freeze(column[other_row]) for column in (events.type, events.f, events.key, events.value)
     )
 
 
@@ -91,33 +98,41 @@ def in_words(events: Events, row: int) -> str:
 def one_at_a_time(
     clients: Integers, begin: Integers, end: Integers, open_ended: NDArray[np.bool_]
 ) -> tuple[Integers, int | None]:
-    """Return the process of each operation, so that each has one at a time, and the first that its client lacked.
+    """Assign processes so that each has one operation at a time. Return them, and the first row that overlapped.
 
     Each further operation in flight gets a process of its own. So does everything after an operation with an unknown
     outcome (``open_ended``), as in Jepsen.
     """
     order = np.lexsort((end, begin, clients))
-    same = clients[order][1:] == clients[order][:-1]
-    if not (same & (open_ended[order][:-1] | (begin[order][1:] < end[order][:-1]))).any():
+    same_client = clients[order][1:] == clients[order][:-1]
+    if not (same_client & (open_ended[order][:-1] | (begin[order][1:] < end[order][:-1]))).any():
         return clients, None
-    process, fresh = clients.copy(), max(int(clients.max()), -1) + 1
-    client, crowded = None, None
+
+    process = clients.copy()
+    next_process = max(int(clients.max()), -1) + 1
+    client = None
+    first_overlap = None
     free: list[tuple[int, int]] = []  # processes of the client that is looked at: (free from, number)
-    for place in order.tolist():
-        since = int(begin[place])
-        if clients[place] != client:
-            client = int(clients[place])
-            free = [(since, client)]
-        chosen = next((one for one in free if one[0] <= since), None)
-        if chosen is None:
-            crowded = place if crowded is None and free else crowded
-            chosen, fresh = (since, fresh), fresh + 1
+    for row in order.tolist():
+        call_time = int(begin[row])
+        if clients[row] != client:
+            client = int(clients[row])
+            free = [(call_time, client)]
+
+        slot = next(((free_from, number) for free_from, number in free if free_from <= call_time), None)
+        if slot is None:
+            if first_overlap is None and free:
+                first_overlap = row
+            assigned = next_process
+            next_process += 1
         else:
-            free.remove(chosen)
-        process[place] = chosen[1]
-        if not open_ended[place]:
-            free.append((int(end[place]), chosen[1]))
-    return process, crowded
+            free.remove(slot)
+            _, assigned = slot
+
+        process[row] = assigned
+        if not open_ended[row]:
+            free.append((int(end[row]), assigned))
+    return process, first_overlap
 
 
 def one_in_flight(
@@ -127,19 +142,23 @@ def one_in_flight(
 
     In formats of complete operations, a client may have several operations in flight.
     """
-    clients, ended = process[calls], returns != NO_ROW
+    clients = process[calls]
+    ended = returns != NO_ROW
     end = times[np.where(ended, returns, calls)]
-    made, crowded = one_at_a_time(clients, times[calls], end, ~ended | (kind[returns] == INFO))
-    if made is clients:
+    assigned, first_overlap = one_at_a_time(clients, times[calls], end, ~ended | (kind[returns] == INFO))
+    if assigned is clients:
         return process
+
     process = process.copy()
-    process[calls], process[returns[ended]] = made, made[ended]
-    for client, number in {*zip(clients.tolist(), made.tolist(), strict=True)}:
+    process[calls] = assigned
+    process[returns[ended]] = assigned[ended]
+    for client, number in {*zip(clients.tolist(), assigned.tolist(), strict=True)}:
         if client in events.clients:
             events.clients.setdefault(number, NamedProcess(number, str(events.clients[client])))
-    if crowded is not None:
-        call = int(calls[crowded])
-        who = events.client(call)
-        note = f"process {who} had several operations in flight: each beyond the first counts as another process"
+
+    if first_overlap is not None:
+        call = int(calls[first_overlap])
+        client = events.client(call)
+        note = f"process {client} had several operations in flight: each beyond the first counts as another process"
         events.note(events.line[call], note)
     return process

@@ -29,53 +29,62 @@ def check_last(events: Events) -> None:
     row = len(events) - 1
     if row < 0 or events.type[row] != OK or events.f_names.objects[events.f[row]] not in READING:
         return
-    value, names = events.value[row], events.f_names.objects
+    value = events.value[row]
+    names = events.f_names.objects
     if isinstance(value, list | dict):
         return
+
     text = "" if value is None else str(value)
     written = {
         str(part)
-        for place, one in enumerate(events.value)
-        if names[events.f[place]] in MUTATING
-        for part in items_of(one)
+        for other_row, argument in enumerate(events.value)
+        if names[events.f[other_row]] in MUTATING
+        for part in items_of(argument)
         if part is not None
     } | {"nil"}
-    longer = next((one for one in written if one.startswith(text) and one != text), None)
+    longer = next((candidate for candidate in written if candidate.startswith(text) and candidate != text), None)
     if longer is None or value is None:
         return
+
     if text in written:
-        what = f"the last line has no line end: if it was cut off, its value {text} may have been {longer}"
+        problem = f"the last line has no line end: if it was cut off, its value {text} may have been {longer}"
     else:
-        what = f"the last line is cut off: its value {text} is the beginning of {longer}"
-        events.type[row], events.value[row] = INFO, None
-    events.complain(events.line[row], what)
+        problem = f"the last line is cut off: its value {text} is the beginning of {longer}"
+        events.type[row] = INFO
+        events.value[row] = None
+    events.complain(events.line[row], problem)
 
 
 _OPENING = re.compile(rb"(?:[\s,]|;[^\n]*\n)*[\[(]")
 _VALUE = re.compile(rb"[^\s,]")
-_LOGGED = re.compile(r"(?:^|\s)(:?[\w.-]+)\s+:(invoke|ok|fail|info)\s+:(\S+)(?:\s+(.*?))?\s*$")
-_LONGEST = 1 << 16  # bytes of an event that is printed over several lines
+_LOG_LINE = re.compile(r"(?:^|\s)(:?[\w.-]+)\s+:(invoke|ok|fail|info)\s+:(\S+)(?:\s+(.*?))?\s*$")
+_MAX_EVENT_BYTES = 1 << 16  # bytes of an event that is printed over several lines
 
 
 def read_edn(data: bytes) -> Events:
     """Return the events in EDN, either one map per line (or over several lines) or one vector of maps."""
     events = Events()
     events.lines = data.count(b"\n") + (not data.endswith(b"\n") and bool(data))
-    scanner, opening = Scanner(events, EDN), _OPENING.match(data)
-    position, number = (0, 1) if opening is None else (opening.end(), 1 + opening[0].count(b"\n"))
+    scanner = Scanner(events, EDN)
+    opening = _OPENING.match(data)
+    position, line = (0, 1) if opening is None else (opening.end(), 1 + opening[0].count(b"\n"))
     while True:
+        # The compiled scanner reads regular events. The rest of the loop parses the one at which it stopped.
         scan = scanner.scan if opening is None else scanner.scan_values
-        position, number = scan(data, position, number)
+        position, line = scan(data, position, line)
         value = _VALUE.search(data, position)
         if value is None:
             break
-        number += data.count(b"\n", position, value.start())
+
+        line += data.count(b"\n", position, value.start())
         position = value.start()
         line_end = data.find(b"\n", position)
         line_end = len(data) if line_end < 0 else line_end
+
         end = value_end(data, position, IN_EDN, line_end if opening is None else len(data))
-        if end is None and opening is None and (wrong := _error_in(data[position:line_end])) and wrong.cut:
-            end = value_end(data, position, IN_EDN, position + _LONGEST)
+        if end is None and opening is None and (error := _error_in(data[position:line_end])) and error.cut:
+            # The event may continue on the following lines.
+            end = value_end(data, position, IN_EDN, position + _MAX_EVENT_BYTES)
             end = None if end is None or _error_in(data[position:end]) else end
         end = end or position
         if end == position and opening is not None and data[position : position + 1] in (b"]", b")"):
@@ -83,10 +92,13 @@ def read_edn(data: bytes) -> Events:
             continue
         if end == position:  # it never ends, or a bracket closes nothing
             end = line_end if opening is None else len(data)
-        text = events.text(data[position:end], number)
-        is_read = text.startswith("```") or _read_forms(events, _typed(text), number, last=end + 1 >= len(data))
+
+        text = events.text(data[position:end], line)
+        is_read = text.startswith("```") or _read_forms(
+            events, _straighten_quotes(text), line, last=end + 1 >= len(data)
+        )
         end = end if is_read or opening is not None else max(end, line_end)
-        number += data.count(b"\n", position, end)
+        line += data.count(b"\n", position, end)
         position = end
     take_keys_apart(events)
     return events
@@ -100,17 +112,19 @@ def _error_in(data: bytes) -> EdnError | None:
     return None
 
 
-def _typed(text: str) -> str:
+def _straighten_quotes(text: str) -> str:
     """Replace curly quotes by straight ones, if the text has no straight ones."""
     return text if '"' in text else plain_quotes(text)
 
 
 def _read_forms(events: Events, text: str, first: int, *, last: bool) -> bool:
     """Add the events in ``text``, which begins in line ``first``. Return whether all of it is EDN."""
-    line, at = first, 0
+    line = first
+    counted_to = 0
     try:
         for position, value in forms(text, flatten=True):
-            line, at = line + text.count("\n", at, position), position
+            line = line + text.count("\n", counted_to, position)
+            counted_to = position
             if not isinstance(value, dict):
                 events.complain(line, f"{value!r:.40} where an event should be", READABLE)
                 continue
@@ -118,7 +132,9 @@ def _read_forms(events: Events, text: str, first: int, *, last: bool) -> bool:
                 del value["error"]
             events.add(line, value)
     except EdnError as error:
-        events.unreadable(line + text.count("\n", at, error.position), f"no EDN: {error}", cut=error.cut and last)
+        events.unreadable(
+            line + text.count("\n", counted_to, error.position), f"no EDN: {error}", cut=error.cut and last
+        )
         return False
     return True
 
@@ -130,21 +146,24 @@ def read_text_log(text: str) -> Events:
     events.lines = len(lines) - (not lines[-1])
     sent: dict[str, tuple[str, Any]] = {}
     for number, line in enumerate(lines, 1):
-        match, last = _LOGGED.search(line), number == len(lines)
+        match = _LOG_LINE.search(line)
+        is_last = number == len(lines)
         if match is None:
             if "jepsen.util" in line and re.search(r"\s:\w*", line):
-                events.unreadable(number, f"no event: {line.strip()!r:.60}", cut=last)
+                events.unreadable(number, f"no event: {line.strip()!r:.60}", cut=is_last)
             elif line.strip():
                 events.others += 1
             continue
+
         process, kind, f, rest = match.groups()
-        if last and kind != "invoke" and (rest is None or f != sent.get(process, (f, None))[0]):
+        if is_last and kind != "invoke" and (rest is None or f != sent.get(process, (f, None))[0]):
             events.complain(number, "the last line is cut off")
             continue
         try:
             _add_logged(events, number, sent, process, kind, f, rest)
-        except EdnError as found:
-            events.unreadable(number, f"no EDN: {found}", cut=last and found.cut)
+        except EdnError as error:
+            events.unreadable(number, f"no EDN: {error}", cut=is_last and error.cut)
+
     take_keys_apart(events)
     if lines[-1]:
         check_last(events)
@@ -162,14 +181,17 @@ def _add_logged(
     event: dict[str, Any] = {"process": process.lstrip(":"), "type": kind, "f": f, "value": None}
     if process.isdecimal():
         event["process"] = int(process)
-    text = _typed((rest or "").strip())
+
+    text = _straighten_quotes((rest or "").strip())
     if text:
         event["value"], error = first_form(text)
         if kind in ("fail", "info"):
             if text.startswith(":") and not error and event["value"] != sent.get(process, (f, None))[1]:
-                event["value"], error = None, text[1:]
+                event["value"] = None
+                error = text[1:]
             if error:
                 event["error"] = error
+
     if kind == "invoke":
         sent[process] = (f, event["value"])
     else:
@@ -188,6 +210,7 @@ def take_keys_apart(events: Events) -> None:
     """
     if any(events.key):
         return
+
     values = events.value
     names = events.f_names.objects
     calls = np.flatnonzero(np.frombuffer(events.type, np.int8) == INVOKE)
@@ -195,21 +218,29 @@ def take_keys_apart(events: Events) -> None:
     if not len(calls) or (shapes[calls] != NESTED).any() or not all(_is_keyed(values[row]) for row in calls.tolist()):
         return
     del shapes  # an array that is looked at cannot grow
+
     swaps = [row for row in calls.tolist() if names[events.f[row]] in SWAPPING]
     if len(swaps) == len(calls) and not all(is_pair(values[row][1]) for row in swaps):
         return
-    waiting: dict[int, Any] = {}
+
+    invoked_keys: dict[int, Any] = {}
     for row, value in enumerate(values):
         process = events.process[row]
         if events.type[row] == INVOKE:
-            waiting[process] = value[0]
+            invoked_keys[process] = value[0]
         elif events.type[row] != OK:
             continue  # the value of a failed completion may be an error
-        elif value is not None and process in waiting and not (_is_keyed(value) and value[0] == waiting[process]):
+        elif (
+            value is not None
+            and process in invoked_keys
+            and not (_is_keyed(value) and value[0] == invoked_keys[process])
+        ):
             return
+
     for row, value in enumerate(values):
         if _is_keyed(value):
-            events.key[row], values[row] = events.keys.code(value[0]), value[1]
+            events.key[row] = events.keys.code(value[0])
+            values[row] = value[1]
             events.shape[row] = shape_of(value[1])
 
 

@@ -26,15 +26,15 @@ from raftmon.driver.histories.readers.jepsen import take_keys_apart
 from raftmon.driver.histories.readers.memory_limit import LOOKS, check_memory
 from raftmon.driver.histories.readers.records import Records, read_records
 
-_BETWEEN = re.compile(r"[\s,\[\]\ufeff]*")
-_ASKED = words("input request req op operation invocation invoke call args arguments arg command params")
-_ANSWERED = words("output response resp result res reply ret returned answer outcome")
-_LOGGED = frozenset(("fields", "attributes", "attrs"))
+_SEPARATORS = re.compile(r"[\s,\[\]\ufeff]*")
+_REQUEST_NAMES = words("input request req op operation invocation invoke call args arguments arg command params")
+_RESPONSE_NAMES = words("output response resp result res reply ret returned answer outcome")
+_LOGGER_NAMES = frozenset(("fields", "attributes", "attrs"))
 """Objects in which loggers put a program's fields."""
 _VARIANTS = frozenset(("Ok", "Some"))
-_BESIDE = frozenset(("revision", "version", "rev", "type", "deleted"))
+_METADATA = frozenset(("revision", "version", "rev", "type", "deleted"))
 """Fields that any result may have in addition to its value."""
-_PERHAPS = frozenset(("count", "previous", "prev", "current"))
+_METADATA_OR_RESULT = frozenset(("count", "previous", "prev", "current"))
 """The same, if the result has a value or says whether anything changed. Otherwise they may be the result."""
 _PAIR = re.compile(r'(?<![^\s{])([A-Za-z_][\w.-]*)[=:]("[^"\\]*(?:\\.[^"\\]*)*"|\[[^\]]*\]|[^\s}]*)')
 _STRUCTURED = re.compile(r"\s*(?:\{|\((?!\d)|\[(?![\d:., TZ+-]+\]))")
@@ -45,19 +45,21 @@ _TIMELESS = "one list per client, without times: the order of their operations i
 
 def on_one_level(row: dict[str, Any]) -> dict[str, Any]:
     """Return the fields of an event or operation, including those in nested objects."""
-    nested = [name for name, value in row.items() if isinstance(value, dict) and _opens(name.lower(), value)]
+    nested = [name for name, value in row.items() if isinstance(value, dict) and _holds_fields(name.lower(), value)]
     if not nested:
         return row
+
     flat = {name: value for name, value in row.items() if name not in nested}
     for name in nested:
-        if name.lower() in _LOGGED:
-            found = on_one_level(row[name])
+        if name.lower() in _LOGGER_NAMES:
+            inner = on_one_level(row[name])
         else:
-            found = _asked(row[name]) if name.lower() in _ASKED else _answered(name, row[name])
-        flat = found | flat
+            inner = _request_fields(row[name]) if name.lower() in _REQUEST_NAMES else _response_fields(name, row[name])
+        flat = inner | flat
+
     functions = {function_named(str(flat[name])) for name in flat if role_of(name) == "f"}
-    if functions & SWAPPING and any(row[name] == {} and name.lower() in _ANSWERED for name in nested):
-        flat.setdefault("swapped", {})  # no, perhaps
+    if functions & SWAPPING and any(row[name] == {} and name.lower() in _RESPONSE_NAMES for name in nested):
+        flat.setdefault("swapped", {})  # an empty response may mean false, which Go omits
     if FOUND in flat and FOUND not in row and not functions & doing("delete", "remove"):
         flat.pop(FOUND)  # reads show it by their value, and for writes it means nothing
     return flat
@@ -65,62 +67,74 @@ def on_one_level(row: dict[str, Any]) -> dict[str, Any]:
 
 def _fields_of(row: dict[str, Any]) -> dict[str, Any]:
     """Return the fields on one level. An object stays whole if the user named a field inside of it."""
-    given = correction()
-    whole = set() if given is None else given.opened(row)
-    return on_one_level({name: one for name, one in row.items() if name not in whole}) | {
-        name: row[name] for name in row if name in whole
-    }
+    overrides = correction()
+    kept_whole = set() if overrides is None else overrides.opened(row)
+    flattened = on_one_level({name: value for name, value in row.items() if name not in kept_whole})
+    return flattened | {name: value for name, value in row.items() if name in kept_whole}
 
 
-def _opens(name: str, value: dict[str, Any]) -> bool:
+def _holds_fields(name: str, value: dict[str, Any]) -> bool:
     """Whether a nested object contains fields of its event, and is not a value."""
-    return (
-        name in _LOGGED
-        or name in _ANSWERED
-        or (name in _ASKED and (any(map(role_of, value)) or (len(value) == 1 and next(iter(value))[:1].isupper())))
-    )
+    if name in _LOGGER_NAMES or name in _RESPONSE_NAMES:
+        return True
+    if name not in _REQUEST_NAMES:
+        return False
+
+    is_enum_variant = len(value) == 1 and next(iter(value))[:1].isupper()
+    return is_enum_variant or any(map(role_of, value))
 
 
-def _asked(given: dict[str, Any]) -> dict[str, Any]:
+def _request_fields(request: dict[str, Any]) -> dict[str, Any]:
     """Return the fields of a request. The variant of an enum is the function, and its content the arguments."""
-    (name, inner), *more = given.items()
-    kinds = [inner for inner in given if inner.lower() in ("type", "kind")]
-    if kinds and "f" not in map(role_of, given):  # an event's own type is not the function
-        return {"f" if inner == kinds[0] else inner: value for inner, value in given.items()}
-    if more or role_of(name) in ("f", "key", "value") or not name[:1].isupper():
-        return given
-    return {"f": name, **(inner if isinstance(inner, dict) else {} if inner is None else {"value": inner})}
+    type_fields = [name for name in request if name.lower() in ("type", "kind")]
+    if type_fields and "f" not in map(role_of, request):  # an event's own type is not the function
+        return {"f" if name == type_fields[0] else name: value for name, value in request.items()}
+
+    (variant, content), *other_fields = request.items()
+    if other_fields or role_of(variant) in ("f", "key", "value") or not variant[:1].isupper():
+        return request
+    if isinstance(content, dict):
+        return {"f": variant, **content}
+    return {"f": variant} if content is None else {"f": variant, "value": content}
 
 
-def _answered(name: str, given: dict[str, Any]) -> dict[str, Any]:
+def _response_fields(name: str, response: dict[str, Any]) -> dict[str, Any]:
     """Return the value, status and error of a response. An object without such fields is unchanged."""
-    while len(given) == 1 and next(iter(given)) in _VARIANTS:
-        inner = next(iter(given.values()))
+    # Unwrap Rust's Ok(…) and Some(…).
+    while len(response) == 1 and next(iter(response)) in _VARIANTS:
+        inner = next(iter(response.values()))
         if not isinstance(inner, dict):
             return {name: inner, "status": True if isinstance(inner, bool) else "ok"}
-        given = inner
-    if given.keys() == {"Err"}:
-        return {"error": given["Err"]}
-    roles = {inner: _role_in_answer(inner) for inner in given}
-    by = {role: inner for inner, role in reversed(roles.items())}
-    if list(roles.values()).count("answer") > 1 or "" in by:
-        return {name: given}
-    found = {role: given[by[role]] for role in ("status", FOUND, "swapped") if role in by}
-    if "error" in by:  # of several the one that says something
-        found["error"] = next(filter(None, [given[inner] for inner, role in roles.items() if role == "error"]), None)
-    found |= {inner: value for inner, value in given.items() if inner.lower() == "deleted"}
-    if "answer" in by:
-        return {**found, name: None if found.get(FOUND) is False else given[by["answer"]]}
-    if "swapped" not in by and ("perhaps" in by or found.get(FOUND)):
-        return {name: given}
-    return {**found, name: None}
+        response = inner
+    if response.keys() == {"Err"}:
+        return {"error": response["Err"]}
+
+    roles = {inner: _role_in_answer(inner) for inner in response}
+    field_of = {role: inner for inner, role in reversed(roles.items())}
+    if list(roles.values()).count("answer") > 1 or "" in field_of:
+        return {name: response}
+
+    fields = {role: response[field_of[role]] for role in ("status", FOUND, "swapped") if role in field_of}
+    if "error" in field_of:  # of several the one that says something
+        fields["error"] = next(
+            filter(None, [response[inner] for inner, role in roles.items() if role == "error"]), None
+        )
+    fields |= {inner: value for inner, value in response.items() if inner.lower() == "deleted"}
+
+    if "answer" in field_of:
+        return {**fields, name: None if fields.get(FOUND) is False else response[field_of["answer"]]}
+    if "swapped" not in field_of and ("perhaps" in field_of or fields.get(FOUND)):
+        return {name: response}
+    return {**fields, name: None}
 
 
 def _role_in_answer(name: str) -> str:
-    plain, role = name.lower(), role_of(name)
-    if plain in _BESIDE:
+    """Return the role of a response's field: "more" for metadata, "perhaps" for a possible result, "" if unknown."""
+    plain = name.lower()
+    role = role_of(name)
+    if plain in _METADATA:
         return "more"
-    if plain in _PERHAPS:
+    if plain in _METADATA_OR_RESULT:
         return "perhaps"
     if role in ("value", "answer"):
         return "answer"
@@ -132,9 +146,11 @@ def are_records(head: str) -> bool:
     first = next(_values_in(head), None)
     if not isinstance(first, dict):
         return False
+
     names = by_role(flat := on_one_level(first))
     if any(isinstance(flat[name], list | dict) for role in ("call", "process", "type") for name in names.get(role, ())):
         return False  # a frame by columns
+
     regular = {"process", "type", "f"} <= first.keys() and type_code(first["type"]) is not None and flat is first
     return are_fields(list(flat)) and not (regular and not {"call", "return"} <= names.keys())
 
@@ -152,21 +168,23 @@ def read_rows(rows: list[Any]) -> Events:
         records = [(number, {**row, FOUND: None} if FOUND in row else row) for number, row in records]
     read_records(Records.of(records), events)
     events.lines = len(rows)
-    strange = next((number for number, row in enumerate(rows, 1) if not isinstance(row, dict)), None)
-    if strange is not None:
-        events.complain(strange, "this is not an operation as a JSON object", READABLE)
+
+    first_non_object = next((number for number, row in enumerate(rows, 1) if not isinstance(row, dict)), None)
+    if first_non_object is not None:
+        events.complain(first_non_object, "this is not an operation as a JSON object", READABLE)
     take_keys_apart(events)
     return events
 
 
 def json_values(text: str) -> Iterator[Any]:
     """Yield the JSON values in ``text``, also those in lists. Raises ValueError, or RecursionError if too deep."""
-    decoder, place = json.JSONDecoder(), 0
+    decoder = json.JSONDecoder()
+    offset = 0
     for number in itertools.count(1):
-        gap = _BETWEEN.match(text, place)
+        gap = _SEPARATORS.match(text, offset)
         if gap is None or gap.end() == len(text):
             return
-        value, place = decoder.raw_decode(text, gap.end())
+        value, offset = decoder.raw_decode(text, gap.end())
         if not number % LOOKS:
             check_memory()
         yield value
@@ -183,13 +201,13 @@ def _values_in(text: str) -> Iterator[Any]:
 def why_none(head: str) -> str:
     """Return why the records in a text are not a history, by the names of their fields. It is empty if unclear."""
     line = next((line for line in head.splitlines() if line.strip()), "")
-    found = next(_values_in(head), None)
+    record = next(_values_in(head), None)
     with contextlib.suppress(EdnError):
-        found = found or first_form(head.lstrip("[( \n"))[0]
-    found = found if isinstance(found, dict) else in_line(line)
-    if not found or len(found) < 2:
+        record = record or first_form(head.lstrip("[( \n"))[0]
+    record = record if isinstance(record, dict) else in_line(line)
+    if not record or len(record) < 2:
         return "" if not line or _STRUCTURED.match(line) else "its lines are free text, without names for their fields"
-    return lacking(on_one_level(found))
+    return lacking(on_one_level(record))
 
 
 # One value that holds all objects.
@@ -198,77 +216,93 @@ def why_none(head: str) -> str:
 def read_frame(text: str) -> Events:
     """Return the events or operations inside one value of JSON, JSON5 or EDN. Without any, ``lines`` is 0."""
     check_memory(4 * len(text))  # about what the objects take
-    value = _value(text)
-    rows = _rows(value)
+    value = _parse_document(text)
+    rows = _find_records(value)
     if rows is not None:
         return read_rows(rows)
-    clients = list(value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ())
-    if len(clients) > 1 and all(_tells(part) for _, part in clients):
-        return _of_clients(clients)
-    if any(_are(part, list) and _are(part[0], dict) for part in (value, *(part for _, part in clients))):
-        return _refused(_TIMELESS)
+
+    clients: list[tuple[Any, Any]] = []
+    if isinstance(value, dict):
+        clients = list(value.items())
+    elif isinstance(value, list):
+        clients = list(enumerate(value))
+    if len(clients) > 1 and all(_is_record_list(part) for _, part in clients):
+        return _read_client_lists(clients)
+
+    if any(_is_list_of(part, list) and _is_list_of(part[0], dict) for part in (value, *(part for _, part in clients))):
+        return _unreadable(_TIMELESS)
     if isinstance(value, list) and len(value) > 1 and all(isinstance(row, list) for row in value):
-        return _refused("rows without the names of their columns: write them as objects (pandas: orient='records')")
+        return _unreadable("rows without the names of their columns: write them as objects (pandas: orient='records')")
     return Events()
 
 
-def _value(text: str) -> Any:
+def _parse_document(text: str) -> Any:
+    """Parse a text as JSON, JSON5 or EDN. Return None if it is none of these."""
     for read in (json.loads, lambda text: json.loads(plainly_json(text))):
         try:
             return read(text)
         except (ValueError, RecursionError):
             continue
+
     try:
         values = [value for _, value in forms(text)]
     except EdnError:
         return None
-    return values[0] if len(values) == 1 else values if _are(values, dict) else None
+    if len(values) == 1:
+        return values[0]
+    return values if _is_list_of(values, dict) else None
 
 
-def _refused(what: str) -> Events:
+def _unreadable(what: str) -> Events:
     events = Events(lines=1)
     events.complain(1, what, READABLE)
     return events
 
 
-def _of_clients(clients: Sequence[tuple[Any, list[dict[str, Any]]]]) -> Events:
+def _read_client_lists(clients: Sequence[tuple[Any, list[dict[str, Any]]]]) -> Events:
     """Return the events or operations of one list per client. The client is added if its rows do not name it."""
     roles = by_role(clients[0][1][0])
     if not roles.keys() & {"time", "call", "return"}:
-        return _refused(_TIMELESS)
-    named = "process" in roles
-    return read_rows([row if named else {"process": name, **row} for name, of_client in clients for row in of_client])
+        return _unreadable(_TIMELESS)
+    names_client = "process" in roles
+    return read_rows([row if names_client else {"process": name, **row} for name, rows in clients for row in rows])
 
 
-def _rows(value: Any) -> list[Any] | None:
-    if _tells(value):
+def _find_records(value: Any) -> list[Any] | None:
+    """Return the records in a list, in a frame of pandas, or in one field of an object. None if there are none."""
+    if _is_record_list(value):
         rows: list[Any] = value
         return rows
     if not isinstance(value, dict) or not value:
         return None
+
+    # A frame with orient="split".
     columns = value.get("columns") or []
-    table = next((value[name] for name in ("data", "index") if _are(value.get(name), list)), None)
-    if _are(columns, str) and table is not None and are_fields(columns):
+    table = next((value[name] for name in ("data", "index") if _is_list_of(value.get(name), list)), None)
+    if _is_list_of(columns, str) and table is not None and are_fields(columns):
         return [dict(zip(columns, row, strict=False)) for row in table]
+
     parts = list(value.values())
     if are_fields(list(value)):
+        # A frame by columns.
         if all(isinstance(part, dict) for part in parts):
             return [{name: value[name].get(row) for name in value} for row in parts[0]]
         if all(isinstance(part, list) and len(part) == len(parts[0]) for part in parts):
             return [dict(zip(value, row, strict=True)) for row in zip(*parts, strict=True)]
         return None
-    if _tells(parts):
+
+    if _is_record_list(parts):
         return parts
-    inside = [part for part in parts if _tells(part)]
+    inside = [part for part in parts if _is_record_list(part)]
     return inside[0] if len(inside) == 1 else None
 
 
-def _tells(value: Any) -> bool:
+def _is_record_list(value: Any) -> bool:
     """Whether a value is a list of events or operations."""
-    return _are(value, dict) and are_fields(list(on_one_level(value[0])))
+    return _is_list_of(value, dict) and are_fields(list(on_one_level(value[0])))
 
 
-def _are(value: Any, kind: type) -> bool:
+def _is_list_of(value: Any, kind: type) -> bool:
     return isinstance(value, list) and bool(value) and all(isinstance(part, kind) for part in value)
 
 
@@ -282,23 +316,24 @@ def read_logged(text: str) -> Events:
     Type:invoke}`` of Go, and ``process=0 type=invoke`` (logfmt).
     """
     rows: list[tuple[int, dict[str, Any]]] = []
-    strange: list[int] = []
-    others = 0
+    unparsed_lines: list[int] = []
+    skipped = 0
     for number, line in enumerate(text.splitlines(), 1):
         row = in_line(line)
         row = None if row is None else on_one_level(row)
         if row is not None and _is_record(tuple(row)):
             rows.append((number, row))
         elif row is None and "{" in line:
-            strange.append(number)  # it may be an event that was printed otherwise
+            unparsed_lines.append(number)  # it may be an event that was printed otherwise
         else:
-            others += bool(line.strip())
+            skipped += bool(line.strip())
+
     if not any(are_fields(list(row)) for _, row in rows):
         return Events()
     events = read_rows([row for _, row in rows])
-    if others:
-        events.note(None, f"{others} lines are not events, and were skipped")
-    for number in strange:
+    if skipped:
+        events.note(None, f"{skipped} lines are not events, and were skipped")
+    for number in unparsed_lines:
         events.complain(number, "the text in braces cannot be parsed", READABLE)
     return events
 
@@ -312,16 +347,20 @@ def _is_record(names: tuple[str, ...]) -> bool:
 
 def in_line(line: str) -> dict[str, Any] | None:
     """Return the fields in a line: those of an object, or pairs such as ``process=0``. None if there are none."""
-    begin, end = line.find("{"), line.rfind("}")
+    begin = line.find("{")
+    end = line.rfind("}")
     if 0 <= begin < end:
         try:
-            found = mended_json(line[begin : end + 1])
+            value = mended_json(line[begin : end + 1])
         except ValueError:
             pass
         else:
-            return found if isinstance(found, dict) else None
+            return value if isinstance(value, dict) else None
+
     pairs = list(_PAIR.finditer(line))
-    behind = "".join(_PAIR.split(line[pairs[0].start() :])[::3]) if pairs else ""
-    if not pairs or not _NO_VALUE.fullmatch(behind):  # a value with blanks, of which only the first word would be taken
+    between_pairs = "".join(_PAIR.split(line[pairs[0].start() :])[::3]) if pairs else ""
+    if not pairs or not _NO_VALUE.fullmatch(
+        between_pairs
+    ):  # a value with blanks, of which only the first word would be taken
         return None
     return {pair[1]: value_of(pair[2]) for pair in pairs}

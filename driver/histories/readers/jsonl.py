@@ -19,67 +19,72 @@ from raftmon.driver.histories.readers.jepsen import take_keys_apart
 from raftmon.driver.histories.readers.scanning import JSON, Scanner
 
 _CHUNK_BYTES = 4 << 20
-_BETWEEN = re.compile(rb"(?:[\s,]+|//[^\n]*|/\*.*?\*/)*", re.DOTALL)
+_SEPARATORS = re.compile(rb"(?:[\s,]+|//[^\n]*|/\*.*?\*/)*", re.DOTALL)
 _OPENING = re.compile(rb"\s*(?:(?://|#|```)[^\n]*\n\s*)*\[")  # below remarks, or the fence around pasted text
-_ANOTHER = re.compile(rb"\}\s*,\s*\{")
+_NEXT_OBJECT = re.compile(rb"\}\s*,\s*\{")
 
 
 def read_jsonl(file: BinaryIO) -> Events:
     """Return the events in ``file``. Lines without an event become problems."""
     events = Events()
     scanner = Scanner(events, JSON)
-    number, keyed = 1, False
-    for block, last in _blocks(file):
+    line = 1
+    has_keys = False
+    for block, is_last in _blocks(file):
         position = 0
-        keyed = keyed or b'"key"' in block
+        has_keys = has_keys or b'"key"' in block
         while position < len(block):
-            position, number = scanner.scan(block, position, number)
+            position, line = scanner.scan(block, position, line)
             if position < len(block):  # a line of another kind
                 end = block.find(b"\n", position)
                 end = len(block) if end < 0 else end
-                _add(events, number, block[position:end], cut=last and end == len(block))
-                position, number = end + 1, number + 1
-    events.lines = number - 1
-    if not keyed:
+                _add_line(events, line, block[position:end], cut=is_last and end == len(block))
+                position = end + 1
+                line = line + 1
+
+    events.lines = line - 1
+    if not has_keys:
         take_keys_apart(events)
     return events
 
 
 def _blocks(file: BinaryIO) -> Iterator[tuple[bytes, bool]]:
     """Yield parts of the file that end with a line, and whether each is the last, which may lack a newline."""
-    waiting: list[bytes] = []  # of a line that has not ended yet
-    for more in as_utf8(iter(partial(file.read, _CHUNK_BYTES), b"")):
-        end = more.rfind(b"\n") + 1
+    partial_line: list[bytes] = []  # of a line that has not ended yet
+    for chunk in as_utf8(iter(partial(file.read, _CHUNK_BYTES), b"")):
+        end = chunk.rfind(b"\n") + 1
         if end:
-            yield b"".join((*waiting, more[:end])), False
-            waiting.clear()
-        waiting.append(more[end:])
-    rest = b"".join(waiting)
+            yield b"".join((*partial_line, chunk[:end])), False
+            partial_line.clear()
+        partial_line.append(chunk[end:])
+    rest = b"".join(partial_line)
     if rest:
         yield rest, True
 
 
-def _add(events: Events, number: int, line: bytes, *, cut: bool) -> None:
+def _add_line(events: Events, number: int, line: bytes, *, cut: bool) -> None:
     if not line.strip():
         return
+
     try:
         event = orjson.loads(line)
     except orjson.JSONDecodeError:
-        text, foreign = decoded(line)
+        text, non_utf8_offset = decoded(line)
         text = text.strip("\ufeff \t\r")
         if "\r" in text:  # lines of an old Mac's among others
             for part in text.encode().split(b"\r"):
-                _add(events, number, part, cut=False)
+                _add_line(events, number, part, cut=False)
             return
         if is_remark(text):
             return
+
         try:
             event = mended_json(text)
         except ValueError as error:
             events.unreadable(number, f"no JSON: {error}", cut=cut)
             return
-        if foreign is not None:
-            events.text(line, number)  # which says so
+        if non_utf8_offset is not None:
+            events.text(line, number)  # adds a note about the encoding
     _add_value(events, number, event)
 
 
@@ -92,29 +97,37 @@ def _add_value(events: Events, number: int, event: Any) -> None:
 
 def read_json_array(file: BinaryIO) -> Events:
     """Return the events in ``file``. Problems have the number of the event, from 1, instead of a line."""
-    events, data, number = Events(), utf8_of(file.read()), 0
+    events = Events()
+    data = utf8_of(file.read())
+    number = 0
     scanner = Scanner(events, JSON)
     opening = _OPENING.match(data)
     position = 0 if opening is None else opening.end()
     while True:
-        rows = len(events)
+        # The compiled scanner reads regular events. The rest of the loop parses the one at which it stopped.
+        first_row = len(events)
         position, _ = scanner.scan_values(data, position, 1)
-        taken = len(events) - rows
-        events.line[rows:] = array("q", range(number + 1, number + taken + 1))
-        number += taken
-        gap = _BETWEEN.match(data, position)
+        scanned = len(events) - first_row
+        events.line[first_row:] = array("q", range(number + 1, number + scanned + 1))
+        number += scanned
+
+        gap = _SEPARATORS.match(data, position)
         position = gap.end() if gap is not None else position
         if data[position : position + 1] in (b"", b"]"):
             break
+
         number += 1
         end = value_end(data, position, IN_JSON)
-        if end is None or end == position:
-            broken = end is not None or _ANOTHER.search(data, position) is not None
-            what = (
-                "a bracket too many" if end else "an event that never ends" if broken else "the last event is cut off"
-            )
-            events.complain(number, what, READABLE if broken else None)
+        if end == position:
+            events.complain(number, "a bracket too many" if position else "an event that never ends", READABLE)
             break
+        if end is None:
+            if _NEXT_OBJECT.search(data, position):
+                events.complain(number, "an event that never ends", READABLE)
+            else:
+                events.complain(number, "the last event is cut off")
+            break
+
         try:
             event = mended_json(events.text(data[position:end], number))
         except ValueError as error:
@@ -122,6 +135,7 @@ def read_json_array(file: BinaryIO) -> Events:
         else:
             _add_value(events, number, event)
         position = end
+
     events.lines = number
     take_keys_apart(events)
     return events

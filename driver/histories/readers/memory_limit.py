@@ -12,8 +12,8 @@ from raftmon.setup.process.limits import free_memory, taken_bytes
 
 LOOKS = 1 << 16
 """Number of events between two checks."""
-_LEAST = 20e6  # what the readers themselves take
-_LEFT_ALONE = 0.05  # share of the free memory, for other processes
+_MIN_BYTES = 20e6  # what the readers themselves take
+_RESERVED_SHARE = 0.05  # share of the free memory, for other processes
 
 
 _bound: ContextVar[tuple[float, str] | None] = ContextVar("bound", default=None)
@@ -23,20 +23,25 @@ _bound: ContextVar[tuple[float, str] | None] = ContextVar("bound", default=None)
 @contextmanager
 def bounded_memory(memory_mb: float | None, path: Path) -> Iterator[None]:
     """Limit the memory in the block to ``memory_mb`` and to what is free. Raises InputError instead of MemoryError."""
-    free, most = free_memory(), None if memory_mb is None else memory_mb * 1e6
+    free = free_memory()
+    allowed = None if memory_mb is None else memory_mb * 1e6
     bound = None
-    if most is not None and (free is None or most < free):
-        bound = taken_bytes() + max(most, _LEAST), f"{path} takes more than the {memory_mb:g} MB that --memory allows"
+    if allowed is not None and (free is None or allowed < free):
+        bound = (
+            taken_bytes() + max(allowed, _MIN_BYTES),
+            f"{path} takes more than the {memory_mb:g} MB that --memory allows",
+        )
     elif free is not None:
         reason = f"{path} takes more than the {free / 1e6:,.0f} MB that this machine has free"
-        bound = taken_bytes() + free * (1 - _LEFT_ALONE), reason
-    before = _bound.set(bound)
+        bound = taken_bytes() + free * (1 - _RESERVED_SHARE), reason
+
+    token = _bound.set(bound)
     try:
         yield
     except MemoryError:
         raise _too_large(f"{path} takes more memory than there is") from None
     finally:
-        _bound.reset(before)
+        _bound.reset(token)
 
 
 def _too_large(size: str) -> InputError:

@@ -69,16 +69,17 @@ class PageOperation:
 
     def record(self) -> tuple[int, dict[str, Any]]:
         """Return (line, fields) of the operation."""
-        reads, back = self.f in TAKING, None if self.back is None or self.back >= MOST else self.back
+        is_read = self.f in TAKING
+        return_time = None if self.back is None or self.back >= MOST else self.back
         return self.number, {
             "process": self.client,
             "f": self.f,
             "key": self.key,
-            "value": None if reads else self.value,
-            "answer": self.value if reads else self.answer,
-            "outcome": _OUTCOMES[INFO if back is None and self.kind == OK else self.kind],
+            "value": None if is_read else self.value,
+            "answer": self.value if is_read else self.answer,
+            "outcome": _OUTCOMES[INFO if return_time is None and self.kind == OK else self.kind],
             "call": self.call,
-            "return": back,
+            "return": return_time,
             **self.extra,
         }
 
@@ -86,71 +87,90 @@ class PageOperation:
 def read_porcupine(text: str) -> Events:
     """Return the operations of all partitions. Problems have the number of the operation, from 1."""
     events = Events(answered=True, quoted=True)
-    rows = list(_rows(_json(text, events)))
+    rows = list(_rows(_extract_json(text, events)))
     if any(isinstance(row, Mapping) and is_described_by_etcd(str(row.get("Description"))) for row, _ in rows):
-        add_reported(events, _of_etcd(rows, events))
+        add_reported(events, _convert_etcd_rows(rows, events))
         events.lines = len(rows)
         return events
-    in_words = [row for row, _ in rows if isinstance(row, Mapping) and _asks_in_words(row)]
-    if in_words:
-        events = read_rows(in_words)
-        rows = [(row, partition) for row, partition in rows if row not in in_words]
+
+    named_rows = [row for row, _ in rows if isinstance(row, Mapping) and _names_function(row)]
+    if named_rows:
+        events = read_rows(named_rows)
+        rows = [(row, partition) for row, partition in rows if row not in named_rows]
+
     operations: list[PageOperation] = []
     for events.lines, (row, partition) in enumerate(rows, 1):
         try:
-            operations.append(_operation(row, partition, events.lines))
+            operations.append(_parse_operation(row, partition, events.lines))
         except ValueError as error:
             events.complain(events.lines, str(error), READABLE)
-    _as_printed(operations)
-    of_key: dict[str, list[PageOperation]] = defaultdict(list)
-    for one in operations:
-        of_key[repr(one.key)].append(one)
-    for group in of_key.values():
-        _name_versions(group)
-    records = Records.of(one.record() for one in operations)
-    records.given |= {role: [role] for role in _ROLES if any(one is not None for one in records.columns.get(role, ()))}
+
+    _restore_types(operations)
+    by_key: dict[str, list[PageOperation]] = defaultdict(list)
+    for operation in operations:
+        by_key[repr(operation.key)].append(operation)
+    for group in by_key.values():
+        _convert_versioned_puts(group)
+
+    records = Records.of(operation.record() for operation in operations)
+    records.given |= {
+        role: [role] for role in _ROLES if any(cell is not None for cell in records.columns.get(role, ()))
+    }
     read_records(records, events)
-    events.read_as = events.read_as if in_words else ""  # the descriptions have no fields to name
+    events.read_as = events.read_as if named_rows else ""  # the descriptions have no fields to name
     return events
 
 
-def _name_versions(group: Sequence[PageOperation]) -> None:
+def _convert_versioned_puts(group: Sequence[PageOperation]) -> None:
     """Convert the puts of a key to compare-and-sets in place, if they and all successful gets have versions."""
-    puts = [one for one in group if one.version is not None and one.f not in TAKING]
-    if not puts or not all(one.version is not None or (one.f in TAKING and one.kind != OK) for one in group):
+    puts = [operation for operation in group if operation.version is not None and operation.f not in TAKING]
+    if not puts or not all(
+        operation.version is not None or (operation.f in TAKING and operation.kind != OK) for operation in group
+    ):
         return
-    made: dict[int, set[Any]] = defaultdict(set)  # what each version may hold
-    for one in puts:
-        made[(one.version or 0) + 1] |= set() if one.kind == FAIL else {one.value}
-    gets = [one for one in group if one.f in TAKING and one.kind == OK]
-    for one in reversed(gets):
-        made[one.version or 0] = {one.value}
 
-    def name(version: int, values: set[Any]) -> str | None:
-        text = f"version {version}"
-        return None if version == 0 else f"{next(iter(values))} ({text})" if len(values) == 1 else text
+    possible_values: dict[int, set[Any]] = defaultdict(set)  # by version
+    for put in puts:
+        if put.kind != FAIL:
+            possible_values[(put.version or 0) + 1].add(put.value)
+    gets = [operation for operation in group if operation.f in TAKING and operation.kind == OK]
+    for get in reversed(gets):
+        possible_values[get.version or 0] = {get.value}
 
-    for one in gets:
-        one.value = name(one.version or 0, {one.value})
-    for one in puts:
-        version = one.version or 0
-        new = made[version + 1] if len(made[version + 1]) > 1 else {one.value}
-        one.f, one.value = "cas", [name(version, made[version]), name(version + 1, new)]
-        one.extra = {"mismatch": True} if one.kind == FAIL else one.extra
+    for get in gets:
+        get.value = _label_version(get.version or 0, {get.value})
+    for put in puts:
+        version = put.version or 0
+        new_values = possible_values[version + 1] if len(possible_values[version + 1]) > 1 else {put.value}
+        put.f = "cas"
+        put.value = [_label_version(version, possible_values[version]), _label_version(version + 1, new_values)]
+        if put.kind == FAIL:
+            put.extra = {"mismatch": True}
 
 
-def _of_etcd(rows: list[tuple[Any, int | None]], events: Events) -> Iterator[tuple[int, dict[str, Any], Any, str]]:
+def _label_version(version: int, possible_values: set[Any]) -> str | None:
+    """Return the value that represents a version of a key in the history. Version 0 is a missing key."""
+    if version == 0:
+        return None
+    if len(possible_values) == 1:
+        return f"{next(iter(possible_values))} (version {version})"
+    return f"version {version}"
+
+
+def _convert_etcd_rows(
+    rows: list[tuple[Any, int | None]], events: Events
+) -> Iterator[tuple[int, dict[str, Any], Any, str]]:
     for number, (row, _) in enumerate(rows, 1):
         try:
-            call, back = _times(row)
-            item = {**reported(str(row.get("Description"))), "Call": call, "Return": back}
+            call_time, return_time = _times(row)
+            item = {**reported(str(row.get("Description"))), "Call": call_time, "Return": return_time}
         except ValueError as error:
             events.complain(number, str(error), READABLE)
         else:
             yield number, item, row.get("ClientId", 0), f"operation {number}"
 
 
-def _json(text: str, events: Events) -> Any:
+def _extract_json(text: str, events: Events) -> Any:
     """Return the JSON in a page, or the sequence of values in a file of operations."""
     begin = _BEGIN.search(text)
     if begin is None:
@@ -158,40 +178,45 @@ def _json(text: str, events: Events) -> Any:
             events.lines = 1
             events.complain(1, "no JSON of Porcupine's in it (Partitions, History or ClientId)", READABLE)
         return None
-    decoder, place, found = json.JSONDecoder(), begin.start(), []
+
+    decoder = json.JSONDecoder()
+    offset = begin.start()
+    operations = []
     try:
-        while place < len(text) and text[place] in "[{":
-            value, place = decoder.raw_decode(text, place)
+        while offset < len(text) and text[offset] in "[{":
+            value, offset = decoder.raw_decode(text, offset)
             if isinstance(value, Mapping) and "Partitions" in value:
                 return value
-            found += value if isinstance(value, list) else [value]
-            while place < len(text) and text[place] in " \t\r\n,":
-                place += 1
+            operations += value if isinstance(value, list) else [value]
+            while offset < len(text) and text[offset] in " \t\r\n,":
+                offset += 1
     except (ValueError, RecursionError) as error:
         events.lines = 1
-        events.complain(None, f"its JSON ends behind {len(found)} operations: {error}", READABLE)
-    return found
+        events.complain(None, f"its JSON ends behind {len(operations)} operations: {error}", READABLE)
+    return operations
 
 
-def _rows(found: Any) -> Iterator[tuple[Any, int | None]]:
+def _rows(document: Any) -> Iterator[tuple[Any, int | None]]:
     """Yield each operation with the number of its partition, which is None if there is only one."""
-    if isinstance(found, Mapping):
-        found = found.get("Partitions")
-    listed = found if isinstance(found, list) else []
-    if listed and isinstance(listed[0], Mapping) and "History" not in listed[0]:
-        yield from ((row, None) for row in listed)
+    if isinstance(document, Mapping):
+        document = document.get("Partitions")
+    items = document if isinstance(document, list) else []
+    if items and isinstance(items[0], Mapping) and "History" not in items[0]:
+        yield from ((row, None) for row in items)
         return
-    for number, partition in enumerate(listed):
+
+    for number, partition in enumerate(items):
         history = partition.get("History") if isinstance(partition, Mapping) else None
         for row in history if isinstance(history, list) else ():
-            yield row, number if len(listed) > 1 else None
+            yield row, number if len(items) > 1 else None
 
 
-def _operation(row: Any, partition: int | None, number: int) -> PageOperation:
+def _parse_operation(row: Any, partition: int | None, number: int) -> PageOperation:
     """Return an operation. Raises ValueError with what cannot be parsed."""
     if not isinstance(row, Mapping):
         raise ValueError(f"{row!r:.40} where an operation should be")
-    call, back = _times(row)
+
+    call_time, return_time = _times(row)
     client = row.get("ClientId", row.get("ClientID", 0))
     if "Description" in row:
         text = str(row["Description"])
@@ -202,9 +227,10 @@ def _operation(row: Any, partition: int | None, number: int) -> PageOperation:
                 "name(arguments) -> result, as in get('x') -> 'y' or put('x', 'y')"
             )
     else:
-        description = _of_a_lab(row.get("Input"), row.get("Output"))
-    operation = PageOperation(number, client, call, back, description.f)
-    _describe(operation, description)
+        description = _parse_lab_operation(row.get("Input"), row.get("Output"))
+
+    operation = PageOperation(number, client, call_time, return_time, description.f)
+    _apply_description(operation, description)
     if operation.key is None and partition is not None:
         operation.key = f"partition {partition}"
     return operation
@@ -215,43 +241,56 @@ def _times(row: Mapping[str, Any]) -> tuple[int, int | None]:
     try:
         return int(row["OriginalStart"]), int(row["OriginalEnd"])
     except (KeyError, TypeError, ValueError):
-        call, back = row.get("Start", row.get("Call")), row.get("End", row.get("Return"))
-    if type(call) is not int or (back is not None and type(back) is not int):
-        raise ValueError(f"a start or end that is no whole number: {call!r:.20}, {back!r:.20}")
-    return call, back
+        start = row.get("Start", row.get("Call"))
+        end = row.get("End", row.get("Return"))
+    if type(start) is not int or (end is not None and type(end) is not int):
+        raise ValueError(f"a start or end that is no whole number: {start!r:.20}, {end!r:.20}")
+    return start, end
 
 
-def _describe(operation: PageOperation, description: Described) -> None:
-    arguments, named, f = list(description.arguments), description.named, description.f
-    operation.key, value = _first(named, ("key", "k")), _first(named, _VALUES)
+def _apply_description(operation: PageOperation, description: Described) -> None:
+    """Set the key, value, outcome and result of an operation from its parsed description."""
+    arguments = list(description.arguments)
+    named = description.named
+    f = description.f
+    operation.key = _first_present(named, ("key", "k"))
+    value = _first_present(named, _VALUES)
     operation.kind = description.kind()
+
     if f in TAKING:
         operation.key = arguments[0] if arguments else operation.key
         silent = not description.answers and not description.fields  # nothing says what was read
         operation.kind = INFO if not description.empty and (description.doubtful or silent) else OK
         if not description.empty and operation.kind == OK and not description.absent:
             answers = description.answers
-            operation.value = answers[0] if answers else _first(description.fields, _VALUES)
+            operation.value = answers[0] if answers else _first_present(description.fields, _VALUES)
         if len(description.answers) == 3:
-            operation.version = _version(description.answers[1])
+            operation.version = _parse_version(description.answers[1])
         return
+
     if f == "insert" and len(arguments) == 2:
         operation.f = "put"
-    if operation.f in WRITES and len(arguments) == 3 and (version := _version(arguments[2])) is not None:
+    if operation.f in WRITES and len(arguments) == 3 and (version := _parse_version(arguments[2])) is not None:
         arguments.pop()
         operation.version = version
         operation.kind = FAIL if description.error in ("ErrVersion", "ErrNoKey") else operation.kind
-    takes = VOCABULARY[f].takes if f in VOCABULARY else 0 if operation.f == "put" else None
-    if (takes is not None and len(arguments) == takes + 1) or (f in ("delete", "del") and len(arguments) == 2):
+
+    arity = 0 if operation.f == "put" else None
+    if f in VOCABULARY:
+        arity = VOCABULARY[f].takes
+    if (arity is not None and len(arguments) == arity + 1) or (f in ("delete", "del") and len(arguments) == 2):
         operation.key = arguments.pop(0)
     elif f in COUNTING and len(arguments) == 1 and isinstance(arguments[0], str):
         operation.key = arguments.pop()
     elif operation.f in WRITES and not arguments and named.keys().isdisjoint(_VALUES):
         raise ValueError(f"a {f} that names no value: let DescribeOperation give {f}('x', 'y')")
-    operation.value = value if not arguments else arguments[0] if len(arguments) == 1 else arguments
-    operation.extra = {name: one for name, one in named.items() if name in _EXPIRING}
+    if arguments:
+        value = arguments[0] if len(arguments) == 1 else arguments
+    operation.value = value
+
+    operation.extra = {name: content for name, content in named.items() if name in _EXPIRING}
     operation.extra |= {
-        role: one for name, one in description.fields.items() if (role := role_of(name)) in ("found", "changed")
+        role: content for name, content in description.fields.items() if (role := role_of(name)) in ("found", "changed")
     }
     if f in SWAPPING and description.fields.get("ok") is False:
         operation.kind = FAIL
@@ -259,60 +298,80 @@ def _describe(operation: PageOperation, description: Described) -> None:
         operation.answer = description.answers[0]
 
 
-def _first(fields: Mapping[str, Any], names: Sequence[str]) -> Any:
+def _first_present(fields: Mapping[str, Any], names: Sequence[str]) -> Any:
     return next((fields[name] for name in names if name in fields), None)
 
 
-def _version(part: Any) -> int | None:
+def _parse_version(part: Any) -> int | None:
     """Return the number in ``1``, ``'1'`` or ``v1``, or None."""
-    found = re.fullmatch(r"v?(\d{1,18})", str(part)) if not isinstance(part, bool) else None
-    return None if found is None else int(found[1])
+    match = re.fullmatch(r"v?(\d{1,18})", str(part)) if not isinstance(part, bool) else None
+    return None if match is None else int(match[1])
 
 
-def _as_printed(operations: list[PageOperation]) -> None:
+def _restore_types(operations: list[PageOperation]) -> None:
     """Restore the types that descriptions lack. If some values or keys are quoted, all are texts."""
-    values = [part for one in operations for part in (one.value if isinstance(one.value, list) else [one.value])]
-    texts = any(isinstance(value, Text) for value in values)
-    names = any(isinstance(one.key, Text) for one in operations)
-    empty = not any(one.f in READS and one.kind == OK and one.value is None for one in operations)
-    of_a_set = any(one.f in ("add", "contains") for one in operations)
-    for one in operations:
-        one.key = _text(one.key) if names else one.key
-        if texts:
-            one.value = list(map(_text, one.value)) if isinstance(one.value, list) else _text(one.value)
-            one.answer = _text(one.answer) if one.f in VOCABULARY and one.f not in COUNTING else one.answer
-        if empty and one.value == "" and one.f in _KEYED:
-            one.value = None  # Go's map of texts returns "" for a missing key
-        if of_a_set and one.f in ("delete", "del") and one.value is None:
-            one.f, one.key, one.value = "remove", None, one.key
-        elif not of_a_set and one.f == "remove" and one.key is None:
-            one.f, one.key, one.value = "delete", one.value, None
+    values = [
+        part
+        for operation in operations
+        for part in (operation.value if isinstance(operation.value, list) else [operation.value])
+    ]
+    values_are_texts = any(isinstance(value, Text) for value in values)
+    keys_are_texts = any(isinstance(operation.key, Text) for operation in operations)
+    empty_means_missing = not any(
+        operation.f in READS and operation.kind == OK and operation.value is None for operation in operations
+    )
+    is_set = any(operation.f in ("add", "contains") for operation in operations)
+
+    for operation in operations:
+        operation.key = _as_text(operation.key) if keys_are_texts else operation.key
+        if values_are_texts:
+            operation.value = (
+                list(map(_as_text, operation.value)) if isinstance(operation.value, list) else _as_text(operation.value)
+            )
+            operation.answer = (
+                _as_text(operation.answer)
+                if operation.f in VOCABULARY and operation.f not in COUNTING
+                else operation.answer
+            )
+        if empty_means_missing and operation.value == "" and operation.f in _KEYED:
+            operation.value = None  # Go's map of texts returns "" for a missing key
+        if is_set and operation.f in ("delete", "del") and operation.value is None:
+            operation.f, operation.key, operation.value = "remove", None, operation.key
+        elif not is_set and operation.f == "remove" and operation.key is None:
+            operation.f = "delete"
+            operation.key = operation.value
+            operation.value = None
 
 
-def _text(value: Any) -> Any:
+def _as_text(value: Any) -> Any:
     return str(value) if isinstance(value, int | float | str) and not isinstance(value, bool) else value
 
 
-def _asks_in_words(row: Mapping[str, Any]) -> bool:
+def _names_function(row: Mapping[str, Any]) -> bool:
     """Whether the fields of ``Input`` name the operation in words."""
-    given = row.get("Input")
-    named = [given[name] for name in given if str(name).lower() in _FUNCTIONS] if isinstance(given, Mapping) else []
-    return "Description" not in row and any(isinstance(one, str) for one in named)
+    request = row.get("Input")
+    functions = (
+        [request[name] for name in request if str(name).lower() in _FUNCTIONS] if isinstance(request, Mapping) else []
+    )
+    return "Description" not in row and any(isinstance(function, str) for function in functions)
 
 
-def _of_a_lab(given: Any, output: Any) -> Described:
+def _parse_lab_operation(request: Any, output: Any) -> Described:
     """Return an operation of the key/value labs of MIT's 6.5840 since 2025, in which 0 is a get and 1 a put."""
     fields, results = (
-        {str(name).lower(): value for name, value in one.items()} if isinstance(one, Mapping) else {}
-        for one in (given, output)
+        {str(name).lower(): value for name, value in part.items()} if isinstance(part, Mapping) else {}
+        for part in (request, output)
     )
-    f = _first(fields, _FUNCTIONS)
+    f = _first_present(fields, _FUNCTIONS)
     if f not in (0, 1) or "version" not in fields or "err" not in results:
         raise ValueError(
-            f"the Input {given!r:.60} does not name its operation in words (a field Op: get, put, …): what a number "
+            f"the Input {request!r:.60} does not name its operation in words (a field Op: get, put, …): what a number "
             "means only the Go model knows"
         )
-    key, value, error = fields.get("key"), fields.get("value"), results["err"]
+
+    key = fields.get("key")
+    value = fields.get("value")
+    error = results["err"]
     if f == 0:
         return Described("get", [key], {}, [results.get("value"), results.get("version"), error], {})
     return Described("put", [key, value, fields["version"]], {}, [error], {})

@@ -18,7 +18,7 @@ from raftmon.driver.histories.readers.events import FAIL, INFO, OK
 _CALL = re.compile(r"\s*([A-Za-z][\w.-]*(?:\[\w+\])?)\s*\(")
 _SEPARATOR = re.compile(r"\s*(?:->|→|=>|⇒|=|:|,)?\s*")
 _NAME = re.compile(r"([A-Za-z][\w-]*)\s*(?:=(?!>)|:)\s*")
-_ANOTHER = re.compile(r"\s+[A-Za-z][\w-]*=(?!>)")  # ok=true present=false
+_NEXT_NAME = re.compile(r"\s+[A-Za-z][\w-]*=(?!>)")  # ok=true present=false
 _DOUBLE = re.compile(r'"([^"\\]*(?:\\.[^"\\]*)*)"', re.DOTALL)
 _SINGLE = re.compile(r"'(.*?)'(?=\s*(?:[,)\]}]|=>|->|\([^']*$|$))", re.DOTALL)
 _ESCAPE = re.compile(r"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-7]{3}|.)", re.DOTALL)
@@ -117,7 +117,7 @@ def call_in(text: str, place: int) -> tuple[str, list[Any], dict[str, Any], int]
     call = _CALL.match(text, place)
     if call is None:
         return None
-    arguments, named, end = _parts(text, call.end(), ")")
+    arguments, named, end = _parse_parts(text, call.end(), ")")
     return None if end is None else (call[1], arguments, named, end)
 
 
@@ -126,57 +126,62 @@ def described(text: str) -> Described | None:
     call = call_in(text, 0)
     if call is None:
         return None
-    name, arguments, named, place = call
-    behind = _SEPARATOR.match(text, place)
-    assert behind is not None
-    answers, fields, _ = _parts(text, behind.end(), "")
+
+    name, arguments, named, offset = call
+    separator = _SEPARATOR.match(text, offset)
+    assert separator is not None
+    answers, fields, _ = _parse_parts(text, separator.end(), "")
     if len(answers) == 1 and isinstance(answers[0], tuple):
         answers = list(answers[0])
     return Described(function_named(name), arguments, named, answers, fields)
 
 
-def _parts(text: str, place: int, close: str) -> tuple[list[Any], dict[str, Any], int | None]:
+def _parse_parts(text: str, offset: int, close: str) -> tuple[list[Any], dict[str, Any], int | None]:
     """Return the parts up to ``close``, the named ones (``rev: 5``), and the offset behind them or None."""
     parts: list[Any] = []
     named: dict[str, Any] = {}
     while True:
-        while place < len(text) and text[place] in " \t\n,":
-            place += 1
-        if place >= len(text):
-            return parts, named, None if close else place
-        if text[place] == close:
-            return parts, named, place + 1
-        name = _NAME.match(text, place)
+        while offset < len(text) and text[offset] in " \t\n,":
+            offset += 1
+        if offset >= len(text):
+            return parts, named, None if close else offset
+        if text[offset] == close:
+            return parts, named, offset + 1
+
+        name = _NAME.match(text, offset)
         if name is not None:
-            place = name.end()
-        value, place = _part(text, place, close)
+            offset = name.end()
+        value, offset = _parse_part(text, offset, close)
         if name is None:
             parts.append(value)
         else:
             named[name[1].lower()] = value
 
 
-def _part(text: str, place: int, close: str) -> tuple[Any, int]:
+def _parse_part(text: str, offset: int, close: str) -> tuple[Any, int]:
+    """Return the quoted text, container or bare word at ``offset``, and the offset behind it."""
     for pattern, unescape in ((_DOUBLE, True), (_SINGLE, False)):
-        quoted = pattern.match(text, place)
+        quoted = pattern.match(text, offset)
         if quoted is not None:
-            return Text(_ESCAPE.sub(_escaped, quoted[1]) if unescape else quoted[1]), quoted.end()
-    opener = text[place : place + 1]
+            return Text(_ESCAPE.sub(_unescape, quoted[1]) if unescape else quoted[1]), quoted.end()
+
+    opener = text[offset : offset + 1]
     if opener in _CLOSES and opener:
-        parts, named, end = _parts(text, place + 1, _CLOSES[opener])
+        parts, named, end = _parse_parts(text, offset + 1, _CLOSES[opener])
         if end is not None:
-            return (tuple(parts) if opener == "(" else _whole(text[place:end], parts, named)), end
-    end = place
+            return (tuple(parts) if opener == "(" else _parse_container(text[offset:end], parts, named)), end
+
+    end = offset
     while end < len(text) and text[end] not in (",", close or "\0"):
         end += 1
-        if text.startswith(("=>", "->"), end) or _ANOTHER.match(text, end):
+        if text.startswith(("=>", "->"), end) or _NEXT_NAME.match(text, end):
             break
-    word = text[place:end].strip()
+    word = text[offset:end].strip()
     end += 2 if text.startswith(("=>", "->"), end) else 0
-    return _plain(word), max(end, place + 1)
+    return _parse_word(word), max(end, offset + 1)
 
 
-def _whole(text: str, parts: list[Any], named: dict[str, Any]) -> Any:
+def _parse_container(text: str, parts: list[Any], named: dict[str, Any]) -> Any:
     """Parse a list or map as JSON, or else use its parts, because Go prints lists without commas."""
     try:
         return json.loads(text)
@@ -185,18 +190,19 @@ def _whole(text: str, parts: list[Any], named: dict[str, Any]) -> Any:
     if named:
         return named
     if len(parts) == 1 and isinstance(parts[0], str) and not isinstance(parts[0], Text):
-        return [_plain(word) for word in parts[0].split()]
+        return [_parse_word(word) for word in parts[0].split()]
     return parts
 
 
-def _escaped(match: re.Match[str]) -> str:
+def _unescape(match: re.Match[str]) -> str:
     code = match[1]
     if code[0] in "xuU" and len(code) > 1:
         return chr(int(code[1:], 16))
     return chr(int(code, 8)) if len(code) == 3 else _ESCAPES.get(code, code)
 
 
-def _plain(word: str) -> Any:
+def _parse_word(word: str) -> Any:
+    # Errors such as ErrNoKey and "not found" stay texts, unlike nil and null.
     if word.lower() in _ABSENT and word.lower()[:3] not in ("err", "key", "nok", "not"):
         return None
     try:

@@ -33,8 +33,11 @@ _STAMP = re.compile(  # the year first; behind it may be what Go prints of a tim
     r"\s*(?:Z|UTC|([-+]\d\d:?\d\d)(?: [A-Z]{3,5})?)?(?: m=[-+][\d.]+)?"
 )
 _CLOCK = re.compile(r"([01]?\d|2[0-3]):[0-5]\d:[0-5]\d(?:[.,]\d{1,9})?")  # a time of day
-_SHOWN_WHOLE = 11  # digits of a number that spreadsheets show as they are; longer ones they round (1.7E+12)
-_NONE = "is no whole number of nanoseconds, nor a date as in 2026-01-31 12:00:05"
+_SPREADSHEET_DIGITS = 11  # digits of a number that spreadsheets show as they are; longer ones they round (1.7E+12)
+_MAX_DIGITS = len(str(MOST))
+TOO_LARGE = "is not a time: it is too large"
+ROUNDED = "was rounded by a spreadsheet: show the column as numbers without decimals, and save it again"
+_NOT_A_TIME = "is no whole number of nanoseconds, nor a date as in 2026-01-31 12:00:05"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -54,17 +57,18 @@ def moment_of(value: Any) -> int | Fraction | str:
     if isinstance(value, Fraction):
         return value
     if type(value) is int:
-        return value if abs(value) < MOST else "is not a time: it is too large"
+        return value if abs(value) < MOST else TOO_LARGE
     if isinstance(value, float) and value.is_integer():
-        return int(value) if abs(value) < MOST else "is not a time: it is too large"
+        return int(value) if abs(value) < MOST else TOO_LARGE
     if not isinstance(value, float | str):
-        return _NONE
+        return _NOT_A_TIME
+
     text = plain_digits(value if isinstance(value, str) else repr(value))
     number = _NUMBER.fullmatch(text)
     if number is not None and (number[2] or number[3]):
-        return _of_digits(*number.groups())
+        return _parse_number(*number.groups())
     stamp = _STAMP.fullmatch(text)
-    return _NONE if stamp is None else _of_stamp(stamp)
+    return _NOT_A_TIME if stamp is None else _parse_date(stamp)
 
 
 def span_of(text: str) -> int | None:
@@ -73,33 +77,36 @@ def span_of(text: str) -> int | None:
     return None if span is None else int(Decimal(span[1]) * UNITS[span[2]])
 
 
-def _of_digits(sign: str, whole: str, rest: str | None, exponent: str | None) -> int | Fraction | str:
+def _parse_number(sign: str, whole: str, fraction: str | None, exponent: str | None) -> int | Fraction | str:
     """Parse a number without loss of precision. A number that a spreadsheet rounded is rejected."""
-    rest, shift = (rest or "").rstrip("0"), int(exponent or 0)
-    digits = (whole + rest).lstrip("0")
-    size = len(digits) - len(rest) + shift  # digits before the point
-    if exponent and size > _SHOWN_WHOLE and len(digits) < _SHOWN_WHOLE:
-        return "was rounded by a spreadsheet: show the column as numbers without decimals, and save it again"
-    if size > 19:
-        return "is not a time: it is too large"
-    places = shift - len(rest)
+    fraction = (fraction or "").rstrip("0")
+    shift = int(exponent or 0)
+    digits = (whole + fraction).lstrip("0")
+    integer_digits = len(digits) - len(fraction) + shift  # digits before the point
+    if exponent and integer_digits > _SPREADSHEET_DIGITS and len(digits) < _SPREADSHEET_DIGITS:
+        return ROUNDED
+    if integer_digits > _MAX_DIGITS:
+        return TOO_LARGE
+
+    power = shift - len(fraction)
     value = int(f"{sign}{digits or 0}")
-    if places >= 0:
-        value *= 10**places
-        return value if abs(value) < MOST else "is not a time: it is too large"
-    billionths = value * 10 ** (9 + places) if places >= -9 else value // 10 ** (-9 - places)
+    if power >= 0:
+        value *= 10**power
+        return value if abs(value) < MOST else TOO_LARGE
+
+    billionths = value * 10 ** (9 + power) if power >= -9 else value // 10 ** (-9 - power)
     return Fraction(billionths) if billionths % 10**9 else billionths // 10**9
 
 
-def _of_stamp(stamp: re.Match[str]) -> int | str:
-    year, _, month, day, clock, rest, zone = stamp.groups()
+def _parse_date(stamp: re.Match[str]) -> int | str:
+    year, _, month, day, clock, fraction, zone = stamp.groups()
     if ":" not in clock:
         clock = f"{clock[:2]}:{clock[2:4]}:{clock[4:]}"
     try:
         moment = datetime.fromisoformat(f"{year}-{month}-{day}T{clock}{zone or '+00:00'}")
     except ValueError:
         return "is no date that there is"
-    return (moment - _EPOCH) // timedelta(seconds=1) * 10**9 + int((rest or "0").ljust(9, "0"))
+    return (moment - _EPOCH) // timedelta(seconds=1) * 10**9 + int((fraction or "0").ljust(9, "0"))
 
 
 @dataclass(slots=True)
@@ -114,7 +121,9 @@ class Moments:
     @classmethod
     def of(cls, odd: Iterable[str]) -> Moments:
         """Return the notation of a table's times. ``odd`` are those that are not plain integers."""
-        separator, point, single = "", "", ""
+        separator = ""
+        point = ""
+        ambiguous = ""
         hours = set()
         for text in map(plain_digits, odd):
             clock = _CLOCK.fullmatch(text)
@@ -123,17 +132,23 @@ class Moments:
             marks = _MARKS.findall(text)
             if not marks or not _MARKED.fullmatch(text):
                 continue
-            first, last = marks[0], marks[-1]
-            before, after = text.lstrip("+-").split(last)[0], text.rsplit(last, 1)[1]
+
+            first = marks[0]
+            last = marks[-1]
+            before = text.lstrip("+-").split(last)[0]
+            after = text.rsplit(last, 1)[1]
+            # The four cases: 1,234.5 and 1,234,567 and 12.5, and 1.234, which has two meanings.
             if first != last:
-                separator, point = first, last
+                separator = first
+                point = last
             elif len(marks) > 1 or last not in ",.":
                 separator = last
             elif len(after) != 3 or before in ("", "0") or len(before) > 3:
                 point = last
             else:
-                single = last
-        doubtful = single if single not in (separator, point) else ""
+                ambiguous = last
+
+        doubtful = ambiguous if ambiguous not in (separator, point) else ""
         if separator in (",", ".") and not point:
             point = "," if separator == "." else "."
         return cls(separator, point or ".", doubtful, {0, 23} <= hours)
@@ -145,6 +160,7 @@ class Moments:
             if self.midnight:
                 return "is a time of day, and others are of the day before or after: write them with their dates"
             return moment_of(f"1970-01-01 {text if text[2] == ':' else '0' + text}")
+
         if _MARKED.fullmatch(text):
             if self.doubtful and self.doubtful in text:
                 return "can be read in two ways: write it without thousands separators, and with a point for decimals"

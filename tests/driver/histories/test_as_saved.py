@@ -120,7 +120,7 @@ def test_texts_that_look_alike_are_two_values_and_told(tmp_path):
 
 @pytest.mark.parametrize("form", ["jsonl", "csv"])
 def test_a_history_larger_than_the_memory_is_refused_in_a_sentence(tmp_path, monkeypatch, capsys, form):
-    monkeypatch.setattr(memory_limit, "_LEAST", 0)
+    monkeypatch.setattr(memory_limit, "_MIN_BYTES", 0)
     monkeypatch.setattr(memory_limit, "taken_bytes", iter(range(0, 10**12, 10**6)).__next__)
     rows = "process,f,value,start,end\n" + "0,write,1,2,3\n" * 200_000 if form == "csv" else JSONL * 20_000
     (tmp_path / "h").write_text(rows)
