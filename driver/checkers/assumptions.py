@@ -18,13 +18,14 @@ import orjson
 
 from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, FINDINGS_STAND, SAID, Result, Valid
 from raftmon.driver.checkers.peers import APART_ADVICE, apart, apart_sentence
-from raftmon.driver.checkers.zones.observations import CAS, FUNCTIONS, READ, WRITE, observe
+from raftmon.driver.checkers.zones.observations import CAS, FUNCTIONS, READ, WRITE, Observations, observe
 from raftmon.driver.histories.history import (
     MONOTONIC,
     ONE_IN_FLIGHT,
     OUTCOMES,
     READABLE,
     TOLD,
+    Columns,
     History,
     freeze,
     is_pair,
@@ -46,7 +47,7 @@ _LITTLE_SEEN = frozenset((NOT_EMPTY, SUCCEEDED, FIDELITY))
 CAPTURE_GAP = "capture_gap"
 """The field of config.json that states why a history made from traffic is incomplete."""
 
-_AGAIN = "run it again"
+_RUN_AGAIN = "run it again"
 _ADVICE = {
     NOT_EMPTY: "check a history with operations in it",
     READABLE: "mend these lines or take them out, and check again",
@@ -78,13 +79,18 @@ class Assumptions:
     def check(self, history: History) -> Result:
         """Check every assumption."""
         broken = list(broken_assumptions(history))
-        details: dict[str, Any] = {"broken": [{"assumption": b.assumption, "sentence": b.sentence} for b in broken]}
+        details: dict[str, Any] = {
+            "broken": [{"assumption": violation.assumption, "sentence": violation.sentence} for violation in broken]
+        }
         if not broken:
             return Result(Valid.YES, self.name, "valid: every assumption that could be looked at holds", details)
-        details[FINDINGS_STAND] = all(one.assumption in _LITTLE_SEEN for one in broken)
-        words = "; another is broken ".join(f"({b.assumption}): {b.sentence}" for b in broken)
-        advice = "; ".join(dict.fromkeys(b.advice or _ADVICE[b.assumption] for b in broken))
-        sentence = f"unknown: an assumption is broken {words}. {SAID}{advice}"
+
+        details[FINDINGS_STAND] = all(violation.assumption in _LITTLE_SEEN for violation in broken)
+        descriptions = "; another is broken ".join(
+            f"({violation.assumption}): {violation.sentence}" for violation in broken
+        )
+        advice = "; ".join(dict.fromkeys(violation.advice or _ADVICE[violation.assumption] for violation in broken))
+        sentence = f"unknown: an assumption is broken {descriptions}. {SAID}{advice}"
         return Result(Valid.UNKNOWN, self.name, sentence, details)
 
 
@@ -102,87 +108,104 @@ def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:
         reason = f"; the first error: {str(error)[:200]}" if error else ""
         sentence = f"none of its {len(history):,} operations did, so nobody saw what the system holds{reason}"
         yield BrokenAssumption(SUCCEEDED, sentence, "see that the system answers its clients, and run it again")
-    for name in (READABLE, ONE_IN_FLIGHT, MONOTONIC, TOLD):
-        found = [problem for problem in history.problems if problem.breaks == name]
-        if found:
-            more = f" (and {len(found) - 1} more)" if len(found) > 1 else ""
-            yield BrokenAssumption(name, f"{found[0]}{more}")
-    if gap := history.meta.config.get(CAPTURE_GAP):
-        yield BrokenAssumption(READABLE, str(gap), _AGAIN)
 
-    config = _inner(history.meta.config)
+    for name in (READABLE, ONE_IN_FLIGHT, MONOTONIC, TOLD):
+        problems = [problem for problem in history.problems if problem.breaks == name]
+        if problems:
+            more = f" (and {len(problems) - 1} more)" if len(problems) > 1 else ""
+            yield BrokenAssumption(name, f"{problems[0]}{more}")
+    if gap := history.meta.config.get(CAPTURE_GAP):
+        yield BrokenAssumption(READABLE, str(gap), _RUN_AGAIN)
+
+    config = _run_options(history.meta.config)
     # The user's programs do not promise unique values.
     if history.meta.folder is not None and config.get("workload") == "register" and not config.get("programs"):
-        yield from _register_promises(history)
+        yield from _check_register_workload(history)
     if history.meta.folder is not None:
-        yield from _one_cluster(history.meta.folder, history.meta.config)
-        yield from _fidelity(history, history.meta.folder)
+        yield from _check_one_cluster(history.meta.folder, history.meta.config)
+        yield from _check_fidelity(history, history.meta.folder)
 
 
-def _inner(config: dict[str, Any]) -> dict[str, Any]:
+def _run_options(config: dict[str, Any]) -> dict[str, Any]:
     inner = config.get("config", config)
     return inner if isinstance(inner, dict) else {}
 
 
-def _register_promises(history: History) -> Iterator[BrokenAssumption]:
-    columns = history.columns
-    seen = observe(columns, history.meta.initial)
+def _check_register_workload(history: History) -> Iterator[BrokenAssumption]:
+    seen = observe(history.columns, history.meta.initial)
+    yield from _check_unique_values(history.columns, seen)
+    yield from _check_empty_start(history.columns, seen)
+
+
+def _check_unique_values(columns: Columns, seen: Observations) -> Iterator[BrokenAssumption]:
+    """Yield a broken assumption if a value was written twice to one key."""
     rows = np.flatnonzero(np.isin(seen.kind, (WRITE, CAS)))
+    # One number for each pair of key and value.
     pairs = seen.key[rows] * len(seen.values) + seen.wrote[rows]
     order = np.argsort(pairs, kind="stable")
-    twice = np.flatnonzero(pairs[order][1:] == pairs[order][:-1])
-    if len(twice):
-        one, two = (columns.operation(int(rows[order[place]])) for place in (twice[0], twice[0] + 1))
-        value = seen.values[int(seen.wrote[rows[order[twice[0]]]])]
-        yield BrokenAssumption(UNIQUE, f"{value!r} is written to {one.key!r} by operations {one.index} and {two.index}")
-    # a value that was read before any change of its key was called, and that no client ever sent
+    repeats = np.flatnonzero(pairs[order][1:] == pairs[order][:-1])
+    if len(repeats):
+        first, second = (columns.operation(int(rows[order[position]])) for position in (repeats[0], repeats[0] + 1))
+        value = seen.values[int(seen.wrote[rows[order[repeats[0]]]])]
+        yield BrokenAssumption(
+            UNIQUE, f"{value!r} is written to {first.key!r} by operations {first.index} and {second.index}"
+        )
+
+
+def _check_empty_start(columns: Columns, seen: Observations) -> Iterator[BrokenAssumption]:
+    """Yield a broken assumption if a value that no client sent was read before any change of its key was called."""
     reads = np.flatnonzero((seen.kind == READ) & (seen.saw != seen.initial))
     reads = reads[~np.isin(seen.saw[reads], seen.wrote)].tolist()
+
     sent: set[Any] = set()  # also by failed writes
-    first: dict[int, int] = {}
-    changing = [FUNCTIONS.get(name) for name in columns.f_names]
+    first_change_ns: dict[int, int] = {}
+    kinds = [FUNCTIONS.get(name) for name in columns.f_names]
     for row, f in enumerate(columns.f.tolist() if reads else ()):
-        if changing[f] in (WRITE, CAS):
+        if kinds[f] in (WRITE, CAS):
             value = columns.value[row]
-            sent.add(freeze(value[1] if changing[f] == CAS and is_pair(value) else value))
-            first.setdefault(int(columns.key[row]), int(columns.call_ns[row]))
+            sent.add(freeze(value[1] if kinds[f] == CAS and is_pair(value) else value))
+            first_change_ns.setdefault(int(columns.key[row]), int(columns.call_ns[row]))
+
     for row in reads:
         value = seen.values[int(seen.saw[row])]
-        if int(seen.return_ns[row]) < first.get(int(seen.key[row]), NEVER) and freeze(value) not in sent:
+        if int(seen.return_ns[row]) < first_change_ns.get(int(seen.key[row]), NEVER) and freeze(value) not in sent:
             operation = columns.operation(row)
             saw = f"operation {operation.index} saw {value!r} on {operation.key!r}"
             yield BrokenAssumption(EMPTY, f"{saw} before anybody began to change it, and nobody ever wrote that")
             return
 
 
-def _one_cluster(folder: Path, config: dict[str, Any]) -> Iterator[BrokenAssumption]:
+def _check_one_cluster(folder: Path, config: dict[str, Any]) -> Iterator[BrokenAssumption]:
     """Yield a broken assumption if the nodes never exchanged packets, unless the system needs no communication."""
     nodes = config.get("nodes")
     if not isinstance(nodes, dict) or len(nodes) < 2 or config.get("peers_talk") is False:
         return
+
     try:
         counters = orjson.loads((folder / "monitor.json").read_bytes())
         packets = {str(link): int(count) for link, count in counters["links"].items()}
     except (OSError, ValueError, TypeError, KeyError, AttributeError):
         return  # there was no monitor between the nodes, or its counters do not include links
+
     groups = apart(list(nodes), packets, folder / "packets.pcapng")
     if len(groups) > 1:
         yield BrokenAssumption(ONE_CLUSTER, apart_sentence(groups), APART_ADVICE)
 
 
-def _fidelity(history: History, folder: Path) -> Iterator[BrokenAssumption]:
+def _check_fidelity(history: History, folder: Path) -> Iterator[BrokenAssumption]:
     """Yield what made the recording incomplete, according to monitor.json. Slowness alone does not."""
     try:
-        found = disturbances_of(history, folder)
+        disturbances = disturbances_of(history, folder)
     except (OSError, orjson.JSONDecodeError) as error:
         sentence = f"its counters in {folder / 'monitor.json'} cannot be read: {error}"
-        found = [Disturbance(Spoils.RECORD, sentence, _AGAIN)]
-    if found is None and _inner(history.meta.config).get("monitored"):
+        disturbances = [Disturbance(Spoils.RECORD, sentence, _RUN_AGAIN)]
+    if disturbances is None and _run_options(history.meta.config).get("monitored"):
         why = "there is no monitor.json: the run is still on, or was killed"
-        found = [Disturbance(Spoils.RECORD, f"the monitor left no counters behind ({why})", _AGAIN)]
-    for one in found or ():
-        if one.spoils is Spoils.RECORD:
-            yield BrokenAssumption(FIDELITY, one.sentence, one.advice)
+        disturbances = [Disturbance(Spoils.RECORD, f"the monitor left no counters behind ({why})", _RUN_AGAIN)]
+
+    for disturbance in disturbances or ():
+        if disturbance.spoils is Spoils.RECORD:
+            yield BrokenAssumption(FIDELITY, disturbance.sentence, disturbance.advice)
 
 
 def disturbances_of(history: History, folder: Path) -> list[Disturbance] | None:
@@ -192,8 +215,10 @@ def disturbances_of(history: History, folder: Path) -> list[Disturbance] | None:
     except FileNotFoundError:
         return None
     if not isinstance(counters, dict):
-        return [Disturbance(Spoils.RECORD, "monitor.json is no JSON object", _AGAIN)]
-    calls_ns, ends_ns = history.columns.call_ns, history.columns.return_ns
+        return [Disturbance(Spoils.RECORD, "monitor.json is no JSON object", _RUN_AGAIN)]
+
+    calls_ns = history.columns.call_ns
+    ends_ns = history.columns.return_ns
     ends_ns = ends_ns[ends_ns != NEVER]
     length_ms = float(ends_ns.max() - calls_ns.min()) / 1e6 if len(ends_ns) else None
     return find_disturbances(counters, length_ms, int(calls_ns.min()) if len(calls_ns) else None)

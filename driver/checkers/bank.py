@@ -43,36 +43,44 @@ class Bank:
 
     def check(self, history: History) -> Result:
         """Check every read of the history."""
-        found = Findings()
-        reads = sorted((one for one in history.operations if one.f == "read" and one.ok), key=lambda one: one.last_ns)
-        balances = [(read, shown) for read in reads if (shown := _balances(read, found)) is not None]
-        accounts, total = self._accounts, self._total
-        moving = not history.functions().isdisjoint(("insert", "delete"))
-        payments = _ledger(history, found)
+        findings = Findings()
+        reads = sorted(
+            (operation for operation in history.operations if operation.f == "read" and operation.ok),
+            key=lambda operation: operation.last_ns,
+        )
+        snapshots = [(read, balances) for read in reads if (balances := _parse_balances(read, findings)) is not None]
+        accounts = self._accounts
+        total = self._total
+        accounts_change = not history.functions().isdisjoint(("insert", "delete"))
+        payments = _check_ledger(history, findings)
         if accounts is None:
-            often = Counter(frozenset(shown) for _, shown in balances)
-            accounts = set(often.most_common(1)[0][0]) if often else set()
-        for operation, shown in balances:
-            missing, more = accounts - shown.keys(), shown.keys() - accounts
-            empty = [account for account, balance in shown.items() if balance is None]
-            for name, some, words in (
-                ("missing-account", () if moving else missing, "a read lacks {}"),
-                ("unexpected-account", () if moving else more, "a read shows {}, never opened"),
+            account_sets = Counter(frozenset(balances) for _, balances in snapshots)
+            accounts = set(account_sets.most_common(1)[0][0]) if account_sets else set()
+
+        for operation, balances in snapshots:
+            missing = accounts - balances.keys()
+            unexpected = balances.keys() - accounts
+            empty = [account for account, balance in balances.items() if balance is None]
+            for name, affected, template in (
+                ("missing-account", () if accounts_change else missing, "a read lacks {}"),
+                ("unexpected-account", () if accounts_change else unexpected, "a read shows {}, never opened"),
                 ("nil-balance", empty, "a read shows no balance for {}"),
             ):
-                if some:
-                    found.add(name, words.format(", ".join(sorted(some))), [operation])
-            if empty or ((missing or more) and not moving):
+                if affected:
+                    findings.add(name, template.format(", ".join(sorted(affected))), [operation])
+            if empty or ((missing or unexpected) and not accounts_change):
                 continue
-            amount = sum(shown.values())
+
+            amount = sum(balances.values())
             total = amount if total is None else total
             if amount != total:
-                sentence = f"the accounts {_text(shown)} hold {amount} together, not {total}"
-                found.add("wrong-total", sentence, [operation], total=amount)
-            below = {account: balance for account, balance in shown.items() if balance < 0}
-            if below and not self._negative_allowed and not moving:
-                found.add("negative-balance", f"overdrawn: {_text(below)}", [operation])
-        result = found.result(
+                sentence = f"the accounts {_format_balances(balances)} hold {amount} together, not {total}"
+                findings.add("wrong-total", sentence, [operation], total=amount)
+            overdrawn = {account: balance for account, balance in balances.items() if balance < 0}
+            if overdrawn and not self._negative_allowed and not accounts_change:
+                findings.add("negative-balance", f"overdrawn: {_format_balances(overdrawn)}", [operation])
+
+        result = findings.result(
             self.name,
             good=f"each of {len(reads)} reads shows the whole of {total}"
             if reads
@@ -80,8 +88,11 @@ class Bank:
             details={"total": total, "accounts": sorted(accounts), "reads": len(reads)},
             unknown=None if reads or payments else "no read succeeded, so the balances are unknown",
         )
-        wandering = found.counts.keys() <= {"missing-account", "unexpected-account"} and self._accounts is None
-        if found.counts and wandering and len({sum(shown.values()) for _, shown in balances}) == 1:
+
+        only_accounts_differ = (
+            findings.counts.keys() <= {"missing-account", "unexpected-account"} and self._accounts is None
+        )
+        if findings.counts and only_accounts_differ and len({sum(balances.values()) for _, balances in snapshots}) == 1:
             result.details[ONLY_IF] = (
                 "accounts come and go from read to read, and every read shows the same total: if transfers open and "
                 "close accounts that is right, if not name the checker (--checker bank)"
@@ -89,28 +100,41 @@ class Bank:
         return result
 
 
-def _ledger(history: History, found: Findings) -> int:
+def _check_ledger(history: History, findings: Findings) -> int:
     """Return the number of payments. Add a finding if more was withdrawn than can have been in an account."""
     count = 0
     for account, operations in history.by_key().items():
-        paid = [one for one in operations if one.f == "transfer" and is_number(one.value) and one.value]
-        paid = [one for one in paid if (one.ok if one.value < 0 else not one.failed)]
-        count += len(paid)
-        balance = sum(one.value for one in paid)
+        payments = [
+            operation
+            for operation in operations
+            if operation.f == "transfer" and is_number(operation.value) and operation.value
+        ]
+        # The most favourable case: only certain withdrawals, but all possible deposits.
+        payments = [
+            operation for operation in payments if (operation.ok if operation.value < 0 else not operation.failed)
+        ]
+        count += len(payments)
+        balance = sum(operation.value for operation in payments)
         if balance < 0:
-            words = f"{-balance} more was taken out of account {account} than can have been there"
-            found.add("double-spend", words, [one for one in paid if one.value < 0][-20:], key=account)
+            sentence = f"{-balance} more was taken out of account {account} than can have been there"
+            findings.add(
+                "double-spend",
+                sentence,
+                [operation for operation in payments if operation.value < 0][-20:],
+                key=account,
+            )
     return count
 
 
-def _text(balances: Mapping[str, Any]) -> str:
+def _format_balances(balances: Mapping[str, Any]) -> str:
     return ", ".join(f"{account}={balance}" for account, balance in sorted(balances.items()))
 
 
-def _balances(operation: Operation, found: Findings) -> dict[str, Any] | None:
+def _parse_balances(operation: Operation, findings: Findings) -> dict[str, Any] | None:
     value = dict(enumerate(operation.value)) if isinstance(operation.value, list | tuple) else operation.value
     if isinstance(value, Mapping) and all(balance is None or is_number(balance) for balance in value.values()):
         return {str(account): balance for account, balance in value.items()}
+
     sentence = f"a read gave {operation.value!r}, which is no mapping of accounts to numbers"
-    found.add("unreadable", sentence, [operation])
+    findings.add("unreadable", sentence, [operation])
     return None

@@ -23,7 +23,7 @@ from raftmon.driver.histories.history import History, freeze
 from raftmon.driver.histories.operation import Operation
 
 UNKNOWN: Any = object()
-_SIGNS = {"=": operator.eq, "!": operator.ne, "<": operator.lt, ">": operator.gt}
+_COMPARISONS = {"=": operator.eq, "!": operator.ne, "<": operator.lt, ">": operator.gt}
 _ABSENT = {"version": 0, "create": 0, "mod": 0}
 _REMOVES = ("delete", "delete-range")
 
@@ -39,11 +39,11 @@ def all_steps(value: Any) -> Iterator[Step]:
             yield step
 
 
-def _taken(steps: Sequence[Step], results: Sequence[Any]) -> Iterator[tuple[Step, Any]]:
+def _executed_steps(steps: Sequence[Step], results: Sequence[Any]) -> Iterator[tuple[Step, Any]]:
     """Yield the executed steps, including those of nested transactions, each with its result."""
     for step, result in zip(steps, results, strict=False):
         if step[0] == "txn":
-            yield from _taken(step[2] if result["succeeded"] else step[3], result["results"])
+            yield from _executed_steps(step[2] if result["succeeded"] else step[3], result["results"])
         else:
             yield step, result
 
@@ -53,9 +53,9 @@ class State:
 
     operation: Operation
 
-    def __init__(self, found: Findings) -> None:
-        self._found = found
-        self._held: dict[str, Any] = {}
+    def __init__(self, findings: Findings) -> None:
+        self._findings = findings
+        self._items: dict[str, Any] = {}
         self._log = RevisionLog()
 
     def forget(self, step: Step, revision: int) -> None:
@@ -66,72 +66,78 @@ class State:
     def holds(self, comparison: Step) -> bool | None:
         """Whether a comparison is true, or None if that is unknown."""
         target, key, sign, operand = comparison
-        item = self._held.get(key)
+        item = self._items.get(key)
         if item is UNKNOWN:
             return None
         if target == "value":
-            return item is not None and bool(_SIGNS[sign](freeze(item["value"]), freeze(operand)))
-        return bool(_SIGNS[sign]((item or _ABSENT)[target], operand))
+            return item is not None and bool(_COMPARISONS[sign](freeze(item["value"]), freeze(operand)))
+        return bool(_COMPARISONS[sign]((item or _ABSENT)[target], operand))
 
     def branch(self, comparisons: Sequence[Step]) -> bool | None:
         """Whether all comparisons are true, so that the first branch is taken. None if that is unknown."""
         truths = [self.holds(comparison) for comparison in comparisons]
-        return False if False in truths else None if None in truths else True
+        if False in truths:
+            return False
+        return None if None in truths else True
 
     def carry_out(self, steps: Sequence[Step], results: Sequence[Any], revision: int) -> None:
         """Compare the result of each step with the state before it, and apply the step's change."""
-        for step, result in _taken(steps, results):
+        for step, result in _executed_steps(steps, results):
             f, key = step[:2]
-            item = self._held.get(key)
+            item = self._items.get(key)
             if f in ("get", "range"):
                 items = {item["key"]: item for item in result} if f == "range" else {key: result}
-                for one in {*self._keys(step), *items}:
-                    self._read(one, items.get(one), revision)
+                for read_key in {*self._keys(step), *items}:
+                    self._check_read(read_key, items.get(read_key), revision)
             elif f == "get-at":
                 newest = self._log.newest(key, step[2])
                 item = None if newest is None else newest.value
                 if item is not UNKNOWN and freeze(item) != freeze(result):
-                    self._say(f"{key} at {step[2]} was read as {result!r}; it was {item!r}", key, revision)
+                    self._report_read(f"{key} at {step[2]} was read as {result!r}; it was {item!r}", key, revision)
             elif f in _REMOVES:
                 self._remove(step, result, revision)
             elif item is not UNKNOWN:
-                made = {"create": item["create"] if item else revision, "version": item["version"] + 1 if item else 1}
-                self._set(key, {"key": key, "value": step[2], "mod": revision, **made}, revision)
+                metadata = {
+                    "create": item["create"] if item else revision,
+                    "version": item["version"] + 1 if item else 1,
+                }
+                self._set(key, {"key": key, "value": step[2], "mod": revision, **metadata}, revision)
 
-    def _say(self, sentence: str, key: str | None, revision: int) -> None:
-        self._found.add("read", f"at revision {revision} {sentence}", [self.operation], key=key)
+    def _report_read(self, sentence: str, key: str | None, revision: int) -> None:
+        self._findings.add("read", f"at revision {revision} {sentence}", [self.operation], key=key)
 
     def _set(self, key: str, item: Any, revision: int) -> None:
-        self._held[key] = item
+        self._items[key] = item
         self._log.append(Change(revision, key, "put", item, self.operation))
 
     def _keys(self, step: Step) -> list[str]:
         ranges = step[0] in ("range", "delete-range")
-        return [key for key in self._held if step[1] <= key < step[2]] if ranges else [step[1]]
+        return [key for key in self._items if step[1] <= key < step[2]] if ranges else [step[1]]
 
-    def _read(self, key: str, result: Any, revision: int) -> None:
-        item = self._held.get(key)
+    def _check_read(self, key: str, result: Any, revision: int) -> None:
+        item = self._items.get(key)
         if item is UNKNOWN:
             self._set(key, result, revision)
         elif freeze(item) != freeze(result):
-            self._say(f"{key} was read as {result!r}; it was {item!r}", key, revision)
-            self._held[key] = result
+            self._report_read(f"{key} was read as {result!r}; it was {item!r}", key, revision)
+            self._items[key] = result
 
     def _remove(self, step: Step, reported: int, revision: int) -> None:
         keys = self._keys(step)
-        held = [self._held.get(key) for key in keys]
-        unknown = sum(item is UNKNOWN for item in held)
-        there = sum(item is not None for item in held) - unknown
-        if not there <= reported <= there + unknown:
-            most = f" to {there + unknown}" if unknown else ""
-            what = f"a delete of {' to '.join(step[1:])}"
-            self._say(f"{what} removed {reported} keys; {there}{most} were there", None, revision)
+        items = [self._items.get(key) for key in keys]
+        unknown = sum(item is UNKNOWN for item in items)
+        present = sum(item is not None for item in items) - unknown
+        if not present <= reported <= present + unknown:
+            upper_bound = f" to {present + unknown}" if unknown else ""
+            request = f"a delete of {' to '.join(step[1:])}"
+            self._report_read(f"{request} removed {reported} keys; {present}{upper_bound} were there", None, revision)
+
         for key in keys:
-            if self._held.get(key) is not None:
+            if self._items.get(key) is not None:
                 self._set(key, None, revision)
 
 
-class _Row(NamedTuple):
+class _Transaction(NamedTuple):
     operation: Operation
     revision: int
     steps: list[list[Any]]
@@ -139,18 +145,24 @@ class _Row(NamedTuple):
     changes: bool
 
 
-def _rows(history: History) -> list[_Row]:
-    rows = []
-    for one in history.operations:
-        revision = revision_of(one)
-        if one.f != "transact" or not one.ok or revision is None:
+def _order_transactions(history: History) -> list[_Transaction]:
+    transactions = []
+    for operation in history.operations:
+        revision = revision_of(operation)
+        if operation.f != "transact" or not operation.ok or revision is None:
             continue
-        steps = one.value["then" if one.value["succeeded"] else "else"]
-        results = one.value["results"]
-        changes = any(step[0] == "put" or (step[0] in _REMOVES and result) for step, result in _taken(steps, results))
-        rows.append(_Row(one, revision, steps, results, changes))
+        steps = operation.value["then" if operation.value["succeeded"] else "else"]
+        results = operation.value["results"]
+        changes = any(
+            step[0] == "put" or (step[0] in _REMOVES and result) for step, result in _executed_steps(steps, results)
+        )
+        transactions.append(_Transaction(operation, revision, steps, results, changes))
+
     # at one revision, the transaction that made it comes before those that only saw it
-    return sorted(rows, key=lambda row: (row.revision, not row.changes, row.operation.call_ns))
+    return sorted(
+        transactions,
+        key=lambda transaction: (transaction.revision, not transaction.changes, transaction.operation.call_ns),
+    )
 
 
 class Branches:
@@ -160,64 +172,97 @@ class Branches:
 
     def check(self, history: History) -> Result:
         """Replay the complete history."""
-        found = Findings()
-        rows = _rows(history)
-        doubtful = [one for one in history.operations if one.f == "transact" and one.indefinite]
-        _values(history, rows, found)
-        never_back(((row.operation, row.revision, row.changes) for row in rows), found)
-        never_twice(((row.operation, row.revision) for row in rows if row.changes), found)
-        state, newest = State(found), 0
-        for row in rows:
-            state.operation = row.operation
-            missing = row.revision - newest - row.changes
-            possible = [one for one in doubtful if missing > 0 and one.call_ns < row.operation.end_ns]
+        findings = Findings()
+        transactions = _order_transactions(history)
+        indefinite = [
+            operation for operation in history.operations if operation.f == "transact" and operation.indefinite
+        ]
+        _check_values_were_written(history, transactions, findings)
+        never_back(
+            ((transaction.operation, transaction.revision, transaction.changes) for transaction in transactions),
+            findings,
+        )
+        never_twice(
+            ((transaction.operation, transaction.revision) for transaction in transactions if transaction.changes),
+            findings,
+        )
+
+        state = State(findings)
+        newest = 0
+        for transaction in transactions:
+            state.operation = transaction.operation
+            missing = transaction.revision - newest - transaction.changes
+            possible = [
+                operation
+                for operation in indefinite
+                if missing > 0 and operation.call_ns < transaction.operation.end_ns
+            ]
             if newest and missing > len(possible):
                 sentence = (
-                    f"{missing} revisions are missing before {row.revision}, and {len(possible)} transactions of "
+                    f"{missing} revisions are missing before {transaction.revision}, "
+                    f"and {len(possible)} transactions of "
                     "unknown outcome can have made them"
                 )
-                found.add("unexplained-revision", sentence, [row.operation, *possible[:3]])
-            for step in (step for one in possible for step in all_steps(one.value)):
+                findings.add("unexplained-revision", sentence, [transaction.operation, *possible[:3]])
+            for step in (step for operation in possible for step in all_steps(operation.value)):
                 state.forget(step, newest + 1)
-            newest = max(newest, row.revision)
-            _replay(row, state, found)
-        changes = sum(row.changes for row in rows)
-        return found.result(
+            newest = max(newest, transaction.revision)
+            _replay(transaction, state, findings)
+
+        changes = sum(transaction.changes for transaction in transactions)
+        return findings.result(
             self.name,
-            good=f"{len(rows)} transactions agree with one order, that of their revisions",
-            details={"transactions": len(rows), "changes": changes, "unknown": len(doubtful)},
-            unknown=None if rows else "no transaction was answered",
+            good=f"{len(transactions)} transactions agree with one order, that of their revisions",
+            details={"transactions": len(transactions), "changes": changes, "unknown": len(indefinite)},
+            unknown=None if transactions else "no transaction was answered",
         )
 
 
-def _replay(row: _Row, state: State, found: Findings) -> None:
-    value = row.operation.value
-    inside = [(step, result) for step, result in zip(row.steps, row.results, strict=False) if step[0] == "txn"]
+def _replay(transaction: _Transaction, state: State, findings: Findings) -> None:
+    value = transaction.operation.value
+    nested = [
+        (step, result) for step, result in zip(transaction.steps, transaction.results, strict=False) if step[0] == "txn"
+    ]
     # etcd evaluates all comparisons, including those of nested transactions, before it executes any step
-    for comparisons, succeeded in [(value["if"], value["succeeded"]), *((s[1], t["succeeded"]) for s, t in inside)]:
+    for comparisons, succeeded in [
+        (value["if"], value["succeeded"]),
+        *((step[1], result["succeeded"]) for step, result in nested),
+    ]:
         expected = state.branch(comparisons)
         if expected is None or expected == succeeded:
             continue
-        which = [each for each in comparisons if state.holds(each) is False] or comparisons
+        deciding = [comparison for comparison in comparisons if state.holds(comparison) is False] or comparisons
         sentence = (
-            f"at revision {row.revision} the comparisons {which} {'held' if expected else 'did not hold'}, "
+            f"at revision {transaction.revision} the comparisons {deciding} {'held' if expected else 'did not hold'}, "
             f"and the {'then' if succeeded else 'else'} branch was taken"
         )
-        found.add("comparison", sentence, [row.operation])
-    state.carry_out(row.steps, row.results, row.revision)
+        findings.add("comparison", sentence, [transaction.operation])
+
+    state.carry_out(transaction.steps, transaction.results, transaction.revision)
 
 
-def _values(history: History, rows: list[_Row], found: Findings) -> None:
+def _check_values_were_written(history: History, rows: list[_Transaction], findings: Findings) -> None:
     """Check that every value that was read had been written, and not by a refused transaction."""
     writers: dict[tuple[str, Any], Operation] = {}
-    for one in history.operations:
-        for step in all_steps(one.value) if one.f == "transact" and isinstance(one.value, Mapping) else ():
+    for operation in history.operations:
+        for step in (
+            all_steps(operation.value) if operation.f == "transact" and isinstance(operation.value, Mapping) else ()
+        ):
             if step[0] == "put":
-                writers[step[1], freeze(step[2])] = one
+                writers[step[1], freeze(step[2])] = operation
+
     for row in rows:
-        for step, result in _taken(row.steps, row.results):
-            items = result if step[0] == "range" else [result] if step[0] in ("get", "get-at") and result else ()
+        for step, result in _executed_steps(row.steps, row.results):
+            if step[0] == "range":
+                items = result
+            elif step[0] in ("get", "get-at") and result:
+                items = [result]
+            else:
+                continue
+
             for item in items:
                 writer = writers.get((item["key"], freeze(item["value"])))
                 if writer is None or writer.failed:
-                    not_written(Change(row.revision, item["key"], "put", item["value"], row.operation), writer, found)
+                    not_written(
+                        Change(row.revision, item["key"], "put", item["value"], row.operation), writer, findings
+                    )

@@ -49,13 +49,13 @@ LEVELS = (LINEARIZABLE, "sequential", "causal", "pram", "monotonic", *_GUARANTEE
 
 _ORDERED = {(False, False): "monotonic-reads", (True, False): "read-your-writes", (True, True): "monotonic-writes"}
 """The guarantee that orders two operations of a process, by whether the first and the second are updates."""
-_SAME = {"linearizability": LINEARIZABLE, "sequential-consistency": "sequential", "causal-consistency": "causal"}
+_ALIASES = {"linearizability": LINEARIZABLE, "sequential-consistency": "sequential", "causal-consistency": "causal"}
 
 
 def consistency_level(name: str) -> str:
     """Return the level's name as in LEVELS. Raises InputError with the available levels."""
     word = name.strip().lower().replace("_", "-")
-    word = _SAME.get(word, word)
+    word = _ALIASES.get(word, word)
     if word not in LEVELS:
         raise InputError(f"unknown consistency level {name!r} (available: {', '.join(LEVELS)})")
     return word
@@ -84,19 +84,21 @@ def edges(
     happened must come before others only if they were seen (``sources``).
     """
     guarantees = set(_GUARANTEES) if level == "monotonic" else {level}
-    whole = level in ("sequential", "causal", "pram")
+    keeps_process_order = level in ("sequential", "causal", "pram")
     earlier: dict[int, list[int]] = defaultdict(list)
     before = [0] * len(processes)
     for number, process in enumerate(processes):
         for other in earlier[process]:
-            if certain[other] and (whole or _ORDERED.get((updates[other], updates[number])) in guarantees):
+            if certain[other] and (
+                keeps_process_order or _ORDERED.get((updates[other], updates[number])) in guarantees
+            ):
                 before[number] |= 1 << other
             if "writes-follow-reads" in guarantees and updates[number]:
                 before[number] |= sum(1 << source for source in sources[other])
         earlier[process].append(number)
         if needs_sources(level):
             before[number] |= sum(1 << source for source in sources[number])
-    return _closed(before) if needs_sources(level) else before
+    return _transitive_closure(before) if needs_sources(level) else before
 
 
 def bits(mask: int) -> Iterator[int]:
@@ -107,12 +109,13 @@ def bits(mask: int) -> Iterator[int]:
         mask ^= low
 
 
-def _closed(before: list[int]) -> list[int]:
-    found: list[int] = []
-    while found != before:
-        found = before
-        before = [reduce(or_, (found[number] for number in bits(mask)), mask) for mask in found]
-    return found
+def _transitive_closure(before: list[int]) -> list[int]:
+    """Return for each operation the bit set of its direct and indirect predecessors."""
+    previous: list[int] = []
+    while previous != before:
+        previous = before
+        before = [reduce(or_, (previous[number] for number in bits(mask)), mask) for mask in previous]
+    return previous
 
 
 _Marks = tuple[Collection[Hashable], Collection[Hashable], bool]  # written, seen, whether these are complete
@@ -120,21 +123,22 @@ _Marks = tuple[Collection[Hashable], Collection[Hashable], bool]  # written, see
 
 def sources(model: Model, places: Sequence[Hashable], prepared: Sequence[Any]) -> tuple[list[list[int]], bool]:
     """Return the updates that each operation must have seen, by number, and whether all of them are known."""
-    marks = [_marks(model, one) for one in prepared]
-    known = all(tells for _, _, tells in marks)
-    brought: dict[Hashable, list[int]] = defaultdict(list)
-    for number, (brings, _, _) in enumerate(marks):
-        for mark in brings:
-            brought[places[number], mark].append(number)
-    found: list[list[int]] = [[] for _ in prepared]
+    marks = [_written_and_seen(model, operation) for operation in prepared]
+    known = all(is_complete for _, _, is_complete in marks)
+    writers_of: dict[Hashable, list[int]] = defaultdict(list)
+    for number, (wrote, _, _) in enumerate(marks):
+        for value in wrote:
+            writers_of[places[number], value].append(number)
+
+    sources_of: list[list[int]] = [[] for _ in prepared]
     for number, (_, saw, _) in enumerate(marks):
-        for mark in saw:
-            writers = [n for n in brought.get((places[number], mark), ()) if n != number]
-            if len(writers) == 1 and not _holds_at_first(model, mark):
-                found[number].append(writers[0])
+        for value in saw:
+            writers = [n for n in writers_of.get((places[number], value), ()) if n != number]
+            if len(writers) == 1 and not _is_initial_value(model, value):
+                sources_of[number].append(writers[0])
             elif writers:
                 known = False
-    return found, known
+    return sources_of, known
 
 
 def only_sources_matter(model: Model, prepared: Sequence[Any]) -> bool:
@@ -146,7 +150,7 @@ def only_sources_matter(model: Model, prepared: Sequence[Any]) -> bool:
     return isinstance(model, MultiRegister)
 
 
-def _holds_at_first(model: Model, mark: Hashable) -> bool:
+def _is_initial_value(model: Model, mark: Hashable) -> bool:
     if isinstance(model, CasRegister):
         return bool(mark == model.initial_value)
     if isinstance(model, MultiRegister):
@@ -155,25 +159,34 @@ def _holds_at_first(model: Model, mark: Hashable) -> bool:
     return isinstance(model, KeyValue) and mark == ""
 
 
-def _marks(model: Model, one: Any) -> _Marks:
-    """Return the values that a prepared operation wrote and saw."""
+def _written_and_seen(model: Model, prepared: Any) -> _Marks:
+    """Return the values that a prepared operation wrote, those that it saw, and whether these lists are complete."""
     if isinstance(model, CasRegister):
-        kind, saw, wrote = one
+        kind, saw, wrote = prepared
         return [wrote] if kind in (WRITE, CAS, DELETE) else [], [saw] if kind in (READ, CAS) else [], True
     if isinstance(model, MultiRegister):
-        return one[1], one[0], True
+        return prepared[1], prepared[0], True
     if not isinstance(model, SetModel | FifoQueue | Stack | KeyValue):
-        return (), (), not model.observes(one)
-    f, value = one[:2]
+        return (), (), not model.observes(prepared)
+
+    f, value = prepared[:2]
     if isinstance(model, SetModel):
-        there = one[2]
-        wrote, saw = (value,) if f == "add" else (), value if f == "read" else (value,) if there else ()
-        return wrote, saw, f == "read" or (f == "add" and there is None)
-    looks, known = f in ("get", "taken"), f in ("get", "put", "taken", "empty")
-    return () if looks or f in ("take", "empty") else (value,), (value,) if looks else (), known
+        was_present = prepared[2]
+        if f == "read":
+            return (), value, True
+        wrote = (value,) if f == "add" else ()
+        saw = (value,) if was_present else ()
+        return wrote, saw, f == "add" and was_present is None
+
+    is_complete = f in ("get", "put", "taken", "empty")
+    if f in ("get", "taken"):
+        return (), (value,), is_complete
+    if f in ("take", "empty"):
+        return (), (), is_complete
+    return (value,), (), is_complete
 
 
-class _Views:
+class _ViewSearch:
     """Searches for views of the relevant operations, which are numbered in order of call.
 
     ``parts`` are their partitions' numbers, and ``before`` those that must come before each of them. ``refused``: an
@@ -182,24 +195,34 @@ class _Views:
     """
 
     def __init__(self, operations: Sequence[Operation], model: Model, level: str, limits: Limits) -> None:
-        pairs = [(one, prepared) for one in operations if (prepared := model.prepare(one)) is not None]
-        self.model, self.limits, self.refused = model, limits, False
-        self.operations, self.prepared = [one for one, _ in pairs], [prepared for _, prepared in pairs]
-        places = list(map(model.partition, self.operations))
-        numbers = {place: number for number, place in enumerate(dict.fromkeys(places))}
-        self.parts = [numbers[place] for place in places]
-        self.observes = list(map(model.observes, self.prepared))
-        self.seen, self.known = sources(model, places, self.prepared)
-        self.certain = [not one.indefinite and one.return_ns is not None for one in self.operations]
-        updates, processes = [not look for look in self.observes], [one.process for one in self.operations]
-        self.before = edges(level, processes, updates, self.certain, self.seen)
+        self.model = model
+        self.limits = limits
+        self.refused = False
 
-    def reached(self, usable: list[int], needed: list[int]) -> list[int]:
+        # The model prepares None for an operation that cannot matter, such as a failed read.
+        pairs = [(operation, model.prepare(operation)) for operation in operations]
+        self.operations = [operation for operation, prepared in pairs if prepared is not None]
+        self.prepared = [prepared for _, prepared in pairs if prepared is not None]
+        self.observes = list(map(model.observes, self.prepared))
+        self.certain = [not operation.indefinite and operation.return_ns is not None for operation in self.operations]
+
+        partitions = list(map(model.partition, self.operations))
+        partition_numbers = {partition: number for number, partition in enumerate(dict.fromkeys(partitions))}
+        self.parts = [partition_numbers[partition] for partition in partitions]
+
+        self.reads_from, self.reads_from_is_complete = sources(model, partitions, self.prepared)
+        is_update = [not observes for observes in self.observes]
+        processes = [operation.process for operation in self.operations]
+        self.before = edges(level, processes, is_update, self.certain, self.reads_from)
+
+    def dependencies(self, usable: list[int], needed: list[int]) -> list[int]:
         """Return the usable operations on which the needed ones depend, directly or indirectly."""
-        allowed, wanted, waiting = set(usable), set(needed), list(needed)
+        allowed = set(usable)
+        wanted = set(needed)
+        waiting = list(needed)
         while waiting:
             number = waiting.pop()
-            for other in (*self.seen[number], *bits(self.before[number])):
+            for other in (*self.reads_from[number], *bits(self.before[number])):
                 if other in allowed and other not in wanted:
                     wanted.add(other)
                     waiting.append(other)
@@ -210,11 +233,12 @@ class _Views:
 
         ``mine`` are the session's own operations, as a bit set.
         """
-        looks = [n for n in usable if self.observes[n]]
-        changes = [n for n in usable if not self.observes[n]]
-        goal, allowed = sum(1 << number for number in needed), sum(1 << number for number in usable)
+        observations = [n for n in usable if self.observes[n]]
+        updates = [n for n in usable if not self.observes[n]]
+        goal = sum(1 << number for number in needed)
+        allowed = sum(1 << number for number in usable)
 
-        def after(number: int, placed: int, states: tuple[Hashable, ...]) -> Any:
+        def state_after(number: int, placed: int, states: tuple[Hashable, ...]) -> Any:
             """Return the partition's state after an operation, ILLEGAL if that cannot come now."""
             if placed >> number & 1 or self.before[number] & allowed & ~placed:
                 return ILLEGAL
@@ -225,25 +249,28 @@ class _Views:
         stack: list[tuple[int, tuple[Hashable, ...]]] = [
             (0, (self.model.initial(),) * (max(self.parts, default=0) + 1))
         ]
-        seen: set[tuple[int, tuple[Hashable, ...]]] = set()
+        visited: set[tuple[int, tuple[Hashable, ...]]] = set()
         while stack:
             placed, states = stack.pop()
             # an observation that is legal changes nothing, and later operations may wait for it
-            while more := [n for n in looks if after(n, placed, states) is not ILLEGAL]:
-                placed |= sum(1 << number for number in more)
+            while legal := [n for n in observations if state_after(n, placed, states) is not ILLEGAL]:
+                placed |= sum(1 << number for number in legal)
             if placed & goal == goal:
                 return True, None
-            if (placed, states) in seen:
+
+            if (placed, states) in visited:
                 continue
-            seen.add((placed, states))
-            reason = self.limits.reached(len(seen))
+            visited.add((placed, states))
+            reason = self.limits.reached(len(visited))
             if reason is not None:
                 return False, reason
+
             # updates that the next needed operation waits for come first
             waiting = next((n for n in needed if not placed >> n & 1), None)
             wanted = 0 if waiting is None else self.before[waiting] | 1 << waiting
-            for number in sorted(changes, key=lambda n: not wanted >> n & 1, reverse=True):
-                state, part = after(number, placed, states), self.parts[number]
+            for number in sorted(updates, key=lambda n: not wanted >> n & 1, reverse=True):
+                state = state_after(number, placed, states)
+                part = self.parts[number]
                 if state is not ILLEGAL:
                     stack.append((placed | 1 << number, (*states[:part], state, *states[part + 1 :])))
         return False, None
@@ -256,11 +283,11 @@ _KEEPS = {
     "monotonic": "the four session guarantees",
 }
 _MOST_SHRUNK = 200  # operations; with more, the counterexample contains those that the failed view needed
-_SHOWN = 40
+_MAX_TIMELINE_OPERATIONS = 40
 
 
 @dataclass(slots=True)
-class _Judged:
+class _LevelVerdict:
     valid: Valid
     reason: str = ""
     needed: Sequence[Operation] = ()  # the operations without a view, and those on which they depend
@@ -286,14 +313,16 @@ class AtLevel(Budgeted):
 
     def check(self, history: History) -> Result:
         """Check every session. At the level *sequential*, all sessions are checked together."""
-        model, limits = self.model, Limits(self.timeout_s, self.memory_mb)
+        model = self.model
+        limits = Limits(self.timeout_s, self.memory_mb)
         if history.meta.initial is not None:
             model = model.starting_at(history.meta.initial)
-        operations = sorted(history.operations, key=lambda one: one.call_ns)
-        sessions = len({one.process for one in operations})
+        operations = sorted(history.operations, key=lambda operation: operation.call_ns)
+        sessions = len({operation.process for operation in operations})
         details: dict[str, Any] = {"level": self.level, "model": model.name, "sessions": sessions}
         if operations and model.functions and not history.functions() & model.functions:
             return Result(Valid.UNKNOWN, self.name, nothing_known(model, history), details)
+
         timeout_s = 5.0 if self.timeout_s is None else self.timeout_s / 4
         quick: Linearizable | RegisterChecker = Linearizable(model, timeout_s=timeout_s, explain_s=0.0)
         if type(model) is CasRegister:
@@ -301,30 +330,34 @@ class AtLevel(Budgeted):
         if quick.check(history).valid is Valid.YES:  # linearizability implies every level, and is fast to check
             sentence = f"valid: {len(operations)} operations are linearizable as {model.name}, so also {self.level}"
             return Result(Valid.YES, self.name, sentence, details)
-        judged = _judge(operations, model, self.level, limits)
-        if judged.valid is Valid.NO:
-            found = self._explain(history, model, operations, judged, self.explanation_s(limits))
-            return Result(Valid.NO, self.name, f"not {self.level}: {found.sentence}", details, found)
-        if judged.valid is Valid.UNKNOWN:
-            return Result(Valid.UNKNOWN, self.name, f"unknown whether {self.level}: {judged.reason}", details)
+
+        verdict = _check_level(operations, model, self.level, limits)
+        if verdict.valid is Valid.NO:
+            counterexample = self._explain(history, model, operations, verdict, self.explanation_s(limits))
+            return Result(Valid.NO, self.name, f"not {self.level}: {counterexample.sentence}", details, counterexample)
+        if verdict.valid is Valid.UNKNOWN:
+            return Result(Valid.UNKNOWN, self.name, f"unknown whether {self.level}: {verdict.reason}", details)
         sentence = f"valid: {len(operations)} operations of {sessions} sessions are {self.level} as {model.name}"
         return Result(Valid.YES, self.name, sentence, details)
 
     def _explain(
-        self, history: History, model: Model, operations: list[Operation], judged: _Judged, budget_s: float
+        self, history: History, model: Model, operations: list[Operation], verdict: _LevelVerdict, budget_s: float
     ) -> Counterexample:
-        small = sorted(judged.needed, key=lambda one: one.call_ns) or operations
+        witnesses = sorted(verdict.needed, key=lambda operation: operation.call_ns) or operations
         if len(operations) <= _MOST_SHRUNK:
-            small = _shrunk(operations, model, self.level, budget_s)
-        again = _judge(small, model, self.level, Limits(1.0, 1000))
-        process = again.process if again.valid is Valid.NO else judged.process
+            witnesses = _shrink(operations, model, self.level, budget_s)
+        recheck = _check_level(witnesses, model, self.level, Limits(1.0, 1000))
+        process = recheck.process if recheck.valid is Valid.NO else verdict.process
+
         scale = scale_of(history)
-        whose = "no order" if process is None else f"no order in which process {process} saw the updates"
-        names = "; ".join(map(scale.words, small[:6])) + ("; …" if len(small) > 6 else "")
-        sentence = f"{whose} keeps {_KEEPS.get(self.level, self.level)} and explains these: {names}"
-        picture = timeline(small[-_SHOWN:], scale)
-        key = small[0].key if len({repr(one.key) for one in small}) == 1 else None
-        return Counterexample(tuple(small), sentence, key, max(one.call_ns for one in small), picture)
+        subject = "no order" if process is None else f"no order in which process {process} saw the updates"
+        names = "; ".join(map(scale.words, witnesses[:6])) + ("; …" if len(witnesses) > 6 else "")
+        sentence = f"{subject} keeps {_KEEPS.get(self.level, self.level)} and explains these: {names}"
+        picture = timeline(witnesses[-_MAX_TIMELINE_OPERATIONS:], scale)
+        key = witnesses[0].key if len({repr(operation.key) for operation in witnesses}) == 1 else None
+        return Counterexample(
+            tuple(witnesses), sentence, key, max(operation.call_ns for operation in witnesses), picture
+        )
 
 
 @dataclass(frozen=True)
@@ -336,51 +369,59 @@ class Causal(AtLevel):
     name: str = "causal"
 
     def check(self, history: History) -> Result:
-        informative = [one for one in history.operations if one.f != "read" or one.value is not None]
+        informative = [
+            operation for operation in history.operations if operation.f != "read" or operation.value is not None
+        ]
         meta = replace(history.meta, initial=0, initial_known=True)
         return AtLevel.check(self, History(informative, problems=history.problems, meta=meta))
 
 
-def _judge(operations: Sequence[Operation], model: Model, level: str, limits: Limits) -> _Judged:
-    views = _Views(operations, model, level, limits)
-    kept, everything = views.operations, range(len(views.operations))
+def _check_level(operations: Sequence[Operation], model: Model, level: str, limits: Limits) -> _LevelVerdict:
+    views = _ViewSearch(operations, model, level, limits)
+    kept = views.operations
+    everything = range(len(views.operations))
     certain = [n for n in everything if views.certain[n]]
     if level == "sequential":
-        found, reason = views.find(everything, certain, -1)
-        return _Judged(Valid.UNKNOWN if reason else Valid.YES if found else Valid.NO, reason or "", kept)
-    prune = views.known and only_sources_matter(model, views.prepared)
+        has_view, reason = views.find(everything, certain, -1)
+        if reason:
+            return _LevelVerdict(Valid.UNKNOWN, reason, kept)
+        return _LevelVerdict(Valid.YES if has_view else Valid.NO, "", kept)
+
+    prune = views.reads_from_is_complete and only_sources_matter(model, views.prepared)
     doubt = ""
-    for process in dict.fromkeys(one.process for one in kept):
+    for process in dict.fromkeys(operation.process for operation in kept):
         own = [n for n in certain if kept[n].process == process]
         mine = sum(1 << n for n in everything if kept[n].process == process)
         for needed in [own] if has_one_view(level) else [[n] for n in own]:
             usable = [n for n in everything if not views.observes[n] or n in needed]
-            usable = views.reached(usable, needed) if prune else usable
+            usable = views.dependencies(usable, needed) if prune else usable
             views.refused = False
-            found, reason = views.find(usable, needed, mine if has_one_view(level) else 1 << needed[0])
+            has_view, reason = views.find(usable, needed, mine if has_one_view(level) else 1 << needed[0])
             if reason:
-                return _Judged(Valid.UNKNOWN, reason)
-            if not found and not views.refused:
-                return _Judged(Valid.NO, "", [kept[n] for n in usable], process)
-            doubt = doubt if found else "it would take what other sessions were answered for granted"
-    if not doubt and needs_sources(level) and not views.known:
+                return _LevelVerdict(Valid.UNKNOWN, reason)
+            if not has_view and not views.refused:
+                return _LevelVerdict(Valid.NO, "", [kept[n] for n in usable], process)
+            if not has_view:
+                doubt = "it would take what other sessions were answered for granted"
+
+    if not doubt and needs_sources(level) and not views.reads_from_is_complete:
         doubt = "which update each observation saw is not known (values written twice, or a sum)"
-    if doubt and _judge(operations, model, "sequential", limits).valid is not Valid.YES:
-        return _Judged(Valid.UNKNOWN, doubt)
-    return _Judged(Valid.YES)  # sequential consistency implies every level below
+    if doubt and _check_level(operations, model, "sequential", limits).valid is not Valid.YES:
+        return _LevelVerdict(Valid.UNKNOWN, doubt)
+    return _LevelVerdict(Valid.YES)  # sequential consistency implies every level below
 
 
-def _shrunk(operations: list[Operation], model: Model, level: str, budget_s: float) -> list[Operation]:
+def _shrink(operations: list[Operation], model: Model, level: str, budget_s: float) -> list[Operation]:
     """Return fewer operations that still violate the level, without any whose absence could cause that."""
     deadline = time.perf_counter() + budget_s
-    small = list(operations)
-    for one in reversed(operations):
+    kept = list(operations)
+    for operation in reversed(operations):
         if time.perf_counter() > deadline:
             break
-        rest = [other for other in small if other is not one]
-        prepared = model.prepare(one)
-        others = [made for other in rest if (made := model.prepare(other)) is not None]
-        free = prepared is None or model.observes(prepared) or model.unnoticed(prepared, others)
-        if free and _judge(rest, model, level, Limits(budget_s / 20, 1000)).valid is Valid.NO:
-            small = rest
-    return small
+        rest = [other for other in kept if other is not operation]
+        prepared = model.prepare(operation)
+        others = [step for other in rest if (step := model.prepare(other)) is not None]
+        is_removable = prepared is None or model.observes(prepared) or model.unnoticed(prepared, others)
+        if is_removable and _check_level(rest, model, level, Limits(budget_s / 20, 1000)).valid is Valid.NO:
+            kept = rest
+    return kept

@@ -37,30 +37,40 @@ class CounterBounds:
 
     def check(self, history: History) -> Result:
         """Check every counter of the history."""
-        strange = history.functions() - {"add", "inc", "dec", "read"}
-        if strange:
-            return Result(Valid.UNKNOWN, self.name, f"unknown: bounds say nothing of {', '.join(sorted(strange))}")
-        found = Findings()
+        unsupported = history.functions() - {"add", "inc", "dec", "read"}
+        if unsupported:
+            return Result(Valid.UNKNOWN, self.name, f"unknown: bounds say nothing of {', '.join(sorted(unsupported))}")
+
+        findings = Findings()
         adds = reads = 0
-        first = history.meta.initial if is_number(history.meta.initial) else 0
+        initial = history.meta.initial if is_number(history.meta.initial) else 0
         for operations in history.by_key().values():
-            added = [(one, amount) for one in operations if (amount := _amount(one)) is not None]
-            looked = [one for one in operations if one.f == "read" and one.ok]
+            added = [(operation, amount) for operation in operations if (amount := _amount(operation)) is not None]
+            responses = [operation for operation in operations if operation.f == "read" and operation.ok]
             if self._final:
-                looked = [one for one in looked if (one.extra or {}).get("final?")]
-            adds, reads = adds + len(added), reads + len(looked)
-            for one in looked:
-                if not is_number(one.value):
-                    found.add("not-a-number", f"a counter was read as {value_text(one.value)}", [one], key=one.key)
-            looked = [one for one in looked if is_number(one.value)]
-            (_final_reads if self._final else _bounded_reads)(added, looked, first, found)
-        which = "final reads" if self._final else "reads"
-        return found.result(
+                responses = [operation for operation in responses if (operation.extra or {}).get("final?")]
+            adds = adds + len(added)
+            reads = reads + len(responses)
+
+            for operation in responses:
+                if not is_number(operation.value):
+                    findings.add(
+                        "not-a-number",
+                        f"a counter was read as {value_text(operation.value)}",
+                        [operation],
+                        key=operation.key,
+                    )
+            responses = [operation for operation in responses if is_number(operation.value)]
+            check_reads = _check_final_reads if self._final else _check_bounds
+            check_reads(added, responses, initial, findings)
+
+        kind_of_reads = "final reads" if self._final else "reads"
+        return findings.result(
             self.name,
-            good=f"valid: {reads} {which} lie within the bounds that {adds} adds leave"
+            good=f"valid: {reads} {kind_of_reads} lie within the bounds that {adds} adds leave"
             + (" (earlier reads may be stale: --checker linearizable-counter asks more)" if self._final else ""),
             details={"adds": adds, "reads": reads},
-            unknown=None if reads else f"unknown: there are no {which} of a counter",
+            unknown=None if reads else f"unknown: there are no {kind_of_reads} of a counter",
         )
 
 
@@ -71,45 +81,53 @@ def _amount(operation: Operation) -> float | None:
     return -number if operation.f == "dec" else number
 
 
-def _bounded_reads(
-    added: Sequence[tuple[Operation, float]], looked: Sequence[Operation], first: float, found: Findings
+def _check_bounds(
+    added: Sequence[tuple[Operation, float]], reads: Sequence[Operation], initial: float, findings: Findings
 ) -> None:
     """Check reads: adds that returned before count certainly, those that were called before it ended may count."""
-    calls, ends = ([getattr(one, name) for one, _ in added] for name in ("call_ns", "end_ns"))
-    up, down = ([change(amount, 0) for _, amount in added] for change in (max, min))
-    sure_up, sure_down, perhaps_up, perhaps_down = (
-        _sums(times, amounts) for times, amounts in ((ends, up), (ends, down), (calls, up), (calls, down))
-    )
-    for read in looked:
-        low = first + sure_up(read.call_ns, "left") + perhaps_down(read.end_ns, "right")
-        high = first + sure_down(read.call_ns, "left") + perhaps_up(read.end_ns, "right")
+    calls = [operation.call_ns for operation, _ in added]
+    ends = [operation.end_ns for operation, _ in added]
+    increments = [max(amount, 0) for _, amount in added]
+    decrements = [min(amount, 0) for _, amount in added]
+    sure_up = _running_total(ends, increments)
+    sure_down = _running_total(ends, decrements)
+    perhaps_up = _running_total(calls, increments)
+    perhaps_down = _running_total(calls, decrements)
+
+    for read in reads:
+        low = initial + sure_up(read.call_ns, "left") + perhaps_down(read.end_ns, "right")
+        high = initial + sure_down(read.call_ns, "left") + perhaps_up(read.end_ns, "right")
         if not low <= read.value <= high:
             sentence = f"a counter was read as {read.value}, outside of {low} to {high}"
-            found.add("out-of-bounds", sentence, [read], key=read.key)
+            findings.add("out-of-bounds", sentence, [read], key=read.key)
 
 
-def _sums(times: Sequence[int], amounts: Sequence[float]) -> Any:
+def _running_total(times: Sequence[int], amounts: Sequence[float]) -> Any:
     """Return a function ``(at, side)``: the sum of the amounts before ``at``, or up to it with the side ``right``."""
     order = np.argsort(np.array(times, dtype=np.int64), kind="stable")
     ordered = np.array(times, dtype=np.int64)[order]
-    totals = [0, *accumulate(amounts[place] for place in order.tolist())]
+    totals = [0, *accumulate(amounts[position] for position in order.tolist())]
     return lambda at, side: totals[int(np.searchsorted(ordered, at, side))]
 
 
-def _final_reads(
-    added: Sequence[tuple[Operation, float]], looked: Sequence[Operation], first: float, found: Findings
+def _check_final_reads(
+    added: Sequence[tuple[Operation, float]], reads: Sequence[Operation], initial: float, findings: Findings
 ) -> None:
-    sure = first + sum(amount for one, amount in added if one.ok)
-    doubtful = [amount for one, amount in added if not one.ok]
-    sums: set[float] | None = {sure}
-    for amount in doubtful:
-        sums = {total + more for total in sums for more in (0, amount)} if sums is not None else None
-        if sums is not None and len(sums) > _MOST_SUMS:
-            sums = None
-    low = sure + sum(amount for amount in doubtful if amount < 0)
-    high = sure + sum(amount for amount in doubtful if amount > 0)
-    for read in looked:
-        if read.value not in sums if sums is not None else not low <= read.value <= high:
+    """Check that each read is the sum of all acknowledged adds and of any subset of the indefinite ones."""
+    certain = initial + sum(amount for operation, amount in added if operation.ok)
+    indefinite = [amount for operation, amount in added if not operation.ok]
+    low = certain + sum(amount for amount in indefinite if amount < 0)
+    high = certain + sum(amount for amount in indefinite if amount > 0)
+
+    sums = {certain}
+    for amount in indefinite:
+        sums |= {total + amount for total in sums}
+        if len(sums) > _MOST_SUMS:
+            break
+
+    for read in reads:
+        is_possible = low <= read.value <= high if len(sums) > _MOST_SUMS else read.value in sums
+        if not is_possible:
             bounds = f"{low}" if low == high else f"a sum between {low} and {high}"
             sentence = f"a final read was {read.value}; acknowledged and indefinite adds make it {bounds}"
-            found.add("out-of-bounds", sentence, [read], key=read.key)
+            findings.add("out-of-bounds", sentence, [read], key=read.key)

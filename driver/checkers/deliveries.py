@@ -29,7 +29,7 @@ from raftmon.driver.histories.operation import Operation
 _Row = tuple[Operation, Operation]  # the enqueue of a value, and its first delivery
 
 
-def _told(operation: Operation, name: str) -> bool:
+def _has_flag(operation: Operation, name: str) -> bool:
     return bool((operation.extra or {}).get(name))
 
 
@@ -40,70 +40,82 @@ class Deliveries:
 
     def check(self, history: History) -> Result:
         """Check the history, with one queue per key."""
-        found = Findings()
+        findings = Findings()
         totals = {"enqueued": 0, "delivered": 0, "lost": 0, "maybe_taken": 0}
         unknown = None
         for key, operations in history.by_key().items():
             puts, takes = by_value(expand_drains(operations))
-            for value, given in takes.items():
-                _delivered(key, puts.get(value, []), given, found)
-                totals["delivered"] += len(given)
-            acknowledged = {value: some[0] for value, some in puts.items() if any(one.ok for one in some)}
+            for value, deliveries in takes.items():
+                _check_deliveries(key, puts.get(value, []), deliveries, findings)
+                totals["delivered"] += len(deliveries)
+
+            acknowledged = {value: attempts[0] for value, attempts in puts.items() if any(put.ok for put in attempts)}
             totals["enqueued"] += len(acknowledged)
-            missing = [one for value, one in acknowledged.items() if value not in takes]
+            missing = [put for value, put in acknowledged.items() if value not in takes]
             if missing:
-                unknown = _missing(key, operations, missing, found, totals) or unknown
-        return found.result(
+                unknown = _check_missing(key, operations, missing, findings, totals) or unknown
+
+        return findings.result(
             self.name,
             good=f"{totals['enqueued']} acknowledged values, none lost, none invented; {totals['delivered']} "
-            f"deliveries, {found.counts.get('redelivered', 0)} of them redelivered, as promised",
+            f"deliveries, {findings.counts.get('redelivered', 0)} of them redelivered, as promised",
             details=totals,
             harmless=("recovered", "redelivered"),
             unknown=unknown,
         )
 
 
-def _delivered(key: Any, put: list[Operation], given: list[Operation], found: Findings) -> None:
-    first = min(given, key=lambda one: one.end_ns)
-    possible = [one for one in put if not one.failed]
-    involved, often = [*put, *given], f"{first.value!r} was delivered {len(given)} times"
+def _check_deliveries(key: Any, enqueues: list[Operation], deliveries: list[Operation], findings: Findings) -> None:
+    """Compare the deliveries of one value with its enqueues."""
+    first = min(deliveries, key=lambda operation: operation.end_ns)
+    possible = [operation for operation in enqueues if not operation.failed]
+    involved = [*enqueues, *deliveries]
+    repeated = f"{first.value!r} was delivered {len(deliveries)} times"
     if not possible:
-        what = "whose enqueue certainly failed" if put else "which no client enqueued"
-        found.add("unexpected", f"{first.value!r} was delivered, {what}", involved, key=key)
+        reason = "whose enqueue certainly failed" if enqueues else "which no client enqueued"
+        findings.add("unexpected", f"{first.value!r} was delivered, {reason}", involved, key=key)
         return
-    if first.end_ns < min(one.call_ns for one in possible):
-        found.add("too-early", f"{first.value!r} was delivered before it was enqueued", involved, key=key)
-    if all(not one.ok for one in possible):
-        found.add("recovered", f"{first.value!r} was enqueued with an unknown outcome, and delivered", involved)
-    if len(given) <= len(possible):
+
+    if first.end_ns < min(operation.call_ns for operation in possible):
+        findings.add("too-early", f"{first.value!r} was delivered before it was enqueued", involved, key=key)
+    if all(not operation.ok for operation in possible):
+        findings.add("recovered", f"{first.value!r} was enqueued with an unknown outcome, and delivered", involved)
+
+    if len(deliveries) <= len(possible):
         return
-    if any(_told(one, "at_most_once") for one in given):
-        found.add("duplicate", f"{often}, where at most once was promised", involved, key=key)
-    elif sum(not (_told(one, "redelivered") or _told(one, "unmarked")) for one in given) > len(possible):
-        found.add("duplicate", f"{often}, and the broker did not say so", involved, key=key)
+    if any(_has_flag(operation, "at_most_once") for operation in deliveries):
+        findings.add("duplicate", f"{repeated}, where at most once was promised", involved, key=key)
+    elif sum(
+        not (_has_flag(operation, "redelivered") or _has_flag(operation, "unmarked")) for operation in deliveries
+    ) > len(possible):
+        findings.add("duplicate", f"{repeated}, and the broker did not say so", involved, key=key)
     else:
-        found.add("redelivered", f"{often}, as promised", involved)
+        findings.add("redelivered", f"{repeated}, as promised", involved)
 
 
-def _missing(
-    key: Any, operations: list[Operation], missing: list[Operation], found: Findings, totals: dict[str, int]
+def _check_missing(
+    key: Any, operations: list[Operation], missing: list[Operation], findings: Findings, totals: dict[str, int]
 ) -> str | None:
     """Check acknowledged values that were never delivered. Return the reason if their loss is uncertain."""
-    last_ns = max(one.end_ns for one in missing)
-    takes = [one for one in operations if one.f in ("dequeue", "drain")]
-    drains = [one for one in takes if one.f == "drain" and one.ok and one.call_ns >= last_ns]
-    drained = [one for one in drains if not left_values(one)]
-    if not drained:
+    last_ns = max(operation.end_ns for operation in missing)
+    takes = [operation for operation in operations if operation.f in ("dequeue", "drain")]
+    drains = [
+        operation for operation in takes if operation.f == "drain" and operation.ok and operation.call_ns >= last_ns
+    ]
+    complete_drains = [operation for operation in drains if not left_values(operation)]
+    if not complete_drains:
         return f"{len(missing)} acknowledged values of {key} were not delivered, and no whole drain came after them"
-    if any(_told(one, "at_most_once") for one in takes):
-        endless = any(one.indefinite for one in takes if one.f == "drain")
-        taken = len(missing) if endless else min(len(missing), sum(one.indefinite for one in takes))
+
+    if any(_has_flag(operation, "at_most_once") for operation in takes):
+        has_open_drain = any(operation.indefinite for operation in takes if operation.f == "drain")
+        taken = len(missing) if has_open_drain else min(len(missing), sum(operation.indefinite for operation in takes))
         totals["maybe_taken"] += taken
         missing = missing[: len(missing) - taken]
+
     totals["lost"] += len(missing)
-    for one in missing:
-        sentence = f"{one.value!r} was acknowledged and never delivered; a drain at the end found the queue empty"
-        found.add("lost", sentence, [one, drained[0]], key=key)
+    for operation in missing:
+        sentence = f"{operation.value!r} was acknowledged and never delivered; a drain at the end found the queue empty"
+        findings.add("lost", sentence, [operation, complete_drains[0]], key=key)
     return None
 
 
@@ -114,38 +126,40 @@ class DeliveryOrder:
 
     def check(self, history: History) -> Result:
         """Check the history, with one queue per key."""
-        found = Findings()
+        findings = Findings()
         compared = 0
         for key, operations in history.by_key().items():
             puts, takes = by_value(expand_drains(operations))
             rows = [
-                (put, min(takes[value], key=lambda one: one.end_ns))
-                for value, some in puts.items()
-                if value in takes and not any(_told(one, "redelivered") for one in takes[value])
-                for put in some
+                (put, min(takes[value], key=lambda take: take.end_ns))
+                for value, attempts in puts.items()
+                if value in takes and not any(_has_flag(take, "redelivered") for take in takes[value])
+                for put in attempts
                 if put.ok
             ]
             compared += len(rows)
-            for (put, taken), last in _unexplained(rows, operations):
+            for (put, take), (earlier_put, later_take) in _find_unexplained_overtakes(rows, operations):
                 sentence = (
-                    f"{put.value!r} was delivered before {last[0].value!r}, though {last[0].value!r} had been "
+                    f"{put.value!r} was delivered before {earlier_put.value!r}, though {earlier_put.value!r} had been "
                     f"acknowledged before {put.value!r} was sent"
                 )
-                found.add("order", sentence, [put, last[0], taken, last[1]], key=key)
+                findings.add("order", sentence, [put, earlier_put, take, later_take], key=key)
+
         good = f"{compared} values were delivered in the order in which they were enqueued"
-        return found.result(self.name, good=good, details={"compared": compared})
+        return findings.result(self.name, good=good, details={"compared": compared})
 
 
-def _unexplained(rows: list[_Row], operations: list[Operation]) -> list[tuple[_Row, _Row]]:
-    """Return the pairs of ``_overtaking``, without the unmarked values that a lost response can explain."""
-    lost_ns = sorted(one.call_ns for one in operations if _lost_response(one))
+def _find_unexplained_overtakes(rows: list[_Row], operations: list[Operation]) -> list[tuple[_Row, _Row]]:
+    """Return the pairs of ``_find_overtakes``, without the unmarked values that a lost response can explain."""
+    lost_ns = sorted(operation.call_ns for operation in operations if _lost_response(operation))
     suspects = rows
     while True:
-        pairs = _overtaking(rows, suspects)
+        pairs = _find_overtakes(rows, suspects)
         overtaken_ns: dict[int, int] = {}
         for (_, taken), late in pairs:
-            if _told(late[1], "unmarked"):
+            if _has_flag(late[1], "unmarked"):
                 overtaken_ns[id(late)] = min(taken.end_ns, overtaken_ns.get(id(late), taken.end_ns))
+
         explained = set()
         for identity, at_ns in overtaken_ns.items():
             if earlier := bisect_right(lost_ns, at_ns):
@@ -156,26 +170,29 @@ def _unexplained(rows: list[_Row], operations: list[Operation]) -> list[tuple[_R
         suspects = [row for row in suspects if id(row) not in explained]
 
 
-def _lost_response(one: Operation) -> bool:
+def _lost_response(operation: Operation) -> bool:
     """Whether the broker may have sent a value that the client did not get. An error may have ended a drain."""
-    return one.f in ("dequeue", "drain") and (one.indefinite or left_values(one))
+    return operation.f in ("dequeue", "drain") and (operation.indefinite or left_values(operation))
 
 
-def _overtaking(rows: list[_Row], suspects: list[_Row]) -> list[tuple[_Row, _Row]]:
+def _find_overtakes(rows: list[_Row], suspects: list[_Row]) -> list[tuple[_Row, _Row]]:
     """Return each value that overtook suspects, with the suspect that was delivered last."""
     swept = with_highest_before(
-        *(rows, suspects, lambda row: row[0].call_ns, lambda row: row[0].end_ns),
-        lambda row: (row[1].call_ns, _place(row[1])),
+        rows,
+        suspects,
+        begin=lambda row: row[0].call_ns,
+        end=lambda row: row[0].end_ns,
+        rank=lambda row: (row[1].call_ns, _position_in_drain(row[1])),
     )
-    return [(row, last) for row, last in swept if last is not None and _before(row[1], last[1])]
+    return [(row, last) for row, last in swept if last is not None and _delivered_before(row[1], last[1])]
 
 
-def _before(one: Operation, other: Operation) -> bool:
-    """Whether ``one`` was certainly delivered before ``other``. A drain delivers its values in order, at any time."""
-    if (one.process, one.call_ns) == (other.process, other.call_ns):
-        return _place(one) < _place(other)
-    return one.end_ns < other.call_ns
+def _delivered_before(take: Operation, other: Operation) -> bool:
+    """Whether ``take`` certainly came before ``other``. A drain delivers its values in order, at any time."""
+    if (take.process, take.call_ns) == (other.process, other.call_ns):
+        return _position_in_drain(take) < _position_in_drain(other)
+    return take.end_ns < other.call_ns
 
 
-def _place(taken: Operation) -> int:
+def _position_in_drain(taken: Operation) -> int:
     return int((taken.extra or {}).get("place", 0))

@@ -94,15 +94,18 @@ class Findings(Tally[Finding]):
         ``unknown`` is the reason for that verdict. ``details`` also gets ``anomalies`` {name: count} and ``examples``.
         The counterexample is the earliest finding.
         """
-        listed = [finding for name in self.examples for finding in self.examples[name]]
-        details = {"anomalies": dict(self.counts), "examples": [one.as_json() for one in listed], **details}
-        bad = [finding for finding in listed if finding.name not in harmless]
-        if bad:
-            first = min(bad, key=lambda finding: (finding.at_ns is None, finding.at_ns or 0))
+        examples = [finding for name in self.examples for finding in self.examples[name]]
+        details = {"anomalies": dict(self.counts), "examples": [finding.as_json() for finding in examples], **details}
+        harmful = [finding for finding in examples if finding.name not in harmless]
+        if harmful:
+            first = min(harmful, key=lambda finding: (finding.at_ns is None, finding.at_ns or 0))
             counts = ", ".join(f"{name} ({count})" for name, count in self.counts.items() if name not in harmless)
             picture = draw_timeline(first.operations)
-            found = Counterexample(first.operations, first.sentence, first.key, first.at_ns, picture)
-            return Result(Valid.NO, checker, f"found {counts}. First, {first.name}: {first.sentence}", details, found)
+            counterexample = Counterexample(first.operations, first.sentence, first.key, first.at_ns, picture)
+            return Result(
+                Valid.NO, checker, f"found {counts}. First, {first.name}: {first.sentence}", details, counterexample
+            )
+
         if unknown is not None:
             return Result(Valid.UNKNOWN, checker, unknown, details)
         return Result(Valid.YES, checker, good, details)

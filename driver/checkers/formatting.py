@@ -34,7 +34,8 @@ def initial_option(value: Any) -> str:
 
 def short(operation: Operation) -> str:
     """Format an operation: ``write 7``, ``read -> 7``, ``cas 7 -> 8``."""
-    f, value = operation.f, operation.value
+    f = operation.f
+    value = operation.value
     if f in SWAPPING and is_pair(value):
         text = f"cas {value_text(value[0])} -> {value_text(value[1])}"
         if operation.failed:
@@ -42,12 +43,13 @@ def short(operation: Operation) -> str:
         return text
     if f in ("read", "get", "r", "dequeue"):
         return f"{f} -> {value_text(value)}" if operation.ok else f
+
     text = f if value is None and f not in ("write", "put") else f"{f} {value_text(value)}"
     if f == "append" and operation.has_seen:
         text += f" to {value_text(operation.seen)}"
-    there = was_there(operation.extra) if operation.ok else None
-    if there is not None:
-        text += " (it was there)" if there else " (it was not there)"
+    was_present = was_there(operation.extra) if operation.ok else None
+    if was_present is not None:
+        text += " (it was there)" if was_present else " (it was not there)"
     return f"failed {text}" if operation.failed else text
 
 
@@ -82,8 +84,9 @@ def timeline(operations: Sequence[Operation], scale: Scale) -> str:
     ordered = sorted(operations, key=lambda operation: operation.call_ns)
     names = [f"process {operation.process}" for operation in ordered]
     texts = [short(operation) for operation in ordered]
-    who, what = max(map(len, names), default=0), max(map(len, texts), default=0)
+    name_width = max(map(len, names), default=0)
+    text_width = max(map(len, texts), default=0)
     return "\n".join(
-        f"{name:<{who}}  {text:<{what}}  {bar}  {scale.span(operation)}"
+        f"{name:<{name_width}}  {text:<{text_width}}  {bar}  {scale.span(operation)}"
         for operation, name, text, bar in zip(ordered, names, texts, bars(ordered), strict=True)
     )

@@ -43,38 +43,41 @@ def in_one_spelling(history: History) -> tuple[Iterable[Operation], list[tuple[A
     if types <= {int}:
         return None
     if types <= {int, str}:  # they are their own frozen form: the fast path
-        scalars = {one: one for one in (*columns.value, *keys) if one is not None}
+        scalars = {scalar: scalar for scalar in (*columns.value, *keys) if scalar is not None}
     else:
-        scalars = {freeze(one): one for one in _scalars((*columns.value, *keys))}
+        scalars = {freeze(scalar): scalar for scalar in _scalars((*columns.value, *keys))}
     plain = _PLAIN_AMONG_TEXTS if set(map(type, scalars.values())) == {str} else _PLAIN
-    if all(type(one) is int or (type(one) is str and plain.fullmatch(one)) for one in scalars.values()):
+    if all(type(scalar) is int or (type(scalar) is str and plain.fullmatch(scalar)) for scalar in scalars.values()):
         return None
+
     cores: dict[str, list[Any]] = {}  # the letters and digits, without zeros at both ends, are common to all spellings
-    for handle, value in scalars.items():
+    for frozen, value in scalars.items():
         text = plain_digits(str(value))
         core = text.translate(_NO_PLAIN_SIGN) if text.isascii() else _NO_SIGN.sub("", text)  # the first is much faster
-        cores.setdefault(core.strip("0"), []).append(handle)
-    alike = {handle: scalars[handle] for handles in cores.values() if len(handles) > 1 for handle in handles}
-    first: dict[str, Any] = {}
-    same: dict[Any, Any] = {}
-    for handle, value in sorted(alike.items(), key=lambda item: isinstance(item[1], str)):
-        texts = list(_said(value))
-        known = next((first[one] for one in texts if one in first), value)
-        if known is not value:
-            same[handle] = known
-        first = {**dict.fromkeys(texts, known), **first}
+        cores.setdefault(core.strip("0"), []).append(frozen)
+    similar = {frozen: scalars[frozen] for handles in cores.values() if len(handles) > 1 for frozen in handles}
 
-    def as_one(value: Any) -> Any:
+    by_meaning: dict[str, Any] = {}
+    canonical: dict[Any, Any] = {}
+    for frozen, value in sorted(similar.items(), key=lambda item: isinstance(item[1], str)):
+        meanings = list(_possible_meanings(value))
+        known = next((by_meaning[meaning] for meaning in meanings if meaning in by_meaning), value)
+        if known is not value:
+            canonical[frozen] = known
+        by_meaning = {**dict.fromkeys(meanings, known), **by_meaning}
+
+    def respell(value: Any) -> Any:
         if isinstance(value, list | tuple | set | frozenset):
-            return [as_one(part) for part in value]
+            return [respell(part) for part in value]
         if isinstance(value, dict):
-            return {name: as_one(part) for name, part in value.items()}
-        return same.get(freeze(value), value)
+            return {name: respell(part) for name, part in value.items()}
+        return canonical.get(freeze(value), value)
 
     operations = (
-        replace(one, key=as_one(one.key), value=as_one(one.value), seen=as_one(one.seen)) for one in history.operations
+        replace(operation, key=respell(operation.key), value=respell(operation.value), seen=respell(operation.seen))
+        for operation in history.operations
     )
-    return (operations, [(known, scalars[handle]) for handle, known in same.items()]) if same else None
+    return (operations, [(known, scalars[frozen]) for frozen, known in canonical.items()]) if canonical else None
 
 
 def _scalars(values: Iterable[Any]) -> Iterator[Any]:
@@ -85,19 +88,23 @@ def _scalars(values: Iterable[Any]) -> Iterator[Any]:
             yield value
 
 
-def _said(value: Any) -> Iterator[str]:
+def _possible_meanings(value: Any) -> Iterator[str]:
     """Yield every possible meaning of a value, each in a standard form."""
     text = " ".join(plain_digits(str(value)).split())
     quoted = _QUOTED.fullmatch(text.removeprefix("="))  # ="007" prevents a spreadsheet from converting it to a number
     if quoted is not None:
         text = next(part for part in quoted.groups()[1:] if part is not None).strip()
+
     number = _NUMBER.fullmatch(text) if len(text) <= _LONGEST else None
     if number is None:
         yield text
         return
+
     sign, digits, unit = number.groups()
-    for amount in (each / part for each in _amounts(digits) for part in ((1, 100) if unit == "%" else (1,))):
-        yield f"{'-' if sign == '-' and amount else ''}{amount.normalize():f}"
+    for written in _amounts(digits):
+        for divisor in (1, 100) if unit == "%" else (1,):
+            amount = written / divisor
+            yield f"{'-' if sign == '-' and amount else ''}{amount.normalize():f}"
 
 
 def _amounts(digits: str) -> Iterator[Decimal]:
@@ -110,7 +117,7 @@ def _amounts(digits: str) -> Iterator[Decimal]:
         yield Decimal(_MARKS.sub("", digits))
 
 
-_MOST = 4
+_MAX_FIELDS = 4
 """The number of fields of a kind to try."""
 _OUTCOMES = re.compile(
     r"err|fail|time.?d?.?out|exception|succe|status|state|code|ok$|ack|commit|complet|abort|outcome|reason|problem|lost|"
@@ -145,40 +152,52 @@ class OtherReading(NamedTuple):
     needs_proof: bool = True
 
 
-def other_readings(history: History, found: Counterexample | None, *, fields: bool) -> Iterator[OtherReading]:
+def other_readings(history: History, counterexample: Counterexample | None, *, fields: bool) -> Iterator[OtherReading]:
     """Yield other interpretations of a wrong history. ``fields``: further fields may matter to its checker."""
     spelled_once = in_one_spelling(history)
     if spelled_once is not None:
-        named = {freeze(one.value) for one in (found.operations if found else ())}
-        one, other = min(spelled_once[1], key=lambda pair: named.isdisjoint(map(freeze, pair)))
-        doubt = f"{value_text(other)} and {value_text(one)} may be one value in two spellings, and if they are"
-        yield OtherReading(doubt, "spell each value in one way", spelled_once[0], needs_proof=False)
-    yield from _taken_for_received(history)
+        respelled, spellings = spelled_once
+        # Prefer to name a pair that occurs in the counterexample.
+        involved = {freeze(operation.value) for operation in (counterexample.operations if counterexample else ())}
+        usual, other = min(spellings, key=lambda pair: involved.isdisjoint(map(freeze, pair)))
+        doubt = f"{value_text(other)} and {value_text(usual)} may be one value in two spellings, and if they are"
+        yield OtherReading(doubt, "spell each value in one way", respelled, needs_proof=False)
+
+    yield from _with_results_as_acknowledgements(history)
     if not fields:
         return
     yield from _with_missing_values(history)
     if not history.columns.rare:
         return  # the case of nearly every history
+
     operations = history.operations
-    names = sorted({name for one in operations for name in one.extra or ()})
-    for matters, change, may, advice in _FIELDS:
-        for name in [name for name in names if matters(spelled(name).words[1])][:_MOST]:
-            replaced = [change(one, (one.extra or {}).get(name), spelled(name).words[1]) for one in operations]
-            if any(len(made) != 1 or made[0] is not one for one, made in zip(operations, replaced, strict=True)):
-                changed = (one for made in replaced for one in made)
-                advised = advice.format(ignore=_read_as("ignore", name))
-                yield OtherReading(f"the field {name!r} {may}, and if it does", advised, changed)
+    names = sorted({name for operation in operations for name in operation.extra or ()})
+    for matters, change, possibility, advice in _FIELDS:
+        for name in [name for name in names if matters(spelled(name).words[1])][:_MAX_FIELDS]:
+            replaced = [
+                change(operation, (operation.extra or {}).get(name), spelled(name).words[1]) for operation in operations
+            ]
+            if any(
+                len(replacements) != 1 or replacements[0] is not operation
+                for operation, replacements in zip(operations, replaced, strict=True)
+            ):
+                changed = (operation for replacements in replaced for operation in replacements)
+                advised = advice.format(ignore=_read_option("ignore", name))
+                yield OtherReading(f"the field {name!r} {possibility}, and if it does", advised, changed)
     yield from _with_failures(operations, names)
-    yield from _keyed(operations, names)
+    yield from _with_field_as_key(operations, names)
 
 
-def _taken_for_received(history: History) -> Iterator[OtherReading]:
+def _with_results_as_acknowledgements(history: History) -> Iterator[OtherReading]:
     """Yield the history if a response of yes only acknowledges an operation. This requires that all are yes."""
     rows = [row for row, fields in history.columns.rare.items() if MAY_HAVE_FOUND in (fields.get("extra") or ())]
     if rows:
         changed = (
-            replace(one, extra={name: value for name, value in (one.extra or {}).items() if name != MAY_HAVE_FOUND})
-            for one in history.operations
+            replace(
+                operation,
+                extra={name: value for name, value in (operation.extra or {}).items() if name != MAY_HAVE_FOUND},
+            )
+            for operation in history.operations
         )
         names = " and every ".join(sorted({history.columns.operation(row).f for row in rows}))
         doubt = f"every {names} answers yes, and if that only says that it was done"
@@ -189,60 +208,78 @@ def _with_missing_values(history: History) -> Iterator[OtherReading]:
     """Yield histories in which a write without a value wrote one that was read and is unexplained."""
     columns = history.columns
     writing = [name in WRITES for name in columns.f_names]
-    empty = [row for row, f in enumerate(columns.f.tolist()) if writing[f] and columns.value[row] is None]
-    if not empty or len(empty) > _MOST:
+    valueless_writes = [row for row, f in enumerate(columns.f.tolist()) if writing[f] and columns.value[row] is None]
+    if not valueless_writes or len(valueless_writes) > _MAX_FIELDS:
         return
+
     operations = history.operations
-    sent = {freeze(one.value) for one in operations if one.f not in READS}
-    read = {freeze(one.value): one.value for one in operations if one.f in READS and one.ok}
-    for value in [value for handle, value in read.items() if handle not in sent][:_MOST]:
-        for row in empty if sent != {None} else ():
-            changed = [replace(one, value=value) if place == row else one for place, one in enumerate(operations)]
+    sent = {freeze(operation.value) for operation in operations if operation.f not in READS}
+    read = {
+        freeze(operation.value): operation.value for operation in operations if operation.f in READS and operation.ok
+    }
+    for value in [value for frozen, value in read.items() if frozen not in sent][:_MAX_FIELDS]:
+        for row in valueless_writes if sent != {None} else ():
+            changed = [
+                replace(operation, value=value) if position == row else operation
+                for position, operation in enumerate(operations)
+            ]
             write = f"{short(operations[row])} of process {operations[row].process}"
             doubt = f"{write} does not say what it wrote, and if that was {value_text(value)}"
             yield OtherReading(doubt, "write down what it wrote", changed)
 
 
-def _read_as(role: str, name: str) -> str:
+def _read_option(role: str, name: str) -> str:
     return f"--read {shlex.quote(f'{role}={name}')}"
 
 
-def _unsure(one: Operation) -> Operation:
-    return replace(one, outcome=Outcome.INFO, return_ns=None)
+def _as_indefinite(operation: Operation) -> Operation:
+    return replace(operation, outcome=Outcome.INFO, return_ns=None)
 
 
-def _stale(one: Operation, value: Any, name: str) -> list[Operation]:
+def _allow_stale_read(operation: Operation, value: Any, name: str) -> list[Operation]:
     """Return a read that may be stale as one that proves nothing."""
-    if one.f not in READS or value is None:
-        return [one]
+    if operation.f not in READS or value is None:
+        return [operation]
     if _MODES.fullmatch(name):
-        return [one if str(value).lower() in _STRICT else _unsure(one)]
-    no = str(value).lower() in ("false", "0", "no", "")
-    return [_unsure(one)] if no is (_STRONG.fullmatch(name) is not None) else [one]
+        return [operation if str(value).lower() in _STRICT else _as_indefinite(operation)]
+
+    is_false = str(value).lower() in ("false", "0", "no", "")
+    may_be_stale = is_false if _STRONG.fullmatch(name) else not is_false
+    return [_as_indefinite(operation) if may_be_stale else operation]
 
 
-def _expiring(one: Operation, field: Any, _: str) -> list[Operation]:
-    """Return an operation with another one that may have taken back at any later time what it did."""
-    begin = one.last_ns
-    if not field or one.failed:
-        return [one]
-    if one.f in doing("write", "swap"):
-        value = one.value[1] if one.f in doing("swap") and isinstance(one.value, list) else one.value
-        return [one, replace(_unsure(one), f="cas", value=[value, None], call_ns=begin, extra=None)]
-    return [one, replace(_unsure(one), f="release", call_ns=begin, extra=None)] if one.f in doing("lock") else [one]
+def _allow_expiry(operation: Operation, field: Any, _: str) -> list[Operation]:
+    """Return the operation, and an indefinite one that represents the expiry of its value or lock."""
+    begin = operation.last_ns
+    if not field or operation.failed:
+        return [operation]
+    if operation.f in doing("write", "swap"):
+        value = (
+            operation.value[1]
+            if operation.f in doing("swap") and isinstance(operation.value, list)
+            else operation.value
+        )
+        return [operation, replace(_as_indefinite(operation), f="cas", value=[value, None], call_ns=begin, extra=None)]
+    return (
+        [operation, replace(_as_indefinite(operation), f="release", call_ns=begin, extra=None)]
+        if operation.f in doing("lock")
+        else [operation]
+    )
 
 
 _FIELDS: tuple[tuple[Callable[[str], Any], Callable[[Operation, Any, str], list[Operation]], str, str], ...] = (
     (
         lambda name: _WEAK.fullmatch(name) or _STRONG.fullmatch(name) or _MODES.fullmatch(name),
-        _stale,
+        _allow_stale_read,
         "may allow stale reads",
         "leave those reads out; if it allows none, add {ignore}",
     ),
-    (_EXPIRES.fullmatch, _expiring, "may let values expire", "if nothing expired meanwhile, add {ignore}"),
+    (_EXPIRES.fullmatch, _allow_expiry, "may let values expire", "if nothing expired meanwhile, add {ignore}"),
     (
         _CONDITIONS.fullmatch,
-        lambda one, said, _: [_unsure(one)] if said not in (None, False, "", 0) and one.f in WRITES else [one],
+        lambda write, condition, _: (
+            [_as_indefinite(write)] if condition not in (None, False, "", 0) and write.f in WRITES else [write]
+        ),
         "may be a condition of the write",
         "write it as a cas, or as a put-if-absent; if it is none, add {ignore}",
     ),
@@ -252,28 +289,33 @@ _FIELDS: tuple[tuple[Callable[[str], Any], Callable[[Operation, Any, str], list[
 
 def _with_failures(operations: list[Operation], names: list[str]) -> Iterator[OtherReading]:
     """Yield histories in which operations without a field's most common value have an unknown outcome."""
-    for name in list(filter(_OUTCOMES.search, names))[:_MOST]:
-        rows = [(one, freeze((one.extra or {}).get(name))) for one in operations]
+    for name in list(filter(_OUTCOMES.search, names))[:_MAX_FIELDS]:
+        rows = [(operation, freeze((operation.extra or {}).get(name))) for operation in operations]
         usual, count = Counter(value for _, value in rows).most_common(1)[0]
-        answers = any(value == freeze(one.value) != usual for one, value in rows)
-        if len(rows) // 2 < count < len(rows) and not answers:
-            changed = [one if value == usual else _unsure(one) for one, value in rows]
+        holds_results = any(value == freeze(operation.value) != usual for operation, value in rows)
+        if len(rows) // 2 < count < len(rows) and not holds_results:
+            changed = [operation if value == usual else _as_indefinite(operation) for operation, value in rows]
             doubt = f"the field {name!r} may say that some operations did not succeed, and if it does"
-            advice = f"if it does, add {_read_as('outcome', name)}; if not, {_read_as('ignore', name)}"
+            advice = f"if it does, add {_read_option('outcome', name)}; if not, {_read_option('ignore', name)}"
             yield OtherReading(doubt, advice, changed)
 
 
-def _keyed(operations: list[Operation], names: list[str]) -> Iterator[OtherReading]:
+def _with_field_as_key(operations: list[Operation], names: list[str]) -> Iterator[OtherReading]:
     """Yield histories in which a field that every operation has names the keys, alone or with the known ones."""
-    found = []
+    candidates = []
     for name in names:
-        keys = [(one.extra or {}).get(name) for one in operations]
-        can = role_of(name) in ("", "space") and name.lower() not in _NO_KEYS and set(map(type, keys)) <= {int, str}
-        if can and 1 < len(set(map(freeze, keys))) <= len(keys) // 2:
-            found.append((name, keys))
-    for name, keys in found[:_MOST]:
+        keys = [(operation.extra or {}).get(name) for operation in operations]
+        may_be_key = (
+            role_of(name) in ("", "space") and name.lower() not in _NO_KEYS and set(map(type, keys)) <= {int, str}
+        )
+        if may_be_key and 1 < len(set(map(freeze, keys))) <= len(keys) // 2:
+            candidates.append((name, keys))
+
+    for name, keys in candidates[:_MAX_FIELDS]:
         rows = zip(operations, keys, strict=True)
-        changed = [replace(one, key=key if one.key is None else [key, one.key]) for one, key in rows]
-        key = name if all(one.key is None for one in operations) else f"{name}+key"
-        advice = f"if it does, add {_read_as('key', key)}; if not, {_read_as('ignore', name)}"
+        changed = [
+            replace(operation, key=key if operation.key is None else [key, operation.key]) for operation, key in rows
+        ]
+        key = name if all(operation.key is None for operation in operations) else f"{name}+key"
+        advice = f"if it does, add {_read_option('key', key)}; if not, {_read_option('ignore', name)}"
         yield OtherReading(f"the field {name!r} may name the keys, and if it does", advice, changed)

@@ -18,24 +18,24 @@ def _is_plain(value: Any) -> bool:
     return not isinstance(value, (*LISTS, Mapping))
 
 
-def _answers(history: History, f: str = "read") -> Iterable[Any]:
+def _results(history: History, f: str = "read") -> Iterable[Any]:
     return (value for _, outcome, value in rows_of(history, f) if outcome == OK and value is not None)
 
 
-def _first_answer(history: History) -> Any:
+def _first_result(history: History) -> Any:
     """Return the first value that was read, or None. In nearly every history it is plain, so no test applies."""
-    return next(iter(_answers(history)), None)
+    return next(iter(_results(history)), None)
 
 
 def _reads_after_plain_writes(history: History, fits: Callable[[Any], bool]) -> bool:
     """Whether plain values were written, and every read returned a value that fits."""
-    first = _first_answer(history) if history.functions() == {"read", "write"} else None
+    first = _first_result(history) if history.functions() == {"read", "write"} else None
     if _is_plain(first) or not fits(first):
         return False
-    return all(_is_plain(value) for _, _, value in rows_of(history, "write")) and all(map(fits, _answers(history)))
+    return all(_is_plain(value) for _, _, value in rows_of(history, "write")) and all(map(fits, _results(history)))
 
 
-def _strange_reads(why: str, fits: Callable[[Any], bool]) -> Shape:
+def _shape_of_reads(why: str, fits: Callable[[Any], bool]) -> Shape:
     """Return the shape of histories whose reads fit, or ``why`` not, and whose writes are plain values."""
 
     def shape(history: History) -> dict[int, str]:
@@ -60,7 +60,7 @@ def are_rows(history: History) -> bool:
     def are_plain(value: Any) -> bool:
         return isinstance(value, list | tuple) and len(value) > 1 and all(map(_is_plain, value))
 
-    alike = _reads_after_plain_writes(history, are_plain) and len(set(map(len, _answers(history)))) == 1
+    alike = _reads_after_plain_writes(history, are_plain) and len(set(map(len, _results(history)))) == 1
     return alike and not are_visible(history)
 
 
@@ -68,12 +68,12 @@ def _is_chain(value: Any) -> bool:
     """Whether a value is ``[key, [subkey or null, …]]``, latest first, or only the list if the key was extracted."""
     if is_pair(value) and _is_plain(value[0]) and isinstance(value[1], list | tuple):
         value = value[1]
-    return isinstance(value, list | tuple) and all(one is None or isinstance(one, str) for one in value)
+    return isinstance(value, list | tuple) and all(subkey is None or isinstance(subkey, str) for subkey in value)
 
 
 def are_sequential(history: History) -> bool:
     """Whether writes inserted subkeys in order, and reads requested them in reverse (Jepsen's ``sequential``)."""
-    named = (is_pair(value) and isinstance(value[1], list | tuple) for value in _answers(history))
+    named = (is_pair(value) and isinstance(value[1], list | tuple) for value in _results(history))
     return _reads_after_plain_writes(history, _is_chain) and any(named)
 
 
@@ -110,12 +110,15 @@ def moved(value: Any) -> tuple[Any, dict[Any, Any]] | None:
         return value[0], {None: value[1]}
     if not isinstance(value, Mapping):
         return None
+
     registers, time = (value["registers"], value.get("ts")) if "registers" in value else (value, None)
     if not isinstance(registers, Mapping):
         return None
-    held = {key: one.get("value") if isinstance(one, Mapping) else one for key, one in registers.items()}
-    held = {key: number for key, number in held.items() if number not in (None, -1)}
-    return (time, held) if all(map(is_number, held.values())) else None
+    numbers = {
+        key: register.get("value") if isinstance(register, Mapping) else register for key, register in registers.items()
+    }
+    numbers = {key: number for key, number in numbers.items() if number not in (None, -1)}
+    return (time, numbers) if all(map(is_number, numbers.values())) else None
 
 
 def is_row(value: Any) -> bool:
@@ -135,43 +138,45 @@ def _is_table(value: Any) -> bool:
 def are_monotonic(history: History) -> bool:
     """Whether registers only grow, and are read with timestamps or several at once (Jepsen's ``monotonic`` tests)."""
     functions = history.functions()
-    if _is_plain(_first_answer(history)) and "read-at" not in functions:
+    if _is_plain(_first_result(history)) and "read-at" not in functions:
         return False
-    given = [*_answers(history), *_answers(history, "read-at")]
+
+    results = [*_results(history), *_results(history, "read-at")]
     if functions == {"add", "read"}:
-        return any(given) and all(map(_is_table, given))
+        return any(results) and all(map(_is_table, results))
     if functions == {"write", "read"}:
-        return bool(given) and all(isinstance(value, Mapping) and "registers" in value for value in given)
+        return bool(results) and all(isinstance(value, Mapping) and "registers" in value for value in results)
     grows = "inc" in functions and functions <= {"inc", "read", "read-at"}
-    return grows and bool(given) and all(not is_number(value) and moved(value) is not None for value in given)
+    return grows and bool(results) and all(not is_number(value) and moved(value) is not None for value in results)
 
 
 def leader_and_term(value: Any, node: str | None) -> tuple[Any, int] | None:
     """Return (leader or None, term) from ``[leader, term]``, a map, or the leader's own term, else None."""
     if isinstance(value, Mapping):
-        named = {str(name).lower().replace("_", "-"): held for name, held in value.items()}
-        leader = next((named[name] for name in ("leader", "leader-id", "lead", "node") if name in named), None)
-        value = (leader, named.get("term", named.get("epoch")))
+        fields = {str(name).lower().replace("_", "-"): content for name, content in value.items()}
+        leader = next((fields[name] for name in ("leader", "leader-id", "lead", "node") if name in fields), None)
+        value = (leader, fields.get("term", fields.get("epoch")))
     elif is_number(value) and node is not None:
         value = (node, value)
     if not isinstance(value, list | tuple) or len(value) < 2:
         return None
+
     leader, term = value[:2]
     if isinstance(leader, int) and isinstance(term, str):
         leader, term = term, leader
     return (leader, term) if isinstance(term, int) and not isinstance(term, bool) and _is_plain(leader) else None
 
 
-def _leaders(history: History) -> dict[int, str]:
+def _unfit_leader_reports(history: History) -> dict[int, str]:
     columns = history.columns
     rows = ((row, value) for row, outcome, value in rows_of(history, "inspect", "leader", "lead") if outcome == OK)
     nodes = ((row, value, columns.places[int(columns.place[row])][0]) for row, value in rows)
     return {row: "gave no leader and term" for row, value, node in nodes if leader_and_term(value, node) is None}
 
 
-def _rows(history: History) -> dict[int, str]:
+def _unfit_rows(history: History) -> dict[int, str]:
     strong = unfit(history, ("strong-read",), "gave no set of values", _is_set)
-    return strong | _strange_reads("gave no value and no list of them", _is_value_or_values).strange(history)
+    return strong | _shape_of_reads("gave no value and no list of them", _is_value_or_values).strange(history)
 
 
 def _is_value_or_values(value: Any) -> bool:
@@ -179,13 +184,13 @@ def _is_value_or_values(value: Any) -> bool:
 
 
 INSERTS = fitting("has no [a, null] or [null, b]", _is_insert, "insert", outcomes=ANY)
-LEADERS = Shape(_leaders, frozenset(("inspect", "leader", "lead")))
+LEADERS = Shape(_unfit_leader_reports, frozenset(("inspect", "leader", "lead")))
 MONOTONIC = fitting(
     "gave no numbers of registers",
     lambda value: value is None or _is_table(value) or moved(value) is not None,
     *("read", "read-at"),
     reads=frozenset(("read", "read-at")),
 )
-SEQUENTIAL = _strange_reads("gave no subkeys", _is_chain)
-VISIBLE = _strange_reads("gave no set of values", _is_set)
-ROWS = Shape(_rows, frozenset(("read", "strong-read")))
+SEQUENTIAL = _shape_of_reads("gave no subkeys", _is_chain)
+VISIBLE = _shape_of_reads("gave no set of values", _is_set)
+ROWS = Shape(_unfit_rows, frozenset(("read", "strong-read")))

@@ -35,23 +35,29 @@ class DirtyReads:
 
     def check(self, history: History) -> Result:
         """Check every key, which is one table."""
-        found = Findings()
+        findings = Findings()
         totals = {"writes": 0, "reads": 0, "strong_reads": 0}
         for operations in history.by_key().values():
-            writes = [one for one in operations if one.f == "write"]
-            reads = [one for one in operations if one.f == "read" and one.ok and one.value is not None]
-            strong = [one for one in operations if one.f == "strong-read" and one.ok]
-            for name, some in zip(totals, (writes, reads, strong), strict=True):
-                totals[name] += len(some)
-            tries = _by_value(writes)
-            for look in (*reads, *strong):
-                shown = _shown(look)
-                _aborted(look, shown.keys() & tries.keys(), tries, found)
-                if look.f == "read" and isinstance(look.value, list | tuple) and 1 < len(shown) < len(look.value):
-                    found.add("mixed-rows", "a read saw rows of two transactions", [look], key=look.key)
-            _at_last(writes, reads, strong, found)
-        mixed = found.counts.get("mixed-rows", 0)
-        return found.result(
+            writes = [operation for operation in operations if operation.f == "write"]
+            reads = [
+                operation
+                for operation in operations
+                if operation.f == "read" and operation.ok and operation.value is not None
+            ]
+            strong = [operation for operation in operations if operation.f == "strong-read" and operation.ok]
+            for name, group in zip(totals, (writes, reads, strong), strict=True):
+                totals[name] += len(group)
+
+            attempts = _by_value(writes)
+            for read in (*reads, *strong):
+                rows = _rows_read(read)
+                _report_aborted_reads(read, rows.keys() & attempts.keys(), attempts, findings)
+                if read.f == "read" and isinstance(read.value, list | tuple) and 1 < len(rows) < len(read.value):
+                    findings.add("mixed-rows", "a read saw rows of two transactions", [read], key=read.key)
+            _check_final_reads(writes, reads, strong, findings)
+
+        mixed = findings.counts.get("mixed-rows", 0)
+        return findings.result(
             self.name,
             good=f"{totals['reads']} reads, and none saw what was not committed"
             + (f"; {mixed} saw rows of two transactions" if mixed else ""),
@@ -62,42 +68,54 @@ class DirtyReads:
 
 
 def _by_value(writes: Iterable[Operation]) -> dict[Any, list[Operation]]:
-    tries: dict[Any, list[Operation]] = {}
-    for one in writes:
-        tries.setdefault(freeze(one.value), []).append(one)
-    return tries
+    attempts: dict[Any, list[Operation]] = {}
+    for write in writes:
+        attempts.setdefault(freeze(write.value), []).append(write)
+    return attempts
 
 
-def _aborted(look: Operation, seen: Iterable[Any], tries: Mapping[Any, list[Operation]], found: Findings) -> None:
+def _report_aborted_reads(
+    read: Operation, seen: Iterable[Any], attempts: Mapping[Any, list[Operation]], findings: Findings
+) -> None:
     """Report values that a read saw although all their writes certainly failed."""
     for value in seen:
-        if all(one.failed for one in tries[value]):
-            words = f"a read saw {value_text(tries[value][0].value)}, whose write certainly failed"
-            found.add("aborted-read", words, [*tries[value], look], key=look.key)
+        if all(write.failed for write in attempts[value]):
+            sentence = f"a read saw {value_text(attempts[value][0].value)}, whose write certainly failed"
+            findings.add("aborted-read", sentence, [*attempts[value], read], key=read.key)
 
 
-def _at_last(
-    writes: Sequence[Operation], reads: Sequence[Operation], strong: Sequence[Operation], found: Findings
+def _check_final_reads(
+    writes: Sequence[Operation], reads: Sequence[Operation], strong: Sequence[Operation], findings: Findings
 ) -> None:
     """Compare the final data of the nodes: strong reads that were called after all writes had ended."""
-    quiet_ns = max((one.last_ns for one in writes), default=0)
-    last = [look for look in strong if look.call_ns > quiet_ns]
-    if not last:
+    quiet_ns = max((write.last_ns for write in writes), default=0)
+    final_reads = [read for read in strong if read.call_ns > quiet_ns]
+    if not final_reads:
         return
-    sets = [set(_shown(look)) for look in last]
-    somewhere, everywhere = set.union(*sets), set.intersection(*sets)
-    for one in writes:
-        if one.ok and freeze(one.value) not in somewhere:
-            found.add("lost", f"{value_text(one.value)} was acknowledged, and no node has it at last", [one, last[0]])
-    for look in reads:
-        if look.end_ns < last[0].call_ns and not somewhere.issuperset(_shown(look)):
-            found.add("dirty-read", f"{value_text(look.value)} was read, and no node has it at last", [look, last[0]])
+
+    sets = [set(_rows_read(read)) for read in final_reads]
+    somewhere = set.union(*sets)
+    everywhere = set.intersection(*sets)
+    for write in writes:
+        if write.ok and freeze(write.value) not in somewhere:
+            findings.add(
+                "lost",
+                f"{value_text(write.value)} was acknowledged, and no node has it at last",
+                [write, final_reads[0]],
+            )
+    for read in reads:
+        if read.end_ns < final_reads[0].call_ns and not somewhere.issuperset(_rows_read(read)):
+            findings.add(
+                "dirty-read", f"{value_text(read.value)} was read, and no node has it at last", [read, final_reads[0]]
+            )
     if somewhere != everywhere:
-        found.add("nodes-disagree", f"{len(somewhere - everywhere)} rows are on some nodes at last, not on all", last)
+        findings.add(
+            "nodes-disagree", f"{len(somewhere - everywhere)} rows are on some nodes at last, not on all", final_reads
+        )
 
 
-def _shown(look: Operation) -> dict[Any, Any]:
-    return {freeze(value): value for value in (look.value if isinstance(look.value, LISTS) else [look.value])}
+def _rows_read(read: Operation) -> dict[Any, Any]:
+    return {freeze(value): value for value in (read.value if isinstance(read.value, LISTS) else [read.value])}
 
 
 class LongFork:
@@ -116,7 +134,7 @@ class LongFork:
 
     def check(self, history: History) -> Result:
         """Compare the reads of every two keys."""
-        found = Findings()
+        findings = Findings()
         written: dict[Any, list[Any]] = defaultdict(list)  # values that were or may have been written
         reads: list[tuple[Operation, dict[Any, Any]]] = []
         for operation in history.operations:
@@ -127,39 +145,53 @@ class LongFork:
             saw = {freeze(key): freeze(value) for f, key, value in parts if operation.ok and f not in WRITES}
             if saw:
                 reads.append((operation, saw))
-        after: dict[Any, dict[Any, Operation]] = defaultdict(dict)  # a write that a read saw -> one that it missed
+
+        missed_by_readers: dict[Any, dict[Any, Operation]] = defaultdict(
+            dict
+        )  # a write that a read saw -> one that it missed
         for operation, saw in reads:
             missing = [key for key, value in saw.items() if value is None]
             for key, value in saw.items():
                 if value is not None:
-                    after[key].update((other, operation) for other in missing if other not in after[key])
+                    missed_by_readers[key].update(
+                        (other, operation) for other in missing if other not in missed_by_readers[key]
+                    )
                 if value is not None and value not in written.get(key, ()):
-                    words = f"a read saw {value_text(key)} as {value_text(value)}, which was never written"
-                    found.add("garbage-read", words, [operation], key=key)
-        twice = next((value_text(key) for key, values in written.items() if len(values) > 1), None)
-        ring = next(filter(None, (_ring(after, start) for start in after)), None) if twice is None else None
-        if ring:  # no order explains the reads
-            steps = [(*pair, after[pair[0]][pair[1]]) for pair in zip(ring, [*ring[1:], ring[0]], strict=True)]
-            words = "; ".join(
+                    sentence = f"a read saw {value_text(key)} as {value_text(value)}, which was never written"
+                    findings.add("garbage-read", sentence, [operation], key=key)
+
+        rewritten_key = next((value_text(key) for key, values in written.items() if len(values) > 1), None)
+        cycle = (
+            next(filter(None, (_find_cycle(missed_by_readers, start) for start in missed_by_readers)), None)
+            if rewritten_key is None
+            else None
+        )
+        if cycle:  # no order explains the reads
+            steps = [
+                (*pair, missed_by_readers[pair[0]][pair[1]]) for pair in zip(cycle, [*cycle[1:], cycle[0]], strict=True)
+            ]
+            sentence = "; ".join(
                 f"a read saw the write of {value_text(a)} and not that of {value_text(b)}" for a, b, _ in steps
             )
-            involved = {id(one): one for _, _, one in steps}.values()
-            found.add("long-fork", f"{words}: the writes were in no one order", involved, key=ring[0])
+            involved = {id(operation): operation for _, _, operation in steps}.values()
+            findings.add("long-fork", f"{sentence}: the writes were in no one order", involved, key=cycle[0])
+
         unknown = None if reads else "unknown: nothing was read"
-        return found.result(
+        return findings.result(
             self.name,
             good=f"valid: {len(reads)} reads of {len(written)} keys saw all writes in one order",
             details={"reads": len(reads), "keys": len(written)},
-            unknown=f"unknown: {twice} was written twice" if twice else unknown,
+            unknown=f"unknown: {rewritten_key} was written twice" if rewritten_key else unknown,
         )
 
 
-def _ring(after: dict[Any, dict[Any, Operation]], start: Any) -> list[Any]:
+def _find_cycle(successors: dict[Any, dict[Any, Operation]], start: Any) -> list[Any]:
     """Return the shortest cycle through ``start``, which is its first element. Empty if there is none."""
-    paths, seen = deque([[start]]), {start}
+    paths = deque([[start]])
+    seen = {start}
     while paths:
         path = paths.popleft()
-        for following in after.get(path[-1], ()):
+        for following in successors.get(path[-1], ()):
             if following == start:
                 return path
             if following not in seen:
@@ -180,21 +212,26 @@ class AdyaG2:
 
     def check(self, history: History) -> Result:
         """Count the successful inserts of each key."""
-        found = Findings()
+        findings = Findings()
         keys: dict[object, tuple[object, list[Operation]]] = {}
-        for one in history.operations:
-            key, value = one.key, one.value
+        for operation in history.operations:
+            key = operation.key
+            value = operation.value
             if key is None and is_pair(value) and isinstance(value[1], list | tuple):
                 key = value[0]  # jepsen.independent wraps every value in such a pair
-            done = keys.setdefault(freeze(key), (key, []))[1]
-            if one.f == "insert" and one.ok:
-                done.append(one)
-        for key, done in keys.values():
-            if len(done) > 1:
-                words = f"{len(done)} transactions inserted a row of key {value_text(key)}, and each had seen none"
-                found.add("G2", words, done, key=key)
-        inserted = sum(bool(done) for _, done in keys.values())
-        return found.result(
+            inserts = keys.setdefault(freeze(key), (key, []))[1]
+            if operation.f == "insert" and operation.ok:
+                inserts.append(operation)
+
+        for key, inserts in keys.values():
+            if len(inserts) > 1:
+                sentence = (
+                    f"{len(inserts)} transactions inserted a row of key {value_text(key)}, and each had seen none"
+                )
+                findings.add("G2", sentence, inserts, key=key)
+
+        inserted = sum(bool(inserts) for _, inserts in keys.values())
+        return findings.result(
             self.name,
             good=f"of {inserted} keys that got a row none got two: no G2",
             details={"keys": len(keys), "inserted": inserted},
@@ -214,30 +251,47 @@ class CausalReverse:
 
     def check(self, history: History) -> Result:
         """Check every key separately."""
-        found = Findings()
+        findings = Findings()
         writes = reads = 0
         for operations in history.by_key().values():
-            written = [one for one in operations if one.f == "write"]
-            looks = [one for one in operations if one.f == "read" and one.ok and isinstance(one.value, LISTS)]
-            writes, reads = writes + len(written), reads + len(looks)
-            tries, done = _by_value(written), sorted((one for one in written if one.ok), key=lambda one: one.end_ns)
-            for look in looks:
-                seen = set(map(freeze, look.value))
-                _aborted(look, seen & tries.keys(), tries, found)
-                possible = ([one for one in tries[value] if not one.failed] for value in seen & tries.keys())
-                first = [min(some, key=lambda one: one.call_ns) for some in possible if some]
-                latest = max(
-                    first, key=lambda one: one.call_ns, default=None
-                )  # the last that was called, of those seen
-                before = done[: bisect_left(done, latest.call_ns, key=lambda one: one.end_ns)] if latest else []
-                missing = next((one for one in before if freeze(one.value) not in seen), None)
+            written = [operation for operation in operations if operation.f == "write"]
+            responses = [
+                operation
+                for operation in operations
+                if operation.f == "read" and operation.ok and isinstance(operation.value, LISTS)
+            ]
+            writes = writes + len(written)
+            reads = reads + len(responses)
+
+            attempts = _by_value(written)
+            acknowledged = sorted(
+                (operation for operation in written if operation.ok), key=lambda operation: operation.end_ns
+            )
+            for read in responses:
+                seen = set(map(freeze, read.value))
+                _report_aborted_reads(read, seen & attempts.keys(), attempts, findings)
+                possible = (
+                    [operation for operation in attempts[value] if not operation.failed]
+                    for value in seen & attempts.keys()
+                )
+                seen_writes = [
+                    min(candidates, key=lambda operation: operation.call_ns) for candidates in possible if candidates
+                ]
+                latest = max(seen_writes, key=lambda write: write.call_ns, default=None)
+                before = (
+                    acknowledged[: bisect_left(acknowledged, latest.call_ns, key=lambda operation: operation.end_ns)]
+                    if latest
+                    else []
+                )
+                missing = next((operation for operation in before if freeze(operation.value) not in seen), None)
                 if latest is not None and missing is not None:
-                    words = (
+                    sentence = (
                         f"a read saw {value_text(latest.value)} and not {value_text(missing.value)}, which had been "
                         "acknowledged before the write of the other was called"
                     )
-                    found.add("causal-reverse", words, [missing, latest, look], key=look.key)
-        return found.result(
+                    findings.add("causal-reverse", sentence, [missing, latest, read], key=read.key)
+
+        return findings.result(
             self.name,
             good=f"{reads} reads of {writes} writes, and each saw all that had been acknowledged before what it saw",
             details={"writes": writes, "reads": reads},
@@ -257,24 +311,24 @@ class Sequential:
 
     def check(self, history: History) -> Result:
         """Check every read separately."""
-        found = Findings()
+        findings = Findings()
         reads = [
-            one for one in history.operations if one.f == "read" and one.ok and isinstance(one.value, list | tuple)
+            read for read in history.operations if read.f == "read" and read.ok and isinstance(read.value, list | tuple)
         ]
         partial = 0
-        for one in reads:
-            nested = len(one.value) == 2 and isinstance(one.value[1], list | tuple)
-            subkeys = list(one.value[1] if nested else one.value)
+        for read in reads:
+            nested = len(read.value) == 2 and isinstance(read.value[1], list | tuple)
+            subkeys = list(read.value[1] if nested else read.value)
             partial += None in subkeys
             seen = list(dropwhile(lambda subkey: subkey is None, subkeys))
             missing = seen.index(None) if None in seen else 0
             number = str(seen[0]).rpartition("_")[2] if missing else ""  # ``4_2`` has index 2 within its key
-            if missing and not (
-                number.isdecimal() and int(number) < missing
-            ):  # else there is no subkey before the first
-                words = f"a read saw {seen[missing - 1]!r}, and then not the one that was inserted before it"
-                found.add("later-without-earlier", words, [one], key=one.key)
-        return found.result(
+            precedes_first_subkey = number.isdecimal() and int(number) < missing
+            if missing and not precedes_first_subkey:
+                sentence = f"a read saw {seen[missing - 1]!r}, and then not the one that was inserted before it"
+                findings.add("later-without-earlier", sentence, [read], key=read.key)
+
+        return findings.result(
             self.name,
             good=f"{len(reads)} reads, and none saw a later subkey without the earlier ones",
             details={"reads": len(reads), "partial": partial},
@@ -294,16 +348,21 @@ class OneLeader:
 
     def check(self, history: History) -> Result:
         """Compare every response with the first one of its group and term."""
-        found = Findings()
+        findings = Findings()
         first: dict[tuple[Any, int], tuple[Any, Operation]] = {}
-        told = [(one, leader_and_term(one.value, one.node)) for one in history.operations if one.ok]
-        answers = [(one, *pair) for one, pair in told if pair is not None and pair[0] is not None]
-        for one, leader, term in answers:
-            before, operation = first.setdefault((freeze(one.key), term), (leader, one))
-            if freeze(before) != freeze(leader):
-                words = f"term {term} had two leaders: {value_text(before)} and {value_text(leader)}"
-                found.add("two-leaders", words, [operation, one], key=one.key, term=term)
-        return found.result(
+        reports = [
+            (operation, leader_and_term(operation.value, operation.node))
+            for operation in history.operations
+            if operation.ok
+        ]
+        answers = [(operation, *pair) for operation, pair in reports if pair is not None and pair[0] is not None]
+        for operation, leader, term in answers:
+            first_leader, earlier = first.setdefault((freeze(operation.key), term), (leader, operation))
+            if freeze(first_leader) != freeze(leader):
+                sentence = f"term {term} had two leaders: {value_text(first_leader)} and {value_text(leader)}"
+                findings.add("two-leaders", sentence, [earlier, operation], key=operation.key, term=term)
+
+        return findings.result(
             self.name,
             good=f"{len(answers)} answers of {len(first)} terms, and each term had one leader",
             details={"terms": len(first), "answers": len(answers)},
@@ -321,14 +380,14 @@ class UniqueIds:
 
     def check(self, history: History) -> Result:
         """Compare every acknowledged identifier with all earlier ones."""
-        found = Findings()
+        findings = Findings()
         first: dict[object, Operation] = {}
-        generated = [one for one in history.operations if one.f == "generate" and one.ok]
-        for one in generated:
-            before = first.setdefault(freeze(one.value), one)
-            if before is not one:
-                found.add("duplicate", f"{one.value!r} was generated twice", [before, one])
-        return found.result(
+        generated = [operation for operation in history.operations if operation.f == "generate" and operation.ok]
+        for operation in generated:
+            before = first.setdefault(freeze(operation.value), operation)
+            if before is not operation:
+                findings.add("duplicate", f"{operation.value!r} was generated twice", [before, operation])
+        return findings.result(
             self.name,
             good=f"{len(generated)} identifiers, no two alike",
             details={"generated": len(generated)},
@@ -357,20 +416,24 @@ class Monotonic:
 
     def check(self, history: History) -> Result:
         """Check every key separately."""
-        found = Findings()
+        findings = Findings()
         reads = 0
         for operations in history.by_key().values():
-            done = [one for one in operations if one.ok and one.value is not None]
-            looks = [(one, *values) for one in done if (values := seen(one)) is not None]
-            _of_processes(looks, found)
-            _by_timestamp(looks, found)
-            _together(looks, found)
-            tables = [one for one in done if one.f == "read" and isinstance(one.value, list | tuple)]
-            tables = [one for one in tables if all(map(is_row, one.value))]
-            if tables and any(one.f == "add" for one in operations):
-                _rows(operations, tables[-1], found)
-            reads += len(looks) + len(tables)
-        return found.result(
+            done = [operation for operation in operations if operation.ok and operation.value is not None]
+            observations = [(operation, *values) for operation in done if (values := seen(operation)) is not None]
+            _check_process_order(observations, findings)
+            _check_timestamp_order(observations, findings)
+            _check_joint_order(observations, findings)
+
+            tables = [
+                operation for operation in done if operation.f == "read" and isinstance(operation.value, list | tuple)
+            ]
+            tables = [operation for operation in tables if all(map(is_row, operation.value))]
+            if tables and any(operation.f == "add" for operation in operations):
+                _check_final_table(operations, tables[-1], findings)
+            reads += len(observations) + len(tables)
+
+        return findings.result(
             self.name,
             good=f"{reads} reads, and what they saw only grew",
             details={"reads": reads},
@@ -378,93 +441,107 @@ class Monotonic:
         )
 
 
-def _of_processes(looks: Iterable[Look], found: Findings) -> None:
+def _check_process_order(observations: Iterable[Look], findings: Findings) -> None:
     """Check that the numbers and timestamps seen by a process never decrease."""
     last: dict[Any, tuple[Any, Operation]] = {}
-    for one, time, held in looks:
-        seen = {**held, ("timestamp",): time} if time is not None and one.f != "read-at" else held
+    for operation, time, numbers in observations:
+        seen = {**numbers, ("timestamp",): time} if time is not None and operation.f != "read-at" else numbers
         for register, number in seen.items():
-            before, earlier = last.get((one.process, register), (number, one))
+            before, earlier = last.get((operation.process, register), (number, operation))
             if _less(number, before):
-                what = "timestamp" if register == ("timestamp",) else _named(register, one)
-                words = f"process {one.process} saw {what} {value_text(number)} after {value_text(before)}"
-                found.add("shrank", words, [earlier, one], key=one.key)
-            last[one.process, register] = (number, one)
+                subject = "timestamp" if register == ("timestamp",) else _register_name(register, operation)
+                sentence = f"process {operation.process} saw {subject} {value_text(number)} after {value_text(before)}"
+                findings.add("shrank", sentence, [earlier, operation], key=operation.key)
+            last[operation.process, register] = (number, operation)
 
 
-def _by_timestamp(looks: Sequence[Look], found: Findings) -> None:
+def _check_timestamp_order(observations: Sequence[Look], findings: Findings) -> None:
     """Check that the numbers of each register grow with the timestamps at which they were read."""
-    placed = [look for look in looks if look[1] is not None and (look[0].f != "read" or None not in look[2])]
+    timestamped = [
+        observation
+        for observation in observations
+        if observation[1] is not None and (observation[0].f != "read" or None not in observation[2])
+    ]
     try:
-        placed.sort(key=lambda look: look[1])
+        timestamped.sort(key=lambda observation: observation[1])
     except TypeError:  # numbers and strings
         return
+
     highest: dict[Any, tuple[Any, Any, Operation]] = {}
-    for one, time, held in placed:
-        for register, number in held.items():
-            before, then, earlier = highest.get(register, (number, time, one))
-            if _less(number, before) and then != time:
-                words = f"{_named(register, one)} was {value_text(before)} at {value_text(then)}"
-                words += f", and {value_text(number)} at {value_text(time)}"
-                found.add("timestamp-order", words, [earlier, one], key=one.key)
+    for operation, time, numbers in timestamped:
+        for register, number in numbers.items():
+            before, earlier_time, earlier = highest.get(register, (number, time, operation))
+            if _less(number, before) and earlier_time != time:
+                sentence = (
+                    f"{_register_name(register, operation)} was {value_text(before)} at {value_text(earlier_time)}"
+                )
+                sentence += f", and {value_text(number)} at {value_text(time)}"
+                findings.add("timestamp-order", sentence, [earlier, operation], key=operation.key)
             if register not in highest or _less(before, number):
-                highest[register] = (number, time, one)
+                highest[register] = (number, time, operation)
 
 
-def _together(looks: Sequence[Look], found: Findings) -> None:
+def _check_joint_order(observations: Sequence[Look], findings: Findings) -> None:
     """Check that reads of several registers have an order in which each register grows.
 
     Their graph then has no cycle. It has a vertex between each number of a register and the next higher one, with edges
     from all reads of the lower number and to all reads of the higher one.
     """
-    several = [look for look in looks if len(look[2]) > 1]
-    if not several:
+    joint_reads = [observation for observation in observations if len(observation[2]) > 1]
+    if not joint_reads:
         return
     from raftmon.driver.checkers.elle.graph import strong_labels  # scipy is imported only when needed
 
     edges: list[tuple[int, int]] = []
-    vertices = len(several)
-    for register in {register for _, _, held in several for register in held}:
-        numbers = sorted({held[register] for _, _, held in several if register in held})
-        rank = {number: place for place, number in enumerate(numbers)}
-        for place, (_, _, held) in enumerate(several):
-            if register in held:
-                number = rank[held[register]]
-                edges += [(place, vertices + number)] if number + 1 < len(numbers) else []
-                edges += [(vertices + number - 1, place)] if number else []
+    vertices = len(joint_reads)
+    for register in {register for _, _, registers in joint_reads for register in registers}:
+        numbers = sorted({registers[register] for _, _, registers in joint_reads if register in registers})
+        rank = {number: position for position, number in enumerate(numbers)}
+        for position, (_, _, registers) in enumerate(joint_reads):
+            if register in registers:
+                number = rank[registers[register]]
+                edges += [(position, vertices + number)] if number + 1 < len(numbers) else []
+                edges += [(vertices + number - 1, position)] if number else []
         vertices += len(numbers)
+
     source, target = np.array(edges, np.int64).reshape(-1, 2).T
     groups: dict[int, list[Operation]] = {}
-    for (one, _, _), label in zip(several, strong_labels(vertices, source, target).tolist(), strict=False):
-        groups.setdefault(label, []).append(one)
-    for ring in groups.values():
-        if len(ring) > 1:
-            words = f"{len(ring)} reads of several registers are in no one order in which each register grows"
-            found.add("no-order", words, ring[:20], key=ring[0].key)
+    for (operation, _, _), label in zip(joint_reads, strong_labels(vertices, source, target).tolist(), strict=False):
+        groups.setdefault(label, []).append(operation)
+    for component in groups.values():
+        if len(component) > 1:
+            sentence = f"{len(component)} reads of several registers are in no one order in which each register grows"
+            findings.add("no-order", sentence, component[:20], key=component[0].key)
 
 
-def _rows(operations: Sequence[Operation], last: Operation, found: Findings) -> None:
+def _check_final_table(operations: Sequence[Operation], final_read: Operation, findings: Findings) -> None:
     """Check the last read: ``val`` grows with the timestamps of the rows, and no acknowledged row is lost."""
-    for one, two in pairwise(last.value):
-        if _less(two["sts"], one["sts"]) or not _less(one["val"], two["val"]):
-            words = f"the row {value_text(two['val'])} came after {value_text(one['val'])} by its timestamp"
-            found.add("duplicate" if one["val"] == two["val"] else "timestamp-order", words, [last], key=last.key)
-    there = {row["val"] for row in last.value}
-    for add in (one for one in operations if one.f == "add" and is_row(one.value)):
+    for earlier, later in pairwise(final_read.value):
+        if _less(later["sts"], earlier["sts"]) or not _less(earlier["val"], later["val"]):
+            sentence = f"the row {value_text(later['val'])} came after {value_text(earlier['val'])} by its timestamp"
+            findings.add(
+                "duplicate" if earlier["val"] == later["val"] else "timestamp-order",
+                sentence,
+                [final_read],
+                key=final_read.key,
+            )
+
+    present = {row["val"] for row in final_read.value}
+    for add in (operation for operation in operations if operation.f == "add" and is_row(operation.value)):
         row = f"the row {value_text(add.value['val'])}"
-        if add.ok and add.value["val"] not in there and add.end_ns < last.call_ns:
-            found.add("lost", f"{row} was acknowledged, and the last read lacks it", [add, last])
-        elif add.failed and add.value["val"] in there:
-            found.add("aborted-read", f"{row} is there, and its add certainly failed", [add, last])
+        if add.ok and add.value["val"] not in present and add.end_ns < final_read.call_ns:
+            findings.add("lost", f"{row} was acknowledged, and the last read lacks it", [add, final_read])
+        elif add.failed and add.value["val"] in present:
+            findings.add("aborted-read", f"{row} is there, and its add certainly failed", [add, final_read])
 
 
-def _less(one: Any, two: Any) -> bool:
+def _less(left: Any, right: Any) -> bool:
     try:
-        return bool(one < two)
+        return bool(left < right)
     except TypeError:
         return False
 
 
-def _named(register: Any, one: Operation) -> str:
-    name = one.key if register is None else register
+def _register_name(register: Any, operation: Operation) -> str:
+    name = operation.key if register is None else register
     return "the register" if name is None else value_text(name)

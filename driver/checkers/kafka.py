@@ -38,8 +38,9 @@ from raftmon.driver.histories.history import History, freeze, is_pair
 from raftmon.driver.histories.operation import Operation
 from raftmon.setup.errors import InputError
 
-_EMPTY_AT_FIRST = 3  # a new consumer may not have received any records yet
-_LEAST_RECORDS, _MOST_RECORDS = 10, 500
+_MIN_EMPTY_POLLS = 3  # a new consumer may not have received any records yet
+_LEAST_RECORDS = 10
+_MOST_RECORDS = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,10 +65,12 @@ class Look:
         """Whether the consumer had reached the apparent end of the log."""
         if self.offsets:
             return False
-        look, nothing = self.before, 1
+        look = self.before
+        empty_polls = 1
         while look is not None and not look.offsets:
-            look, nothing = look.before, nothing + 1
-        return look is not None or nothing >= _EMPTY_AT_FIRST
+            look = look.before
+            empty_polls = empty_polls + 1
+        return look is not None or empty_polls >= _MIN_EMPTY_POLLS
 
 
 def log_name(key: Any) -> Any:
@@ -85,25 +88,29 @@ def _sends(operation: Operation) -> Iterator[tuple[Any, int | None, Any]]:
     """Yield (log, offset or None if it is unknown, value) of each send."""
     for part in _parts(operation, "send"):
         if len(part) == 3:
-            placed = is_pair(part[2]) and isinstance(part[2][0], int | None)
-            offset, value = part[2] if placed else (None, part[2])
+            has_offset = is_pair(part[2]) and isinstance(part[2][0], int | None)
+            offset, value = part[2] if has_offset else (None, part[2])
             yield log_name(part[1]), offset, freeze(value)
 
 
-def _polled(operation: Operation) -> dict[Any, list[tuple[int, Any]]] | None:
+def _polled_records(operation: Operation) -> dict[Any, list[tuple[int, Any]]] | None:
     """Return the records (offset, value) that an operation's polls returned, by log. None if it did not poll."""
     polls = [part[1] if is_pair(part) and isinstance(part[1], Mapping) else {} for part in _parts(operation, "poll")]
-    answer: dict[Any, list[tuple[int, Any]]] = {}
+    by_log: dict[Any, list[tuple[int, Any]]] = {}
     for logs in polls:
         for log, records in logs.items():
-            placed = [(one[0], freeze(one[1])) for one in records or () if is_pair(one) and isinstance(one[0], int)]
-            answer.setdefault(log_name(log), []).extend(placed)
-    return answer if polls else None
+            parsed = [
+                (record[0], freeze(record[1]))
+                for record in records or ()
+                if is_pair(record) and isinstance(record[0], int)
+            ]
+            by_log.setdefault(log_name(log), []).extend(parsed)
+    return by_log if polls else None
 
 
 def looks_of(operations: Iterable[Operation]) -> dict[Any, list[Look]]:
     """Return the looks at each log, by its name. ``operations`` are in order of call."""
-    found: dict[Any, list[Look]] = {}
+    by_log: dict[Any, list[Look]] = {}
     latest: dict[Any, dict[Any, Look | None]] = {}  # process -> log -> its last look
     sought: dict[Any, Operation | None] = {}
     subscribed: set[Any] = set()
@@ -112,19 +119,24 @@ def looks_of(operations: Iterable[Operation]) -> dict[Any, list[Look]]:
         if operation.f in ("assign", "subscribe", "crash"):
             seeks = operation.f == "assign" and (operation.extra or {}).get("seek-to-beginning?")
             logs = operation.value if seeks and isinstance(operation.value, list | tuple) else ()
-            latest[process], sought[process] = {log_name(log): None for log in logs}, operation if seeks else None
+            latest[process] = {log_name(log): None for log in logs}
+            sought[process] = operation if seeks else None
             (subscribed.add if operation.f == "subscribe" else subscribed.discard)(process)
-        answer = _polled(operation) if operation.ok else None
-        if answer is None:
+
+        polled = _polled_records(operation) if operation.ok else None
+        if polled is None:
             continue
-        wanders = process in subscribed
-        mine = {} if wanders else latest.setdefault(process, {})
-        records = sum(map(len, answer.values()))
-        for log in (*mine, *(answer.keys() - mine.keys())):
-            offsets = tuple(offset for offset, _ in answer.get(log, ()))
-            mine[log] = look = Look(operation, offsets, records, mine.get(log), sought.get(process), wanders)
-            found.setdefault(log, []).append(look)
-    return found
+
+        is_subscribed = process in subscribed
+        previous = {} if is_subscribed else latest.setdefault(process, {})
+        records = sum(map(len, polled.values()))
+        for log in (*previous, *(polled.keys() - previous.keys())):
+            offsets = tuple(offset for offset, _ in polled.get(log, ()))
+            previous[log] = look = Look(
+                operation, offsets, records, previous.get(log), sought.get(process), is_subscribed
+            )
+            by_log.setdefault(log, []).append(look)
+    return by_log
 
 
 def shorter(looks: Iterable[Look], acknowledged_ns: int) -> list[Operation]:
@@ -134,18 +146,21 @@ def shorter(looks: Iterable[Look], acknowledged_ns: int) -> list[Operation]:
         if look.sought is not None and look.sought.call_ns > acknowledged_ns and look.ended:
             last = look.before if look.before is not None and look.before.offsets else None
             return [look.sought, *([last.poll] if last else []), look.poll]
-    went_on = {look.before.records for look in looks if look.before is not None and look.offsets}
+
+    # A poll that was followed by more records may have been limited by its size.
+    batch_limits = {look.before.records for look in looks if look.before is not None and look.offsets}
     last_of = {look.poll.process: look for look in looks if look.poll.call_ns > acknowledged_ns}
     ends = {max(look.offsets, default=-1) for look in last_of.values()}
-    whole = len(last_of) > 1 and len(ends) == 1
+    reached_end = len(last_of) > 1 and len(ends) == 1
     for last in last_of.values():  # whether it read the complete log, from offset 0 to the end, after that time
-        look, records = last, len(last.offsets)
+        look = last
+        records = len(last.offsets)
         while look.before is not None and 0 not in look.offsets:
             look = look.before
             records += len(look.offsets)
-        whole &= 0 in look.offsets and look.poll.call_ns > acknowledged_ns and records >= _LEAST_RECORDS
-        whole &= last.records not in went_on and last.records < _MOST_RECORDS
-    return [look.poll for look in last_of.values()] if whole else []
+        reached_end &= 0 in look.offsets and look.poll.call_ns > acknowledged_ns and records >= _LEAST_RECORDS
+        reached_end &= last.records not in batch_limits and last.records < _MOST_RECORDS
+    return [look.poll for look in last_of.values()] if reached_end else []
 
 
 @dataclass(slots=True)
@@ -187,19 +202,21 @@ class Kafka:
         """Raises InputError if ``duplicates`` is neither empty nor ``allowed``."""
         if duplicates not in ("", "allowed"):
             raise InputError(f"records are appended twice with duplicates=allowed or not at all, not {duplicates!r}")
-        self._twice = bool(duplicates)
+        self._allows_duplicates = bool(duplicates)
 
     def check(self, history: History) -> Result:
         """Check the logs of all keys."""
-        found = Findings()
-        operations = sorted(history.operations, key=lambda one: one.call_ns)
-        logs, looks = _logs(operations, found), looks_of(operations)
-        doubtful: list[str] = []
+        findings = Findings()
+        operations = sorted(history.operations, key=lambda operation: operation.call_ns)
+        logs = _build_logs(operations, findings)
+        looks = looks_of(operations)
+        unread_tails: list[str] = []
         for key, log in logs.items():
-            _judge_log(key, log, found, twice=self._twice)
-            _judge_polls(key, log, looks.get(key, ()), found)
-            doubtful += _judge_end(key, log, looks.get(key, ()), found)
-        _judge_transactions(operations, logs, looks, found)
+            _check_records(key, log, findings, twice=self._allows_duplicates)
+            _check_polls(key, log, looks.get(key, ()), findings)
+            unread_tails += _check_end(key, log, looks.get(key, ()), findings)
+        _check_transactions(operations, logs, looks, findings)
+
         missing = sum(len(log.acknowledged.keys() - log.polled) - len(log.tail) for log in logs.values())
         records = sum(len(log.acknowledged) for log in logs.values())
         polled = sum(len(log.polled) for log in logs.values())
@@ -210,26 +227,28 @@ class Kafka:
             unknown = "no record was acknowledged or polled"
         elif not polled:
             unknown = f"{records} records were acknowledged and none was polled, so the log is unknown"
-        elif doubtful:
+        elif unread_tails:
             unknown = (
-                f"{'; '.join(doubtful[:3])}{'; …' if len(doubtful) > 3 else ''}: lost, or no client read the end after "
+                f"{'; '.join(unread_tails[:3])}{'; …' if len(unread_tails) > 3 else ''}: lost, "
+                "or no client read the end after "
                 "they were acknowledged. Read each log from its beginning until a poll brings nothing more"
             )
-        return found.result(
+
+        return findings.result(
             self.name,
             good=f"valid: {records} records acknowledged on {len(logs)} logs, {polled} records polled, none lost"
-            f"{'' if self._twice else ', twice'} or out of order",
+            f"{'' if self._allows_duplicates else ', twice'} or out of order",
             details={
                 "records": records,
                 "polled": polled,
-                "indefinite": sum(one.indefinite for one in operations),
+                "indefinite": sum(operation.indefinite for operation in operations),
                 "unseen": {str(key): len(log.tail) for key, log in logs.items() if log.tail},
             },
             unknown=unknown and f"unknown: {unknown}",
         )
 
 
-def _logs(operations: Iterable[Operation], found: Findings) -> dict[Any, _Log]:
+def _build_logs(operations: Iterable[Operation], findings: Findings) -> dict[Any, _Log]:
     """Return the logs, by name. Report sends of one process to one log that are not in the order of their offsets."""
     logs: dict[Any, _Log] = defaultdict(_Log)
     sent: dict[tuple[Any, Any], tuple[int, Operation]] = {}  # (process, log) -> its last (offset, operation)
@@ -242,14 +261,16 @@ def _logs(operations: Iterable[Operation], found: Findings) -> dict[Any, _Log]:
             log.tried[value] += 1
             if not operation.ok or offset is None:
                 continue
+
             log.note(offset, value, operation)
             log.acknowledged.setdefault(offset, operation)
             before, earlier = sent.get((operation.process, key), (-1, operation))
             if offset <= before:
-                words = f"a process sent to {value_text(key)} at offset {offset} after its send at offset {before}"
-                found.add("nonmonotonic-send", words, _each(earlier, operation), key=key)
+                sentence = f"a process sent to {value_text(key)} at offset {offset} after its send at offset {before}"
+                findings.add("nonmonotonic-send", sentence, _distinct(earlier, operation), key=key)
             sent[operation.process, key] = offset, operation
-        for key, records in (_polled(operation) or {}).items() if operation.ok else ():
+
+        for key, records in (_polled_records(operation) or {}).items() if operation.ok else ():
             for offset, value in records:
                 logs[key].note(offset, value, operation)
                 logs[key].polled.add(offset)
@@ -257,29 +278,36 @@ def _logs(operations: Iterable[Operation], found: Findings) -> dict[Any, _Log]:
     return logs
 
 
-def _judge_log(key: Any, log: _Log, found: Findings, *, twice: bool) -> None:
+def _check_records(key: Any, log: _Log, findings: Findings, *, twice: bool) -> None:
+    """Check that each offset has one value, that each value has one offset, and that a client sent it."""
     name = value_text(key)
     for offset, values in log.at.items():
         if len(values) > 1:
             both = " and ".join(map(value_text, list(values)[:2]))
-            found.add("inconsistent-offsets", f"offset {offset} of {name} holds both {both}", values.values(), key=key)
+            findings.add(
+                "inconsistent-offsets", f"offset {offset} of {name} holds both {both}", values.values(), key=key
+            )
+
     for value, offsets in log.offsets.items():
         if len(offsets) > 1 and log.tried[value] < 2 and not twice:
             places = " and ".join(map(str, list(offsets)[:2]))
-            found.add("duplicate", f"{value_text(value)} is in {name} at offsets {places}", offsets.values(), key=key)
+            findings.add(
+                "duplicate", f"{value_text(value)} is in {name} at offsets {places}", offsets.values(), key=key
+            )
         offset, reader = next(iter(offsets.items()))
         if value not in log.tried:
             aborted = log.failed.get(value)
-            words = f"offset {offset} of {name} was polled as {value_text(value)}, "
+            sentence = f"offset {offset} of {name} was polled as {value_text(value)}, "
             if aborted is not None:
-                found.add("aborted-read", f"{words}whose send certainly failed", [aborted, reader], key=key)
+                findings.add("aborted-read", f"{sentence}whose send certainly failed", [aborted, reader], key=key)
             else:
-                found.add("garbage-read", f"{words}which no client sent", [reader], key=key)
+                findings.add("garbage-read", f"{sentence}which no client sent", [reader], key=key)
 
 
-def _judge_polls(key: Any, log: _Log, looks: Iterable[Look], found: Findings) -> None:
+def _check_polls(key: Any, log: _Log, looks: Iterable[Look], findings: Findings) -> None:
     """Check that each process polls in order and skips no known record, since it was assigned the log."""
-    known, name = sorted(log.at), value_text(key)
+    known_offsets = sorted(log.at)
+    name = value_text(key)
     last: dict[Any, tuple[int, Operation]] = {}  # process -> its last record: the offset, and the poll
     for look in looks:
         process = look.poll.process
@@ -287,38 +315,44 @@ def _judge_polls(key: Any, log: _Log, looks: Iterable[Look], found: Findings) ->
             last.pop(process, None)
         for offset in look.offsets:
             before, earlier = last.get(process, (offset - 1, look.poll))
-            fresh = process not in last
+            is_first = process not in last
             last[process] = offset, look.poll
-            place = bisect_right(known, before)
+            position = bisect_right(known_offsets, before)
             if offset <= before:
-                words = f"a process polled offset {offset} of {name} after offset {before}"
-                found.add("nonmonotonic-poll", words, _each(earlier, look.poll), key=key)
-            elif not fresh and known[place] < offset:
-                missed = known[place]
-                words = f"a process polled offset {offset} of {name} right after {before}, and not {missed}, which was "
+                sentence = f"a process polled offset {offset} of {name} after offset {before}"
+                findings.add("nonmonotonic-poll", sentence, _distinct(earlier, look.poll), key=key)
+            elif not is_first and known_offsets[position] < offset:
+                missed = known_offsets[position]
+                sentence = (
+                    f"a process polled offset {offset} of {name} right after {before}, and not {missed}, which was "
+                )
                 seen = missed in log.polled
-                words += "polled otherwise" if seen else "acknowledged and never polled"
-                involved = _each(next(iter(log.at[missed].values())), earlier, look.poll)
-                found.add("poll-skip" if seen else "lost-write", words, involved, key=key)
+                sentence += "polled otherwise" if seen else "acknowledged and never polled"
+                involved = _distinct(next(iter(log.at[missed].values())), earlier, look.poll)
+                findings.add("poll-skip" if seen else "lost-write", sentence, involved, key=key)
 
 
-def _judge_end(key: Any, log: _Log, looks: Iterable[Look], found: Findings) -> Iterator[str]:
+def _check_end(key: Any, log: _Log, looks: Iterable[Look], findings: Findings) -> Iterator[str]:
     """Report lost records after the last polled one. Yield a description of those that were perhaps only not polled."""
-    tail, name = log.tail, value_text(key)
+    tail = log.tail
+    name = value_text(key)
     if not tail:
         return
-    send = min((log.acknowledged[offset] for offset in tail), key=lambda one: one.end_ns)
-    shown = shorter(looks, send.end_ns)
-    if shown:
+
+    send = min((log.acknowledged[offset] for offset in tail), key=lambda operation: operation.end_ns)
+    proof = shorter(looks, send.end_ns)
+    if proof:
         end = f"ended at offset {max(log.polled)}" if log.polled else "was empty"
-        words = f"{len(tail)} records of {name}, the first at offset {tail[0]}, were acknowledged; after that it {end}"
-        found.add("lost-write", words, _each(send, *shown[:3]), key=key)
+        sentence = (
+            f"{len(tail)} records of {name}, the first at offset {tail[0]}, were acknowledged; after that it {end}"
+        )
+        findings.add("lost-write", sentence, _distinct(send, *proof[:3]), key=key)
     else:
         yield f"{len(tail)} acknowledged records of {name} from offset {tail[0]} on were never polled"
 
 
-def _judge_transactions(
-    operations: Iterable[Operation], logs: dict[Any, _Log], looks: dict[Any, list[Look]], found: Findings
+def _check_transactions(
+    operations: Iterable[Operation], logs: dict[Any, _Log], looks: dict[Any, list[Look]], findings: Findings
 ) -> None:
     """Check that transactions are complete: if a record of one was polled, its other sends must be in their logs."""
     for operation in operations:
@@ -328,16 +362,19 @@ def _judge_transactions(
         polls = [logs[key].seen[value] for key, value in sent if value in logs[key].seen]
         if not polls or len(polls) == len(sent):
             continue
-        first = min(polls, key=lambda one: one.end_ns)
+
+        first = min(polls, key=lambda poll: poll.end_ns)
         for key, value in sent:
             later = (look for look in looks.get(key, ()) if look.sought and look.sought.call_ns > first.end_ns)
-            whole = next((look for look in later if look.ended), None)  # a consumer that began later reached the end
-            if value not in logs[key].seen and whole is not None:
-                words = (
+            complete_read = next(
+                (look for look in later if look.ended), None
+            )  # a consumer that began later reached the end
+            if value not in logs[key].seen and complete_read is not None:
+                sentence = (
                     f"{value_text(value)} is not in {value_text(key)}, though a record of its transaction was polled"
                 )
-                found.add("torn-transaction", words, _each(operation, first, whole.poll), key=key)
+                findings.add("torn-transaction", sentence, _distinct(operation, first, complete_read.poll), key=key)
 
 
-def _each(*operations: Operation) -> list[Operation]:
-    return list({id(one): one for one in operations}.values())
+def _distinct(*operations: Operation) -> list[Operation]:
+    return list({id(operation): operation for operation in operations}.values())

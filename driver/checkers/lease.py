@@ -26,7 +26,9 @@ from raftmon.driver.histories.history import NEVER, History, freeze, is_number
 from raftmon.driver.histories.operation import Operation
 
 SECOND_NS = 1_000_000_000
-_EXTENDED_S = 2.0  # an election timeout, by which a new leader extends leases
+_ELECTION_TIMEOUT_S = 2.0  # an election timeout, by which a new leader extends leases
+_GRACE_S = 5
+_GRACE_WITH_TERMS_S = 3
 
 
 @dataclass(slots=True)
@@ -47,17 +49,18 @@ class _Lease:
     def renew(self, operation: Operation) -> None:
         span_ns = int(float(operation.value) * SECOND_NS)
         if operation.call_ns + span_ns > self.alive_until_ns:
-            self.alive_until_ns, self.renewal = operation.call_ns + span_ns, operation
+            self.alive_until_ns = operation.call_ns + span_ns
+            self.renewal = operation
         self.dead_after_ns = max(self.dead_after_ns, operation.last_ns + span_ns)
 
     @property
     def revoked_ns(self) -> int:
         """The time at which it was certainly revoked."""
-        return min((one.return_ns for one in self.revokes if one.return_ns is not None), default=NEVER)
+        return min((revoke.return_ns for revoke in self.revokes if revoke.return_ns is not None), default=NEVER)
 
     def left_at(self, time_ns: int) -> str | None:
         """Return the time to live that was still promised then. None if it may have ended."""
-        if time_ns >= min(self.alive_until_ns, *(one.call_ns for one in self.revokes), NEVER):
+        if time_ns >= min(self.alive_until_ns, *(revoke.call_ns for revoke in self.revokes), NEVER):
             return None
         return milliseconds(self.alive_until_ns - time_ns)
 
@@ -66,25 +69,32 @@ class _Lateness:
     """How long after its end a lease may still exist: ``grace_ns``, and longer after an election."""
 
     def __init__(self, operations: Iterable[Operation], grace_s: float | None) -> None:
-        seen = sorted(
+        terms = sorted(
             (operation.return_ns, int(term))
             for operation in operations
             if operation.return_ns is not None and (term := (operation.extra or {}).get("term"))
         )
-        self.grace_ns = int((grace_s if grace_s is not None else 3 if seen else 5) * SECOND_NS)
-        highest = accumulate((term for _, term in seen), max)
-        first = {term: return_ns for (return_ns, _), term in reversed(list(zip(seen, highest, strict=True)))}
-        first.pop(min((term for _, term in seen), default=0), None)
-        self._elected = first  # term -> when it was first reported, without the oldest term
+        if grace_s is None:
+            grace_s = _GRACE_WITH_TERMS_S if terms else _GRACE_S
+        self.grace_ns = int(grace_s * SECOND_NS)
+
+        highest = accumulate((term for _, term in terms), max)
+        first_reported_ns = {
+            term: return_ns for (return_ns, _), term in reversed(list(zip(terms, highest, strict=True)))
+        }
+        first_reported_ns.pop(min((term for _, term in terms), default=0), None)
+        self._elected = first_reported_ns  # term -> when it was first reported, without the oldest term
 
     def end_ns(self, lease: _Lease, read: Operation) -> int:
         """Return when the lease had certainly ended, without the grace, given the elections known to ``read``."""
         term = (read.extra or {}).get("term")
-        known = [ns for new, ns in self._elected.items() if (new <= term if term else ns <= read.end_ns)]
-        elected_ns = max(known, default=-1)
+        elections_ns = [
+            ns for new_term, ns in self._elected.items() if (new_term <= term if term else ns <= read.end_ns)
+        ]
+        elected_ns = max(elections_ns, default=-1)
         if lease.dead_after_ns == NEVER or elected_ns < lease.grant.call_ns:
             return lease.dead_after_ns
-        return max(lease.dead_after_ns, elected_ns + int((float(lease.grant.value) + _EXTENDED_S) * SECOND_NS))
+        return max(lease.dead_after_ns, elected_ns + int((float(lease.grant.value) + _ELECTION_TIMEOUT_S) * SECOND_NS))
 
 
 class Lease:
@@ -106,10 +116,11 @@ class Lease:
 
     def check(self, history: History) -> Result:
         """Check every lease of the history."""
-        found = Findings()
-        leases, lateness = _leases(history.operations, found), _Lateness(history.operations, self._grace_s)
-        reads = sum(_check_key(operations, leases, lateness, found) for operations in history.by_key().values())
-        return found.result(
+        findings = Findings()
+        leases = _replay_leases(history.operations, findings)
+        lateness = _Lateness(history.operations, self._grace_s)
+        reads = sum(_check_key(operations, leases, lateness, findings) for operations in history.by_key().values())
+        return findings.result(
             self.name,
             good=f"{reads} reads of keys under {len(leases)} leases: each there while alive, and gone in time",
             details={"leases": len(leases), "reads": reads},
@@ -117,77 +128,98 @@ class Lease:
         )
 
 
-def _leases(operations: Iterable[Operation], found: Findings) -> dict[Any, _Lease]:
+def _replay_leases(operations: Iterable[Operation], findings: Findings) -> dict[Any, _Lease]:
+    """Return the leases by id, and check the responses to grants, renewals and queries of the remaining time."""
     leases: dict[Any, _Lease] = {}
     for operation in operations:
-        name, key, value = freeze(operation.key), operation.key, operation.value
+        name = freeze(operation.key)
+        key = operation.key
+        value = operation.value
         lease = leases.get(name)
         if operation.f == "grant" and operation.ok:
             if lease is not None:
-                found.add("duplicate-lease", f"the lease {key} was granted twice", [lease.grant, operation], key=key)
+                findings.add("duplicate-lease", f"the lease {key} was granted twice", [lease.grant, operation], key=key)
                 continue
             leases[name] = _Lease(operation, operation)
             leases[name].renew(operation)
         if lease is None:
             continue
+
         if operation.f == "revoke" and not operation.failed:
             lease.revokes.append(operation)
         elif operation.f == "keepalive" and (operation.indefinite or "no leader" in (operation.error or "")):
             lease.dead_after_ns = NEVER
         elif operation.f not in ("keepalive", "left") or not operation.ok:
             continue
-        elif not value if operation.f == "keepalive" else is_number(value) and value < 0:  # no time left: it is gone
+        elif _found_no_lease(operation):
             left = lease.left_at(operation.last_ns)
             if left and lease.grant.end_ns <= operation.call_ns:  # else it may have been processed before the grant
                 sentence = f"the lease {key} was answered to be gone with {left} still promised"
-                found.add("expired-early", sentence, [lease.renewal, operation], key=key)
+                findings.add("expired-early", sentence, [lease.renewal, operation], key=key)
         elif operation.f == "keepalive":
             if lease.revoked_ns < operation.call_ns:
                 sentence = f"the lease {key} was kept alive after it had been revoked"
-                found.add("alive-after-revoke", sentence, [*lease.revokes, operation], key=key)
+                findings.add("alive-after-revoke", sentence, [*lease.revokes, operation], key=key)
             lease.renew(operation)
-        elif is_number(value) and value > float(lease.grant.value) + _EXTENDED_S:
+        elif is_number(value) and value > float(lease.grant.value) + _ELECTION_TIMEOUT_S:
             sentence = f"the lease {key} has {value:g} s left and was granted {lease.grant.value:g} s"
-            found.add("left-too-long", sentence, [lease.grant, operation], key=key)
+            findings.add("left-too-long", sentence, [lease.grant, operation], key=key)
     return leases
 
 
-def _check_key(operations: Sequence[Operation], leases: dict[Any, _Lease], lateness: _Lateness, found: Findings) -> int:
+def _found_no_lease(response: Operation) -> bool:
+    if response.f == "keepalive":
+        return not response.value
+    return is_number(response.value) and response.value < 0
+
+
+def _check_key(
+    operations: Sequence[Operation], leases: dict[Any, _Lease], lateness: _Lateness, findings: Findings
+) -> int:
     """Check the reads of one key after its (only) attachment, and return their number."""
-    attach = next((one for one in operations if one.f == "attach" and one.ok), None)
+    attach = next((operation for operation in operations if operation.f == "attach" and operation.ok), None)
     lease = None if attach is None else leases.get(freeze((attach.extra or {}).get("lease")))
     if attach is None or lease is None:
         return 0
-    changes = [
-        one.call_ns
-        for one in operations
-        if one.f in ("write", "delete", "attach", "cas") and not one.failed and one is not attach
-        if one.end_ns >= attach.call_ns
+
+    changes_ns = [
+        operation.call_ns
+        for operation in operations
+        if operation.f in ("write", "delete", "attach", "cas") and not operation.failed and operation is not attach
+        if operation.end_ns >= attach.call_ns
     ]
     reads = [
-        one
-        for one in operations
-        if one.f == "read" and one.ok and one.call_ns > attach.end_ns and one.end_ns < min(changes, default=NEVER)
+        operation
+        for operation in operations
+        if operation.f == "read"
+        and operation.ok
+        and operation.call_ns > attach.end_ns
+        and operation.end_ns < min(changes_ns, default=NEVER)
     ]
-    gone: Operation | None = None
+
+    first_miss: Operation | None = None
     for read in reads:
-        key, name = read.key, lease.grant.key
+        key = read.key
+        name = lease.grant.key
         if read.value is None:
             left = lease.left_at(read.end_ns)
             if left:
                 sentence = f"{key} was gone with {left} still promised to its lease {name}"
-                found.add("gone-while-alive", sentence, [attach, lease.renewal, read], key=key, at_ns=read.return_ns)
-            gone = read if gone is None or read.end_ns < gone.end_ns else gone
+                findings.add("gone-while-alive", sentence, [attach, lease.renewal, read], key=key, at_ns=read.return_ns)
+            first_miss = read if first_miss is None or read.end_ns < first_miss.end_ns else first_miss
             continue
-        if gone is not None and gone.end_ns < read.call_ns:
-            found.add("resurrected", f"{key} was gone, and came back without a write", [attach, gone, read], key=key)
+
+        if first_miss is not None and first_miss.end_ns < read.call_ns:
+            findings.add(
+                "resurrected", f"{key} was gone, and came back without a write", [attach, first_miss, read], key=key
+            )
         end_ns = lateness.end_ns(lease, read)
         if lease.revoked_ns < read.call_ns:
             late = milliseconds(read.call_ns - lease.revoked_ns)
             sentence = f"{key} was there {late} after its lease {name} had been revoked"
-            found.add("survives-revoke", sentence, [attach, *lease.revokes, read], key=key)
+            findings.add("survives-revoke", sentence, [attach, *lease.revokes, read], key=key)
         elif end_ns != NEVER and end_ns + lateness.grace_ns < read.call_ns:
             late = milliseconds(read.call_ns - end_ns)
             sentence = f"{key} was there {late} after the last possible end of its lease {name}"
-            found.add("outlives", sentence, [attach, lease.renewal, read], key=key)
+            findings.add("outlives", sentence, [attach, lease.renewal, read], key=key)
     return len(reads)

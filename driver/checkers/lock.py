@@ -29,13 +29,13 @@ from raftmon.setup.errors import InputError
 Granted = tuple[int, Operation, int]
 """A token, the operation that got it, and a time at which the operation certainly did not have it yet."""
 
-_NAMES = ("fence", "token", "fencing_token", "fencing-token", "fencingToken")
+_TOKEN_FIELDS = ("fence", "token", "fencing_token", "fencing-token", "fencingToken")
 
 
 def token_of(value: Any) -> int | None:
     """Return an operation's fencing token, or None: a number, digits, or a map's field (where 0 means none)."""
     if isinstance(value, Mapping):
-        return next((token for name in _NAMES if (token := token_of(value.get(name)))), None)
+        return next((token for name in _TOKEN_FIELDS if (token := token_of(value.get(name)))), None)
     if isinstance(value, str):
         return int(value) if value.isdecimal() and value.isascii() else None
     return value if isinstance(value, int) and not isinstance(value, bool) else None
@@ -43,12 +43,16 @@ def token_of(value: Any) -> int | None:
 
 def falling(granted: Sequence[Granted]) -> list[tuple[Operation, Operation]]:
     """Return pairs of operations of which the later one got a lower token, after the earlier one had returned."""
-    swept = with_highest_before(granted, granted, lambda one: one[2], lambda one: one[1].last_ns, lambda one: one[0])
-    return [(highest[1], one[1]) for one, highest in swept if highest is not None and one[0] < highest[0]]
+    swept = with_highest_before(
+        granted, granted, lambda grant: grant[2], lambda grant: grant[1].last_ns, lambda grant: grant[0]
+    )
+    return [(highest[1], grant[1]) for grant, highest in swept if highest is not None and grant[0] < highest[0]]
 
 
-_OF_KNOSSOS = ("edn", "jepsen-log")
+_KNOSSOS_FORMATS = ("edn", "jepsen-log")
 """Formats of histories that Knossos reads."""
+
+_REENTRANT_WITH_OWNERS = "a reentrant lock and a lock whose values name owners"
 
 
 @dataclass(slots=True)
@@ -91,12 +95,13 @@ class Lock:
 
     def check(self, history: History) -> Result:
         """Check every lock of the history."""
-        result = self._judged(history)
+        result = self._check_as(history)
         if result.valid is Valid.NO:
             kinds = _other_kinds(history)
-            right = [words for words, kind in kinds.items() if self._judged(history, **kind).valid is Valid.YES]
-            if right:
-                names = "; or ".join([words for words in right if " and " not in words] or right)
+            fitting = [name for name, kind in kinds.items() if self._check_as(history, **kind).valid is Valid.YES]
+            if fitting:
+                # The combination is named only if no simpler kind fits.
+                names = "; or ".join([name for name in fitting if name != _REENTRANT_WITH_OWNERS] or fitting)
                 result.details[ONLY_IF] = (
                     f"this may be {names}. If it is a mutex (with tokens, where there are any) name the checker "
                     "(--checker lock)"
@@ -105,23 +110,30 @@ class Lock:
                 result.sentence += " (as a mutex; --checker semaphore:permits=N judges a semaphore)"
         return result
 
-    def _judged(
+    def _check_as(
         self, history: History, *, reentrant: bool = False, shared: bool = False, tokens: bool = True
     ) -> Result:
-        found = Findings()
+        findings = Findings()
         acquires = longest_ns = 0
         for operations in history.by_key().values():
-            holds = holds_of(operations, found, expires=self._expires, reentrant=reentrant)
+            holds = holds_of(operations, findings, expires=self._expires, reentrant=reentrant)
             acquires += len(holds)
             if not shared:
-                longest_ns = max(longest_ns, _overlaps(holds, found, self._expires))
+                longest_ns = max(longest_ns, _check_overlaps(holds, findings, self._expires))
             if tokens:
-                _tokens(holds, found, expires=self._expires, apart=not shared)
-            guarded = [(token_of(one.value), one) for one in operations if one.f == "guarded" and one.ok]
-            for earlier, later in falling([(token, one, one.call_ns) for token, one in guarded if token is not None]):
+                _check_tokens(holds, findings, expires=self._expires, apart=not shared)
+            guarded = [
+                (token_of(operation.value), operation)
+                for operation in operations
+                if operation.f == "guarded" and operation.ok
+            ]
+            for earlier, later in falling(
+                [(token, operation, operation.call_ns) for token, operation in guarded if token is not None]
+            ):
                 sentence = f"the resource accepted token {token_of(later.value)} after token {token_of(earlier.value)}"
-                found.add("stale-token-accepted", sentence, [earlier, later], key=later.key)
-        return found.result(
+                findings.add("stale-token-accepted", sentence, [earlier, later], key=later.key)
+
+        return findings.result(
             self.name,
             good=f"{acquires} acquires, and never two holders at once",
             details={"acquires": acquires, "longest_overlap_ms": longest_ns / 1e6},
@@ -131,31 +143,38 @@ class Lock:
 
 def _other_kinds(history: History) -> dict[str, dict[str, bool]]:
     """Return what else may have been acquired, in words, with the arguments to check it."""
-    acquires = [one for one in history.operations if one.f == "acquire" and one.ok]
+    acquires = [acquire for acquire in history.operations if acquire.f == "acquire" and acquire.ok]
     kinds = {"a reentrant lock": {"reentrant": True}}
-    untold = (Mapping,) if history.meta.format in _OF_KNOSSOS else (Mapping, type(None))  # Knossos' mutex has no values
-    if acquires and all(isinstance(one.value, untold) and token_of(one.value) is None for one in acquires):
+    tokenless = (
+        (Mapping,) if history.meta.format in _KNOSSOS_FORMATS else (Mapping, type(None))
+    )  # Knossos' mutex has no values
+    if acquires and all(
+        isinstance(acquire.value, tokenless) and token_of(acquire.value) is None for acquire in acquires
+    ):
         semaphore = "a semaphore, since no acquire got a fencing token (--checker semaphore:permits=N)"
         kinds[semaphore] = {"reentrant": True, "shared": True}
     if _are_owners(acquires):
         kinds["a lock whose values name owners"] = {"tokens": False}
-        kinds["a reentrant lock and a lock whose values name owners"] = {"reentrant": True, "tokens": False}
+        kinds[_REENTRANT_WITH_OWNERS] = {"reentrant": True, "tokens": False}
     return kinds
 
 
 def _are_owners(acquires: Sequence[Operation]) -> bool:
     """Whether values are the processes' numbers, or each process always gave its own, and some did so repeatedly."""
-    if acquires and all(token_of(one.value) == one.process for one in acquires):
+    if acquires and all(token_of(acquire.value) == acquire.process for acquire in acquires):
         return True
-    given = Counter((freeze(one.key), one.process, freeze(one.value)) for one in acquires)
-    pairs = len({(key, process) for key, process, _ in given}), len({(key, value) for key, _, value in given})
-    return pairs == (len(given), len(given)) and max(given.values(), default=0) > 1
+
+    uses = Counter((freeze(acquire.key), acquire.process, freeze(acquire.value)) for acquire in acquires)
+    processes = {(key, process) for key, process, _ in uses}
+    values = {(key, value) for key, _, value in uses}
+    is_one_to_one = len(processes) == len(values) == len(uses)
+    return is_one_to_one and max(uses.values(), default=0) > 1
 
 
 def holds_of(
-    operations: Sequence[Operation], found: Findings, *, expires: bool = False, reentrant: bool = False
+    operations: Sequence[Operation], findings: Findings, *, expires: bool = False, reentrant: bool = False
 ) -> list[LockHold]:
-    """Return each acquire of one lock with its release, by process. Events that do not fit are added to ``found``."""
+    """Return each acquire of one lock with its release, by process. Events that do not fit become ``findings``."""
     open_holds: dict[int, LockHold] = {}
     holds: list[LockHold] = []
     for operation in operations:
@@ -166,7 +185,7 @@ def holds_of(
                 held.depth += 1
             elif held is not None and not expires:
                 sentence = f"process {process} acquired the lock that it held already"
-                found.add("double-acquire", sentence, [held.acquire, operation], key=operation.key)
+                findings.add("double-acquire", sentence, [held.acquire, operation], key=operation.key)
             else:
                 start_ns = operation.last_ns
                 open_holds[process] = LockHold(operation, None, start_ns, start_ns if expires else NEVER)
@@ -174,7 +193,7 @@ def holds_of(
         elif operation.f == "release" and held is None:
             if operation.ok:
                 sentence = f"process {process} released a lock that it did not hold"
-                found.add("release-without-hold", sentence, [operation], key=operation.key)
+                findings.add("release-without-hold", sentence, [operation], key=operation.key)
         elif operation.f == "release" and held is not None and not operation.failed:
             held.depth -= 1
             if not held.depth:
@@ -185,24 +204,27 @@ def holds_of(
     return holds
 
 
-def _overlaps(holds: Sequence[LockHold], found: Findings, expires: bool) -> int:
+def _check_overlaps(holds: Sequence[LockHold], findings: Findings, expires: bool) -> int:
     """Report each hold that starts within an earlier one. Return the longest overlap in ns."""
     longest_ns = 0
     current: LockHold | None = None
-    for hold in sorted(holds, key=lambda one: one.start_ns):
+    for hold in sorted(holds, key=lambda hold: hold.start_ns):
         if current is not None and hold.start_ns < current.stop_ns and hold.stop_ns > current.start_ns:
-            start_ns, stop_ns = hold.start_ns, min(hold.stop_ns, current.stop_ns)
+            start_ns = hold.start_ns
+            stop_ns = min(hold.stop_ns, current.stop_ns)
             overlap_ns = 0 if stop_ns == NEVER else stop_ns - start_ns
             # a hold of no length within another is one too many; under a lease it may have ended before its return
             if overlap_ns or not expires or current.start_ns <= hold.acquire.call_ns:
                 longest_ns = max(longest_ns, overlap_ns)
-                span, end = f"for {milliseconds(overlap_ns)}", f"{stop_ns} ns"
+                span = f"for {milliseconds(overlap_ns)}"
+                end = f"{stop_ns} ns"
                 if stop_ns == NEVER:
-                    span, end = "from then on", "the end"
+                    span = "from then on"
+                    end = "the end"
                 both = f"processes {current.acquire.process} and {hold.acquire.process} both held the lock"
                 times = {"at_ns": start_ns, "start_ns": start_ns, "stop_ns": None if stop_ns == NEVER else stop_ns}
                 involved = [*current.operations, *hold.operations]
-                found.add(
+                findings.add(
                     "overlap", f"{both} {span}: from {start_ns} ns to {end}", involved, key=hold.acquire.key, **times
                 )
         if current is None or hold.stop_ns > current.stop_ns:
@@ -210,26 +232,28 @@ def _overlaps(holds: Sequence[LockHold], found: Findings, expires: bool) -> int:
     return longest_ns
 
 
-def _tokens(holds: Sequence[LockHold], found: Findings, *, expires: bool, apart: bool) -> None:
+def _check_tokens(holds: Sequence[LockHold], findings: Findings, *, expires: bool, apart: bool) -> None:
     """Check that tokens are unique and increase from holder to holder, and that none is within another's hold."""
     with_token = [hold for hold in holds if token_of(hold.acquire.value) is not None]
     by_token = sorted(with_token, key=lambda hold: hold.token)
-    widest: tuple[int, LockHold] | None = None
-    for before, hold in zip([None, *by_token], by_token, strict=False):
-        acquire, token = hold.acquire, hold.token
-        if before is not None and before.token == token:
-            sentence = f"processes {before.acquire.process} and {acquire.process} both got the token {token}"
-            found.add("duplicate-token", sentence, [before.acquire, acquire], key=acquire.key)
-        elif widest is not None and token < widest[0]:
-            other = widest[1]
+    latest_release: tuple[int, LockHold] | None = None
+    for previous, hold in zip([None, *by_token], by_token, strict=False):
+        acquire = hold.acquire
+        token = hold.token
+        if previous is not None and previous.token == token:
+            sentence = f"processes {previous.acquire.process} and {acquire.process} both got the token {token}"
+            findings.add("duplicate-token", sentence, [previous.acquire, acquire], key=acquire.key)
+        elif latest_release is not None and token < latest_release[0]:
+            other = latest_release[1]
             sentence = (
                 f"process {acquire.process} got the token {token} while process {other.acquire.process} held the lock "
-                f"from revision {other.token} to {widest[0]}"
+                f"from revision {other.token} to {latest_release[0]}"
             )
-            found.add("overlap-by-revision", sentence, [*other.operations, acquire], key=acquire.key)
+            findings.add("overlap-by-revision", sentence, [*other.operations, acquire], key=acquire.key)
         released = token_of(hold.release.value) if hold.release is not None and hold.release.ok else None
-        if released is not None and (widest is None or released > widest[0]):
-            widest = (released, hold)
+        if released is not None and (latest_release is None or released > latest_release[0]):
+            latest_release = (released, hold)
+
     # Of two holds that certainly had a length, the acquires' returns show which was first, however early the second was
     # called. A hold of no length may have expired before that.
     certain = [hold for hold in with_token if apart and (not expires or hold.stop_ns > hold.start_ns)]
@@ -237,7 +261,7 @@ def _tokens(holds: Sequence[LockHold], found: Findings, *, expires: bool, apart:
     waited = falling([(hold.token, hold.acquire, hold.start_ns) for hold in certain])
     for earlier, later in {id(later): (earlier, later) for earlier, later in (*waited, *called)}.values():
         sentence = f"token {token_of(later.value)} was handed out after token {token_of(earlier.value)}"
-        found.add("token-order", sentence, [earlier, later], key=later.key)
+        findings.add("token-order", sentence, [earlier, later], key=later.key)
 
 
 class Semaphore:
@@ -261,56 +285,69 @@ class Semaphore:
 
     def check(self, history: History) -> Result:
         """Check every semaphore of the history."""
-        found = Findings()
-        acquires = most = 0
+        findings = Findings()
+        acquires = peak = 0
         for operations in history.by_key().values():
-            taken = [one for one in operations if one.f == "acquire" and one.ok]
-            given = [one for one in operations if one.f == "release" and not one.failed]
-            acquires += len(taken)
-            most = max(most, self._most(taken, given, found))
-            if any((token_of(one.value) or 0) > self._permits for one in taken):
-                self._tokens(taken, given, found)
-        return found.result(
+            grants = [operation for operation in operations if operation.f == "acquire" and operation.ok]
+            releases = [operation for operation in operations if operation.f == "release" and not operation.failed]
+            acquires += len(grants)
+            peak = max(peak, self._check_holders(grants, releases, findings))
+            if any((token_of(operation.value) or 0) > self._permits for operation in grants):
+                self._check_tokens(grants, releases, findings)
+
+        return findings.result(
             self.name,
-            good=f"{acquires} acquires, and never more than {most} of {self._permits} permits held at once",
-            details={"permits": self._permits, "acquires": acquires, "most": most},
+            good=f"{acquires} acquires, and never more than {peak} of {self._permits} permits held at once",
+            details={"permits": self._permits, "acquires": acquires, "most": peak},
             unknown=None if acquires else "no permit was ever acquired",
         )
 
-    def _tokens(self, taken: list[Operation], given: list[Operation], found: Findings) -> None:
+    def _check_tokens(self, acquires: list[Operation], releases: list[Operation], findings: Findings) -> None:
         """Check the order of fencing tokens: acquires take effect in this order, each as early as possible."""
-        freed = sorted(one.call_ns for one in given)
-        granted = [(token, one) for one in taken if (token := token_of(one.value)) is not None]
+        releases_ns = sorted(operation.call_ns for operation in releases)
+        granted = [(token, operation) for operation in acquires if (token := token_of(operation.value)) is not None]
         granted.sort(key=lambda pair: pair[0])
-        at_ns, latest = -1, taken[0]
-        for place, (token, one) in enumerate(granted):
-            if place and granted[place - 1][0] == token:
-                involved = [granted[place - 1][1], one]
-                found.add("duplicate-token", f"the token {token} was handed out twice", involved, key=one.key)
-            waits = place - self._permits  # free after this many releases, and one more
-            free_ns = -1 if waits < 0 else freed[waits] if waits < len(freed) else NEVER
-            if max(one.call_ns, free_ns) > at_ns:
-                at_ns, latest = max(one.call_ns, free_ns), one
-            if one.end_ns < at_ns:
+
+        at_ns = -1
+        latest = acquires[0]
+        for position, (token, operation) in enumerate(granted):
+            if position and granted[position - 1][0] == token:
+                involved = [granted[position - 1][1], operation]
+                findings.add("duplicate-token", f"the token {token} was handed out twice", involved, key=operation.key)
+
+            # If all permits are in use, the acquire has to wait for the release with this index.
+            release_index = position - self._permits
+            free_ns = -1
+            if release_index >= 0:
+                free_ns = releases_ns[release_index] if release_index < len(releases_ns) else NEVER
+            if max(operation.call_ns, free_ns) > at_ns:
+                at_ns = max(operation.call_ns, free_ns)
+                latest = operation
+            if operation.end_ns < at_ns:
                 sentence = f"token {token_of(latest.value)} was handed out after token {token}"
-                found.add("token-order", sentence, [latest, one], key=one.key)
+                findings.add("token-order", sentence, [latest, operation], key=operation.key)
                 return
 
-    def _most(self, taken: list[Operation], given: list[Operation], found: Findings) -> int:
-        events = [(one.end_ns, 1, one) for one in taken] + [(one.call_ns, 0, one) for one in given]
+    def _check_holders(self, acquires: list[Operation], releases: list[Operation], findings: Findings) -> int:
+        """Report each time that more permits are in use than exist. Return the highest number in use."""
+        events = [(operation.end_ns, 1, operation) for operation in acquires] + [
+            (operation.call_ns, 0, operation) for operation in releases
+        ]
         held: list[Operation] = []
-        most = surplus = 0
-        for at_ns, takes, one in sorted(events, key=lambda event: event[:2]):
-            if takes and surplus:
-                surplus -= 1  # it was released before; a client may release another's permit
-            elif takes:
-                held.append(one)
-                most = max(most, len(held))
+        peak = early_releases = 0
+        for at_ns, is_acquire, operation in sorted(events, key=lambda event: event[:2]):
+            if is_acquire and early_releases:
+                early_releases -= 1  # it was released before; a client may release another's permit
+            elif is_acquire:
+                held.append(operation)
+                peak = max(peak, len(held))
                 if len(held) > self._permits:
                     sentence = f"{len(held)} permits were held at once, and there are {self._permits}"
-                    found.add("too-many-holders", sentence, held[-20:], key=one.key, at_ns=at_ns)
+                    findings.add("too-many-holders", sentence, held[-20:], key=operation.key, at_ns=at_ns)
             elif held:
-                held.pop(next((place for place, other in enumerate(held) if other.process == one.process), 0))
+                held.pop(
+                    next((position for position, other in enumerate(held) if other.process == operation.process), 0)
+                )
             else:
-                surplus += 1
-        return most
+                early_releases += 1
+        return peak

@@ -30,25 +30,25 @@ def apart(nodes: Sequence[str], packets: Mapping[str, int], capture: Path) -> li
     ``packets`` is the number of packets by link (``links`` of monitor.json). Connection attempts are not data, unless a
     rule stopped them. Without a capture, every packet counts.
     """
-    seen = _joined(nodes, (link for link, count in packets.items() if count))
-    if len(seen) > 1 or not capture.exists():
-        return seen
-    return _joined(nodes, _with_data(capture))
+    groups = _connected_groups(nodes, (link for link, count in packets.items() if count))
+    if len(groups) > 1 or not capture.exists():
+        return groups
+    return _connected_groups(nodes, _links_with_data(capture))
 
 
 def apart_sentence(groups: Sequence[Sequence[str]]) -> str:
     """Describe which nodes do not communicate."""
     largest = max(groups, key=len)
     others = [node for group in groups if group is not largest or len(group) == 1 for node in group]
-    *some, last = others
-    names = f"{', '.join(some)} and {last}" if some else last
+    *leading, last = others
+    names = f"{', '.join(leading)} and {last}" if leading else last
     if len(largest) == 1:
         return f"{names} exchanged no data: each is a cluster of its own, or out of service"
     together = f"{', '.join(largest[:-1])} and {largest[-1]}"
     return f"{names} exchanged no data with {together}: they are no cluster together"
 
 
-def _joined(nodes: Sequence[str], links: Iterable[str]) -> list[list[str]]:
+def _connected_groups(nodes: Sequence[str], links: Iterable[str]) -> list[list[str]]:
     """Return the groups of nodes that are connected by these links (``n1->n2``). Links are read until there is one."""
     groups = [{node} for node in nodes]
     for link in links:
@@ -61,7 +61,7 @@ def _joined(nodes: Sequence[str], links: Iterable[str]) -> list[list[str]]:
     return [sorted(group) for group in groups]
 
 
-def _with_data(capture: Path) -> Iterator[str]:
+def _links_with_data(capture: Path) -> Iterator[str]:
     """Yield the link of each packet that carries data, or that a rule stopped."""
     with contextlib.suppress(RaftmonError):  # a truncated capture is used as far as it goes
         for packet in islice(read_capture(capture), _MOST_PACKETS):

@@ -34,21 +34,21 @@ def expand_drains(operations: Iterable[Operation]) -> list[Operation]:
 
     The dequeues of a drain have their ``place`` in it, and whether their value was marked as ``redelivered``.
     """
-    found = []
+    expanded = []
     for operation in operations:
         if operation.f == "drain":
             extra = operation.extra or {}
             marked = extra.get("redelivered")
-            again = set(map(freeze, marked)) if isinstance(marked, list) else set()
+            redelivered = set(map(freeze, marked)) if isinstance(marked, list) else set()
             taken = operation.value if isinstance(operation.value, list | tuple) and not operation.failed else ()
-            for place, value in enumerate(taken):
-                told = {**extra, "place": place, "redelivered": bool(again) and freeze(value) in again}
-                found.append(replace(operation, f="dequeue", value=value, extra=told))
+            for position, value in enumerate(taken):
+                fields = {**extra, "place": position, "redelivered": bool(redelivered) and freeze(value) in redelivered}
+                expanded.append(replace(operation, f="dequeue", value=value, extra=fields))
         elif operation.f == "dequeue" and operation.failed and _says_empty(operation.error):
-            found.append(replace(operation, outcome=Outcome.OK, value=None))
+            expanded.append(replace(operation, outcome=Outcome.OK, value=None))
         else:
-            found.append(operation)
-    return found
+            expanded.append(operation)
+    return expanded
 
 
 def left_values(drain: Operation) -> bool:
@@ -61,13 +61,13 @@ def fetched_in_parts(history: History) -> History:
     if "fetch" not in history.functions():
         return history
     operations = []
-    for one in history.operations:
-        listed = isinstance(one.value, list | tuple)
-        if one.f == "fetch" and (listed or not one.ok):
-            one = replace(one, f="drain", extra={**(one.extra or {}), "whole": not one.value})
-        elif one.f in ("fetch", "publish"):
-            one = replace(one, f="dequeue" if one.f == "fetch" else "enqueue")
-        operations.append(one)
+    for operation in history.operations:
+        has_list = isinstance(operation.value, list | tuple)
+        if operation.f == "fetch" and (has_list or not operation.ok):
+            operation = replace(operation, f="drain", extra={**(operation.extra or {}), "whole": not operation.value})
+        elif operation.f in ("fetch", "publish"):
+            operation = replace(operation, f="dequeue" if operation.f == "fetch" else "enqueue")
+        operations.append(operation)
     return history.with_operations(operations)
 
 
@@ -86,29 +86,37 @@ class TotalQueue:
 
     def check(self, history: History) -> Result:
         """Compare the enqueued and dequeued values of each key's queue."""
-        found = Findings()
+        findings = Findings()
         enqueued = dequeued = 0
         missing: list[Any] = []
         doubt = None
         for operations in history.by_key().values():
             puts, takes = by_value(expand_drains(operations))
-            enqueued += sum(one.ok for some in puts.values() for one in some)
+            enqueued += sum(operation.ok for attempts in puts.values() for operation in attempts)
             dequeued += sum(map(len, takes.values()))
             for value, taken in takes.items():
-                if _matched(taken, puts.get(value, []), found) and not any(one.ok for one in puts[value]):
+                if _match_dequeues(taken, puts.get(value, []), findings) and not any(
+                    operation.ok for operation in puts[value]
+                ):
                     sentence = f"{taken[0].value!r} came out, and its enqueue was not acknowledged"
-                    found.add("recovered", sentence, [*puts[value], *taken])
-            lost = _left(puts, takes)
-            missing += [one.value for one in lost]
+                    findings.add("recovered", sentence, [*puts[value], *taken])
+
+            lost = _remaining_values(puts, takes)
+            missing += [operation.value for operation in lost]
             why = drained(operations) if lost else None
             doubt = why or doubt
-            for one in () if why else lost:
-                found.add("lost", f"{one.value!r} was acknowledged and never came out, though all was taken out", [one])
-        again = found.counts.get("duplicate", 0)
-        return found.result(
+            for operation in () if why else lost:
+                findings.add(
+                    "lost",
+                    f"{operation.value!r} was acknowledged and never came out, though all was taken out",
+                    [operation],
+                )
+
+        duplicates = findings.counts.get("duplicate", 0)
+        return findings.result(
             self.name,
             good=f"{enqueued} acknowledged values, and all came out"
-            + (f", {again} more than once (--checker drained-queue forbids that)" if again else ""),
+            + (f", {duplicates} more than once (--checker drained-queue forbids that)" if duplicates else ""),
             details={"enqueued": enqueued, "dequeued": dequeued, "unaccounted": missing[:100]},
             harmless=("duplicate", "recovered"),
             unknown=doubt and _inside_or_lost(doubt, missing),
@@ -120,42 +128,48 @@ _Groups = dict[Any, list[Operation]]
 
 def by_value(operations: Iterable[Operation]) -> tuple[_Groups, _Groups]:
     """Return the enqueues, and the dequeues that returned a value, by value."""
-    puts, takes = defaultdict[Any, list[Operation]](list), defaultdict[Any, list[Operation]](list)
-    for one in operations:
-        if one.f == "enqueue":
-            puts[freeze(one.value)].append(one)
-        elif one.f == "dequeue" and one.ok and one.value is not None:
-            takes[freeze(one.value)].append(one)
+    puts = defaultdict[Any, list[Operation]](list)
+    takes = defaultdict[Any, list[Operation]](list)
+    for operation in operations:
+        if operation.f == "enqueue":
+            puts[freeze(operation.value)].append(operation)
+        elif operation.f == "dequeue" and operation.ok and operation.value is not None:
+            takes[freeze(operation.value)].append(operation)
     return puts, takes
 
 
-def _left(puts: _Groups, takes: _Groups) -> list[Operation]:
+def _remaining_values(puts: _Groups, takes: _Groups) -> list[Operation]:
     """Return the acknowledged enqueues of values that were not dequeued as often."""
-    return [one for value, some in puts.items() for one in [put for put in some if put.ok][len(takes.get(value, ())) :]]
+    return [
+        operation
+        for value, attempts in puts.items()
+        for operation in [put for put in attempts if put.ok][len(takes.get(value, ())) :]
+    ]
 
 
 def _inside_or_lost(doubt: str, values: list[Any]) -> str:
-    return f"{doubt}, so {len(values)} values may be inside or lost: {_some(values)}"
+    return f"{doubt}, so {len(values)} values may be inside or lost: {_format_sample(values)}"
 
 
-def _some(values: list[Any]) -> str:
+def _format_sample(values: list[Any]) -> str:
     return ", ".join(map(repr, values[:5])) + (", …" if len(values) > 5 else "")
 
 
 def drained(operations: Iterable[Operation]) -> str | None:
     """Return why missing values may still be inside the queue. None if the queue was completely drained."""
-    listed = list(operations)
-    last_put = max((one.end_ns for one in listed if one.f == "enqueue" and one.ok), default=0)
-    takes = [one for one in listed if one.f != "enqueue"]
-    unended = sum(one.indefinite for one in takes)
-    if unended:
-        return f"unknown: {unended} dequeues never ended"
-    for one in takes:
-        if one.f == "drain":
-            whole = one.ok and not left_values(one)
+    history = list(operations)
+    last_put = max((operation.end_ns for operation in history if operation.f == "enqueue" and operation.ok), default=0)
+    takes = [operation for operation in history if operation.f != "enqueue"]
+    indefinite = sum(operation.indefinite for operation in takes)
+    if indefinite:
+        return f"unknown: {indefinite} dequeues never ended"
+
+    for operation in takes:
+        if operation.f == "drain":
+            emptied = operation.ok and not left_values(operation)
         else:
-            whole = one.value is None if one.ok else _says_empty(one.error)
-        if whole and one.call_ns > last_put:
+            emptied = operation.value is None if operation.ok else _says_empty(operation.error)
+        if emptied and operation.call_ns > last_put:
             return None
     return "unknown: the queue was not drained after the last enqueue"
 
@@ -178,56 +192,69 @@ class Queue(AroundSearch):
 
     def check(self, history: History) -> Result:
         """Check the history, with one queue per key."""
-        shown = history.with_operations(expand_drains(history.operations))
-        result = self._ordered(shown)
+        expanded = history.with_operations(expand_drains(history.operations))
+        result = self._check_order(expanded)
         if result.valid is not Valid.NO:
             return result
         if self.order == "fifo":
             result.sentence += " (as a FIFO queue: --checker queue:order=any judges it without regard to the order)"
-        told = [one for one in history.operations if one.f != "dequeue" or not one.failed]
-        wrong = judged_as_bag(self.name, shown).details["anomalies"].keys()
-        again = history.with_operations(expand_drains(told))
-        if len(told) < len(history) and self._ordered(again).valid is Valid.YES:
+
+        without_failures = [
+            operation for operation in history.operations if operation.f != "dequeue" or not operation.failed
+        ]
+        anomalies = judged_as_bag(self.name, expanded).details["anomalies"].keys()
+        lenient_history = history.with_operations(expand_drains(without_failures))
+        if len(without_failures) < len(history) and self._check_order(lenient_history).valid is Valid.YES:
             result.details[ONLY_IF] = (
                 "dequeues failed as if the queue were empty while values were inside, and a queue whose dequeues may "
                 "fail so (Jepsen's total-queue) is otherwise in order: name the checker if that is not allowed "
                 "(--checker queue)"
             )
-        elif wrong and wrong <= {"duplicate", "unexpected"} and TotalQueue().check(history).valid is not Valid.NO:
+        elif (
+            anomalies and anomalies <= {"duplicate", "unexpected"} and TotalQueue().check(history).valid is not Valid.NO
+        ):
             result.details[ONLY_IF] = (
                 "values came out more than once, or though their enqueue had failed, and a queue that may do so "
                 "(--checker total-queue, as Jepsen's) is in order: name the checker if that is not allowed (--checker "
                 "queue)"
             )
-        endless = sum(one.f == "drain" and one.indefinite for one in history.operations)
-        if endless:
+
+        open_drains = sum(operation.f == "drain" and operation.indefinite for operation in history.operations)
+        if open_drains:
             result.valid = Valid.UNKNOWN
             result.sentence = (
-                f"unknown: {endless} drains never ended, and what they took is unknown. Without them it would be: "
+                f"unknown: {open_drains} drains never ended, and what they took is unknown. Without them it would be: "
                 f"{result.sentence}"
             )
         return result
 
-    def _ordered(self, history: History) -> Result:
+    def _check_order(self, history: History) -> Result:
         """Check the queue's order. FIFO takes polynomial time if values are unique and every dequeue returned."""
         if self.order == "fifo" and any(map(needs_search, history.by_key().values())):
             return replace(self.search, name=self.name).check(history)
+
         result = judged_as_bag(self.name, history)
         if self.order != "fifo":
             return result
         result.details["model"] = "fifo-queue"
         if result.valid is Valid.NO:
             return result
-        found = Findings()
+
+        findings = Findings()
         for operations in history.by_key().values():
             pair = overtaken(pairs_of(operations))
             if pair is not None:
-                behind, before = ([one for one in part if one is not None] for part in pair)
-                what = "is still inside" if pair[0][1] is None else "was dequeued after it"
-                sentence = f"{before[0].value!r} was enqueued after {behind[0].value!r}, and dequeued while that {what}"
-                found.add("overtaken", sentence, [*behind, *before], key=before[0].key)
+                overtaken_value, overtaker = (
+                    [operation for operation in part if operation is not None] for part in pair
+                )
+                fate = "is still inside" if pair[0][1] is None else "was dequeued after it"
+                sentence = (
+                    f"{overtaker[0].value!r} was enqueued after {overtaken_value[0].value!r}, "
+                    f"and dequeued while that {fate}"
+                )
+                findings.add("overtaken", sentence, [*overtaken_value, *overtaker], key=overtaker[0].key)
         good = f"valid: {len(history)} operations are linearizable as fifo-queue"
-        return found.result(self.name, good=good, details=result.details)
+        return findings.result(self.name, good=good, details=result.details)
 
 
 class DrainedQueue(Queue):
@@ -239,14 +266,14 @@ class DrainedQueue(Queue):
 
     def check(self, history: History) -> Result:
         """Check the history, and count the values that the drains did not return."""
-        kept = [one for one in history.operations if one.f != "dequeue" or not one.failed]
+        kept = [operation for operation in history.operations if operation.f != "dequeue" or not operation.failed]
         result = super().check(history.with_operations(kept))
         missing = result.details["unaccounted"]
         if result.valid is not Valid.YES or not missing:
             return result
         doubt = drained(history.operations)
         result.valid = Valid.NO if doubt is None else Valid.UNKNOWN
-        lost = f"lost {len(missing)} acknowledged values that no dequeue or drain brought: {_some(missing)}"
+        lost = f"lost {len(missing)} acknowledged values that no dequeue or drain brought: {_format_sample(missing)}"
         result.sentence = lost if doubt is None else _inside_or_lost(doubt, missing)
         return result
 
@@ -261,55 +288,67 @@ def overtaken(pairs: Sequence[Pair]) -> tuple[Pair, Pair] | None:
     """
     ended = [pair for pair in pairs if pair[0].end_ns < NEVER]
 
-    def taken(pair: Pair) -> int:
+    def dequeue_call_ns(pair: Pair) -> int:
         return NEVER if pair[1] is None else pair[1].call_ns
 
     for pair, latest in with_highest_before(
-        pairs, ended, lambda pair: pair[0].call_ns, lambda pair: pair[0].end_ns, taken
+        pairs, ended, lambda pair: pair[0].call_ns, lambda pair: pair[0].end_ns, dequeue_call_ns
     ):
-        if latest is not None and pair[1] is not None and pair[1].end_ns < taken(latest):
+        if latest is not None and pair[1] is not None and pair[1].end_ns < dequeue_call_ns(latest):
             return latest, pair
     return None
 
 
 def needs_search(operations: Iterable[Operation]) -> bool:
     """Whether a queue's values are not unique, or the outcome of some dequeue is unknown."""
-    listed = list(operations)
-    return has_repeated_values(listed) or any(one.f == "dequeue" and one.indefinite for one in listed)
+    history = list(operations)
+    return has_repeated_values(history) or any(
+        operation.f == "dequeue" and operation.indefinite for operation in history
+    )
 
 
 def has_repeated_values(operations: Iterable[Operation], put: str = "enqueue") -> bool:
     """Whether a value may have been enqueued more than once. ``put`` is the name of the enqueue function."""
-    values = [freeze(one.value) for one in operations if one.f == put and not one.failed]
+    values = [freeze(operation.value) for operation in operations if operation.f == put and not operation.failed]
     return len(set(values)) < len(values)
 
 
 def pairs_of(operations: Iterable[Operation]) -> list[Pair]:
     """Return each enqueue that may have succeeded, with the dequeue of its value."""
     puts, takes = by_value(operations)
-    pairs = [(one, takes[value][-1] if value in takes else None) for value, some in puts.items() for one in some]
+    pairs = [
+        (put, takes[value][-1] if value in takes else None) for value, attempts in puts.items() for put in attempts
+    ]
     return [pair for pair in pairs if not pair[0].failed]
 
 
 def judged_as_bag(name: str, history: History) -> Result:
     """Return the verdict regardless of order: each value comes once, after its enqueue, and not from an empty queue."""
-    found = Findings()
+    findings = Findings()
     enqueued = dequeued = 0
     unaccounted: list[Any] = []
     doubtful = None
     for operations in history.by_key().values():
-        puts, takes = by_value(one for one in operations if one.f != "enqueue" or not one.failed)
-        enqueued += sum(one.ok for some in puts.values() for one in some)
+        puts, takes = by_value(
+            operation for operation in operations if operation.f != "enqueue" or not operation.failed
+        )
+        enqueued += sum(operation.ok for attempts in puts.values() for operation in attempts)
         dequeued += sum(map(len, takes.values()))
         for value, taken in takes.items():
-            _matched(taken, puts.get(value, []), found)
-        empties = [one for one in operations if one.f == "dequeue" and one.ok and one.value is None]
+            _match_dequeues(taken, puts.get(value, []), findings)
+
+        empties = [
+            operation
+            for operation in operations
+            if operation.f == "dequeue" and operation.ok and operation.value is None
+        ]
         if empties and needs_search(operations):
             doubtful = "a dequeue found the queue empty, and values were enqueued twice or dequeues never ended"
         elif empties:
-            _empty(empties, pairs_of(operations), found)
-        unaccounted += [one.value for one in _left(puts, takes)]
-    return found.result(
+            _check_empty_responses(empties, pairs_of(operations), findings)
+        unaccounted += [operation.value for operation in _remaining_values(puts, takes)]
+
+    return findings.result(
         name,
         good=f"{dequeued} of {enqueued} acknowledged values were dequeued, each once and none before it was enqueued; "
         f"{len(unaccounted)} were not seen again",
@@ -318,18 +357,19 @@ def judged_as_bag(name: str, history: History) -> Result:
     )
 
 
-def _matched(taken: list[Operation], put: list[Operation], found: Findings) -> bool:
+def _match_dequeues(dequeues: list[Operation], enqueues: list[Operation], findings: Findings) -> bool:
     """Whether each dequeue of a value has its own enqueue, called before the dequeue returned. Else add a finding."""
-    value = repr(taken[0].value)
-    ends, begins = sorted(taken, key=lambda one: one.end_ns), sorted(put, key=lambda one: one.call_ns)
+    value = repr(dequeues[0].value)
+    ends = sorted(dequeues, key=lambda operation: operation.end_ns)
+    begins = sorted(enqueues, key=lambda operation: operation.call_ns)
     early = next((pair for pair in zip(ends, begins, strict=False) if pair[0].end_ns < pair[1].call_ns), None)
-    if not put:
-        found.add("unexpected", f"{value} was dequeued, which no client enqueued", taken)
+    if not enqueues:
+        findings.add("unexpected", f"{value} was dequeued, which no client enqueued", dequeues)
     elif early:
-        found.add("too-early", f"{value} was dequeued before it was enqueued", early)
-    elif len(taken) > len(put):
-        often = f"more often than it was enqueued ({len(taken)} of {len(put)})"
-        found.add("duplicate", f"{value} was dequeued, {often}", [*put, *taken])
+        findings.add("too-early", f"{value} was dequeued before it was enqueued", early)
+    elif len(dequeues) > len(enqueues):
+        often = f"more often than it was enqueued ({len(dequeues)} of {len(enqueues)})"
+        findings.add("duplicate", f"{value} was dequeued, {often}", [*enqueues, *dequeues])
     else:
         return True
     return False
@@ -344,8 +384,8 @@ class Blocked:
 
     def after(self, time: int) -> int:
         """Return the first time from ``time`` on that is in no interval."""
-        place = bisect_left(self._begins, time) - 1  # the last one that begins before it
-        return self._ends[place] if place >= 0 and time < self._ends[place] else time
+        position = bisect_left(self._begins, time) - 1  # the last one that begins before it
+        return self._ends[position] if position >= 0 and time < self._ends[position] else time
 
     def add(self, begin: int, end: int) -> None:
         """Add an interval. Intervals that only touch are not merged, because the time between them is free."""
@@ -354,20 +394,22 @@ class Blocked:
             first -= 1
         last = bisect_left(self._begins, end)
         if first < last:
-            begin, end = min(begin, self._begins[first]), max(end, self._ends[last - 1])
+            begin = min(begin, self._begins[first])
+            end = max(end, self._ends[last - 1])
         self._begins[first:last] = [begin]
         self._ends[first:last] = [end]
 
 
-def _empty(empties: list[Operation], pairs: Iterable[Pair], found: Findings) -> None:
+def _check_empty_responses(empties: list[Operation], pairs: Iterable[Pair], findings: Findings) -> None:
     """Check that each empty response had a moment without a value certainly inside. Values must be unique."""
     inside = [(put.end_ns, NEVER if take is None else take.call_ns, put) for put, take in pairs]
     blocked = Blocked()
     for begin, end, _ in inside:
         if begin < end:
             blocked.add(begin, end)
-    for one in empties:
-        if blocked.after(one.call_ns) > one.end_ns:
-            full = next(put for begin, end, put in inside if begin < one.call_ns < end)
-            sentence = f"a dequeue found it empty though {full.value!r} or what followed was certainly inside"
-            found.add("empty", sentence, [full, one])
+
+    for dequeue in empties:
+        if blocked.after(dequeue.call_ns) > dequeue.end_ns:
+            witness = next(put for begin, end, put in inside if begin < dequeue.call_ns < end)
+            sentence = f"a dequeue found it empty though {witness.value!r} or what followed was certainly inside"
+            findings.add("empty", sentence, [witness, dequeue])

@@ -39,7 +39,8 @@ from raftmon.driver.histories.operation import Operation
 
 
 def _is_versioned(operation: Operation) -> bool:
-    kind, value = FUNCTIONS.get(operation.f), operation.value
+    kind = FUNCTIONS.get(operation.f)
+    value = operation.value
     if kind == WRITE:
         return is_pair(value) and value[0] is None
     if kind == CAS:
@@ -52,16 +53,21 @@ def _is_versioned(operation: Operation) -> bool:
 def without_versions(history: History) -> History | None:
     """Return the history without versions. None unless every write, every cas and every successful read has one."""
     columns = history.columns
-    changing = [FUNCTIONS.get(name) in (WRITE, CAS) for name in columns.f_names]
-    first = next((row for row, f in enumerate(columns.f.tolist()) if changing[f]), None)
+    is_change = [FUNCTIONS.get(name) in (WRITE, CAS) for name in columns.f_names]
+    first = next((row for row, f in enumerate(columns.f.tolist()) if is_change[f]), None)
     if first is None or not _is_versioned(columns.operation(first)):
         return None
+
     operations = list(history.operations)
-    if not any(FUNCTIONS.get(one.f) == WRITE for one in operations) or not all(map(_is_versioned, operations)):
+    if not any(FUNCTIONS.get(operation.f) == WRITE for operation in operations) or not all(
+        map(_is_versioned, operations)
+    ):
         return None
     plain = [
-        replace(one, value=one.value[1]) if is_pair(one.value) and FUNCTIONS.get(one.f) is not None else one
-        for one in operations
+        replace(operation, value=operation.value[1])
+        if is_pair(operation.value) and FUNCTIONS.get(operation.f) is not None
+        else operation
+        for operation in operations
     ]
     return history.with_operations(plain)
 
@@ -69,11 +75,11 @@ def without_versions(history: History) -> History | None:
 def version_conflict(history: History) -> tuple[Operation, Operation] | None:
     """Return two reads of a key with the same version and different values, or None. The history must have versions."""
     first: dict[Any, Operation] = {}
-    for one in history.operations:
-        if FUNCTIONS.get(one.f) == READ and one.ok and one.value[0] is not None:
-            before = first.setdefault((freeze(one.key), one.value[0]), one)
-            if freeze(before.value[1]) != freeze(one.value[1]):
-                return before, one
+    for operation in history.operations:
+        if FUNCTIONS.get(operation.f) == READ and operation.ok and operation.value[0] is not None:
+            before = first.setdefault((freeze(operation.key), operation.value[0]), operation)
+            if freeze(before.value[1]) != freeze(operation.value[1]):
+                return before, operation
     return None
 
 
@@ -97,16 +103,20 @@ class RegisterChecker(Budgeted):
 
     def check(self, history: History) -> Result:
         """Check every key. The earliest violation is explained."""
-        plain = without_versions(history)
-        if plain is None:
+        unversioned = without_versions(history)
+        if unversioned is None:
             return self._check(history)
+
         conflict = version_conflict(history)
         if conflict is not None:
             scale = scale_of(history)
             sentence = f"{scale.words(conflict[0])} and {scale.words(conflict[1])} give one version two values"
-            found = Counterexample(conflict, sentence, conflict[0].key, conflict[1].call_ns, timeline(conflict, scale))
-            return Result(Valid.NO, self.name, f"invalid: {sentence}", {"versions": True}, found)
-        result = self._check(plain)
+            counterexample = Counterexample(
+                conflict, sentence, conflict[0].key, conflict[1].call_ns, timeline(conflict, scale)
+            )
+            return Result(Valid.NO, self.name, f"invalid: {sentence}", {"versions": True}, counterexample)
+
+        result = self._check(unversioned)
         result.details["versions"] = True
         result.sentence += " (values judged; of versions only that each has one value)"
         return result
@@ -114,22 +124,24 @@ class RegisterChecker(Budgeted):
     def _check(self, history: History) -> Result:
         columns = history.columns
         plain = observe(columns, history.meta.initial)
-        seen, undeletable = distinguish_deletes(plain, columns)
+        seen, ambiguous_deletes = distinguish_deletes(plain, columns)
         searched = _repeated_keys(seen)
-        searched.update(dict.fromkeys(undeletable, "deletes that no revision tells apart"))
+        searched.update(dict.fromkeys(ambiguous_deletes, "deletes that no revision tells apart"))
         details = _details(history, plain)
+
         in_zones = ~np.isin(seen.key, np.array(sorted(searched), np.int64))
         rows = np.flatnonzero(in_zones)
         violations = find_violations(seen, rows)
-        doubt = _misunderstood(violations[0], plain) if violations else None
+        doubt = _find_notation_doubt(violations[0], plain) if violations else None
         if doubt is not None:
             key = columns.keys.objects[violations[0].key]
-            words = describe_violation(violations[0], columns, scale_of(history), key)
-            sentence = f"unknown: {doubt}. As a register's it would be: {words}"
+            description = describe_violation(violations[0], columns, scale_of(history), key)
+            sentence = f"unknown: {doubt}. As a register's it would be: {description}"
             return Result(Valid.UNKNOWN, self.name, sentence, details)
         if violations:
             counterexample = _explain_zones(history, plain, seen, violations[0], self.explain_s / 2)
             return Result(Valid.NO, self.name, f"invalid: {counterexample.sentence}", details, counterexample)
+
         mismatches = rows[seen.kind[rows] == MISMATCH]
         for key, of_key in _rows_by_key(seen.key, rows, set(seen.key[mismatches].tolist())).items():
             if len(binding_mismatches(seen, of_key)):
@@ -138,7 +150,8 @@ class RegisterChecker(Budgeted):
 
     def _search(self, history: History, searched: dict[int, str], details: dict[str, Any]) -> Result:
         """Search the keys that the zones do not decide. ``searched`` has the reasons."""
-        columns, keys = history.columns, details["keys"]
+        columns = history.columns
+        keys = details["keys"]
         if searched:
             names = {str(columns.keys.objects[key]): why for key, why in searched.items()}
             rows = np.flatnonzero(np.isin(columns.key, list(searched))).tolist()
@@ -152,6 +165,7 @@ class RegisterChecker(Budgeted):
                 result.sentence += f" (keys with {reasons} had to be searched)"
             if result.valid is not Valid.YES:
                 return result
+
         sentence = f"valid: {len(history)} operations on {keys} key{'s' * (keys != 1)} are linearizable"
         return Result(Valid.YES, self.name, sentence, details)
 
@@ -159,10 +173,11 @@ class RegisterChecker(Budgeted):
 _COLLECTIONS = (tuple, list, dict, set, frozenset)
 
 
-def _misunderstood(violation: ZoneConflict, seen: Observations) -> str | None:
+def _find_notation_doubt(violation: ZoneConflict, seen: Observations) -> str | None:
     """Return why a value that was never written may be due to the history's notation. None if it is not."""
     if violation.conflict is not Conflict.NEVER_WRITTEN:
         return None
+
     read = seen.values[int(seen.saw[violation.rows[0]])]
     wrote = [seen.values[code] for code in np.unique(seen.wrote[seen.wrote >= 0]).tolist()]
     if isinstance(read, _COLLECTIONS) and not any(isinstance(value, _COLLECTIONS) for value in wrote):
@@ -177,11 +192,12 @@ def _repeated_keys(seen: Observations) -> dict[int, str]:
     rows = np.flatnonzero(np.isin(seen.kind, (WRITE, CAS)))
     if not len(rows):
         return {}
+    # One number for each pair of key and value.
     pairs = np.sort(seen.key[rows] * len(seen.values) + seen.wrote[rows])
-    twice = pairs[1:][pairs[1:] == pairs[:-1]]
-    searched = dict.fromkeys(np.unique(twice // len(seen.values)).tolist(), "values written more than once")
-    first_again = rows[seen.wrote[rows] == seen.initial]
-    searched.update(dict.fromkeys(np.unique(seen.key[first_again]).tolist(), "writes of the initial value"))
+    repeated = pairs[1:][pairs[1:] == pairs[:-1]]
+    searched = dict.fromkeys(np.unique(repeated // len(seen.values)).tolist(), "values written more than once")
+    initial_writes = rows[seen.wrote[rows] == seen.initial]
+    searched.update(dict.fromkeys(np.unique(seen.key[initial_writes]).tolist(), "writes of the initial value"))
     return searched
 
 
@@ -209,9 +225,11 @@ def _explain_zones(
     history: History, plain: Observations, seen: Observations, violation: ZoneConflict, explain_s: float
 ) -> Counterexample:
     """Return the operations of the zones, reduced by the search if it can tell their values apart."""
-    columns, scale = history.columns, scale_of(history)
+    columns = history.columns
+    scale = scale_of(history)
     key = columns.keys.objects[violation.key]
-    operations, minimal = list(map(columns.operation, _supported(seen, violation))), False
+    operations = list(map(columns.operation, _supporting_rows(seen, violation)))
+    minimal = False
     if seen is plain:
         operations, minimal = shrink(operations, CasRegister(history.meta.initial), explain_s)
     operations.sort(key=lambda operation: operation.call_ns)
@@ -219,24 +237,29 @@ def _explain_zones(
     return Counterexample(tuple(operations), sentence, key, violation.at_ns, timeline(operations[:60], scale), minimal)
 
 
-def _supported(seen: Observations, violation: ZoneConflict) -> list[int]:
+def _supporting_rows(seen: Observations, violation: ZoneConflict) -> list[int]:
     """Return a violation's rows, the writers of the values that they saw, and readers of what indefinite ones wrote."""
     of_key = np.flatnonzero((seen.key == violation.key) & np.isin(seen.kind, (READ, WRITE, CAS)))
-    producer = {int(seen.wrote[row]): row for row in of_key[seen.wrote[of_key] >= 0].tolist()}
-    lookers = of_key[seen.saw[of_key] >= 0]
-    lookers = lookers[np.lexsort((seen.return_ns[lookers], seen.indefinite[lookers]))][::-1]
-    looker = dict(zip(seen.saw[lookers].tolist(), lookers.tolist(), strict=True))  # the first of each value
-    needed, waiting = set(violation.rows), list(violation.rows)
+    writer = {int(seen.wrote[row]): row for row in of_key[seen.wrote[of_key] >= 0].tolist()}
+    readers = of_key[seen.saw[of_key] >= 0]
+    readers = readers[np.lexsort((seen.return_ns[readers], seen.indefinite[readers]))][::-1]
+    first_reader = dict(zip(seen.saw[readers].tolist(), readers.tolist(), strict=True))  # the first of each value
+
+    needed = set(violation.rows)
+    waiting = list(violation.rows)
     while waiting and len(needed) < _MOST_SUPPORT:
         row = waiting.pop()
-        more = {producer.get(int(seen.saw[row])), looker.get(int(seen.wrote[row])) if seen.indefinite[row] else None}
-        fresh = [other for other in more - needed if other is not None]
+        related = {
+            writer.get(int(seen.saw[row])),
+            first_reader.get(int(seen.wrote[row])) if seen.indefinite[row] else None,
+        }
+        fresh = [other for other in related - needed if other is not None]
         needed.update(fresh)
         waiting += fresh
     return sorted(needed)
 
 
-_ALONE_S = 1.0  # maximum, and at most a quarter of the search's limit
+_SINGLE_REGISTER_S = 1.0  # maximum, and at most a quarter of the search's limit
 
 
 class RegistersAlone(AroundSearch):
@@ -251,18 +274,23 @@ class RegistersAlone(AroundSearch):
         """Return the violation of a single register if there is one, else the result of the search."""
         if isinstance(history.meta.initial, dict):  # each register has its own initial value
             return self.search.check(history)
-        limit_s = min(_ALONE_S, (self.search.timeout_s or 4 * _ALONE_S) / 4)
-        alone = RegisterChecker(self.name, limit_s, self.search.memory_mb, self.search.explain_s)
-        parts = [part for one in history.operations for part in parts_of(one)]
-        result = alone.check(history.with_operations(parts))
-        found = result.counterexample
-        if result.valid is not Valid.NO or found is None:
+
+        limit_s = min(_SINGLE_REGISTER_S, (self.search.timeout_s or 4 * _SINGLE_REGISTER_S) / 4)
+        register_checker = RegisterChecker(self.name, limit_s, self.search.memory_mb, self.search.explain_s)
+        parts = [part for operation in history.operations for part in parts_of(operation)]
+        result = register_checker.check(history.with_operations(parts))
+        counterexample = result.counterexample
+        if result.valid is not Valid.NO or counterexample is None:
             return self.search.check(history)
-        whole = tuple(originals(found.operations, history.operations))
-        sentence = f"of what the transactions did to register {value_text(found.key)} alone: {found.sentence}"
+
+        transactions = tuple(originals(counterexample.operations, history.operations))
+        sentence = (
+            f"of what the transactions did to register {value_text(counterexample.key)} alone: "
+            f"{counterexample.sentence}"
+        )
         details = {"model": self.search.model.name, "operations": len(history), "decided_by": "register"}
-        found = replace(found, operations=whole, sentence=sentence)
-        return Result(Valid.NO, self.name, f"invalid: {sentence}", details, found)
+        counterexample = replace(counterexample, operations=transactions, sentence=sentence)
+        return Result(Valid.NO, self.name, f"invalid: {sentence}", details, counterexample)
 
 
 def parts_of(operation: Operation) -> Iterator[Operation]:
@@ -270,6 +298,7 @@ def parts_of(operation: Operation) -> Iterator[Operation]:
     parts = operation.value if isinstance(operation.value, list | tuple) else ()
     if not all(isinstance(part, list | tuple) and len(part) == 3 for part in parts):
         return
+
     saw: dict[Any, Any] = {}
     wrote: dict[Any, Any] = {}
     for f, name, value in parts:
@@ -278,8 +307,10 @@ def parts_of(operation: Operation) -> Iterator[Operation]:
             wrote[key] = value
         elif key not in wrote and operation.ok:
             saw.setdefault(key, value)
+
     for key in {**saw, **wrote}:
         f, value = ("read", saw[key]) if key not in wrote else ("write", wrote[key])
         if key in saw and key in wrote:
-            f, value = "cas", [saw[key], wrote[key]]
+            f = "cas"
+            value = [saw[key], wrote[key]]
         yield replace(operation, f=f, key=key, value=value)

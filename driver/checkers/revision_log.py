@@ -43,9 +43,9 @@ SENTENCES = {
 """Messages by the name of the guarantee. The text after a colon distinguishes how it was broken."""
 
 
-def broken(found: Findings, guarantee: str, operations: Iterable[Operation], key: Any, **facts: Any) -> None:
+def broken(findings: Findings, guarantee: str, operations: Iterable[Operation], key: Any, **facts: Any) -> None:
     """Report a broken guarantee. ``facts`` are the fields of its message."""
-    found.add(guarantee.partition(":")[0], SENTENCES[guarantee].format(**facts), operations, key=key)
+    findings.add(guarantee.partition(":")[0], SENTENCES[guarantee].format(**facts), operations, key=key)
 
 
 def revision_of(operation: Operation, name: str = "revision") -> int | None:
@@ -86,18 +86,18 @@ class RevisionLog:
     _of_key: dict[Any, list[Change]] = field(default_factory=dict)
     _changes: dict[tuple[int, Any], Change] = field(default_factory=dict)
 
-    def note(self, change: Change, found: Findings) -> None:
+    def note(self, change: Change, findings: Findings) -> None:
         """Add a report, or compare it with an existing one of the same change (*disagree*)."""
         other = self._changes.setdefault((change.revision, freeze(change.key)), change)
         if (other.type, freeze(other.value)) != (change.type, freeze(change.value)):
-            broken(found, "disagree", [other.source, change.source], change.key, one=other, other=change)
+            broken(findings, "disagree", [other.source, change.source], change.key, one=other, other=change)
 
-    def note_seen(self, change: Change, found: Findings) -> None:
+    def note_seen(self, change: Change, findings: Findings) -> None:
         """Add a change seen by a watch or list. It must have been written (*phantom*, *failed-took-effect*)."""
         pair = freeze(change.key), freeze(change.value)
         if change.type == "put" and self.writers and pair not in self.writers:
-            not_written(change, self.refused.get(pair), found)
-        self.note(change, found)
+            not_written(change, self.refused.get(pair), findings)
+        self.note(change, findings)
 
     def sort(self) -> None:
         """Sort the log. Call it after the last ``note``."""
@@ -121,36 +121,38 @@ class RevisionLog:
     def newest(self, key: Any, revision: int) -> Change | None:
         """Return the last known change of ``key`` at or below ``revision``, or None."""
         changes = self._of_key.get(freeze(key), [])
-        place = bisect.bisect_right(changes, revision, key=_revision)
-        return changes[place - 1] if place else None
+        position = bisect.bisect_right(changes, revision, key=_revision)
+        return changes[position - 1] if position else None
 
 
-def not_written(change: Change, refused: Operation | None, found: Findings) -> None:
+def not_written(change: Change, refused: Operation | None, findings: Findings) -> None:
     """Report a value that was never written (*phantom*), or whose write was refused (*failed-took-effect*)."""
     guarantee, involved = ("phantom", []) if refused is None else ("failed-took-effect", [refused])
-    broken(found, guarantee, [*involved, change.source], change.key, change=change)
+    broken(findings, guarantee, [*involved, change.source], change.key, change=change)
 
 
-def never_back(answers: Iterable[tuple[Operation, int, bool]], found: Findings) -> None:
+def never_back(answers: Iterable[tuple[Operation, int, bool]], findings: Findings) -> None:
     """Check that linearizable responses follow real time, and report *revision-back* otherwise.
 
     ``answers`` are (operation, its revision, whether it created that revision). A revision may not be lower than one
     that was returned before the operation was called. If the operation created it, it must be higher.
     """
-    listed = list(answers)
+    responses = list(answers)
     swept = with_highest_before(
-        listed, listed, lambda row: row[0].call_ns, lambda row: row[0].end_ns, lambda row: row[1]
+        responses, responses, lambda row: row[0].call_ns, lambda row: row[0].end_ns, lambda row: row[1]
     )
-    for (one, revision, made), highest in swept:
-        if highest is not None and revision < highest[1] + made:
-            broken(found, "revision-back", [highest[0], one], one.key, revision=revision, before=highest[1])
+    for (operation, revision, created), highest in swept:
+        if highest is not None and revision < highest[1] + created:
+            broken(
+                findings, "revision-back", [highest[0], operation], operation.key, revision=revision, before=highest[1]
+            )
 
 
-def never_twice(changes: Iterable[tuple[Operation, int]], found: Findings) -> dict[int, Operation]:
+def never_twice(changes: Iterable[tuple[Operation, int]], findings: Findings) -> dict[int, Operation]:
     """Return the operation that created each revision of ``changes``, and report *revision-twice*."""
-    made: dict[int, Operation] = {}
-    for one, revision in changes:
-        other = made.setdefault(revision, one)
-        if other is not one:
-            broken(found, "revision-twice", [other, one], one.key, revision=revision)
-    return made
+    creators: dict[int, Operation] = {}
+    for operation, revision in changes:
+        other = creators.setdefault(revision, operation)
+        if other is not operation:
+            broken(findings, "revision-twice", [other, operation], operation.key, revision=revision)
+    return creators

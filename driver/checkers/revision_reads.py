@@ -30,8 +30,8 @@ class _Log(RevisionLog):
 
     def certain(self, since: int, revision: int) -> bool:
         """Whether all revisions after ``since`` and up to ``revision`` are known."""
-        place = bisect.bisect_right(self.missing, since)
-        return place == len(self.missing) or self.missing[place] > revision
+        position = bisect.bisect_right(self.missing, since)
+        return position == len(self.missing) or self.missing[position] > revision
 
 
 class EtcdLog:
@@ -48,87 +48,98 @@ class EtcdLog:
 
     def check(self, history: History) -> Result:
         """Compare every response with the log."""
-        found = Findings()
-        answered = [one for one in history.operations if not one.indefinite and one.extra]
-        log = _build(answered, found)
+        findings = Findings()
+        answered = [operation for operation in history.operations if not operation.indefinite and operation.extra]
+        log = _build_log(answered, findings)
+
         reads = 0
-        for one in answered:
-            extra = one.extra or {}
+        for operation in answered:
+            extra = operation.extra or {}
             for read in extra.get("reads") or ():
                 reads += 1
-                _read(one, read, read["at"] or extra.get("revision") or 0, log, found)
+                _check_range_read(operation, read, read["at"] or extra.get("revision") or 0, log, findings)
             if "expected" in extra and "revision" in extra:
-                _conditions(one, extra, log, found)
+                _check_conditions(operation, extra, log, findings)
+
         never_back(
             (
-                (one, revision, bool((one.extra or {}).get("changes")))
-                for one in answered
-                if (revision := revision_of(one)) is not None and one.return_ns is not None
+                (operation, revision, bool((operation.extra or {}).get("changes")))
+                for operation in answered
+                if (revision := revision_of(operation)) is not None and operation.return_ns is not None
             ),
-            found,
+            findings,
         )
+
         revisions = len({change.revision for change in log.ordered})
-        return found.result(
+        return findings.result(
             self.name,
             good=f"{reads} reads and lists agree with {revisions} revisions, and these with real time",
             details={"revisions": revisions, "missing": len(log.missing), "reads": reads},
-            unknown=None if any(revision_of(one) is not None for one in answered) else "no answer tells its revision",
+            unknown=None
+            if any(revision_of(operation) is not None for operation in answered)
+            else "no answer tells its revision",
         )
 
 
-def _build(answered: list[Operation], found: Findings) -> _Log:
+def _build_log(answered: list[Operation], findings: Findings) -> _Log:
     log = _Log()
-    changing = ((one, revision_of(one)) for one in answered if (one.extra or {}).get("changes"))
-    made = never_twice(((one, revision) for one, revision in changing if revision is not None), found)
-    log.whole |= made.keys()
+    changing = ((operation, revision_of(operation)) for operation in answered if (operation.extra or {}).get("changes"))
+    creators = never_twice(
+        ((operation, revision) for operation, revision in changing if revision is not None), findings
+    )
+    log.whole |= creators.keys()
     changes = [
-        (revision, key, value, one)
-        for revision, one in made.items()
-        for key, value in dict(map(tuple, (one.extra or {})["changes"])).items()
+        (revision, key, value, operation)
+        for revision, operation in creators.items()
+        for key, value in dict(map(tuple, (operation.extra or {})["changes"])).items()
     ]
-    for one in answered:
-        for response in one.value if one.f == "watch" and isinstance(one.value, list) else ():
-            changes += [(event["revision"], event["key"], event["value"], one) for event in response["events"]]
-    for revision, key, value, one in changes:
-        log.note(Change(revision, key, "delete" if value is None else "put", value, one), found)
+
+    for operation in answered:
+        for response in operation.value if operation.f == "watch" and isinstance(operation.value, list) else ():
+            changes += [(event["revision"], event["key"], event["value"], operation) for event in response["events"]]
+
+    for revision, key, value, operation in changes:
+        log.note(Change(revision, key, "delete" if value is None else "put", value, operation), findings)
     log.sort()
     return log
 
 
-def _read(one: Operation, read: dict[str, Any], revision: int, log: _Log, found: Findings) -> None:
+def _check_range_read(operation: Operation, read: dict[str, Any], revision: int, log: _Log, findings: Findings) -> None:
     """Check every item that a read shows, and every key that it omits."""
-    shown = set()
+    listed_keys = set()
     for key, value, mod in read["items"]:
-        shown.add(key)
+        listed_keys.add(key)
         newest = log.newest(key, revision)
         last = newest.revision if newest else 0
         if mod is None:  # its revision was not recorded, so it should be the newest, if all revisions are known
             if not log.certain(last, revision):
                 continue
             mod = last
-        wrote = log.newest(key, mod)
-        wrote = wrote if wrote is not None and wrote.revision == mod else None
+
+        change = log.newest(key, mod)
+        change = change if change is not None and change.revision == mod else None
         text = f"at revision {revision} {key} was read as {value!r} of revision {mod}"
         if newest is not None and last > mod:
-            found.add("stale", f"{text}, and it had been changed at {last}", [newest.source, one], key=key)
-        elif wrote is None:
+            findings.add("stale", f"{text}, and it had been changed at {last}", [newest.source, operation], key=key)
+        elif change is None:
             if mod in log.whole:
-                found.add("phantom", f"{text}, which changed other keys", [one], key=key)
-        elif not read.get("keys") and freeze(wrote.value) != freeze(value):
-            what = "deleted it" if wrote.value is None else f"wrote {wrote.value!r}"
-            found.add("wrong-value", f"{text}, which {what}", [wrote.source, one], key=key)
+                findings.add("phantom", f"{text}, which changed other keys", [operation], key=key)
+        elif not read.get("keys") and freeze(change.value) != freeze(value):
+            effect = "deleted it" if change.value is None else f"wrote {change.value!r}"
+            findings.add("wrong-value", f"{text}, which {effect}", [change.source, operation], key=key)
+
     if read["cut"]:
         return
     first, end = read["from"] or "", read["to"]  # a zero byte means the end of all keys
     within = [key for key in log.changed_keys() if first <= key and (end == "\0" or key < end)] if end else [first]
     for key in within:
         newest = log.newest(key, revision)
-        if key not in shown and newest and newest.value is not None and log.certain(newest.revision, revision):
+        if key not in listed_keys and newest and newest.value is not None and log.certain(newest.revision, revision):
             text = f"at revision {revision} {key} was not there, though it had been put at {newest.revision}"
-            found.add("lost", text, [newest.source, one], key=key)
+            findings.add("lost", text, [newest.source, operation], key=key)
 
 
-def _conditions(one: Operation, extra: dict[str, Any], log: _Log, found: Findings) -> None:
+def _check_conditions(operation: Operation, extra: dict[str, Any], log: _Log, findings: Findings) -> None:
     """Check that the log leads to the branch that was taken."""
     before = extra["revision"] - (1 if extra.get("changes") else 0)
     truths: list[bool | None] = []
@@ -136,18 +147,27 @@ def _conditions(one: Operation, extra: dict[str, Any], log: _Log, found: Finding
         newest = log.newest(key, before)
         last = newest.revision if newest else 0
         mod = last if newest and newest.value is not None else 0
-        truths.append(mod == expected if log.certain(last, before) else False if last > expected else None)
+        if log.certain(last, before):
+            truths.append(mod == expected)
+        else:
+            # An unknown revision may have changed the key, but cannot lower its mod revision.
+            truths.append(False if last > expected else None)
+
     if (extra["succeeded"] and False in truths) or (not extra["succeeded"] and truths and set(truths) == {True}):
         held = "did not hold" if extra["succeeded"] else "held"
-        what = ", ".join(f"{key} of revision {expected}" for key, expected in extra["expected"])
-        sentence = f"the condition ({what}) {held} at revision {before}, and the other branch was taken"
-        found.add("condition", sentence, [one])
+        conditions = ", ".join(f"{key} of revision {expected}" for key, expected in extra["expected"])
+        sentence = f"the condition ({conditions}) {held} at revision {before}, and the other branch was taken"
+        findings.add("condition", sentence, [operation])
 
 
-_KINDS = {"read": "read-differs", "read-at": "past-differs", "read-local": "local-differs"}
-_WORDS = {"read": "a read", "read-at": "a read of the past", "read-local": "a local read"}
-_NOWHERE = 2**62
-_CALLED = {"phantom": "never-written", "failed-took-effect": "failed-but-seen", "revision-twice": "duplicate-revision"}
+_ANOMALY_BY_FUNCTION = {"read": "read-differs", "read-at": "past-differs", "read-local": "local-differs"}
+_READ_NAMES = {"read": "a read", "read-at": "a read of the past", "read-local": "a local read"}
+_BEYOND_THE_LOG = 2**62
+_ANOMALY_NAMES = {
+    "phantom": "never-written",
+    "failed-took-effect": "failed-but-seen",
+    "revision-twice": "duplicate-revision",
+}
 
 
 class RevisionReads:
@@ -175,49 +195,63 @@ class RevisionReads:
 
     def check(self, history: History) -> Result:
         """Compare every read with the log."""
-        found = Findings(called=_CALLED)
-        writes = [one for one in history.operations if one.f == "write"]
+        findings = Findings(called=_ANOMALY_NAMES)
+        writes = [operation for operation in history.operations if operation.f == "write"]
         answered = [
-            (one, revision) for one in history.operations if one.ok and (revision := revision_of(one)) is not None
+            (operation, revision)
+            for operation in history.operations
+            if operation.ok and (revision := revision_of(operation)) is not None
         ]
-        made = never_twice(((one, revision) for one, revision in answered if one.f == "write"), found)
-        log = _ByRevision(writes, made) if self._committed is None else _ByIndex(writes, made, self._committed)
-        writers = {(freeze(one.key), freeze(one.value)): one for one in writes}
+        creators = never_twice(
+            ((operation, revision) for operation, revision in answered if operation.f == "write"), findings
+        )
+        log = (
+            _AcknowledgedLog(writes, creators)
+            if self._committed is None
+            else _RecordedLog(writes, creators, self._committed)
+        )
+        writers = {(freeze(operation.key), freeze(operation.value)): operation for operation in writes}
         linearizable = ("write", "read", "read-at")
-        never_back(((one, revision, False) for one, revision in answered if one.f in linearizable), found)
+        never_back(
+            ((operation, revision, False) for operation, revision in answered if operation.f in linearizable), findings
+        )
+
         seen: dict[tuple[Any, int], Operation] = {}
-        counts = dict.fromkeys(_KINDS, 0)
+        counts = dict.fromkeys(_ANOMALY_BY_FUNCTION, 0)
         for read, revision in answered:
             at = revision_of(read, "at") if read.f == "read-at" else revision
-            if read.f in _KINDS and at is not None:
+            if read.f in _ANOMALY_BY_FUNCTION and at is not None:
                 counts[read.f] += 1
-                _check(read, at, log, writers, seen, found)
-        absent = tuple(name for name in _KINDS.values() if name in found.counts)
+                _check_read(read, at, log, writers, seen, findings)
+
+        mismatches = tuple(name for name in _ANOMALY_BY_FUNCTION.values() if name in findings.counts)
         unknown = None if any(counts.values()) else "no read told the revision that it was of"
         if self._committed == []:
             unknown = "no committed entry was seen on the wire"
-        elif absent and not self._complete:
-            unknown = f"the wire was not seen completely, and {found.examples[absent[0]][0].sentence}"
+        elif mismatches and not self._complete:
+            unknown = f"the wire was not seen completely, and {findings.examples[mismatches[0]][0].sentence}"
+
         checked = ", ".join(f"{count} of {f}" for f, count in counts.items())
-        where = "the revisions of the writes" if self._committed is None else "the log on the wire"
-        return found.result(
+        source = "the revisions of the writes" if self._committed is None else "the log on the wire"
+        return findings.result(
             self.name,
-            good=f"{checked}: each what the key held at its revision, by {where}",
+            good=f"{checked}: each what the key held at its revision, by {source}",
             details={"writes": len(writes), "reads": counts},
-            harmless=absent if not self._complete or self._committed == [] else (),
+            harmless=mismatches if not self._complete or self._committed == [] else (),
             unknown=unknown,
         )
 
 
-class _ByRevision:
+class _AcknowledgedLog:
     """The log according to acknowledged writes. A write of unknown outcome may have any revision."""
 
-    def __init__(self, writes: Sequence[Operation], made: Mapping[int, Operation]) -> None:
-        self._log, self._unknown = RevisionLog(), defaultdict[Any, set[Any]](set)
-        for revision, write in sorted(made.items()):
+    def __init__(self, writes: Sequence[Operation], creators: Mapping[int, Operation]) -> None:
+        self._log = RevisionLog()
+        self._unknown = defaultdict[Any, set[Any]](set)
+        for revision, write in sorted(creators.items()):
             self._log.append(Change(revision, write.key, "put", write.value, write))
         for write in writes:
-            if not write.failed and made.get(revision_of(write) or 0) is not write:
+            if not write.failed and creators.get(revision_of(write) or 0) is not write:
                 self._unknown[freeze(write.key)].add(freeze(write.value))
 
     def held(self, key: Any, revision: int) -> set[Any]:
@@ -226,28 +260,37 @@ class _ByRevision:
         return {None if newest is None else freeze(newest.value), *self._unknown.get(freeze(key), ())}
 
 
-class _ByIndex:
+class _RecordedLog:
     """The log according to recorded messages. Acknowledged writes relate its indexes to revisions."""
 
     def __init__(
-        self, writes: Sequence[Operation], made: Mapping[int, Operation], committed: Sequence[Committed]
+        self, writes: Sequence[Operation], creators: Mapping[int, Operation], committed: Sequence[Committed]
     ) -> None:
         self._changes: dict[Any, list[tuple[int, Any]]] = {}
-        places: dict[tuple[Any, Any], int] = {}
+        index_of: dict[tuple[Any, Any], int] = {}
         for entry in sorted(committed, key=lambda entry: entry.index):
             pair = same_text(entry.key), same_text(entry.value)
-            places.setdefault(pair, entry.index)
+            index_of.setdefault(pair, entry.index)
             self._changes.setdefault(pair[0], []).append((entry.index, pair[1]))
-        known = [(revision, places.get((same_text(one.key), same_text(one.value)))) for revision, one in made.items()]
-        self._ties = sorted((revision, index) for revision, index in known if index is not None)
-        self._values = {same_text(one.value): freeze(one.value) for one in writes}
+
+        known = [
+            (revision, index_of.get((same_text(write.key), same_text(write.value))))
+            for revision, write in creators.items()
+        ]
+        self._revision_indexes = sorted((revision, index) for revision, index in known if index is not None)
+        self._values = {same_text(write.value): freeze(write.value) for write in writes}
 
     def held(self, key: Any, revision: int) -> set[Any]:
         """Return the possible values of the key at a revision: one if a write created that revision."""
-        place = bisect.bisect_right(self._ties, revision, key=lambda tie: tie[0])
-        low = self._ties[place - 1][1] if place else 0
-        exact = bool(place) and self._ties[place - 1][0] == revision
-        high = low + 1 if exact else self._ties[place][1] if place < len(self._ties) else _NOWHERE
+        # Find the range of log indexes in which the revision lies.
+        position = bisect.bisect_right(self._revision_indexes, revision, key=lambda tie: tie[0])
+        low = self._revision_indexes[position - 1][1] if position else 0
+        exact = bool(position) and self._revision_indexes[position - 1][0] == revision
+        if exact:
+            high = low + 1
+        else:
+            high = self._revision_indexes[position][1] if position < len(self._revision_indexes) else _BEYOND_THE_LOG
+
         changes = self._changes.get(same_text(key), [])
         first = bisect.bisect_right(changes, low, key=lambda change: change[0])
         last = bisect.bisect_left(changes, high, key=lambda change: change[0])
@@ -256,25 +299,33 @@ class _ByIndex:
         return values if first else {None, *values}
 
 
-def _check(
+def _check_read(
     read: Operation,
     revision: int,
-    log: _ByRevision | _ByIndex,
+    log: _AcknowledgedLog | _RecordedLog,
     writers: dict[tuple[Any, Any], Operation],
     seen: dict[tuple[Any, int], Operation],
-    found: Findings,
+    findings: Findings,
 ) -> None:
-    key, value = freeze(read.key), freeze(read.value)
+    key = freeze(read.key)
+    value = freeze(read.value)
     write = writers.get((key, value))
     if value is not None and (write is None or write.failed):
-        not_written(Change(revision, read.key, "put", read.value, read), write, found)
+        not_written(Change(revision, read.key, "put", read.value, read), write, findings)
         return
-    what = f"{_WORDS[read.f]} of {read.key} at revision {revision} gave {read.value!r}"
+
+    description = f"{_READ_NAMES[read.f]} of {read.key} at revision {revision} gave {read.value!r}"
     other = seen.setdefault((key, revision), read)
     if freeze(other.value) != value:
-        sentence = f"{what}, and {_WORDS[other.f]} at the same revision {other.value!r}"
-        found.add("changed", sentence, [other, read], key=read.key)
-    held = log.held(read.key, revision)
-    if value not in held:
-        words = " or ".join(sorted(map(repr, held)))
-        found.add(_KINDS[read.f], f"{what}; the key held {words} then", filter(None, (write, read)), key=read.key)
+        sentence = f"{description}, and {_READ_NAMES[other.f]} at the same revision {other.value!r}"
+        findings.add("changed", sentence, [other, read], key=read.key)
+
+    possible = log.held(read.key, revision)
+    if value not in possible:
+        alternatives = " or ".join(sorted(map(repr, possible)))
+        findings.add(
+            _ANOMALY_BY_FUNCTION[read.f],
+            f"{description}; the key held {alternatives} then",
+            filter(None, (write, read)),
+            key=read.key,
+        )

@@ -26,14 +26,14 @@ def chosen_checkers(names: Sequence[str], history: History, *, level: str | None
     """Return the named checkers, restricted to what they understand. Raises InputError if none has a ``level``."""
     if level is not None and not any("level" in checker_kind(name).options for name in names):
         raise InputError(f"--level {level}: {', '.join(names)} has no levels; leave it out")
-    return list(understood([_row(name, level) for name in names], history))
+    return list(understood([_restricted_checker(name, level) for name in names], history))
 
 
-def _row(name: str, level: str | None = None) -> Understanding:
+def _restricted_checker(name: str, level: str | None = None) -> Understanding:
     kind = checker_kind(name)
     if level is not None and "level" in kind.options and "level=" not in name:
         name = f"{name}{',' if ':' in name else ':'}level={level}"
-    return Understanding(checker(name), kind, _row(kind.lenient) if kind.lenient else None)
+    return Understanding(checker(name), kind, _restricted_checker(kind.lenient) if kind.lenient else None)
 
 
 def checkers_for(
@@ -51,67 +51,85 @@ def checkers_for(
         check_code([name for name in names if is_file(name)], history.meta.source, trusted=trusted)
     if not names and history is not None:
         return checkers_for_history(history, level=level)
-    return [Assumptions(), *understood([_row(name, level) for name in names or ("register",)], history)]
+    return [Assumptions(), *understood([_restricted_checker(name, level) for name in names or ("register",)], history)]
 
 
 def checkers_for_history(history: History, *, level: str | None = None) -> list[Checker]:
     """Return the checkers for the functions in ``history``, or one that reports their lack, after the assumptions'."""
-    names = _names_for(history)
+    names = _guess_checker_names(history)
     if not names:
         return [Assumptions(), NobodyUnderstands(tuple(CHECKERS))]
-    return [Assumptions(), *understood([_row(name, level) for name in names], history, guessed=True)]
+    return [Assumptions(), *understood([_restricted_checker(name, level) for name in names], history, guessed=True)]
 
 
-def _names_for(history: History) -> list[str]:
-    functions, kinds = history.functions(), checker_kinds()
+def _guess_checker_names(history: History) -> list[str]:
+    functions = history.functions()
+    kinds = checker_kinds()
     for name, kind in kinds.items():
         if kind.recognises is not None and functions & (kind.functions or frozenset()) and kind.recognises(history):
             return [name]
-    asked = {f: name for name, kind in kinds.items() for f in kind.asked_by}
-    names = list(dict.fromkeys(asked[f] for f in sorted(functions) if f in asked))
+
+    checker_of = {f: name for name, kind in kinds.items() for f in kind.asked_by}
+    names = list(dict.fromkeys(checker_of[f] for f in sorted(functions) if f in checker_of))
     if not names and ("contains" in functions or {"add", "remove"} <= functions or _reports_presence(history)):
         return ["linearizable-set"]
+
     if "txn" in functions and "kafka" not in names:
-        names.append(_transactions(history))
+        names.append(_guess_transaction_checker(history))
     if "append" in functions:
         names.append("linearizable-key-value")
     if "add" in functions and not {"linearizable-counter", "set-full"} & set(names):
-        read = (one.value for one in history.operations if one.f == "read" and one.value is not None)
-        is_set = isinstance(next(read, []), list | tuple | set)
+        read_values = (
+            operation.value for operation in history.operations if operation.f == "read" and operation.value is not None
+        )
+        is_set = isinstance(next(read_values, []), list | tuple | set)
         # Maelstrom's tests of eventual consistency mark their final reads
-        if not names and any(one.f == "read" and one.extra and one.extra.get("final?") for one in history.operations):
+        if not names and any(
+            operation.f == "read" and operation.extra and operation.extra.get("final?")
+            for operation in history.operations
+        ):
             return ["g-set" if is_set else "counter-bounds:reads=final"]
         names.append("set-full" if is_set else "linearizable-counter")
     if not names and functions <= READS and _reads_balances(history):
         names.append("bank")
-    reads = functions & FUNCTIONS.keys()
+
+    register_functions = functions & FUNCTIONS.keys()
     if names == ["etcd-log"] and functions <= FUNCTIONS.keys() | READ_ONLY:
         names.append("register")  # it is a register apart from the lists, and its responses may lack revisions
-    written = reads - {"read", "get", "r"}
-    if (not names and (reads or not functions)) or (written and set(names) <= {"watch", "lease", "stores-agree"}):
+    register_writes = register_functions - {"read", "get", "r"}
+    if (not names and (register_functions or not functions)) or (
+        register_writes and set(names) <= {"watch", "lease", "stores-agree"}
+    ):
         names.append("register")
     return names
 
 
 def _reports_presence(history: History) -> bool:
     """Whether some ``add`` reports whether its element was already in the set."""
-    rare, columns = history.columns.rare, history.columns
+    rare = history.columns.rare
+    columns = history.columns
     return any(
-        was_there(one.get("extra")) is not None and columns.operation(row).f == "add" for row, one in rare.items()
+        was_there(fields.get("extra")) is not None and columns.operation(row).f == "add" for row, fields in rare.items()
     )
 
 
 def _reads_balances(history: History) -> bool:
     """Whether all values that were read are mappings to numbers, such as the accounts of a bank."""
-    values = [one.value for one in history.operations if one.value is not None]
+    values = [operation.value for operation in history.operations if operation.value is not None]
     return len(values) > 1 and all(
         isinstance(value, dict) and value and all(isinstance(number, int | float) for number in value.values())
         for value in values
     )
 
 
-def _transactions(history: History) -> str:
-    values = [one.value for one in history.operations if one.f == "txn" and isinstance(one.value, list | tuple)]
+def _guess_transaction_checker(history: History) -> str:
+    values = [
+        operation.value
+        for operation in history.operations
+        if operation.f == "txn" and isinstance(operation.value, list | tuple)
+    ]
     parts = [part for value in values for part in value if isinstance(part, list | tuple) and part]
-    named = {part[0] for part in parts if isinstance(part[0], str)}
-    return "kafka" if named & {"send", "poll"} else "list-append" if "append" in named else "rw-register"
+    functions = {part[0] for part in parts if isinstance(part[0], str)}
+    if functions & {"send", "poll"}:
+        return "kafka"
+    return "list-append" if "append" in functions else "rw-register"

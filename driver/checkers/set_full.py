@@ -41,26 +41,27 @@ class SetFull:
 
     def check(self, history: History) -> Result:
         """Check every set of the history."""
-        found = Findings()
+        findings = Findings()
         totals = {"adds": 0, "reads": 0, "stable": 0}
         late_ns: dict[str, list[int]] = {"stale": [], "lost": []}
         for operations in history.by_key().values():
-            _check_set(operations, found, totals, late_ns)
+            _check_set(operations, findings, totals, late_ns)
+
         harmless = ["never-read"] if self._linearizable else ["never-read", "stale"]
-        note = "".join(f", {found.counts[name]} {name}" for name in harmless if name in found.counts)
+        note = "".join(f", {findings.counts[name]} {name}" for name in harmless if name in findings.counts)
         unknown = {
             "adds": "nothing was added",
             "reads": "nothing was read, so the content of the set is unknown",
             "stable": "no element was read after it was known to be in",
         }
-        result = found.result(
+        result = findings.result(
             self.name,
             good=f"all {totals['stable']} elements that were read once known stayed in the set{note}",
             details={**totals, **{f"{name}_ms": _quantiles(spans_ns) for name, spans_ns in late_ns.items()}},
             harmless=harmless,
             unknown=next((unknown[name] for name, count in totals.items() if not count), None),
         )
-        if result.valid is Valid.NO and found.counts.keys() <= {"stale", "never-read"}:
+        if result.valid is Valid.NO and findings.counts.keys() <= {"stale", "never-read"}:
             result.sentence += " (where reads may be stale, as by default in Jepsen's set-full: --checker g-set)"
         return result
 
@@ -71,8 +72,9 @@ def _quantiles(spans_ns: list[int]) -> dict[str, float]:
 
 
 def _check_set(
-    operations: Sequence[Operation], found: Findings, totals: dict[str, int], late_ns: dict[str, list[int]]
+    operations: Sequence[Operation], findings: Findings, totals: dict[str, int], late_ns: dict[str, list[int]]
 ) -> None:
+    """Check the operations on one set, and add to ``totals`` and to the delays in ``late_ns``."""
     adds: dict[Any, Operation] = {}
     for operation in operations:
         if operation.f == "add":
@@ -80,43 +82,53 @@ def _check_set(
             if element not in adds or adds[element].failed:
                 adds[element] = operation
     numbers = {element: number for number, element in enumerate(adds)}
-    reads = [one for one in operations if one.f == "read" and one.ok and isinstance(one.value, list | tuple | set)]
+    reads = [
+        operation
+        for operation in operations
+        if operation.f == "read" and operation.ok and isinstance(operation.value, list | tuple | set)
+    ]
     totals["adds"] += sum(add.ok for add in adds.values())
     totals["reads"] += len(reads)
+
     # for each element: since when it is known, and the last reads (by number) with it and without it
-    known = np.array([add.end_ns if add.ok else NEVER for add in adds.values()], dtype=np.int64)
-    present, absent = np.full(len(adds), -1), np.full(len(adds), -1)
-    shown = []
+    known_since_ns = np.array([add.end_ns if add.ok else NEVER for add in adds.values()], dtype=np.int64)
+    last_present = np.full(len(adds), -1)
+    last_absent = np.full(len(adds), -1)
+    contents = []
     for read in reads:
-        elements = _elements(read, adds, found)
+        elements = _elements(read, adds, findings)
         row = np.array([numbers[element] for element in elements if element in numbers], dtype=np.int64)
-        shown.append(row)
-        known[row] = np.minimum(known[row], read.end_ns)
-    for place, (read, row) in enumerate(zip(reads, shown, strict=True)):
-        lacking = known < read.call_ns
+        contents.append(row)
+        known_since_ns[row] = np.minimum(known_since_ns[row], read.end_ns)
+    for read_number, (read, row) in enumerate(zip(reads, contents, strict=True)):
+        lacking = known_since_ns < read.call_ns
         lacking[row] = False
-        absent[lacking] = place
-        present[row] = place
-    for add, known_ns, there, gone in zip(
-        adds.values(), known.tolist(), present.tolist(), absent.tolist(), strict=True
+        last_absent[lacking] = read_number
+        last_present[row] = read_number
+
+    for add, known_ns, last_hit, last_miss in zip(
+        adds.values(), known_since_ns.tolist(), last_present.tolist(), last_absent.tolist(), strict=True
     ):
-        totals["stable"] += there >= 0 and gone <= there
-        if known_ns == NEVER or (gone < 0 <= there):
+        totals["stable"] += last_hit >= 0 and last_miss <= last_hit
+        if known_ns == NEVER or (last_miss < 0 <= last_hit):
             continue
-        if gone < 0:
-            found.add("never-read", f"{add.value!r} was added, and no read was called after that", [add], key=add.key)
+        if last_miss < 0:
+            findings.add(
+                "never-read", f"{add.value!r} was added, and no read was called after that", [add], key=add.key
+            )
             continue
-        name, end = ("lost", "as do all since") if gone > there else ("stale", "and a later one shows it")
-        span_ns = reads[gone].call_ns - known_ns
+
+        name, end = ("lost", "as do all since") if last_miss > last_hit else ("stale", "and a later one shows it")
+        span_ns = reads[last_miss].call_ns - known_ns
         late_ns[name].append(span_ns)
         sentence = (
             f"{add.value!r} was known to be in the set, and a read called {milliseconds(span_ns)} later lacks it, {end}"
         )
-        involved = [add, reads[gone], *([reads[there]] if there >= 0 else [])]
-        found.add(name, sentence, involved, key=add.key, late_ms=span_ns / 1e6)
+        involved = [add, reads[last_miss], *([reads[last_hit]] if last_hit >= 0 else [])]
+        findings.add(name, sentence, involved, key=add.key, late_ms=span_ns / 1e6)
 
 
-def _elements(read: Operation, adds: dict[Any, Operation], found: Findings) -> set[Any]:
+def _elements(read: Operation, adds: dict[Any, Operation], findings: Findings) -> set[Any]:
     """Return the elements that a read shows. Report those that cannot be there, or are there repeatedly."""
     elements: set[Any] = set()
     end_ns = read.end_ns
@@ -124,12 +136,14 @@ def _elements(read: Operation, adds: dict[Any, Operation], found: Findings) -> s
         element = freeze(value)
         add = adds.get(element)
         if element in elements:
-            found.add("duplicated", f"a read shows {value!r} more than once", [read], key=read.key)
+            findings.add("duplicated", f"a read shows {value!r} more than once", [read], key=read.key)
         elif add is None:
-            found.add("unexpected", f"a read shows {value!r}, which no client added", [read], key=read.key)
+            findings.add("unexpected", f"a read shows {value!r}, which no client added", [read], key=read.key)
         elif add.failed:
-            found.add("resurrected", f"a read shows {value!r}, whose add certainly failed", [add, read], key=read.key)
+            findings.add(
+                "resurrected", f"a read shows {value!r}, whose add certainly failed", [add, read], key=read.key
+            )
         elif end_ns < add.call_ns:
-            found.add("premature", f"a read shows {value!r} before its add was called", [add, read], key=read.key)
+            findings.add("premature", f"a read shows {value!r} before its add was called", [add, read], key=read.key)
         elements.add(element)
     return elements

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import heapq
 import itertools
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from raftmon.driver.checkers.base import Result
@@ -46,38 +46,47 @@ class StoresAgree:
 
     def check(self, history: History) -> Result:
         """Compare all responses of the same revision, and the last responses with each other."""
-        found = Findings()
-        asked = [operation for operation in history.operations if operation.f == "store"]
+        findings = Findings()
+        queries = [operation for operation in history.operations if operation.f == "store"]
         last: dict[str, Operation] = {}
         by_revision: dict[tuple[Any, Any], dict[Any, Operation]] = {}  # with the first response of each hash
-        for one in asked:
-            if one.ok and not is_store(one.value):
-                found.add("unreadable", f"{one.node} gave {one.value!r}, which has no revision and hash", [one])
-            if not one.ok or not is_store(one.value):
+        for query in queries:
+            if query.ok and not is_store(query.value):
+                findings.add(
+                    "unreadable", f"{query.node} gave {query.value!r}, which has no revision and hash", [query]
+                )
+            if not query.ok or not is_store(query.value):
                 continue
-            revision, node = one.value["revision"], str(one.node)
-            before = last.get(node, one)
+            revision = query.value["revision"]
+            node = str(query.node)
+            before = last.get(node, query)
             if revision < before.value["revision"]:
                 sentence = f"{node} went back from revision {before.value['revision']} to {revision}"
-                found.add("revision-back", sentence, [before, one])
-            last[node] = one
-            by_revision.setdefault((revision, one.value.get("compact_revision")), {}).setdefault(one.value["hash"], one)
-        for (revision, _), (a, b, *_) in (
-            (at, hashes.values()) for at, hashes in by_revision.items() if len(hashes) > 1
-        ):
+                findings.add("revision-back", sentence, [before, query])
+            last[node] = query
+            by_revision.setdefault((revision, query.value.get("compact_revision")), {}).setdefault(
+                query.value["hash"], query
+            )
+
+        for (revision, _), by_hash in by_revision.items():
+            if len(by_hash) < 2:
+                continue
+            a, b, *_ = by_hash.values()
             hashes = f"{a.value['hash']} and {b.value['hash']}"
             if a.node == b.node:
-                found.add("hash-changed", f"{a.node} had the hashes {hashes}, both at revision {revision}", [a, b])
+                findings.add("hash-changed", f"{a.node} had the hashes {hashes}, both at revision {revision}", [a, b])
             else:
                 both = f"{a.node} and {b.node} have the hashes {hashes} at revision {revision}"
-                found.add("hash-differs", both + _keys_in_words(a, b), [a, b])
-        _last(last, found)
-        nodes = sorted({*self._nodes, *(str(operation.node) for operation in asked)})
+                findings.add("hash-differs", both + _describe_differing_keys(a, b), [a, b])
+
+        _compare_final_states(last, findings)
+        nodes = sorted({*self._nodes, *(str(operation.node) for operation in queries)})
         for node in nodes:
             if node not in last:
-                found.add("no-answer", f"{node} never told its hash", [o for o in asked if o.node == node][-1:])
-        unknown = next((found.examples[name][0].sentence for name in _DOUBTFUL if name in found.counts), None)
-        return found.result(
+                findings.add("no-answer", f"{node} never told its hash", [o for o in queries if o.node == node][-1:])
+
+        unknown = next((findings.examples[name][0].sentence for name in _DOUBTFUL if name in findings.counts), None)
+        return findings.result(
             self.name,
             good=f"{', '.join(nodes)} hold the same store",
             details={"stores": {node: operation.value for node, operation in sorted(last.items())}},
@@ -91,21 +100,24 @@ def is_store(value: Any) -> bool:
     return isinstance(value, Mapping) and isinstance(value.get("revision"), int) and value.get("hash") is not None
 
 
-def _last(last: Mapping[str, Operation], found: Findings) -> None:
+def _compare_final_states(last: Mapping[str, Operation], findings: Findings) -> None:
     for a, b in itertools.pairwise(last.values()):
-        one, two = a.value.get("applied"), b.value.get("applied")
-        told = one is not None and two is not None
+        applied_a = a.value.get("applied")
+        applied_b = b.value.get("applied")
+        has_indexes = applied_a is not None and applied_b is not None
         if a.value["revision"] == b.value["revision"]:
             if a.value.get("compact_revision") != b.value.get("compact_revision"):
-                found.add("compacted-apart", f"{a.node} and {b.node} were compacted at different revisions", [a, b])
-        elif told and one != two:
-            slow = a.node if one < two else b.node
-            sentence = f"{slow} had not caught up: {a.node} has applied the log up to {one}, {b.node} up to {two}"
-            found.add("behind", sentence, [a, b])
+                findings.add("compacted-apart", f"{a.node} and {b.node} were compacted at different revisions", [a, b])
+        elif has_indexes and applied_a != applied_b:
+            slow = a.node if applied_a < applied_b else b.node
+            sentence = (
+                f"{slow} had not caught up: {a.node} has applied the log up to {applied_a}, {b.node} up to {applied_b}"
+            )
+            findings.add("behind", sentence, [a, b])
         else:
             ends = f"{a.node} ends at revision {a.value['revision']}, {b.node} at {b.value['revision']}"
-            same = f", though both have applied the log up to index {one}" if told else ""
-            found.add("revision-differs", ends + same + _keys_in_words(a, b), [a, b])
+            same = f", though both have applied the log up to index {applied_a}" if has_indexes else ""
+            findings.add("revision-differs", ends + same + _describe_differing_keys(a, b), [a, b])
 
 
 def differing_keys(stores: Mapping[str, Iterable[tuple[str, Any]]], limit: int = 20) -> dict[str, dict[str, Any]]:
@@ -114,27 +126,38 @@ def differing_keys(stores: Mapping[str, Iterable[tuple[str, Any]]], limit: int =
     Empty if the stores are equal. ``stores`` has (key, content) for each node, in the order of the keys. Stores may
     have any size: they are read in parallel, and only up to the last key returned.
     """
-    named = (zip(itertools.repeat(node), held, strict=False) for node, held in stores.items())
-    rows = itertools.groupby(heapq.merge(*named, key=lambda row: row[1][0]), lambda row: row[1][0])
-    here = ((key, {**dict.fromkeys(stores), **{node: held for node, (_, held) in some}}) for key, some in rows)
-    differing = ((key, held) for key, held in here if any(one != next(iter(held.values())) for one in held.values()))
-    first = dict(itertools.islice(differing, limit))
-    return {node: {key: held[node] for key, held in first.items()} for node in stores} if first else {}
+    streams = (zip(itertools.repeat(node), items, strict=False) for node, items in stores.items())
+
+    def key_of(row: tuple[str, tuple[str, Any]]) -> str:
+        return row[1][0]
+
+    def find_differences() -> Iterator[tuple[str, dict[str, Any]]]:
+        for key, rows in itertools.groupby(heapq.merge(*streams, key=key_of), key_of):
+            by_node = dict.fromkeys(stores) | {node: content for node, (_, content) in rows}
+            first, *others = by_node.values()
+            if any(content != first for content in others):
+                yield key, by_node
+
+    differences = dict(itertools.islice(find_differences(), limit))
+    if not differences:
+        return {}
+    return {node: {key: by_node[node] for key, by_node in differences.items()} for node in stores}
 
 
-def _keys_in_words(a: Operation, b: Operation) -> str:
-    one, two = a.value.get("keys"), b.value.get("keys")
-    if not isinstance(one, Mapping) or not isinstance(two, Mapping):
+def _describe_differing_keys(a: Operation, b: Operation) -> str:
+    keys_a = a.value.get("keys")
+    keys_b = b.value.get("keys")
+    if not isinstance(keys_a, Mapping) or not isinstance(keys_b, Mapping):
         return ""
-    words = [
-        f"{key} is {_held(one[key])} on {a.node} and {_held(two.get(key))} on {b.node}"
-        for key in one
-        if one[key] != two.get(key)
+    differences = [
+        f"{key} is {_describe_entry(keys_a[key])} on {a.node} and {_describe_entry(keys_b.get(key))} on {b.node}"
+        for key in keys_a
+        if keys_a[key] != keys_b.get(key)
     ]
-    return f"; first keys that differ: {'; '.join(words[:_SHOWN_KEYS])}" if words else ""
+    return f"; first keys that differ: {'; '.join(differences[:_SHOWN_KEYS])}" if differences else ""
 
 
-def _held(entry: Any) -> str:
+def _describe_entry(entry: Any) -> str:
     if entry is None:
         return "missing"
     if isinstance(entry, list) and len(entry) == 2:

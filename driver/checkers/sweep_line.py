@@ -12,11 +12,12 @@ def with_highest_before(
     rows: Iterable[T], ended: Iterable[T], begin: Callable[[T], int], end: Callable[[T], int], rank: Callable[[T], Any]
 ) -> Iterator[tuple[T, T | None]]:
     """Yield each row in order of ``begin``, with the highest-ranked (then first) of ``ended`` before it, or None."""
-    waiting = sorted(ended, key=end)
-    place, highest = 0, None
+    by_end = sorted(ended, key=end)
+    position = 0
+    highest = None
     for row in sorted(rows, key=begin):
-        while place < len(waiting) and end(waiting[place]) < begin(row):
-            if highest is None or rank(waiting[place]) > rank(highest):
-                highest = waiting[place]
-            place += 1
+        while position < len(by_end) and end(by_end[position]) < begin(row):
+            if highest is None or rank(by_end[position]) > rank(highest):
+                highest = by_end[position]
+            position += 1
         yield row, highest

@@ -63,23 +63,29 @@ def spans(pairs: Sequence[Pair]) -> list[Inside]:
 
 
 def gone_by(values: Sequence[Inside], empties: Sequence[Operation], *, ranked: bool = False) -> list[int]:
-    """Return when each value that was never taken must be gone: a value below it is taken, or nothing is inside.
+    """Return a deadline for each value that no take returned: by then, a take without a response must have removed it.
 
-    NEVER: it may stay. A value is below those that were put in after it or, if ``ranked``, below larger ones. Raises
-    TypeError if values cannot be compared.
+    Such a value blocks the values below it, so it was gone when one of them was taken, or when the container was found
+    empty. The deadline is NEVER if neither happened. In a stack, earlier values are below. In a priority queue
+    (``ranked``), smaller ones are. Raises TypeError if values cannot be compared.
     """
-    put_call, put_return, take_call, take_return = np.array([one[:4] for one in values], np.int64).reshape(-1, 4).T
-    own, others = put_call, put_return
+    times = np.array([value[:4] for value in values], np.int64).reshape(-1, 4)
+    put_call, put_return, take_call, take_return = times.T
+    rank = np.empty(len(values), np.int64)
     if ranked:
-        own = others = np.empty(len(values), np.int64)
-        own[sorted(range(len(values)), key=lambda place: values[place].pair[0].value)] = np.arange(len(values))
-    found = []
-    for place, one in enumerate(values):
-        if one.take_call == NEVER:
-            below = (others < own[place]) & (take_call > one.put_return)
-            ends = (empty.end_ns for empty in empties if empty.call_ns > one.put_return)
-            found.append(min(int(take_return[below].min(initial=NEVER)), *ends, NEVER))
-    return found
+        ascending = sorted(range(len(values)), key=lambda index: values[index].pair[0].value)
+        rank[ascending] = np.arange(len(values))
+
+    deadlines = []
+    for index, value in enumerate(values):
+        if value.take_call != NEVER:
+            continue
+        is_below = rank < rank[index] if ranked else put_return < put_call[index]
+        is_blocked = is_below & (take_call > value.put_return)
+        first_take_below = int(take_return[is_blocked].min(initial=NEVER))
+        found_empty = [empty.end_ns for empty in empties if empty.call_ns > value.put_return]
+        deadlines.append(min([first_take_below, *found_empty]))
+    return deadlines
 
 
 def entangled(values: Sequence[Inside], spare: Sequence[int] = ()) -> list[Inside]:
@@ -87,20 +93,24 @@ def entangled(values: Sequence[Inside], spare: Sequence[int] = ()) -> list[Insid
 
     ``spare`` are the calls of pops that never returned. Each may have removed a value that was not seen again, or none.
     """
-    cores = sorted((one for one in values if one.put_return < one.take_call), key=lambda one: one.put_return)
-    put_call, begin, end, take_return = np.array([one[:4] for one in cores], np.int64).reshape(-1, 4).T
-    spares, waiting = sorted(spare), [np.arange(len(cores))]
+    cores = sorted(
+        (value for value in values if value.put_return < value.take_call), key=lambda value: value.put_return
+    )
+    put_call, begin, end, take_return = np.array([value[:4] for value in cores], np.int64).reshape(-1, 4).T
+    spares = sorted(spare)
+    waiting = [np.arange(len(cores))]
     while waiting:
-        some = waiting.pop()
-        last = np.maximum.accumulate(end[some])
-        runs = np.split(some, np.flatnonzero(begin[some[1:]] >= last[:-1]) + 1)
+        group = waiting.pop()
+        last = np.maximum.accumulate(end[group])
+        runs = np.split(group, np.flatnonzero(begin[group[1:]] >= last[:-1]) + 1)
         waiting += runs[:-1]
         run = runs[-1]
         if len(run) < 2:
             continue  # a value alone is under all others
+
         # a value that can lie under the others still can after some of them are removed, so all such values go at once
-        left = run[(put_call[run] > begin[run[0]]) | (take_return[run] < last[-1])]
-        if len(left) == len(run):
+        remaining = run[(put_call[run] > begin[run[0]]) | (take_return[run] < last[-1])]
+        if len(remaining) == len(run):
             staying = run[end[run] == NEVER]
             if not len(staying) or not spares:
                 return [cores[number] for number in run]
@@ -108,8 +118,8 @@ def entangled(values: Sequence[Inside], spare: Sequence[int] = ()) -> list[Insid
             # it was inside may have removed it at once. The last such pop is used: earlier ones can remove more values.
             first = staying[0]
             end[first] = spares.pop(max(0, bisect_right(spares, begin[first]) - 1))
-            left = run[begin[run] < end[run]]
-        waiting.append(left)
+            remaining = run[begin[run] < end[run]]
+        waiting.append(remaining)
     return []
 
 
@@ -128,13 +138,14 @@ def misplaced(values: Sequence[tuple[Any, Inside]], empties: Sequence[Operation]
     ``values`` has each value with its sort key. Raises TypeError if values cannot be compared.
     """
     blocked = Blocked()
-    ordered = sorted(values, key=lambda one: one[0], reverse=True)
-    for place, (_, one) in enumerate(ordered):
-        out = NEVER if one.take_call == NEVER else blocked.after(max(one.take_call, one.put_call))
-        if out > one.take_return:
-            return [one, *(larger for _, larger in ordered[:place])]
-        if one.put_return < out:
-            blocked.add(one.put_return, out)
+    ordered = sorted(values, key=lambda pair: pair[0], reverse=True)
+    for position, (_, value) in enumerate(ordered):
+        extracted_at = NEVER if value.take_call == NEVER else blocked.after(max(value.take_call, value.put_call))
+        if extracted_at > value.take_return:
+            return [value, *(larger for _, larger in ordered[:position])]
+        if value.put_return < extracted_at:
+            blocked.add(value.put_return, extracted_at)
+
     for empty in empties:
         if blocked.after(empty.call_ns) > empty.end_ns:
             return empty
@@ -164,38 +175,43 @@ def share_out(operations: Sequence[Operation], gone_by: GoneBy, *, sparing: bool
 
     ``operations`` are enqueues and dequeues. With ``sparing`` only values that must have been taken get a take.
     """
-    takes = [one for one in operations if one.f == "dequeue" and one.indefinite]
-    takes.sort(key=lambda one: one.call_ns)
-    known = [one for one in operations if one.f != "dequeue" or not one.indefinite]
+    takes = [operation for operation in operations if operation.f == "dequeue" and operation.indefinite]
+    takes.sort(key=lambda operation: operation.call_ns)
+    definite = [operation for operation in operations if operation.f != "dequeue" or not operation.indefinite]
     if not takes:
-        return Shared(known, known, [])
-    values = spans(pairs_of(known))
-    left = [one for one in values if one.take_call == NEVER]
-    empties = [one for one in known if one.f == "dequeue" and one.ok and one.value is None]
+        return Shared(definite, definite, [])
+
+    values = spans(pairs_of(definite))
+    untaken = [value for value in values if value.take_call == NEVER]
+    empties = [
+        operation for operation in definite if operation.f == "dequeue" and operation.ok and operation.value is None
+    ]
     deadlines = gone_by(values, empties)
     first = takes[0]
-    most = known + [_taking(first, one) for one in left]
-    waiting = sorted(zip(deadlines, left, strict=True), key=lambda pair: pair[0])
-    free, given = list(takes), []
-    for place, (deadline, one) in enumerate(waiting):
+    best_case = definite + [_assign_value(first, value) for value in untaken]
+
+    waiting = sorted(zip(deadlines, untaken, strict=True), key=lambda pair: pair[0])
+    free = list(takes)
+    assigned = []
+    for position, (deadline, value) in enumerate(waiting):
         if sparing and deadline == NEVER:
             break
-        chosen = _best(free, one.put_return, deadline)
+        chosen = _choose_take(free, value.put_return, deadline)
         if chosen is None and deadline < NEVER:
-            return Shared(known, most, _proof(values, waiting[: place + 1], empties, takes))
+            return Shared(definite, best_case, _proof(values, waiting[: position + 1], empties, takes))
         if chosen is None:
             break
-        given.append(_taking(free.pop(chosen), one))
-    return Shared(known + given, most, [], tuple(take.call_ns for take in free))
+        assigned.append(_assign_value(free.pop(chosen), value))
+    return Shared(definite + assigned, best_case, [], tuple(take.call_ns for take in free))
 
 
-def _best(free: Sequence[Operation], put_return: int, deadline: int) -> int | None:
+def _choose_take(free: Sequence[Operation], put_return: int, deadline: int) -> int | None:
     """Return the last take called before the value was in, or else the first. None if that is after the deadline."""
-    place = max(0, bisect_right(free, min(put_return, deadline), key=lambda one: one.call_ns) - 1)
-    return place if place < len(free) and free[place].call_ns <= deadline else None
+    position = max(0, bisect_right(free, min(put_return, deadline), key=lambda take: take.call_ns) - 1)
+    return position if position < len(free) and free[position].call_ns <= deadline else None
 
 
-def _taking(take: Operation, value: Inside) -> Operation:
+def _assign_value(take: Operation, value: Inside) -> Operation:
     return replace(take, value=value.pair[0].value, outcome=Outcome.OK, return_ns=None)
 
 
@@ -207,12 +223,12 @@ def _proof(
 ) -> list[Operation]:
     """Return the values that had to be gone, the operations that prove it, and the takes called by then."""
     ends = {deadline for deadline, _ in late}
-    proof = _involved([one for _, one in late] + [one for one in values if one.take_return in ends])
-    proof += [one for one in empties if one.return_ns in ends]
-    return proof + [one for one in takes if one.call_ns <= max(ends)]
+    proof = _operations_of([value for _, value in late] + [value for value in values if value.take_return in ends])
+    proof += [operation for operation in empties if operation.return_ns in ends]
+    return proof + [operation for operation in takes if operation.call_ns <= max(ends)]
 
 
-_EXPLAINED = 60  # the largest number of operations that the search shrinks to a counterexample
+_MAX_EXPLAINED = 60  # the largest number of operations that the search shrinks to a counterexample
 
 
 def has_polynomial_time(model: type) -> bool:
@@ -229,44 +245,63 @@ class UniqueValues(AroundSearch):
 
     def check(self, history: History) -> Result:
         """Check every key separately."""
-        order, model = _ORDERS[type(self.search.model)], self.search.model.name
+        order = _ORDERS[type(self.search.model)]
+        model = self.search.model.name
         keys = list(history.by_key().values())
         details = {"model": model, "operations": len(history), "keys": len(keys), "decided_by": "order"}
-        judged, searched = [], keys
+
+        decidable = []
+        searched = keys
         if history.meta.initial is None:
             with contextlib.suppress(TypeError):  # values cannot be compared
-                shared = [(operations, order.shared(operations)) for operations in keys]
-                judged = [(operations, one) for operations, one in shared if one is not None]
-                wrong = self._wrong(history, judged, order)
-                if wrong is not None:
-                    bag, found = wrong
-                    return Result(Valid.NO, self.name, f"invalid: {found.sentence}", {**bag, **details}, found)
-                searched = [operations for operations, one in shared if one is None or not self._right(one, order)]
+                assignments = [(operations, order.shared(operations)) for operations in keys]
+                decidable = [
+                    (operations, assignment) for operations, assignment in assignments if assignment is not None
+                ]
+                violation = self._find_violation(history, decidable, order)
+                if violation is not None:
+                    bag_details, counterexample = violation
+                    return Result(
+                        Valid.NO,
+                        self.name,
+                        f"invalid: {counterexample.sentence}",
+                        {**bag_details, **details},
+                        counterexample,
+                    )
+                searched = [
+                    operations
+                    for operations, assignment in assignments
+                    if assignment is None or not self._is_valid(assignment, order)
+                ]
+
         if searched or not keys:
             part = history
             if len(searched) < len(keys):
-                part = history.with_operations(one for operations in searched for one in operations)
+                part = history.with_operations(operation for operations in searched for operation in operations)
             result = self.search.check(part)
             result.details |= {**details, "decided_by": "search"}
             return result
+
         sentence = (
             f"valid: {len(history)} operations on {len(keys)} keys are linearizable as {model} (values are unique: "
             "decided by their order)"
         )
         return Result(Valid.YES, self.name, sentence, details)
 
-    def _right(self, shared: Shared, order: _Order) -> bool:
+    def _is_valid(self, shared: Shared, order: _Order) -> bool:
         """Whether the history is right if the takes that never returned got the likely values."""
         if shared.likely is shared.most:
             return True  # there are none, and it is not wrong
         bag = judged_as_bag(self.name, History(shared.likely))
         return bag.valid is Valid.YES and not order.wrong(shared.likely, shared.spare)
 
-    def _wrong(
-        self, history: History, judged: Sequence[tuple[list[Operation], Shared]], order: _Order
+    def _find_violation(
+        self, history: History, decidable: Sequence[tuple[list[Operation], Shared]], order: _Order
     ) -> tuple[dict[str, Any], Counterexample] | None:
         """Return details and a counterexample if it is wrong whatever the takes that never returned got."""
-        bag = judged_as_bag(self.name, History(one for _, shared in judged for one in shared.most))
+        bag = judged_as_bag(
+            self.name, History(operation for _, assignment in decidable for operation in assignment.most)
+        )
         if bag.valid is Valid.NO and bag.counterexample is not None:
             sentence = bag.counterexample.sentence
             for name, own in (("enqueue", order.put), ("dequeue", order.take)):
@@ -274,38 +309,44 @@ class UniqueValues(AroundSearch):
                 sentence = sentence.replace(f"{name}d", given).replace(name, own)
             involved = tuple(originals(bag.counterexample.operations, history.operations))
             return bag.details, replace(bag.counterexample, operations=involved, sentence=sentence)
-        for operations, shared in judged:
-            proof = shared.missing or order.wrong(shared.most, ())
-            if proof and shared.most is not shared.likely:
-                proof = [*proof, *(one for one in operations if one.f == order.take and one.indefinite)]
+
+        for operations, assignment in decidable:
+            proof = assignment.missing or order.wrong(assignment.most, ())
+            if proof and assignment.most is not assignment.likely:
+                proof = [
+                    *proof,
+                    *(operation for operation in operations if operation.f == order.take and operation.indefinite),
+                ]
             if proof:
                 proof = originals(proof, operations)
-                explain_s = self.search.explain_s if len(proof) <= _EXPLAINED else 0.0
+                explain_s = self.search.explain_s if len(proof) <= _MAX_EXPLAINED else 0.0
                 return {}, explain(proof, self.search.model, scale_of(history), proof[0].key, explain_s)
         return None
 
 
 def originals(copies: Sequence[Operation], operations: Sequence[Operation]) -> list[Operation]:
     """Return the history's own operations for these copies or parts of them."""
-    wanted = {(one.process, one.call_ns, one.index) for one in copies}
-    return [one for one in operations if (one.process, one.call_ns, one.index) in wanted]
+    wanted = {(operation.process, operation.call_ns, operation.index) for operation in copies}
+    return [operation for operation in operations if (operation.process, operation.call_ns, operation.index) in wanted]
 
 
-def _involved(values: Sequence[Inside]) -> list[Operation]:
-    return [operation for one in values for operation in one.pair if operation is not None]
+def _operations_of(values: Sequence[Inside]) -> list[Operation]:
+    return [operation for value in values for operation in value.pair if operation is not None]
 
 
-def _as_fifo(operations: Sequence[Operation], _spare: Sequence[int]) -> list[Operation]:
-    return [one for part in overtaken(pairs_of(operations)) or () for one in part if one is not None]
+def _find_fifo_violation(operations: Sequence[Operation], _spare: Sequence[int]) -> list[Operation]:
+    return [operation for part in overtaken(pairs_of(operations)) or () for operation in part if operation is not None]
 
 
-def _as_priority_queue(operations: Sequence[Operation], _spare: Sequence[int]) -> list[Operation]:
+def _find_priority_violation(operations: Sequence[Operation], _spare: Sequence[int]) -> list[Operation]:
     values = spans(pairs_of(operations))
-    empties = [one for one in operations if one.f == "dequeue" and one.ok and one.value is None]
-    wrong = misplaced([(one.pair[0].value, one) for one in values], empties)
+    empties = [
+        operation for operation in operations if operation.f == "dequeue" and operation.ok and operation.value is None
+    ]
+    wrong = misplaced([(value.pair[0].value, value) for value in values], empties)
     if wrong is None:
         return []
-    return [wrong, *_involved(values)] if isinstance(wrong, Operation) else _involved(wrong)
+    return [wrong, *_operations_of(values)] if isinstance(wrong, Operation) else _operations_of(wrong)
 
 
 class _Order(NamedTuple):
@@ -326,23 +367,26 @@ class _Order(NamedTuple):
         """Return one key's operations in the form for ``wrong``. None if only the search can check them."""
         if has_repeated_values(operations, self.put):
             return None
+
         names = {self.put: "enqueue", self.take: "dequeue"}
         renamed = [
-            one if names[one.f] == one.f else replace(one, f=names[one.f]) for one in operations if one.f in names
+            operation if names[operation.f] == operation.f else replace(operation, f=names[operation.f])
+            for operation in operations
+            if operation.f in names
         ]
-        if all(one.f == "enqueue" or not one.indefinite for one in renamed):
+        if all(operation.f == "enqueue" or not operation.indefinite for operation in renamed):
             return Shared(renamed, renamed, [])
         return None if self.gone_by is None else share_out(renamed, self.gone_by, sparing=self.sparing)
 
 
 _ORDERS: dict[type, _Order] = {
-    FifoQueue: _Order("enqueue", "dequeue", _as_fifo),
+    FifoQueue: _Order("enqueue", "dequeue", _find_fifo_violation),
     Stack: _Order(
         "push",
         "pop",
-        lambda operations, spare: _involved(entangled(spans(pairs_of(operations)), spare)),
+        lambda operations, spare: _operations_of(entangled(spans(pairs_of(operations)), spare)),
         gone_by,
         sparing=True,
     ),
-    PriorityQueue: _Order("insert", "extract-max", _as_priority_queue, partial(gone_by, ranked=True)),
+    PriorityQueue: _Order("insert", "extract-max", _find_priority_violation, partial(gone_by, ranked=True)),
 }

@@ -43,33 +43,43 @@ def take_apart_cas(history: History) -> History:
     first = next((value for row in rows if (value := columns.value[row]) is not None), None)
     if first is None or is_pair(first):  # the case of nearly every history
         return history
-    compared = [columns.operation(row) for row in rows]
-    pairs = [_pair_of(one.value) for one in compared]
+
+    swaps = [columns.operation(row) for row in rows]
+    pairs = [_pair_of(operation.value) for operation in swaps]
     if None not in pairs:
         return _with_rows(
-            history, {row: replace(one, value=pair) for row, one, pair in zip(rows, compared, pairs, strict=True)}
+            history,
+            {row: replace(operation, value=pair) for row, operation, pair in zip(rows, swaps, pairs, strict=True)},
         )
-    if not all(isinstance(one.value, list | tuple) and len(one.value) == 3 for one in compared):
+
+    if not all(isinstance(operation.value, list | tuple) and len(operation.value) == 3 for operation in swaps):
         return history
-    if any(one.key not in (None, one.value[0]) for one in compared):
+    if any(operation.key not in (None, operation.value[0]) for operation in swaps):
         return history
-    others = {row: one for row, one in enumerate(history.operations) if FUNCTIONS.get(one.f) != CAS and one.key is None}
-    values = [one.value for one in others.values() if one.value is not None]
-    paired = bool(values) and all(map(is_pair, values))
-    if not paired and values and len({freeze(one.value[0]) for one in compared}) > 1:
-        return history  # it is unknown to which register they belong
-    changed = {
-        row: replace(one, key=one.value[0], value=list(one.value[1:])) for row, one in zip(rows, compared, strict=True)
+
+    keyless = {
+        row: operation
+        for row, operation in enumerate(history.operations)
+        if FUNCTIONS.get(operation.f) != CAS and operation.key is None
     }
-    for row, one in others.items():
-        if not paired or one.value is not None:
-            key, value = one.value if paired else (compared[0].value[0], one.value)
-            changed[row] = replace(one, key=key, value=value)
+    values = [operation.value for operation in keyless.values() if operation.value is not None]
+    paired = bool(values) and all(map(is_pair, values))
+    if not paired and values and len({freeze(operation.value[0]) for operation in swaps}) > 1:
+        return history  # it is unknown to which register they belong
+
+    changed = {
+        row: replace(operation, key=operation.value[0], value=list(operation.value[1:]))
+        for row, operation in zip(rows, swaps, strict=True)
+    }
+    for row, operation in keyless.items():
+        if not paired or operation.value is not None:
+            key, value = operation.value if paired else (swaps[0].value[0], operation.value)
+            changed[row] = replace(operation, key=key, value=value)
     return _with_rows(history, changed)
 
 
 def _with_rows(history: History, changed: Mapping[int, Operation]) -> History:
-    return history.with_operations(changed.get(row, one) for row, one in enumerate(history.operations))
+    return history.with_operations(changed.get(row, operation) for row, operation in enumerate(history.operations))
 
 
 def fill_in_empty_sets(history: History) -> History:
@@ -84,9 +94,9 @@ def fill_in_empty_sets(history: History) -> History:
 
 def take_apart_sets(history: History) -> History:
     """Return ``history`` with elements as keys, if no operation reads a complete set. Elements are then independent."""
-    if "read" in history.functions() or any(one.key is not None for one in history.operations):
+    if "read" in history.functions() or any(operation.key is not None for operation in history.operations):
         return fill_in_empty_sets(history)
-    return history.with_operations(replace(one, key=one.value) for one in history.operations)
+    return history.with_operations(replace(operation, key=operation.value) for operation in history.operations)
 
 
 _DIGIT = re.compile(r"\d")
@@ -105,7 +115,8 @@ class Shape:
 
 
 OK, FAIL, INFO = range(3)  # codes of Columns.outcome
-_TRIED, ANY = (OK, INFO), (OK, FAIL, INFO)
+_TRIED = (OK, INFO)
+ANY = (OK, FAIL, INFO)
 LISTS = (list, tuple, set, frozenset)
 _SCALARS = {int, str, float, bool, type(None)}
 
@@ -128,7 +139,7 @@ def _families(values: Iterable[Any]) -> set[str]:
     return {_family(value) for value in listed} - {""}
 
 
-def _foreign(value: Any, written: set[str]) -> str | None:
+def _describe_foreign_kind(value: Any, written: set[str], verb: str = "written") -> str | None:
     """Return why a value cannot be one of the written ones, judged only by its kind. None if it can.
 
     Numbers and strings are distinguished only from collections here. If a number is read as a string, this may be a
@@ -138,7 +149,7 @@ def _foreign(value: Any, written: set[str]) -> str | None:
     if not family or not written or family in written:
         return None
     if family in ("lists", "maps") or not written & {"numbers", "texts"}:
-        return f"{family} where {' and '.join(sorted(written))} were written"
+        return f"{family} where {' and '.join(sorted(written))} were {verb}"
     return None
 
 
@@ -169,82 +180,91 @@ def fitting(
     return Shape(lambda history: unfit(history, functions, why, fits, outcomes), reads)
 
 
-def _registers(history: History) -> dict[int, str]:
+def _unfit_register_values(history: History) -> dict[int, str]:
     """Find register values of the wrong form: a cas without ``[old, new]``, and reads like no written value."""
     columns = history.columns
     kinds = np.array([FUNCTIONS.get(name, -1) for name in columns.f_names] or [-1])[columns.f]
-    compared = [(row, columns.value[row]) for row in np.flatnonzero(kinds == CAS).tolist()]
-    found = {row: "has no [old, new]" for row, pair in compared if not is_pair(pair) and columns.outcome[row] != FAIL}
+    swaps = [(row, columns.value[row]) for row in np.flatnonzero(kinds == CAS).tolist()]
+    reasons = {row: "has no [old, new]" for row, pair in swaps if not is_pair(pair) and columns.outcome[row] != FAIL}
     types = set(map(type, columns.value)) - {type(None)}
     if types <= {int} or types <= {str}:
-        return found
+        return reasons
+
     initial = history.meta.initial
     written: list[Any] = [columns.value[row] for row in np.flatnonzero(kinds == WRITE).tolist()]
-    written += [value for _, pair in compared if is_pair(pair) for value in pair]
+    written += [value for _, pair in swaps if is_pair(pair) for value in pair]
     written += [initial, *(initial.values() if isinstance(initial, Mapping) else ())]
     families = _families(written)
     exact = {freeze(value) for value in written}
-    alike = {value for value in written if isinstance(value, int | float)}  # 1, 1.0 and True are equal here
+    numbers = {value for value in written if isinstance(value, int | float)}  # 1, 1.0 and True are equal here
     fields = {frozenset(map(str, value)) for value in written if isinstance(value, Mapping)}
+
     for row in np.flatnonzero((kinds == READ) & (columns.outcome == OK)).tolist():
         value = columns.value[row]
         why = ""
-        if isinstance(value, int | float) and freeze(value) not in exact and value in alike:
+        if isinstance(value, int | float) and freeze(value) not in exact and value in numbers:
             why = "a number as another type than was written (1, 1.0, true)"
         elif type(value) is str and families == {"numbers"} and not _DIGIT.search(value):
             why = "words where numbers were written"  # an error, or a marker for an unrecorded value
         elif type(value) not in _SCALARS or not families <= {"numbers", "texts"}:
-            why = _foreign(value, families) or ""
+            why = _describe_foreign_kind(value, families) or ""
             if not why and isinstance(value, (*LISTS, Mapping)) and not families:
                 why = "lists or maps, and none was ever written"
             elif not why and isinstance(value, Mapping) and frozenset(map(str, value)) not in fields:
                 why = "maps with other fields than those that were written"
         if why:
-            found[row] = f"gave {why}"
-    return found
+            reasons[row] = f"gave {why}"
+    return reasons
 
 
-def _sets(history: History) -> dict[int, str]:
+def _unfit_set_reads(history: History) -> dict[int, str]:
     """Find reads of sets that do not return a list of elements of the kinds that were added."""
     elements = [value for _, _, value in rows_of(history, "add", "broadcast", "remove")]
     added = _families(elements)
     plain = set(map(type, elements)) <= _SCALARS and bool(elements)
-    found = {}
+
+    reasons = {}
     for row, outcome, value in rows_of(history, "read"):
         why = None if isinstance(value, LISTS) else "no list of elements"
         types = set(map(type, value)) if why is None else set()
         if not (plain and types <= _SCALARS) and why is None:
-            why = next((why for element in value if (why := _foreign(element, added))), None)
+            why = next((why for element in value if (why := _describe_foreign_kind(element, added, "added"))), None)
         if added == {"numbers"} and str in types:
             why = why or "texts where numbers were added"
         if why and outcome == OK:
-            found[row] = f"gave {why.replace('written', 'added')}"
-    return found
+            reasons[row] = f"gave {why}"
+    return reasons
 
 
 def begun_at_zero(history: History) -> History:
     """Return the history with 0 for null in reads of counters, if other reads returned numbers."""
-    answers = [value for _, out, value in rows_of(history, "read") if out == OK]
+    answers = [value for _, outcome, value in rows_of(history, "read") if outcome == OK]
     if None not in answers or not any(map(is_number, answers)):
         return history
     return history.with_operations(
-        replace(one, value=0) if one.f == "read" and one.value is None and one.ok else one for one in history.operations
+        replace(operation, value=0) if operation.f == "read" and operation.value is None and operation.ok else operation
+        for operation in history.operations
     )
 
 
-def _counters(history: History) -> dict[int, str]:
+def _unfit_counter_values(history: History) -> dict[int, str]:
     """Find amounts and results of counters that are not numbers. An amount may be missing, unless it is returned."""
     amounts = ("add", "inc", "dec", "increment", "decrement", "incr", "decr")
-    both = [name for name in history.columns.f_names if name.endswith(AND_GET)]
+    add_and_gets = [name for name in history.columns.f_names if name.endswith(AND_GET)]
     return {
         **unfit(history, amounts, "adds no number", lambda value: value is None or is_number(value), _TRIED),
         **unfit(history, ("write",), "writes no number", is_number, _TRIED),
-        **unfit(history, both, "gave no [number added, new value]", lambda value: is_pair(value) and _numbers(value)),
+        **unfit(
+            history,
+            add_and_gets,
+            "gave no [number added, new value]",
+            lambda value: is_pair(value) and _are_numbers(value),
+        ),
         **unfit(history, ("read",), "gave no number", is_number),
     }
 
 
-def _numbers(values: Iterable[Any]) -> bool:
+def _are_numbers(values: Iterable[Any]) -> bool:
     return all(map(is_number, values))
 
 
@@ -253,12 +273,14 @@ def containers(put: str, *takes: str) -> Shape:
 
     def shape(history: History) -> dict[int, str]:
         put_in = _families(value for _, outcome, value in rows_of(history, put) if outcome != FAIL)
-        taken = ((row, _foreign(value, put_in)) for row, outcome, value in rows_of(history, *takes) if outcome == OK)
-        found = {row: f"gave {why.replace('written', 'put in')}" for row, why in taken if why}
+        taken = ((row, value) for row, outcome, value in rows_of(history, *takes) if outcome == OK)
+        reasons = {
+            row: f"gave {why}" for row, value in taken if (why := _describe_foreign_kind(value, put_in, "put in"))
+        }
         drains = unfit(
             history, ("drain",), "gave no list of values", lambda value: isinstance(value, (*LISTS, type(None)))
         )
-        return found | drains
+        return reasons | drains
 
     return Shape(shape)
 
@@ -266,7 +288,7 @@ def containers(put: str, *takes: str) -> Shape:
 def micro_operations(*names: str) -> Shape:
     """Return the shape of lists of ``[name, …]`` with only these names."""
 
-    def strange(value: Any) -> str | None:
+    def describe_misfit(value: Any) -> str | None:
         if value is not None and not isinstance(value, list | tuple):
             return "no list of micro-operations"
         for part in value or ():
@@ -278,23 +300,29 @@ def micro_operations(*names: str) -> Shape:
 
     def shape(history: History) -> dict[int, str]:
         rows = rows_of(history, "txn", "read", "write", "send", "poll")
-        return {row: f"holds {why}" for row, outcome, value in rows if outcome != FAIL and (why := strange(value))}
+        return {
+            row: f"holds {why}" for row, outcome, value in rows if outcome != FAIL and (why := describe_misfit(value))
+        }
 
     return Shape(shape)
 
 
-def _comparable(history: History) -> dict[int, str]:
+def _incomparable_values(history: History) -> dict[int, str]:
     """Find values of a priority queue that cannot be compared with those of the most common kind."""
     rows = [(row, _family(value)) for row, outcome, value in rows_of(history, "insert") if outcome != FAIL]
     families = [family for _, family in rows]
     common = max(("numbers", "texts", "lists"), key=families.count)
-    return _PRIORITIES.strange(history) | {row: f"has no {common} to compare" for row, one in rows if one != common}
+    return _PRIORITIES.strange(history) | {
+        row: f"has no {common} to compare" for row, family in rows if family != common
+    }
 
 
 def _are_balances(value: Any) -> bool:
     """Whether a value is ``{account: balance}``, or the balances of accounts 0, 1, … as a list."""
-    shown = value.values() if isinstance(value, Mapping) else value if isinstance(value, list | tuple) else None
-    return shown is not None and _numbers(one for one in shown if one is not None)
+    if not isinstance(value, Mapping | list | tuple):
+        return False
+    balances = value.values() if isinstance(value, Mapping) else value
+    return _are_numbers(balance for balance in balances if balance is not None)
 
 
 def _has_fields(value: Any, *fields: str) -> bool:
@@ -307,28 +335,35 @@ def _responses(*fields: str) -> Callable[[Any], bool]:
     def fits(value: Any) -> bool:
         return value is None or (
             isinstance(value, list | tuple)
-            and all(_has_fields(one, "revision", "events") for one in value)
-            and all(isinstance(one["revision"], int) and isinstance(one["events"], list | tuple) for one in value)
-            and all(_has_fields(event, *fields) for one in value for event in one["events"])
+            and all(_has_fields(response, "revision", "events") for response in value)
+            and all(
+                isinstance(response["revision"], int) and isinstance(response["events"], list | tuple)
+                for response in value
+            )
+            and all(_has_fields(event, *fields) for response in value for event in response["events"])
         )
 
     return fits
 
 
 def _are_items(value: Any) -> bool:
-    items = value if isinstance(value, list | tuple) else [value] if value is not None else []
+    if value is None:
+        return True
+    items = value if isinstance(value, list | tuple) else [value]
     return all(_has_fields(item, "key", "value", "mod") for item in items)
 
 
-def _watches(history: History, f: str, fits: Callable[[Any], bool], outcomes: Sequence[int] = (OK,)) -> dict[int, str]:
+def _unfit_watches(
+    history: History, f: str, fits: Callable[[Any], bool], outcomes: Sequence[int] = (OK,)
+) -> dict[int, str]:
     return unfit(history, (f,), "gave no responses of a watch", fits, outcomes)
 
 
 _PRIORITIES = containers("insert", "extract-max")
-COMPARABLE = Shape(_comparable)
-REGISTERS = Shape(_registers)
-SETS = Shape(_sets, frozenset())  # a skipped read may have shown an element that seems lost
-COUNTERS = Shape(_counters)
+COMPARABLE = Shape(_incomparable_values)
+REGISTERS = Shape(_unfit_register_values)
+SETS = Shape(_unfit_set_reads, frozenset())  # a skipped read may have shown an element that seems lost
+COUNTERS = Shape(_unfit_counter_values)
 LOCKS = fitting(
     "has a list as its value",
     lambda value: not isinstance(value, LISTS),
@@ -346,14 +381,16 @@ LEASES = fitting(
 )
 KUBERNETES = Shape(
     lambda history: (
-        _watches(history, "observe", _responses("key", "value", "mod", "type"))
+        _unfit_watches(history, "observe", _responses("key", "value", "mod", "type"))
         | unfit(history, ("list",), "gave no items", _are_items)
     ),
     frozenset(("list", "observe")),
 )
 STORES = fitting("gave no revision and hash", is_store, "store", reads=frozenset(("store",)))
 WATCHES = Shape(  # an event without a type is a put
-    lambda history: _registers(history) | _watches(history, "watch", _responses("key", "revision"), _TRIED),
+    lambda history: (
+        _unfit_register_values(history) | _unfit_watches(history, "watch", _responses("key", "revision"), _TRIED)
+    ),
     frozenset(("watch", "read")),
 )
 OF_MODELS = {

@@ -24,9 +24,6 @@ from raftmon.driver.checkers.findings import Findings, milliseconds
 from raftmon.driver.histories.history import History, freeze, is_pair
 from raftmon.driver.histories.operation import Operation
 
-_Told = tuple[int, int, Operation]
-"""An acknowledged write: (version, return time, operation)."""
-
 
 class CountedRegisters:
     """Checks registers that count their values. ``details``: ``late`` reads, and their greatest delay ``late_ms``."""
@@ -35,24 +32,29 @@ class CountedRegisters:
 
     def check(self, history: History) -> Result:
         """Check every key."""
-        found = Findings()
+        findings = Findings()
         late: list[int] = []
         keys = history.by_key()
         for key, operations in keys.items():
-            _values(key, operations, found)
-            late += [delay_ns for _, delay_ns in _late(key, operations, found)]
-        silent = sum(1 for one in history if one.ok and _version(one) is None)
+            _check_versions(key, operations, findings)
+            late += [delay_ns for _, delay_ns in _find_late_reads(key, operations, findings)]
+
+        unversioned = sum(1 for operation in history if operation.ok and _version(operation) is None)
         details = {"late": len(late), "late_ms": round(max(late, default=0) / 1e6, 3)}
         good = f"valid: on {len(keys)} keys no write was lost and no condition ignored"
         if late:
             good += f"; {len(late)} reads were late, by up to {milliseconds(max(late))}"
-        untold = f"unknown: {silent} operations do not tell which version of their key they saw" if silent else None
-        return found.result(self.name, good=good, details=details, unknown=untold)
+        unknown = None
+        if unversioned:
+            unknown = f"unknown: {unversioned} operations do not tell which version of their key they saw"
+        return findings.result(self.name, good=good, details=details, unknown=unknown)
 
 
 def late_reads(history: History) -> list[tuple[Operation, int]]:
     """Return the reads that missed an acknowledged write, each with its delay in ns."""
-    return [one for key, operations in history.by_key().items() for one in _late(key, operations, Findings())]
+    return [
+        read for key, operations in history.by_key().items() for read in _find_late_reads(key, operations, Findings())
+    ]
 
 
 def _version(operation: Operation) -> int | None:
@@ -60,61 +62,77 @@ def _version(operation: Operation) -> int | None:
     return version if isinstance(version, int) else None
 
 
-def _made(operation: Operation) -> Any:
+def _value_of(operation: Operation) -> Any:
     return operation.value[1] if operation.f == "cas" else operation.value
 
 
-def _values(key: Any, operations: Sequence[Operation], found: Findings) -> None:
+def _check_versions(key: Any, operations: Sequence[Operation], findings: Findings) -> None:
     """Check each version's value, each value's version and writer, and the value that each cas replaced."""
     writers = {
-        freeze(_made(one)): one for one in operations if one.f == "write" or (one.f == "cas" and is_pair(one.value))
+        freeze(_value_of(operation)): operation
+        for operation in operations
+        if operation.f == "write" or (operation.f == "cas" and is_pair(operation.value))
     }
     by_version: dict[int, Operation] = {}
     by_value: dict[Any, Operation] = {}
-    for one in (one for one in operations if one.ok and _version(one)):
-        version, made, value = _version(one) or 0, _made(one), freeze(_made(one))
-        other, twin = by_version.setdefault(version, one), by_value.setdefault(value, one)
-        if freeze(_made(other)) != value:
-            sentence = f"{_made(other)!r} and {made!r} were both the value number {version} of {key!r}"
-            found.add("two-values", sentence, [other, one], key=key)
-        if _version(twin) != version:
-            sentence = f"{made!r} was the value number {_version(twin)} of {key!r}, and number {version} too"
-            found.add("two-versions", sentence, [twin, one], key=key)
-        writer = writers.get(value)
+    for operation in (operation for operation in operations if operation.ok and _version(operation)):
+        version = _version(operation) or 0
+        value = _value_of(operation)
+        frozen = freeze(_value_of(operation))
+        same_version = by_version.setdefault(version, operation)
+        same_value = by_value.setdefault(frozen, operation)
+        if freeze(_value_of(same_version)) != frozen:
+            sentence = f"{_value_of(same_version)!r} and {value!r} were both the value number {version} of {key!r}"
+            findings.add("two-values", sentence, [same_version, operation], key=key)
+        if _version(same_value) != version:
+            sentence = f"{value!r} was the value number {_version(same_value)} of {key!r}, and number {version} too"
+            findings.add("two-versions", sentence, [same_value, operation], key=key)
+        writer = writers.get(frozen)
         if writer is None or writer.failed:
             why = "nobody wrote" if writer is None else "a write left that certainly failed"
-            found.add("never-written", f"{key!r} held {made!r}, which {why}", filter(None, (writer, one)), key=key)
-    for version, one in by_version.items():
-        maker, before = writers.get(freeze(_made(one))), by_version.get(version - 1)
-        if maker is None or maker.f != "cas" or (before is None and version > 1):
+            findings.add(
+                "never-written", f"{key!r} held {value!r}, which {why}", filter(None, (writer, operation)), key=key
+            )
+
+    for version, operation in by_version.items():
+        creator = writers.get(freeze(_value_of(operation)))
+        before = by_version.get(version - 1)
+        if creator is None or creator.f != "cas" or (before is None and version > 1):
             continue
-        there = None if before is None else _made(before)
-        if freeze(there) != freeze(maker.value[0]):
-            sentence = f"a cas expected {maker.value[0]!r} in {key!r}, and replaced {there!r}"
-            found.add("condition-ignored", sentence, filter(None, (before, maker)), key=key)
+        replaced = None if before is None else _value_of(before)
+        if freeze(replaced) != freeze(creator.value[0]):
+            sentence = f"a cas expected {creator.value[0]!r} in {key!r}, and replaced {replaced!r}"
+            findings.add("condition-ignored", sentence, filter(None, (before, creator)), key=key)
 
 
-def _late(key: Any, operations: Iterable[Operation], found: Findings) -> list[tuple[Operation, int]]:
+def _find_late_reads(key: Any, operations: Iterable[Operation], findings: Findings) -> list[tuple[Operation, int]]:
     """Return the late reads with their delays in ns: the time from the return of a newer write to the read's call."""
-    listed = [(version, one) for one in operations if (version := _version(one)) is not None]
-    writes = [(version, one.return_ns, one) for version, one in listed if one.f != "read" and one.return_ns is not None]
+    versioned = [(version, operation) for operation in operations if (version := _version(operation)) is not None]
+    writes = [
+        (version, operation.return_ns, operation)
+        for version, operation in versioned
+        if operation.f != "read" and operation.return_ns is not None
+    ]
     writes.sort(key=lambda entry: entry[0])
     versions = [version for version, _, _ in writes]
-    first = writes[-1:]  # per version: the first write of it or a later one
+
+    earliest = writes[-1:]  # per version: the first write of it or a later one
     for entry in reversed(writes[:-1]):
-        first.append(min(entry, first[-1], key=lambda one: one[1]))
-    first.reverse()
+        earliest.append(min(entry, earliest[-1], key=lambda write: write[1]))
+    earliest.reverse()
+
     late = []
-    for version, one in listed:
-        place = bisect_right(versions, version)
-        if one.f != "read" or place == len(versions) or first[place][1] >= one.call_ns:
+    for version, operation in versioned:
+        position = bisect_right(versions, version)
+        if operation.f != "read" or position == len(versions) or earliest[position][1] >= operation.call_ns:
             continue
-        newer, since_ns, write = first[place]
-        late.append((one, one.call_ns - since_ns))
-        if (one.extra or {}).get("synced"):
+        newer, since_ns, write = earliest[position]
+        late.append((operation, operation.call_ns - since_ns))
+        if (operation.extra or {}).get("synced"):
             sentence = (
-                f"a read through {one.node} saw {one.value!r}, number {version} of {key!r}, though {_made(write)!r}, "
-                f"number {newer}, had been acknowledged {milliseconds(late[-1][1])} before it began"
+                f"a read through {operation.node} saw {operation.value!r}, number {version} of {key!r}, though "
+                f"{_value_of(write)!r}, number {newer}, "
+                f"had been acknowledged {milliseconds(late[-1][1])} before it began"
             )
-            found.add("lost", sentence, [write, one], key=key)
+            findings.add("lost", sentence, [write, operation], key=key)
     return late

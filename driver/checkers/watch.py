@@ -57,68 +57,74 @@ class WatchSession:
 
     operation: Operation
     log: RevisionLog
-    found: Findings
+    findings: Findings
     start: int = 0
     only: Any = None
     without: str = ""
     received: set[tuple[int, Any]] = field(default_factory=set)
-    _last: int = 0  # the highest revision of an event, and the index of the first response with it
-    _last_place: int = 0
+    _last_revision: int = 0  # the highest revision of an event, and the index of the first response with it
+    _last_response: int = 0
     _header: int = 0
     _bookmark: int = 0
-    _of_key: dict[Any, WatchEvent] = field(default_factory=dict)
+    _last_event: dict[Any, WatchEvent] = field(default_factory=dict)
 
     def judge(self, responses: Sequence[WatchResponse]) -> None:
         """Report every broken guarantee."""
-        for place, response in enumerate(responses):
+        for response_number, response in enumerate(responses):
             for event in response.events:
-                self._event(event, place)
+                self._check_event(event, response_number)
                 change = event.change
                 if response.revision is not None and change.revision > response.revision:
-                    self._say("header", change, header=response.revision)
+                    self._report("header", change, header=response.revision)
                 write = self.log.writers.get((freeze(change.key), freeze(change.value)))
                 if write is not None and response.arrived_ns < write.call_ns:
-                    self._say("time-travel", change, write)
+                    self._report("time-travel", change, write)
+
             header = response.revision or 0
             if response.revision is not None and header < self._header:
-                self._say("header-back", before=self._header, header=header)
+                self._report("header-back", before=self._header, header=header)
             self._header = max(self._header, header)
             self._bookmark = self._bookmark if response.events else max(self._bookmark, header)
-        self._complete()
+        self._check_completeness()
 
-    def _say(self, guarantee: str, change: Change | None = None, *sources: Operation, **facts: Any) -> None:
+    def _report(self, guarantee: str, change: Change | None = None, *sources: Operation, **facts: Any) -> None:
         key = self.operation.key if change is None else change.key
-        broken(self.found, guarantee, [self.operation, *sources], key, change=change, start=self.start, **facts)
+        broken(self.findings, guarantee, [self.operation, *sources], key, change=change, start=self.start, **facts)
 
-    def _event(self, event: WatchEvent, place: int) -> None:
+    def _check_event(self, event: WatchEvent, response_number: int) -> None:
         """Check that an event is ordered, unique and atomic, not before the start, and not late for a bookmark."""
         change = event.change
-        revision, mark = change.revision, (change.revision, freeze(change.key))
+        revision = change.revision
+        identity = (change.revision, freeze(change.key))
         if self.only is not None and change.key != self.only:
-            self._say("wrong-key", change, only=self.only)
+            self._report("wrong-key", change, only=self.only)
         if revision < self.start:
-            self._say("before-start", change)
-        if mark in self.received:
-            self._say("unique", change)
+            self._report("before-start", change)
+        if identity in self.received:
+            self._report("unique", change)
             return
-        if revision < self._last:
-            self._say("ordered", change, last=self._last)
-        elif revision == self._last and place != self._last_place:
-            self._say("atomic", change, revision=revision)
-        if revision <= self._bookmark:
-            self._say("bookmarkable", change, bookmark=self._bookmark)
-        if self.without == f"no{change.type}":
-            self._say("filter", change, without=self.without)
-        if revision > self._last:
-            self._last, self._last_place = revision, place
-        self.received.add(mark)
-        if self._is_create(event):
-            self._previous_value(event)
-        self._of_key[mark[1]] = event
 
-    def _is_create(self, event: WatchEvent) -> bool:
+        if revision < self._last_revision:
+            self._report("ordered", change, last=self._last_revision)
+        elif revision == self._last_revision and response_number != self._last_response:
+            self._report("atomic", change, revision=revision)
+        if revision <= self._bookmark:
+            self._report("bookmarkable", change, bookmark=self._bookmark)
+        if self.without == f"no{change.type}":
+            self._report("filter", change, without=self.without)
+
+        if revision > self._last_revision:
+            self._last_revision = revision
+            self._last_response = response_number
+        self.received.add(identity)
+        if self._check_creation(event):
+            self._check_previous_value(event)
+        self._last_event[identity[1]] = event
+
+    def _check_creation(self, event: WatchEvent) -> bool:
         """Whether the event's statement about creating the key agrees with its fields, and with the event before it."""
-        before, why = self._of_key.get(freeze(event.change.key)), ""
+        before = self._last_event.get(freeze(event.change.key))
+        why = ""
         if event.contradiction:
             why = "is a creation by one of its fields, and by another it is not"
         elif event.creates is not None and before is not None and not self.without:
@@ -127,44 +133,53 @@ class WatchSession:
             elif not event.creates and before.change.type == "delete":
                 why = "updates a key that was not there"
         if why:
-            self._say("is-create", event.change, why=why)
+            self._report("is-create", event.change, why=why)
         return not why
 
-    def _previous_value(self, event: WatchEvent) -> None:
+    def _check_previous_value(self, event: WatchEvent) -> None:
         """Check that the previous value is that of the change before, as far as that is known."""
         known = self.log.newest(event.change.key, event.change.revision - 1)
         if known is None or event.previous is UNTOLD:
             return
+
         if event.previous is None:
             wrong = known.type == "put" and self.log.compacted < known.revision and not event.creates
         else:
-            value, revision = event.previous[0], event.previous[1] or known.revision
+            value = event.previous[0]
+            revision = event.previous[1] or known.revision
             same = known.type == "put" and (known.revision, freeze(known.value)) == (revision, freeze(value))
             wrong = not same and revision <= known.revision  # otherwise that change was never reported
+
         if wrong:
             previous = "none" if event.previous is None else "{!r} of revision {}".format(*event.previous)
             was = "deleted" if known.type == "delete" else repr(known.value)
-            self._say("previous-value", event.change, known.source, told=previous, known=f"{was} at {known.revision}")
+            self._report(
+                "previous-value", event.change, known.source, told=previous, known=f"{was} at {known.revision}"
+            )
 
-    def _complete(self) -> None:
+    def _check_completeness(self) -> None:
         """Check that no change is missing up to the last event or bookmark (reliable, resumable, bookmarkable)."""
         revisions = {revision for revision, _ in self.received}
         first = min(revisions, default=NEVER)
-        for change in self.log.between(self.start or first, max(self._last, self._bookmark)):
-            other = self.only is not None and change.key != self.only
-            if other or self.without == f"no{change.type}" or (change.revision, freeze(change.key)) in self.received:
+        for change in self.log.between(self.start or first, max(self._last_revision, self._bookmark)):
+            is_unwatched = self.only is not None and change.key != self.only
+            if (
+                is_unwatched
+                or self.without == f"no{change.type}"
+                or (change.revision, freeze(change.key)) in self.received
+            ):
                 continue
-            if change.revision > self._last:
-                self._say("bookmarkable: missing", change, change.source, bookmark=self._bookmark)
+            if change.revision > self._last_revision:
+                self._report("bookmarkable: missing", change, change.source, bookmark=self._bookmark)
             elif change.revision in revisions:
-                self._say("atomic", change, change.source, revision=change.revision)
+                self._report("atomic", change, change.source, revision=change.revision)
             elif change.revision < first:
-                self._say("resumable", change, change.source, first=first)
+                self._report("resumable", change, change.source, first=first)
             else:
-                self._say("reliable", change, change.source, last=self._last)
+                self._report("reliable", change, change.source, last=self._last_revision)
 
 
-_CALLED = {
+_ANOMALY_NAMES = {
     "ordered": "unordered",
     "unique": "duplicate",
     "reliable": "missing",
@@ -191,21 +206,25 @@ class Watch:
 
     def check(self, history: History) -> Result:
         """Check every watch of the history."""
-        found = Findings(called=_CALLED)
+        findings = Findings(called=_ANOMALY_NAMES)
         log = RevisionLog()
         for operation in history.operations:
-            _write(operation, log, found)
-        watches = [(one, list(_responses(one))) for one in history.operations if one.f == "watch"]
+            _record_changes(operation, log, findings)
+        watches = [
+            (operation, list(_responses(operation))) for operation in history.operations if operation.f == "watch"
+        ]
         for event in (event for _, responses in watches for response in responses for event in response.events):
-            log.note_seen(event.change, found)
+            log.note_seen(event.change, findings)
         log.sort()
+
         events = 0
         for operation, responses in watches:
             start = int((operation.extra or {}).get("start_revision") or 0)
-            session = WatchSession(operation, log, found, start, only=operation.key)
+            session = WatchSession(operation, log, findings, start, only=operation.key)
             session.judge(responses)
             events += len(session.received)
-        return found.result(
+
+        return findings.result(
             self.name,
             good=f"{events} events of {len(watches)} watches came ordered, once each, and none was missing",
             details={"sessions": len(watches), "events": events, "changes": len(log.ordered)},
@@ -213,24 +232,27 @@ class Watch:
         )
 
 
-def _write(operation: Operation, log: RevisionLog, found: Findings) -> None:
+def _record_changes(operation: Operation, log: RevisionLog, findings: Findings) -> None:
     """Add an operation's changes to the log, also those that it may have made without a response."""
-    extra, revision, writers = operation.extra or {}, revision_of(operation), log.writers
+    extra = operation.extra or {}
+    revision = revision_of(operation)
+    writers = log.writers
     if "changes" in extra or "requested" in extra:
         written = extra.get("changes") or extra.get("requested") or ()
         changes = [(key, value, value is None) for key, value in written]
     elif operation.f in ("write", "put", "cas", *CHANGES):
-        pair = operation.f == "cas" and is_pair(operation.value)
-        changes = [(operation.key, operation.value[1] if pair else operation.value, operation.f == "delete")]
+        is_cas = operation.f == "cas" and is_pair(operation.value)
+        changes = [(operation.key, operation.value[1] if is_cas else operation.value, operation.f == "delete")]
         writers = log.refused if operation.failed else writers
     else:
         return
+
     for key, value, deletes in changes:
         if not deletes:
             writers[freeze(key), freeze(value)] = operation
         if operation.ok and revision is not None:
             kind = "delete" if deletes else "put"
-            log.note(Change(revision, key, kind, None if deletes else value, operation), found)
+            log.note(Change(revision, key, kind, None if deletes else value, operation), findings)
 
 
 def _responses(watch: Operation) -> Iterator[WatchResponse]:
@@ -240,18 +262,23 @@ def _responses(watch: Operation) -> Iterator[WatchResponse]:
             continue
         events = []
         for event in (event for event in response.get("events") or () if isinstance(event, Mapping)):
-            put, full = event.get("type") != "delete", "mod" in event
-            revision = int(event.get("mod" if full else "revision") or 0)
-            previous = event.get("previous") if full else event.get("prev", UNTOLD)
-            creates = event.get("create") == revision if full and put else None
-            odd = creates is not None and creates != (event.get("version") == 1)
+            is_put = event.get("type") != "delete"
+            has_metadata = "mod" in event
+            revision = int(event.get("mod" if has_metadata else "revision") or 0)
+            previous = event.get("previous") if has_metadata else event.get("prev", UNTOLD)
+            creates = event.get("create") == revision if has_metadata and is_put else None
+            contradicts_version = creates is not None and creates != (event.get("version") == 1)
             if isinstance(previous, Mapping):
-                previous = previous.get("value"), previous.get("mod" if full else "revision")
+                previous = previous.get("value"), previous.get("mod" if has_metadata else "revision")
             change = Change(
-                revision, event.get("key"), "put" if put else "delete", event.get("value") if put else None, watch
+                revision, event.get("key"), "put" if is_put else "delete", event.get("value") if is_put else None, watch
             )
-            events.append(WatchEvent(change, previous, creates, odd or bool(creates and previous is not None)))
-        header, arrived = response.get("revision"), response.get("time_ns")
+            events.append(
+                WatchEvent(change, previous, creates, contradicts_version or bool(creates and previous is not None))
+            )
+
+        header = response.get("revision")
+        arrived = response.get("time_ns")
         arrived_ns = arrived if isinstance(arrived, int) else NEVER
         yield WatchResponse(header if isinstance(header, int) else None, events, arrived_ns)
 
@@ -276,23 +303,25 @@ class Kubernetes:
 
     def check(self, history: History) -> Result:
         """Check the complete history."""
-        found = Findings(called=_RESUMABLE)
-        answered = [one for one in history.operations if one.ok]
-        watches = [(one, list(_responses(one))) for one in answered if one.f == "observe"]
-        lists = [one for one in answered if one.f == "list"]
+        findings = Findings(called=_RESUMABLE)
+        answered = [operation for operation in history.operations if operation.ok]
+        watches = [(operation, list(_responses(operation))) for operation in answered if operation.f == "observe"]
+        lists = [operation for operation in answered if operation.f == "list"]
         received = [response for _, responses in watches for response in responses]
-        log, gone = _log(history.operations, received, lists, found)
-        for one, responses in watches:
-            extra = one.extra or {}
-            start, without = int(extra.get("start_revision", 0)), extra.get("without") or ""
-            WatchSession(one, log, found, start, without=without).judge(responses)
+        log, may_vanish_ns = _build_log(history.operations, received, lists, findings)
+        for operation, responses in watches:
+            extra = operation.extra or {}
+            start = int(extra.get("start_revision", 0))
+            without = extra.get("without") or ""
+            WatchSession(operation, log, findings, start, without=without).judge(responses)
 
-        for one in lists:
-            _list(one, log, gone, found)
-        _revisions([one for one in answered if one.f in CHANGES], lists, found)
+        for operation in lists:
+            _check_list(operation, log, may_vanish_ns, findings)
+        _check_revisions([operation for operation in answered if operation.f in CHANGES], lists, findings)
+
         sizes = [len(response.events) for response in received]
         totals = {"sessions": len(watches), "events": sum(sizes), "bookmarks": sizes.count(0), "lists": len(lists)}
-        return found.result(
+        return findings.result(
             self.name,
             good=f"{totals['sessions']} watches told {totals['events']} events and {totals['bookmarks']} bookmarks, "
             f"each once and in order; {totals['lists']} lists agree with {len(log.ordered)} changes",
@@ -302,61 +331,67 @@ class Kubernetes:
         )
 
 
-def _log(
-    operations: list[Operation], responses: list[WatchResponse], lists: list[Operation], found: Findings
+def _build_log(
+    operations: list[Operation], responses: list[WatchResponse], lists: list[Operation], findings: Findings
 ) -> tuple[RevisionLog, dict[str, int]]:
     """Return the log, and from when each key may be missing without a reported delete (a lease, a lost response).
 
-    Contradictions are added to ``found``.
+    Contradictions are added to ``findings``.
     """
-    log, gone = RevisionLog(), {}
-    for one in operations:
-        _write(one, log, found)
-        if one.f == "compact" and not one.failed and isinstance(one.value, int):
-            log.compacted = max(log.compacted, one.value)
-        if one.f in CHANGES and (one.extra or {}).get("leased"):
-            gone[one.key] = 0
-        elif one.f == "delete" and one.indefinite:
-            gone[one.key] = min(one.call_ns, gone.get(one.key, NEVER))
+    log = RevisionLog()
+    may_vanish_ns = {}
+    for operation in operations:
+        _record_changes(operation, log, findings)
+        if operation.f == "compact" and not operation.failed and isinstance(operation.value, int):
+            log.compacted = max(log.compacted, operation.value)
+        if operation.f in CHANGES and (operation.extra or {}).get("leased"):
+            may_vanish_ns[operation.key] = 0
+        elif operation.f == "delete" and operation.indefinite:
+            may_vanish_ns[operation.key] = min(operation.call_ns, may_vanish_ns.get(operation.key, NEVER))
+
     for event in (event for response in responses for event in response.events):
-        log.note_seen(event.change, found)
-    for one in lists:
-        for item in one.value or ():
-            log.note_seen(Change(item["mod"], item["key"], "put", item["value"], one), found)
+        log.note_seen(event.change, findings)
+    for operation in lists:
+        for item in operation.value or ():
+            log.note_seen(Change(item["mod"], item["key"], "put", item["value"], operation), findings)
     log.sort()
-    return log, gone
+    return log, may_vanish_ns
 
 
-def _list(one: Operation, log: RevisionLog, gone: Mapping[str, int], found: Findings) -> None:
+def _check_list(listing: Operation, log: RevisionLog, may_vanish_ns: Mapping[str, int], findings: Findings) -> None:
     """Check that the list is the state at its revision, as far as that is known."""
-    revision = revision_of(one)
+    revision = revision_of(listing)
     if revision is None:
         return
-    if any(page < revision for page in (one.extra or {}).get("pages") or ()):
-        found.add("header", f"a page of a list at {revision} bears an older revision", [one])
-    items = {item["key"]: item for item in one.value or ()}
+    if any(page < revision for page in (listing.extra or {}).get("pages") or ()):
+        findings.add("header", f"a page of a list at {revision} bears an older revision", [listing])
+
+    items = {item["key"]: item for item in listing.value or ()}
     for key, item in items.items():
         newest = log.newest(key, revision)
         if item["mod"] > revision or (newest is not None and newest.revision > item["mod"]):
-            what = f"though it was changed at {newest.revision}" if newest else ""
-            sentence = f"a list at revision {revision} has {key} of revision {item['mod']} {what}"
-            found.add("list", sentence.rstrip(), [one, *([newest.source] if newest else [])], key=key)
+            reason = f"though it was changed at {newest.revision}" if newest else ""
+            sentence = f"a list at revision {revision} has {key} of revision {item['mod']} {reason}"
+            findings.add("list", sentence.rstrip(), [listing, *([newest.source] if newest else [])], key=key)
+
     for key in log.changed_keys():
         newest = log.newest(key, revision)
-        if newest is None or newest.type == "delete" or key in items or gone.get(key, NEVER) < one.end_ns:
+        if newest is None or newest.type == "delete" or key in items or may_vanish_ns.get(key, NEVER) < listing.end_ns:
             continue
         sentence = f"a list at revision {revision} lacks {key}, which was put at {newest.revision}"
-        found.add("list", sentence, [one, newest.source], key=key)
+        findings.add("list", sentence, [listing, newest.source], key=key)
 
 
-def _revisions(changes: list[Operation], lists: list[Operation], found: Findings) -> None:
+def _check_revisions(changes: list[Operation], lists: list[Operation], findings: Findings) -> None:
     """Check that revisions follow real time, and that each change has its own and replaced the expected one."""
-    made = [(one, revision) for one in changes if (revision := revision_of(one)) is not None]
-    listed = [(one, revision) for one in lists if (revision := revision_of(one)) is not None]
-    never_back(((one, revision, False) for one, revision in (*made, *listed)), found)
-    never_twice(made, found)
-    for one, _ in made:
-        expected, previous = (one.extra or {}).get("expected"), (one.extra or {}).get("previous")
+    created = [(operation, revision) for operation in changes if (revision := revision_of(operation)) is not None]
+    listed = [(operation, revision) for operation in lists if (revision := revision_of(operation)) is not None]
+    never_back(((operation, revision, False) for operation, revision in (*created, *listed)), findings)
+    never_twice(created, findings)
+
+    for operation, _ in created:
+        expected = (operation.extra or {}).get("expected")
+        previous = (operation.extra or {}).get("previous")
         if expected is not None and (previous["mod"] if previous else 0) != expected:
-            sentence = f"{one.f} of {one.key} expected revision {expected} and replaced {previous!r}"
-            found.add("precondition", sentence, [one], key=one.key)
+            sentence = f"{operation.f} of {operation.key} expected revision {expected} and replaced {previous!r}"
+            findings.add("precondition", sentence, [operation], key=operation.key)

@@ -84,39 +84,57 @@ def measure(
 ) -> list[NodeAvailability]:
     """Return the availability of each node in each window, by calls, and outside of all windows (``window`` is "")."""
     by_node: dict[str, list[tuple[Operation, bool | None]]] = {}
-    listed = sorted(operations, key=lambda operation: operation.call_ns)
-    for operation in listed:
+    by_call = sorted(operations, key=lambda operation: operation.call_ns)
+    for operation in by_call:
         by_node.setdefault(operation.node or "?", []).append((operation, answer(operation)))
-    end_ns = max((operation.last_ns for operation in listed), default=0)
-    calm_spans = _calm_spans(listed[0].call_ns if listed else NEVER, end_ns, windows)
+    end_ns = max((operation.last_ns for operation in by_call), default=0)
+    calm_spans = _calm_spans(by_call[0].call_ns if by_call else NEVER, end_ns, windows)
+
     result: list[NodeAvailability] = []
-    for node, mine in sorted(by_node.items()):
-        answers = sorted(one.return_ns for one, good in mine if one.return_ns is not None and good)
-        gap_ms = max((longest_silence_ms(answers, a, b) for a, b in calm_spans), default=None)
-        calm = [(one, good) for one, good in mine if not any(_concerned(one, good, window) for window in windows)]
-        result.append(_served(node, "", calm, longest_gap_ms=gap_ms))
+    for node, requests in sorted(by_node.items()):
+        answers = sorted(
+            operation.return_ns
+            for operation, is_answered in requests
+            if operation.return_ns is not None and is_answered
+        )
+        gap_ms = max((longest_silence_ms(answers, begin, end) for begin, end in calm_spans), default=None)
+        calm = [
+            (operation, is_answered)
+            for operation, is_answered in requests
+            if not any(_is_affected(operation, is_answered, window) for window in windows)
+        ]
+        result.append(_summarize(node, "", calm, longest_gap_ms=gap_ms))
+
         for window in windows:
-            start_ns, stop_ns = window.start_ns, end_ns if window.stop_ns is None else window.stop_ns
+            start_ns = window.start_ns
+            stop_ns = end_ns if window.stop_ns is None else window.stop_ns
             inside = [  # a response after the heal is none during the fault
-                (one, False if good and window.stop_ns is not None and one.last_ns >= window.stop_ns else good)
-                for one, good in mine
-                if _concerned(one, good, window)
+                (
+                    operation,
+                    False
+                    if is_answered and window.stop_ns is not None and operation.last_ns >= window.stop_ns
+                    else is_answered,
+                )
+                for operation, is_answered in requests
+                if _is_affected(operation, is_answered, window)
             ]
-            failed_ns = next((max(one.call_ns, start_ns) for one, good in inside if good is False), None)
+            failed_ns = next(
+                (max(operation.call_ns, start_ns) for operation, is_answered in inside if is_answered is False), None
+            )
             served_ns = next((when for when in answers if when >= stop_ns and window.stop_ns is not None), None)
-            more = {
+            timings = {
                 "longest_gap_ms": longest_silence_ms(answers, start_ns, stop_ns),
                 "first_failure_ms": None if failed_ns is None else (failed_ns - start_ns) / 1e6,
                 "first_success_ms": None if served_ns is None else (served_ns - stop_ns) / 1e6,
                 "failed_itself": node in window.nodes and not window.links,
             }
-            result.append(_served(node, window.name, inside, **more))
+            result.append(_summarize(node, window.name, inside, **timings))
     return result
 
 
-def _concerned(operation: Operation, good: bool | None, window: FaultWindow) -> bool:
+def _is_affected(operation: Operation, is_answered: bool | None, window: FaultWindow) -> bool:
     """Whether an operation was called during a fault, or was under way when the fault began and then failed."""
-    interrupted = good is False and operation.call_ns < window.start_ns < (operation.return_ns or 0)
+    interrupted = is_answered is False and operation.call_ns < window.start_ns < (operation.return_ns or 0)
     return interrupted or _inside(operation.call_ns, window)
 
 
@@ -125,27 +143,33 @@ def _inside(time_ns: int, window: FaultWindow) -> bool:
 
 
 def _calm_spans(start_ns: int, end_ns: int, windows: Sequence[FaultWindow]) -> list[tuple[int, int]]:
+    """Return the periods between ``start_ns`` and ``end_ns`` in which no fault was active."""
     spans = []
-    for window in sorted(windows, key=lambda one: one.start_ns):
+    for window in sorted(windows, key=lambda window: window.start_ns):
         spans.append((start_ns, min(window.start_ns, end_ns)))
         start_ns = max(start_ns, end_ns if window.stop_ns is None else window.stop_ns)
     return [(begin, end) for begin, end in (*spans, (start_ns, end_ns)) if begin < end]
 
 
-def _served(
-    node: str, window: str, operations: Sequence[tuple[Operation, bool | None]], **more: Any
+def _summarize(
+    node: str, window: str, operations: Sequence[tuple[Operation, bool | None]], **timings: Any
 ) -> NodeAvailability:
-    flags = [(only_reads(operation), good) for operation, good in operations if good is not None]
+    flags = [(only_reads(operation), is_answered) for operation, is_answered in operations if is_answered is not None]
 
     def share(*kinds: bool) -> float | None:
-        chosen = [good for is_read, good in flags if is_read in kinds]
+        chosen = [is_answered for is_read, is_answered in flags if is_read in kinds]
         return sum(chosen) / len(chosen) if chosen else None
 
     return NodeAvailability(
-        *(node, window, len(flags), sum(good for _, good in flags)),
-        *(share(True, False), share(True), share(False)),
+        node=node,
+        window=window,
+        operations=len(flags),
+        answered=sum(is_answered for _, is_answered in flags),
+        share=share(True, False),
+        reads=share(True),
+        updates=share(False),
         undecided=len(operations) - len(flags),
-        **more,
+        **timings,
     )
 
 
@@ -163,7 +187,7 @@ DISTURBED = "(disturbed: this machine was too busy, so clients waited for the mo
 """Ends messages on availability, outages and latencies if the monitor disturbed the times."""
 
 SERVED_SHARE = 0.8  # of what the node answered without faults
-_MANY = 20
+_MIN_FOR_PERCENTAGE = 20
 SILENT_SHARE = 0.5  # of the window; clients that wait send few requests, so the length of a gap counts
 
 
@@ -203,32 +227,35 @@ def cap_verdict(
     because that is how an inconsistent response is given. ``rules`` names the user's rules that acted.
     """
     consistent = combine(consistency)
-    partly = _cut_off(served, windows, False)
-    where = _where(partly, windows)
+    partly_unserved = _find_unserved(served, windows, by_best_kind=False)
+    evidence = _describe_unserved(partly_unserved, windows)
     if not served or consistent is Valid.UNKNOWN:
-        return CapVerdict(Label.UNKNOWN, _unsure(bool(served), consistency, bool(where)), where)
+        return CapVerdict(Label.UNKNOWN, _describe_unknown(bool(served), consistency, bool(evidence)), evidence)
+
     cuts = {window.name for window in windows if window.links}
     if consistent is Valid.NO:
-        anomaly = _anomaly(windows, consistency)
+        anomaly = _describe_anomaly(windows, consistency)
         if not windows:
-            return _without_faults(served, anomaly, outage_ms, rules)
-        unserved = _cut_off(served, windows, True)
+            return _verdict_without_faults(served, anomaly, outage_ms, rules)
+        unserved = _find_unserved(served, windows, by_best_kind=True)
         if unserved:
-            nodes = ", ".join(dict.fromkeys(one.node for one in unserved))
+            nodes = ", ".join(dict.fromkeys(period.node for period in unserved))
             sentence = f"Neither consistent nor available: requests to {nodes} went unanswered during a partition."
-            return CapVerdict(Label.NEITHER, sentence, f"{anomaly} {_where(unserved, windows)}")
+            return CapVerdict(Label.NEITHER, sentence, f"{anomaly} {_describe_unserved(unserved, windows)}")
         if not cuts:
             sentence = "Inconsistent, though no node was cut off from the others."
             return CapVerdict(Label.INCONSISTENT, sentence, anomaly)
-        kinds = " its reads or its updates" if partly else ""
+        kinds = " its reads or its updates" if partly_unserved else ""
         sentence = f"Available and inconsistent: every node answered{kinds} during the partition, some incorrectly."
-        return CapVerdict(Label.AP, sentence, f"{anomaly} {where}".strip())
+        return CapVerdict(Label.AP, sentence, f"{anomaly} {evidence}".strip())
+
     if not windows:
-        return _without_faults(served, "", outage_ms, rules)
-    if partly:
-        return CapVerdict(Label.CP, "Consistent, partially unavailable (CP)", where)
-    if cuts and not any(one.requests for one in served if one.window in cuts):
+        return _verdict_without_faults(served, "", outage_ms, rules)
+    if partly_unserved:
+        return CapVerdict(Label.CP, "Consistent, partially unavailable (CP)", evidence)
+    if cuts and not any(period.requests for period in served if period.window in cuts):
         return CapVerdict(Label.UNHURT, "Consistent; no client sent a request while links were cut.")
+
     if outage_ms:
         rest = "every node that was cut off answered again" if cuts else "no node was cut off from the others"
         sentence = f"Consistent; at worst no client was served for {_duration(outage_ms)}, and {rest}."
@@ -240,7 +267,7 @@ def cap_verdict(
     return CapVerdict(Label.UNHURT, sentence)
 
 
-def _unsure(served: bool, consistency: Sequence[Result], unserved: bool) -> str:
+def _describe_unknown(served: bool, consistency: Sequence[Result], unserved: bool) -> str:
     """Describe a run whose consistency is unknown. A reason that a checker gives is not repeated."""
     if unserved:
         return "Partially unavailable, whether consistent or not"
@@ -249,19 +276,23 @@ def _unsure(served: bool, consistency: Sequence[Result], unserved: bool) -> str:
     return f"Whether it was consistent is unknown{'' if known else why}."
 
 
-def _without_faults(
+def _verdict_without_faults(
     served: Sequence[NodeAvailability], anomaly: str, outage_ms: float | None, rules: Sequence[str]
 ) -> CapVerdict:
     """Return the verdict over a run without faults, of known consistency. ``anomaly`` is empty if it was consistent."""
     # a single request without an answer may have been under way when the run ended
-    few = [one.node for one in served if one.operations - one.answered > 1 and (one.share or 0) < SERVED_SHARE]
-    where = f"{', '.join(few)} answered too few requests." if few else ""
+    unserved = [
+        period.node
+        for period in served
+        if period.operations - period.answered > 1 and (period.share or 0) < SERVED_SHARE
+    ]
+    evidence = f"{', '.join(unserved)} answered too few requests." if unserved else ""
     under_rules = f" under rule {', '.join(rules)}" if rules else ""
 
-    if anomaly or few:
-        words = " and ".join(["inconsistent"] * bool(anomaly) + ["unavailable"] * bool(few)).capitalize()
+    if anomaly or unserved:
+        failures = " and ".join(["inconsistent"] * bool(anomaly) + ["unavailable"] * bool(unserved)).capitalize()
         return CapVerdict(
-            Label.NEITHER, f"{words}{under_rules or ' even without faults'}.", f"{anomaly} {where}".strip()
+            Label.NEITHER, f"{failures}{under_rules or ' even without faults'}.", f"{anomaly} {evidence}".strip()
         )
     if outage_ms:
         circumstance = under_rules or ", though no fault was injected"
@@ -272,64 +303,80 @@ def _without_faults(
     return CapVerdict(Label.BOTH, "Consistent and available, but no fault was injected.")
 
 
-def _cut_off(
-    served: Sequence[NodeAvailability], windows: Sequence[FaultWindow], kindly: bool
+def _find_unserved(
+    served: Sequence[NodeAvailability], windows: Sequence[FaultWindow], by_best_kind: bool
 ) -> list[NodeAvailability]:
-    """Return the nodes and windows in which a running node was unserved. ``kindly``: by the better of both kinds."""
-    lengths = {one.name: None if one.stop_ns is None else one.stop_ns - one.start_ns for one in windows if one.links}
-    calm = {one.node: one for one in served if not one.window}
-    found = []
-    for one in served:
-        if one.window not in lengths or one.failed_itself or not one.requests:
+    """Return the nodes and windows in which a running node was unserved.
+
+    With ``by_best_kind``, a node counts as served if it served either its reads or its updates.
+    """
+    lengths = {
+        window.name: None if window.stop_ns is None else window.stop_ns - window.start_ns
+        for window in windows
+        if window.links
+    }
+    calm = {period.node: period for period in served if not period.window}
+
+    unserved = []
+    for period in served:
+        if period.window not in lengths or period.failed_itself or not period.requests:
             continue
         ratios = []
-        for kind in ("reads", "updates") if kindly else ("share",):
-            share, usual = getattr(one, kind), getattr(calm.get(one.node), kind, None)
+        for kind in ("reads", "updates") if by_best_kind else ("share",):
+            share = getattr(period, kind)
+            usual = getattr(calm.get(period.node), kind, None)
             if share is not None:
                 ratios.append(share / usual if usual else share)
-        waited = one.operations - one.answered > 1  # a single request may have been under way at the heal
-        length_ns = lengths[one.window]
-        silent = length_ns is not None and (one.longest_gap_ms or 0) * 1e6 >= SILENT_SHARE * length_ns
+
+        waited = period.operations - period.answered > 1  # a single request may have been under way at the heal
+        length_ns = lengths[period.window]
+        silent = length_ns is not None and (period.longest_gap_ms or 0) * 1e6 >= SILENT_SHARE * length_ns
         if (waited and max(ratios, default=1.0) < SERVED_SHARE) or silent:
-            found.append(one)
-    return found
+            unserved.append(period)
+    return unserved
 
 
-def _where(unserved: Sequence[NodeAvailability], windows: Sequence[FaultWindow]) -> str:
+def _describe_unserved(unserved: Sequence[NodeAvailability], windows: Sequence[FaultWindow]) -> str:
     """Describe these nodes, with the length of the fault, because clients that wait send few requests."""
     lengths = {w.name: f" of {_duration((w.stop_ns - w.start_ns) / 1e6)}" for w in windows if w.stop_ns is not None}
     parts = [
-        f"during {one.window}, {one.node} {_share(one)}; longest gap {_duration(one.longest_gap_ms or 0)}"
-        f"{lengths.get(one.window, '')}"
-        for one in unserved
+        f"during {period.window}, {period.node} {_describe_share(period)}; "
+        f"longest gap {_duration(period.longest_gap_ms or 0)}"
+        f"{lengths.get(period.window, '')}"
+        for period in unserved
     ]
     return f"{'; '.join(parts)}." if parts else ""
 
 
-def _share(one: NodeAvailability) -> str:
-    if not one.operations:
-        return f"refused all of its {one.undecided} requests"
-    percent = 100 * (one.share or 0)
-    whole = math.ceil(percent) if percent < 50 else math.floor(percent)  # 0% and 100% mean none and all
-    shown = "" if one.operations < _MANY else f" ({whole}%)"  # a share of a few says nothing
-    return f"answered {one.answered} of {one.operations} requests{shown}"
+def _describe_share(period: NodeAvailability) -> str:
+    if not period.operations:
+        return f"refused all of its {period.undecided} requests"
+    percent = 100 * (period.share or 0)
+    rounded = math.ceil(percent) if percent < 50 else math.floor(percent)  # 0% and 100% mean none and all
+    shown = "" if period.operations < _MIN_FOR_PERCENTAGE else f" ({rounded}%)"  # a share of a few says nothing
+    return f"answered {period.answered} of {period.operations} requests{shown}"
 
 
 def _duration(ms: float) -> str:
     return f"{ms:.0f} ms" if ms < 1000 else f"{ms / 1000:.1f} s"
 
 
-def _anomaly(windows: Sequence[FaultWindow], consistency: Sequence[Result]) -> str:
+def _describe_anomaly(windows: Sequence[FaultWindow], consistency: Sequence[Result]) -> str:
     """Return which anomaly was found, on which nodes, and in which window."""
     result = next(result for result in consistency if result.valid is Valid.NO)
     text = f"{result.checker}: {', '.join(result.details.get('anomalies', {})) or 'not linearizable'}"
-    found = result.counterexample
-    nodes = sorted({one.node for one in found.operations if one.node}) if found is not None else []
+    counterexample = result.counterexample
+    nodes = (
+        sorted({operation.node for operation in counterexample.operations if operation.node})
+        if counterexample is not None
+        else []
+    )
     text += f", seen at {', '.join(nodes)}" if nodes else ""
-    if found is None or found.at_ns is None or not windows:
+    if counterexample is None or counterexample.at_ns is None or not windows:
         return f"{text}."
-    during = " and ".join(window.name for window in windows if _inside(found.at_ns, window))
-    healed = [(window.stop_ns, window.name) for window in windows if (window.stop_ns or NEVER) <= found.at_ns]
+
+    during = " and ".join(window.name for window in windows if _inside(counterexample.at_ns, window))
+    healed = [(window.stop_ns, window.name) for window in windows if (window.stop_ns or NEVER) <= counterexample.at_ns]
     after = f"after {max(healed)[1]} had healed" if healed else "outside of every fault"
     return f"{text}, {f'during {during}' if during else after}."
 
@@ -363,15 +410,17 @@ class Availability:
             seen[window.name] += 1
             number = seen[window.name]
             windows.append(window if number == 1 else replace(window, name=f"{window.name} #{number}"))
+
         served = measure(history.operations, windows, self.answered)
         verdict = cap_verdict(served, windows, self.consistency, self.outage_ms, self.rules)
         details = {
             "label": verdict.label.value,
             "sentence": verdict.sentence,
             "how": verdict.how,
-            "served": [asdict(one) for one in served],
+            "served": [asdict(period) for period in served],
             "windows": [
-                {**asdict(one), "nodes": list(one.nodes), "links": list(map(str, one.links))} for one in windows
+                {**asdict(window), "nodes": list(window.nodes), "links": list(map(str, window.links))}
+                for window in windows
             ],
             "disturbed": list(self.disturbed),
         }

@@ -13,8 +13,8 @@ RULES_OF_FAULTS = ("fault-", "dead-")
 
 def in_force_ns(fault: Mapping[str, Any]) -> int | None:
     """Return when the fault in a row of results.json took effect, or None. It starts earlier, to find the leader."""
-    found: int | None = fault.get("in_force_ns") or fault.get("start_ns")
-    return found
+    time_ns: int | None = fault.get("in_force_ns") or fault.get("start_ns")
+    return time_ns
 
 
 def by_one_clock(results: Mapping[str, Any]) -> dict[str, Any]:
@@ -50,28 +50,28 @@ def rule_windows(
     all of it, are left out. With ``lasting_cuts``, rules that cut links all the time are kept, because nodes may be
     unserved for this reason.
     """
-    found = []
-    for one in (monitor or {}).get("rule_windows") or []:
-        stop_ns = one["stop_ns"]
+    rows = []
+    for window in (monitor or {}).get("rule_windows") or []:
+        stop_ns = window["stop_ns"]
         if ended_ns is not None and stop_ns is not None and stop_ns >= ended_ns:
             stop_ns = None  # taken away with the cluster
-        outside = ended_ns is not None and one["start_ns"] >= ended_ns
+        outside = ended_ns is not None and window["start_ns"] >= ended_ns
         outside |= began_ns is not None and stop_ns is not None and stop_ns <= began_ns
-        throughout = began_ns is not None and one["start_ns"] <= began_ns and stop_ns is None
-        throughout = throughout and not (lasting_cuts and one["links"])
-        if one["name"].startswith(RULES_OF_FAULTS) or outside or throughout:
+        throughout = began_ns is not None and window["start_ns"] <= began_ns and stop_ns is None
+        throughout = throughout and not (lasting_cuts and window["links"])
+        if window["name"].startswith(RULES_OF_FAULTS) or outside or throughout:
             continue
 
-        hits = format_rule_count(monitor or {}, one["name"], one["hits"])
-        found.append(
+        hits = format_rule_count(monitor or {}, window["name"], window["hits"])
+        rows.append(
             {
-                "name": f"rule {one['name']}",
-                "did": f"rule {one['name']}: {one['rule']} (acted on {hits})",
-                "start_ns": one["start_ns"],
+                "name": f"rule {window['name']}",
+                "did": f"rule {window['name']}: {window['rule']} (acted on {hits})",
+                "start_ns": window["start_ns"],
                 "stop_ns": stop_ns,
-                "links": list(one["links"]),
-                "nodes": sorted({node for link in one["links"] for node in link.split("->")}),
-                "hits": one["hits"],
+                "links": list(window["links"]),
+                "nodes": sorted({node for link in window["links"] for node in link.split("->")}),
+                "hits": window["hits"],
             }
         )
-    return found
+    return rows

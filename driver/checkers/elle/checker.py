@@ -10,7 +10,7 @@ from __future__ import annotations
 import copy
 import dataclasses
 import time
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
@@ -44,37 +44,46 @@ from raftmon.setup.errors import InputError
 
 def name_transaction(transaction: Transaction) -> str:
     """Return a transaction's name in messages: its index in the history, or its process and call time."""
-    one = transaction.operation
-    return f"T{one.index}" if one.index >= 0 else f"T(process {one.process} at {one.call_ns} ns)"
+    operation = transaction.operation
+    return (
+        f"T{operation.index}" if operation.index >= 0 else f"T(process {operation.process} at {operation.call_ns} ns)"
+    )
 
 
 def add_cycle(
-    cycle: Cycle, graph: Frozen, reasons: Sequence[Reason], live: Sequence[Transaction], found: Anomalies
+    cycle: Cycle, graph: Frozen, reasons: Sequence[Reason], live: Sequence[Transaction], anomalies: Anomalies
 ) -> None:
     """Add the anomaly for a cycle, with its steps as sentences. Equal steps of process or time are joined."""
     links: list[tuple[int, int, Kind, int]] = []
     for edge in cycle.edges:
-        source, target, kind = int(graph.source[edge]), int(graph.target[edge]), Kind(int(graph.kind[edge]))
+        source = int(graph.source[edge])
+        target = int(graph.target[edge])
+        kind = Kind(int(graph.kind[edge]))
         if links and kind >= Kind.PROCESS and links[-1][2] == kind:
             source = links.pop()[0]
         links.append((source, target, kind, edge))
     if len(links) > 1 and links[0][2] == links[-1][2] >= Kind.PROCESS:
         links[0] = (links.pop()[0], *links[0][1:])
-    why = [reasons[edge] if kind <= Kind.RW else (None, None, None) for _, _, kind, edge in links]
-    steps = [_step(live[one], live[two], kind, *reason) for (one, two, kind, _), reason in zip(links, why, strict=True)]
+
+    link_reasons = [reasons[edge] if kind <= Kind.RW else (None, None, None) for _, _, kind, edge in links]
+    steps = [
+        _describe_step(live[before], live[after], kind, *reason)
+        for (before, after, kind, _), reason in zip(links, link_reasons, strict=True)
+    ]
     names = [name_transaction(live[link[0]]) for link in links]
-    found.add(
+    anomalies.add(
         cycle.name,
         f"{cycle.name}: {' before '.join([*names, names[0]])}. " + "; ".join(steps),
         tuple(link[0] for link in links),
-        key=next((reason[0] for reason in why if reason != (None, None, None)), None),
+        key=next((reason[0] for reason in link_reasons if reason != (None, None, None)), None),
         steps=tuple(steps),
         edges=tuple((source, target, kind.name.lower()) for source, target, kind, _ in links),
     )
 
 
-def _step(source: Transaction, target: Transaction, kind: Kind, key: Any, earlier: Any, later: Any) -> str:
-    a, b = name_transaction(source), name_transaction(target)
+def _describe_step(source: Transaction, target: Transaction, kind: Kind, key: Any, earlier: Any, later: Any) -> str:
+    a = name_transaction(source)
+    b = name_transaction(target)
     if kind is Kind.WW:
         return f"{b} wrote {show(later)} to {show(key)} after {a}'s {show(earlier)}"
     if kind is Kind.WR:
@@ -100,11 +109,12 @@ _SERIALIZABLE = _SNAPSHOT | _REPEATABLE
 _CYCLES = {"G0", "G1c", "G-single", "G-nonadjacent", "G2-item"}
 
 
-def _with(anomalies: set[str], *orders: str) -> set[str]:
+def _with_ordered_cycles(anomalies: set[str], *orders: str) -> set[str]:
     return anomalies | {f"{name}-{order}" for name in anomalies & _CYCLES for order in orders}
 
 
-_SESSION, _STRONG = "strong-session-snapshot-isolation", "strong-snapshot-isolation"
+_SESSION = "strong-session-snapshot-isolation"
+_STRONG = "strong-snapshot-isolation"
 # level -> (anomalies that it forbids, next weaker levels)
 LEVELS: dict[str, tuple[set[str], tuple[str, ...]]] = {
     "read-uncommitted": (_BASIC, ()),
@@ -114,10 +124,13 @@ LEVELS: dict[str, tuple[set[str], tuple[str, ...]]] = {
     "repeatable-read": (_REPEATABLE, ("consistent-view",)),
     "snapshot-isolation": (_SNAPSHOT, ("consistent-view", "read-atomic")),
     "serializable": (_SERIALIZABLE, ("repeatable-read", "snapshot-isolation")),
-    _SESSION: (_with(_SNAPSHOT, "process"), ("snapshot-isolation",)),
-    "strong-session-serializable": (_with(_SERIALIZABLE, "process"), ("serializable", _SESSION)),
-    _STRONG: (_with(_SNAPSHOT, "process", "realtime"), (_SESSION,)),
-    "strict-serializable": (_with(_SERIALIZABLE, "process", "realtime"), ("strong-session-serializable", _STRONG)),
+    _SESSION: (_with_ordered_cycles(_SNAPSHOT, "process"), ("snapshot-isolation",)),
+    "strong-session-serializable": (_with_ordered_cycles(_SERIALIZABLE, "process"), ("serializable", _SESSION)),
+    _STRONG: (_with_ordered_cycles(_SNAPSHOT, "process", "realtime"), (_SESSION,)),
+    "strict-serializable": (
+        _with_ordered_cycles(_SERIALIZABLE, "process", "realtime"),
+        ("strong-session-serializable", _STRONG),
+    ),
 }
 
 
@@ -132,19 +145,19 @@ def isolation_level(name: str) -> str:
 
 def ruled_out(anomalies: Iterable[str]) -> set[str]:
     """Return the levels that forbid one of ``anomalies``."""
-    found = set(anomalies)
-    return {level for level, (forbidden, _) in LEVELS.items() if forbidden & found}
+    names = set(anomalies)
+    return {level for level, (forbidden, _) in LEVELS.items() if forbidden & names}
 
 
 def strongest_left(anomalies: Iterable[str]) -> list[str]:
     """Return the strongest levels that ``anomalies`` do not rule out: several if none of them implies another."""
-    gone = ruled_out(anomalies)
-    left = [level for level in LEVELS if level not in gone]
-    implied = {weaker for level in left for weaker in LEVELS[level][1]}
-    return [level for level in left if level not in implied]
+    excluded = ruled_out(anomalies)
+    remaining = [level for level in LEVELS if level not in excluded]
+    implied = {weaker for level in remaining for weaker in LEVELS[level][1]}
+    return [level for level in remaining if level not in implied]
 
 
-_BROKEN = frozenset(("duplicate-appends", "duplicate-writes"))
+_DUPLICATE_WRITES = frozenset(("duplicate-appends", "duplicate-writes"))
 _GRAVITY = {word: -place for place, (forbidden, _) in enumerate(reversed(LEVELS.values())) for word in forbidden}
 """The order in which anomalies are reported: first those that even weak levels forbid."""
 
@@ -189,25 +202,25 @@ class RwRegister:
 
     def limited(self, timeout_s: float | None, memory_mb: float | None) -> RwRegister:
         """Return a copy whose search for an order takes at most half of the time. The rest is for explanations."""
-        made = copy.copy(self)
-        made._search_s = self._search_s if timeout_s is None else min(self._search_s, timeout_s / 2)
-        return made
+        limited = copy.copy(self)
+        limited._search_s = self._search_s if timeout_s is None else min(self._search_s, timeout_s / 2)
+        return limited
 
     def check(self, history: History) -> Result:
         """Check every ``txn`` of the history."""
         registers = MultiRegister().starting_at(history.meta.initial)
 
-        def analyse(transactions: Transactions, found: Anomalies) -> Edges:
+        def analyse(transactions: Transactions, anomalies: Anomalies) -> Edges:
             return analyse_rw_register(
                 transactions,
-                found,
+                anomalies,
                 linearizable_keys=self._linearizable_keys,
                 sequential_keys=self._sequential_keys,
                 at_first=registers.at_first,
             )
 
         result = _check(self.name, self.expected, history, WRITE, analyse)
-        return _decided(result, history, self.expected, self._search_s)
+        return _decide_by_search(result, history, self.expected, self._search_s)
 
 
 def _check(
@@ -215,19 +228,21 @@ def _check(
 ) -> Result:
     started = time.perf_counter()
     transactions = parse_transactions(history.operations, writer)
-    found = Anomalies()
-    edges = analyse(transactions, found)
+    anomalies = Anomalies()
+    edges = analyse(transactions, anomalies)
+
     operations = [transaction.operation for transaction in transactions.live]
     ordering = [(*process_edges(operations), Kind.PROCESS), (*realtime_edges(operations), Kind.REALTIME)]
     graph = edges.freeze(len(operations), ordering)
-    search = CycleSearch() if _is_broken(found.counts) else find_cycles(graph)
+    search = CycleSearch() if _has_duplicate_writes(anomalies.counts) else find_cycles(graph)
     for cycle in search.cycles:
-        add_cycle(cycle, graph, edges.reasons, transactions.live, found)
-    ordered = sorted(found.examples, key=lambda word: (_GRAVITY.get(word, 1), word))
-    names = found.counts.keys() - _BROKEN
+        add_cycle(cycle, graph, edges.reasons, transactions.live, anomalies)
+
+    ordered = sorted(anomalies.examples, key=lambda anomaly_name: (_GRAVITY.get(anomaly_name, 1), anomaly_name))
+    names = anomalies.counts.keys() - _DUPLICATE_WRITES
     details: dict[str, Any] = {
         "expected": expected,
-        "anomalies": {word: found.counts[word] for word in sorted(found.counts)},
+        "anomalies": {anomaly_name: anomalies.counts[anomaly_name] for anomaly_name in sorted(anomalies.counts)},
         "ruled_out": [level for level in LEVELS if level in ruled_out(names)],
         "not_ruled_out": strongest_left(names),
         "transactions": len(operations) + len(transactions.aborted),
@@ -235,31 +250,39 @@ def _check(
         "search_bounded": search.bounded,
         "skipped": transactions.skipped,
         "problems": transactions.problems,
-        "examples": [_example(anomaly, transactions) for word in ordered for anomaly in found.examples[word]],
+        "examples": [
+            _anomaly_as_json(anomaly, transactions)
+            for anomaly_name in ordered
+            for anomaly in anomalies.examples[anomaly_name]
+        ],
     }
-    valid, sentence, guilty = _verdict(
-        expected, {word: found.examples[word][0] for word in ordered}, transactions, details
+
+    valid, sentence, violation = _verdict(
+        expected, {anomaly_name: anomalies.examples[anomaly_name][0] for anomaly_name in ordered}, transactions, details
     )
     counterexample = None
-    if guilty is not None:
-        involved = _operations_of(guilty, transactions)
-        last_ns = max((one.return_ns for one in involved if one.return_ns is not None), default=None)
+    if violation is not None:
+        involved = _operations_of(violation, transactions)
+        last_ns = max((operation.return_ns for operation in involved if operation.return_ns is not None), default=None)
         picture = draw_timeline(involved)
-        counterexample = Counterexample(tuple(involved), _described(guilty, transactions), guilty.key, last_ns, picture)
+        counterexample = Counterexample(
+            tuple(involved), _describe_anomaly(violation, transactions), violation.key, last_ns, picture
+        )
     return Result(valid, name, sentence, details, counterexample, time.perf_counter() - started)
 
 
-def _is_broken(anomalies: Iterable[str]) -> bool:
+def _has_duplicate_writes(anomalies: Iterable[str]) -> bool:
     """Whether an element or value was written twice, so that nothing can be inferred."""
-    return not _BROKEN.isdisjoint(anomalies)
+    return not _DUPLICATE_WRITES.isdisjoint(anomalies)
 
 
-def _decided(result: Result, history: History, level: str, search_s: float) -> Result:
+def _decide_by_search(result: Result, history: History, level: str, search_s: float) -> Result:
     """Decide by search whether there is an order, if inference did not rule out the level, and update the result."""
     details = result.details
     if result.valid is Valid.NO or details["skipped"] or not details["transactions"]:
         return result
-    transactions = [one for one in history.operations if one.f == "txn"]
+
+    transactions = [operation for operation in history.operations if operation.f == "txn"]
     if result.valid is Valid.YES and is_inference_complete(level, transactions):
         details["decided_by"] = "inference"
         result.sentence = f"valid: {result.sentence}"
@@ -268,15 +291,18 @@ def _decided(result: Result, history: History, level: str, search_s: float) -> R
     result.valid, reason = decide(transactions, level, search_s, history.meta.initial)
     details["decided_by"] = "inference" if result.valid is Valid.UNKNOWN else "search"
     if result.valid is Valid.YES:
-        inferred = "" if _is_broken(details["anomalies"]) else f"; {result.sentence.partition('; the strongest')[0]}"
-        found = f"an order of all {details['transactions']} transactions was found that is {level}"
-        result.sentence = f"valid: {found}{inferred}"
+        inferred = (
+            "" if _has_duplicate_writes(details["anomalies"]) else f"; {_describe_allowed(level, details['anomalies'])}"
+        )
+        proof = f"an order of all {details['transactions']} transactions was found that is {level}"
+        result.sentence = f"valid: {proof}{inferred}"
     elif result.valid is Valid.NO:
         details["ruled_out"] = sorted({*details["ruled_out"], level})
-        details["not_ruled_out"] = [one for one in details["not_ruled_out"] if one != level]
+        details["not_ruled_out"] = [other for other in details["not_ruled_out"] if other != level]
         result.sentence = f"not {level}: no order of these transactions explains every read"
         if level == "strict-serializable":
-            registers, explain_s = MultiRegister().starting_at(history.meta.initial), min(EXPLAIN_S, search_s)
+            registers = MultiRegister().starting_at(history.meta.initial)
+            explain_s = min(EXPLAIN_S, search_s)
             result.counterexample = explain(transactions, registers, scale_of(history), None, explain_s)
             result.sentence = f"not {level}: {result.counterexample.sentence}"
     else:
@@ -287,13 +313,14 @@ def _decided(result: Result, history: History, level: str, search_s: float) -> R
     return result
 
 
-def _example(anomaly: Anomaly, transactions: Transactions) -> dict[str, Any]:
-    place = {vertex: number for number, vertex in enumerate(dict.fromkeys(anomaly.vertices))}
+def _anomaly_as_json(anomaly: Anomaly, transactions: Transactions) -> dict[str, Any]:
+    position = {vertex: number for number, vertex in enumerate(dict.fromkeys(anomaly.vertices))}
     cycle = {  # for drawing: its transactions, and edges between their positions
         "transactions": [
-            [name_transaction(one), name_operation(one.operation)] for one in map(transactions.live.__getitem__, place)
+            [name_transaction(transaction), name_operation(transaction.operation)]
+            for transaction in map(transactions.live.__getitem__, position)
         ],
-        "edges": [[place[source], place[target], kind] for source, target, kind in anomaly.edges],
+        "edges": [[position[source], position[target], kind] for source, target, kind in anomaly.edges],
     }
     return {
         "name": anomaly.name,
@@ -310,35 +337,43 @@ def _operations_of(anomaly: Anomaly, transactions: Transactions) -> list[Operati
     return sorted(chosen, key=lambda operation: operation.call_ns)
 
 
-def _described(anomaly: Anomaly, transactions: Transactions) -> str:
-    who = ", ".join(name_transaction(transactions.live[n]) for n in anomaly.vertices if n >= 0)
-    return anomaly.sentence if anomaly.steps else f"{anomaly.name}: {who} {anomaly.sentence}"
+def _describe_anomaly(anomaly: Anomaly, transactions: Transactions) -> str:
+    names = ", ".join(name_transaction(transactions.live[n]) for n in anomaly.vertices if n >= 0)
+    return anomaly.sentence if anomaly.steps else f"{anomaly.name}: {names} {anomaly.sentence}"
 
 
 def _verdict(
     expected: str, first: Mapping[str, Anomaly], transactions: Transactions, details: Mapping[str, Any]
 ) -> tuple[Valid, str, Anomaly | None]:
     """Return the verdict, its message, and the anomaly to show. ``first`` has one of each name, the worst first."""
-    left = " or ".join(details["not_ruled_out"]) or "none"
+    strongest = " or ".join(details["not_ruled_out"]) or "none"
     problem = next(iter(transactions.problems), "")
-    guilty = [word for word in first if word in LEVELS[expected][0]]
-    if _is_broken(first):
-        why = next(one.sentence for word, one in first.items() if word in _BROKEN)
+    forbidden = [name for name in first if name in LEVELS[expected][0]]
+
+    if _has_duplicate_writes(first):
+        why = next(anomaly.sentence for name, anomaly in first.items() if name in _DUPLICATE_WRITES)
         return Valid.UNKNOWN, f"the transactions cannot be checked: {why}", None
     if not transactions.live:
         return Valid.UNKNOWN, f"there is no transaction to check{problem and f': {problem}'}", None
-    if guilty == ["garbage-read"] and transactions.skipped:
-        without = f"Without it: {first[guilty[0]].sentence}"
+    if forbidden == ["garbage-read"] and transactions.skipped:
+        without = f"Without it: {first[forbidden[0]].sentence}"
         return Valid.UNKNOWN, f"unknown: {problem}, and may have written what was read. {without}", None
-    if guilty:
-        found = f"found {', '.join(guilty)}; the strongest level not ruled out is {left}"
-        return Valid.NO, f"not {expected}: {found}. {_described(first[guilty[0]], transactions)}", first[guilty[0]]
+    if forbidden:
+        summary = f"found {', '.join(forbidden)}; the strongest level not ruled out is {strongest}"
+        return (
+            Valid.NO,
+            f"not {expected}: {summary}. {_describe_anomaly(first[forbidden[0]], transactions)}",
+            first[forbidden[0]],
+        )
     if transactions.skipped or details["search_bounded"]:
         why = problem or "the search for cycles met its bound"
         return Valid.UNKNOWN, f"the checked transactions have no anomaly that {expected} forbids, but {why}", None
-    milder = f", only {', '.join(sorted(first))}" if first else ""
-    sentence = f"found no anomaly that {expected} forbids{milder}; the strongest level not ruled out is {left}"
-    return Valid.YES, sentence, None
+    return Valid.YES, f"{_describe_allowed(expected, first)}; the strongest level not ruled out is {strongest}", None
+
+
+def _describe_allowed(level: str, anomalies: Collection[str]) -> str:
+    milder = f", only {', '.join(sorted(anomalies))}" if anomalies else ""
+    return f"found no anomaly that {level} forbids{milder}"
 
 
 MOST = 5_000  # transactions; more are left to inference
@@ -362,18 +397,21 @@ def decide(
         if is_serial(operations, registers.at_first):
             return Valid.YES, ""
         return Valid.UNKNOWN, f"a search for one is for at most {MOST} of them"
-    found = search(operations, registers, Limits(timeout_s, 1000))
-    if found.valid is Valid.YES or level == "strict-serializable":
-        return found.valid, found.reason
+
+    result = search(operations, registers, Limits(timeout_s, 1000))
+    if result.valid is Valid.YES or level == "strict-serializable":
+        return result.valid, result.reason
     if level not in SHOWN_BY_SEARCH:
         return Valid.UNKNOWN, "a search speaks of serializable levels only"
+
     model = _Sessions(operations, registers) if level == "strong-session-serializable" else registers
-    anywhen = [
-        dataclasses.replace(one, call_ns=0, return_ns=None if one.return_ns is None else 1, index=number)
-        for number, one in enumerate(sorted(operations, key=lambda one: one.call_ns))
+    # These levels ignore real time, so all transactions get the same interval.
+    concurrent = [
+        dataclasses.replace(operation, call_ns=0, return_ns=None if operation.return_ns is None else 1, index=number)
+        for number, operation in enumerate(sorted(operations, key=lambda operation: operation.call_ns))
     ]
-    found = search(anywhen, model, Limits(timeout_s, 1000))
-    return found.valid, found.reason
+    result = search(concurrent, model, Limits(timeout_s, 1000))
+    return result.valid, result.reason
 
 
 class _Sessions(MultiRegister):
@@ -384,10 +422,10 @@ class _Sessions(MultiRegister):
         self._registers = registers
         self._earlier: dict[int, tuple[Any, int, bool]] = {}
         counts: dict[Any, int] = {}
-        for number, one in enumerate(sorted(operations, key=lambda one: one.call_ns)):
-            counted = one.return_ns is not None and super().prepare(one) is not None
-            self._earlier[number] = (one.process, counts.get(one.process, 0), counted)
-            counts[one.process] = counts.get(one.process, 0) + counted
+        for number, operation in enumerate(sorted(operations, key=lambda operation: operation.call_ns)):
+            counted = operation.return_ns is not None and super().prepare(operation) is not None
+            self._earlier[number] = (operation.process, counts.get(operation.process, 0), counted)
+            counts[operation.process] = counts.get(operation.process, 0) + counted
 
     def at_first(self, key: Any) -> Any:
         return self._registers.at_first(key)
@@ -409,14 +447,14 @@ class _Sessions(MultiRegister):
         return False
 
     def step(self, state: Any, operation: Any) -> Any:
-        held, done = state
+        values, done = state
         steps, (process, earlier, counted) = operation
-        behind = dict(done)
-        if behind.get(process, 0) != earlier:
+        completed = dict(done)
+        if completed.get(process, 0) != earlier:
             return ILLEGAL
-        after = super().step(held, steps)
+        after = super().step(values, steps)
         if after is ILLEGAL:
             return ILLEGAL
         if counted:
-            behind[process] = earlier + 1
-        return after, frozenset(behind.items())
+            completed[process] = earlier + 1
+        return after, frozenset(completed.items())

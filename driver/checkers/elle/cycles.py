@@ -21,11 +21,14 @@ import numpy as np
 from raftmon.driver.checkers.elle.graph import Frozen, Kind, components, strong_labels
 from raftmon.driver.histories.history import Integers
 
-_WW, _WR, _RW = 1 << Kind.WW, 1 << Kind.WR, 1 << Kind.RW
-_EXTRA = (0, 1 << Kind.PROCESS, 1 << Kind.PROCESS | 1 << Kind.REALTIME)
+_WW = 1 << Kind.WW
+_WR = 1 << Kind.WR
+_RW = 1 << Kind.RW
+_TIER_EDGES = (0, 1 << Kind.PROCESS, 1 << Kind.PROCESS | 1 << Kind.REALTIME)
 TIERS = ("", "-process", "-realtime")
 CLASSES = ("G0", "G1c", "G-single", "G-nonadjacent", "G2-item")
-_CLOSED = {0: (_WW, _WW), 1: (_WR, _WW | _WR), 4: (_RW, _WW | _WR | _RW)}
+_G0, _G1C, _G_SINGLE, _G_NONADJACENT, _G2_ITEM = range(len(CLASSES))
+_CLOSED = {_G0: (_WW, _WW), _G1C: (_WR, _WW | _WR), _G2_ITEM: (_RW, _WW | _WR | _RW)}
 """Classes that any cycle with one edge of the first kinds, and others of the second, belongs to."""
 MAX_COMPONENTS = 2000  # components searched per tier
 MAX_STARTS = 64  # edges from which a shortest cycle is searched
@@ -50,7 +53,7 @@ class CycleSearch:
 
 
 @dataclass(slots=True)
-class _Part:
+class _Component:
     """A component with its edges in local numbers. ``out[v]`` has (target, edge position, kind bit)."""
 
     vertices: Integers
@@ -72,29 +75,31 @@ def find_cycles(graph: Frozen) -> CycleSearch:
     """
     search = CycleSearch()
     known: list[tuple[int, int, int]] = []  # (class, tier, one vertex of it)
-    for tier, extra in enumerate(_EXTRA):
+    for tier, extra in enumerate(_TIER_EDGES):
         if not np.any(graph.kind >= Kind.PROCESS) and tier:
             break
         mask = _WW | _WR | _RW | extra
         parts = components(graph, mask)
         if len(parts) > MAX_COMPONENTS:
-            parts, search.bounded = parts[: MAX_COMPONENTS - 1] + parts[-1:], True
-        for part in _localise(graph, mask, parts):
+            parts = parts[: MAX_COMPONENTS - 1] + parts[-1:]
+            search.bounded = True
+
+        for part in _extract_components(graph, mask, parts):
             inside = set(part.vertices.tolist()) if known else set()
-            found = [(kind, level) for kind, level, vertex in known if vertex in inside]
+            known_here = [(kind, level) for kind, level, vertex in known if vertex in inside]
             for kind in range(len(CLASSES)):
-                always = tier == 0 and kind <= 2
-                if not always and any(k <= kind and level <= tier for k, level in found):
+                always = tier == 0 and kind <= _G_SINGLE
+                if not always and any(k <= kind and level <= tier for k, level in known_here):
                     continue
                 edges = _search_class(part, kind, extra, search)
                 if edges is not None:
-                    found.append((kind, tier))
+                    known_here.append((kind, tier))
                     known.append((kind, tier, int(graph.source[edges[0]])))
                     search.cycles.append(Cycle(CLASSES[kind] + TIERS[tier], edges))
     return search
 
 
-def _localise(graph: Frozen, mask: int, parts: list[Integers]) -> Iterator[_Part]:
+def _extract_components(graph: Frozen, mask: int, parts: list[Integers]) -> Iterator[_Component]:
     """Yield each component with its inner edges. All edges are split in one pass."""
     if not parts:
         return
@@ -103,55 +108,64 @@ def _localise(graph: Frozen, mask: int, parts: list[Integers]) -> Iterator[_Part
     for number, vertices in enumerate(parts):
         label[vertices] = number
         local[vertices] = np.arange(len(vertices))
+
+    # Keep the edges inside of a component, sorted by component.
     chosen = graph.only(mask)
-    of = label[graph.source[chosen]]
-    chosen = chosen[(of >= 0) & (of == label[graph.target[chosen]])]
-    of = label[graph.source[chosen]]
-    chosen = chosen[np.argsort(of, kind="stable")]
-    bounds = np.searchsorted(np.sort(of), np.arange(len(parts) + 1))
+    source_label = label[graph.source[chosen]]
+    chosen = chosen[(source_label >= 0) & (source_label == label[graph.target[chosen]])]
+    source_label = label[graph.source[chosen]]
+    chosen = chosen[np.argsort(source_label, kind="stable")]
+    bounds = np.searchsorted(np.sort(source_label), np.arange(len(parts) + 1))
+
     for number, vertices in enumerate(parts):
         position = chosen[bounds[number] : bounds[number + 1]]
-        source, target = local[graph.source[position]], local[graph.target[position]]
+        source = local[graph.source[position]]
+        target = local[graph.target[position]]
         bit = np.left_shift(np.int64(1), graph.kind[position])
         out: list[list[tuple[int, int, int]]] = [[] for _ in vertices]
         rows = zip(source.tolist(), target.tolist(), position.tolist(), bit.tolist(), strict=True)
-        for s, t, p, b in rows:
-            out[s].append((t, p, b))
-        yield _Part(vertices, source, target, bit, position, out)
+        for from_vertex, to_vertex, edge, kind_bit in rows:
+            out[from_vertex].append((to_vertex, edge, kind_bit))
+        yield _Component(vertices, source, target, bit, position, out)
 
 
-def _search_class(part: _Part, kind: int, extra: int, search: CycleSearch) -> tuple[int, ...] | None:
+def _search_class(part: _Component, kind: int, extra: int, search: CycleSearch) -> tuple[int, ...] | None:
     if kind in _CLOSED:
         needed, allowed = _CLOSED[kind]
-        return _closed_by(part, needed, allowed | extra, search)
-    if kind == 2:
-        return _single(part, _WW | _WR | extra, search)
+        return _find_cycle_with(part, needed, allowed | extra, search)
+    if kind == _G_SINGLE:
+        return _find_single_rw_cycle(part, _WW | _WR | extra, search)
+
     # G-nonadjacent: in the product, vertex v is v if the last edge was not rw, and v + count if it was
-    count, plain, rw = len(part.vertices), part.edges(_WW | _WR | extra), part.edges(_RW)
+    count = len(part.vertices)
+    plain = part.edges(_WW | _WR | extra)
+    rw = part.edges(_RW)
     source = np.concatenate([part.source[plain], part.source[plain] + count, part.source[rw]])
     target = np.concatenate([part.target[plain], part.target[plain], part.target[rw] + count])
     labels = strong_labels(2 * count, source, target)
     inside = rw[labels[part.source[rw]] == labels[part.target[rw] + count]]
-    return _shortest(part, inside, _WW | _WR | extra, search, alternate=True)
+    return _shortest_cycle(part, inside, _WW | _WR | extra, search, alternate=True)
 
 
-def _closed_by(part: _Part, needed: int, allowed: int, search: CycleSearch) -> tuple[int, ...] | None:
+def _find_cycle_with(part: _Component, needed: int, allowed: int, search: CycleSearch) -> tuple[int, ...] | None:
     """Return a cycle of ``allowed`` edges with one of ``needed``, which is then inside a component, or None."""
     chosen = part.edges(allowed)
     labels = strong_labels(len(part.vertices), part.source[chosen], part.target[chosen])
     candidates = part.edges(needed)
     inside = candidates[labels[part.source[candidates]] == labels[part.target[candidates]]]
-    return _shortest(part, inside, allowed, search)
+    return _shortest_cycle(part, inside, allowed, search)
 
 
-def _shortest(
-    part: _Part, closing: Integers, allowed: int, search: CycleSearch, *, alternate: bool = False
+def _shortest_cycle(
+    part: _Component, closing: Integers, allowed: int, search: CycleSearch, *, alternate: bool = False
 ) -> tuple[int, ...] | None:
     """Return the shortest cycle through one of the first ``closing`` edges (each is known to be on a cycle)."""
     best: tuple[int, ...] | None = None
     for edge in closing[:MAX_STARTS].tolist():
         limit = None if best is None else len(best) - 2
-        path = _path(part, int(part.target[edge]), int(part.source[edge]), allowed, search, limit, alternate=alternate)
+        path = _shortest_path(
+            part, int(part.target[edge]), int(part.source[edge]), allowed, search, limit, alternate=alternate
+        )
         if path is not None and (best is None or len(path) + 1 < len(best)):
             best = (int(part.position[edge]), *path)
         if best is not None and (len(best) == 2 or search.steps_left <= 0):
@@ -159,14 +173,17 @@ def _shortest(
     return best
 
 
-def _single(part: _Part, allowed: int, search: CycleSearch) -> tuple[int, ...] | None:
+def _find_single_rw_cycle(part: _Component, allowed: int, search: CycleSearch) -> tuple[int, ...] | None:
     """Return a cycle with exactly one rw edge, or None. The path back consists of ``allowed`` edges."""
-    chosen, rw = part.edges(allowed), part.edges(_RW)
+    chosen = part.edges(allowed)
+    rw = part.edges(_RW)
     count = len(part.vertices)
     labels = strong_labels(count, part.source[chosen], part.target[chosen])
     same = labels[part.source[rw]] == labels[part.target[rw]]
     if np.any(same):
-        return _shortest(part, rw[same], allowed, search)
+        return _shortest_cycle(part, rw[same], allowed, search)
+
+    # A path back exists only from a lower rank to a higher one. Close ranks are tried first.
     rank = _ranks(labels, part.source[chosen], part.target[chosen])
     possible = rw[rank[labels[part.target[rw]]] < rank[labels[part.source[rw]]]]
     span = rank[labels[part.source[possible]]] - rank[labels[part.target[possible]]]
@@ -175,7 +192,7 @@ def _single(part: _Part, allowed: int, search: CycleSearch) -> tuple[int, ...] |
         if search.steps_left <= 0:
             search.bounded = True
             return None
-        path = _path(part, int(part.target[edge]), int(part.source[edge]), allowed, search, None, ranks=ranks)
+        path = _shortest_path(part, int(part.target[edge]), int(part.source[edge]), allowed, search, None, ranks=ranks)
         if path is not None:
             return (int(part.position[edge]), *path)
     return None
@@ -184,14 +201,14 @@ def _single(part: _Part, allowed: int, search: CycleSearch) -> tuple[int, ...] |
 def _ranks(labels: Integers, source: Integers, target: Integers) -> Integers:
     """Return a rank for each component that increases along every path."""
     sorter = TopologicalSorter[int](dict.fromkeys(range(int(labels.max()) + 1), ()))
-    for one, two in {*zip(labels[source].tolist(), labels[target].tolist(), strict=True)}:
-        if one != two:
-            sorter.add(two, one)
+    for earlier, later in {*zip(labels[source].tolist(), labels[target].tolist(), strict=True)}:
+        if earlier != later:
+            sorter.add(later, earlier)
     return np.argsort(np.array([*sorter.static_order()], dtype=np.int64))
 
 
-def _path(
-    part: _Part,
+def _shortest_path(
+    part: _Component,
     start: int,
     goal: int,
     allowed: int,
@@ -207,7 +224,7 @@ def _path(
     along every allowed edge, so vertices above the goal's rank are skipped. ``limit`` is the maximum length of
     interest.
     """
-    came: dict[tuple[int, bool], tuple[tuple[int, bool], int]] = {}
+    reached_from: dict[tuple[int, bool], tuple[tuple[int, bool], int]] = {}
     first = (start, alternate)  # the previous edge was rw
     depth = {first: 0}
     queue = deque([first])
@@ -215,6 +232,7 @@ def _path(
         state = queue.popleft()
         if limit is not None and depth[state] >= limit:
             return None
+
         vertex, after_rw = state
         search.steps_left -= len(part.out[vertex])
         for target, position, bit in part.out[vertex]:
@@ -223,15 +241,16 @@ def _path(
                 continue
             if ranks is not None and ranks[target] >= ranks[goal] and target != goal:
                 continue
+
             following = (target, alternate and is_rw)
             if following in depth:
                 continue
             depth[following] = depth[state] + 1
-            came[following] = (state, position)
+            reached_from[following] = (state, position)
             if following == (goal, False):
                 edges: list[int] = []
                 while following != first:
-                    following, position = came[following]
+                    following, position = reached_from[following]
                     edges.append(position)
                 return tuple(reversed(edges))
             queue.append(following)

@@ -52,6 +52,7 @@ def realtime_edges(
         if operation.return_ns is not None and operation.ok:
             events.append((max(operation.return_ns, operation.call_ns), 1, position))
     events.sort()
+
     frontier: set[int] = set()
     before: dict[int, tuple[int, ...]] = {}
     source: list[int] = []
@@ -113,9 +114,9 @@ class Edges:
 
     def freeze(self, vertices: int, ordering: list[tuple[Integers, Integers, Kind]]) -> Frozen:
         """Return the graph of these edges and, after them, those in ``ordering``."""
-        own = [np.array(column, dtype=np.int64) for column in (self.source, self.target, self.kind)]
-        more = ([source, target, np.full(len(source), int(kind), np.int64)] for source, target, kind in ordering)
-        return Frozen(vertices, *map(np.concatenate, zip(own, *more, strict=True)))
+        dependencies = [np.array(column, dtype=np.int64) for column in (self.source, self.target, self.kind)]
+        order_edges = ([source, target, np.full(len(source), int(kind), np.int64)] for source, target, kind in ordering)
+        return Frozen(vertices, *map(np.concatenate, zip(dependencies, *order_edges, strict=True)))
 
 
 def strong_labels(vertices: int, source: Integers, target: Integers) -> Integers:
@@ -134,6 +135,7 @@ def components(graph: Frozen, mask: int) -> list[Integers]:
     inside = np.flatnonzero(sizes[labels] > 1)
     if not len(inside):
         return []
+
     order = inside[np.argsort(labels[inside], kind="stable")]
     cuts = np.flatnonzero(np.diff(labels[order])) + 1
     return sorted(np.split(order, cuts), key=len)

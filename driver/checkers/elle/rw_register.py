@@ -54,22 +54,22 @@ class _Key:
 
 def analyse_rw_register(
     transactions: Transactions,
-    found: Anomalies,
+    anomalies: Anomalies,
     *,
     linearizable_keys: bool = False,
     sequential_keys: bool = False,
     at_first: Callable[[Any], Any] = lambda key: None,
 ) -> Edges:
-    """Add the anomalies without a cycle to ``found``, and return the dependencies.
+    """Add the anomalies without a cycle to ``anomalies``, and return the dependencies.
 
     ``at_first`` returns the initial value of a key. Names: duplicate-writes (a broken assumption, not an anomaly),
     internal, future-read, garbage-read, G1a, G1b, dirty-update, lost-update, cyclic-versions.
     """
-    keys = _gather(transactions, found, at_first)
+    keys = _collect_keys(transactions, anomalies, at_first)
     edges = Edges()
     operations = [transaction.operation for transaction in transactions.live]
     for name, key in keys.items():
-        _read_uncommitted(name, key, transactions, found)
+        _report_uncommitted_reads(name, key, transactions, anomalies)
 
         touching = sorted(key.touched)
         if linearizable_keys:
@@ -77,14 +77,15 @@ def analyse_rw_register(
         if sequential_keys:
             pairs = zip(*process_edges([operations[number] for number in touching]), strict=True)
             _order_by(key, ((touching[source], touching[target]) for source, target in pairs))
+
         cycle = first_cycle(key.order)
         if cycle:
             text = " before ".join(map(show, cycle))
             sentence = f"the versions of {show(name)} have no order: {text}"
             numbers = tuple(dict.fromkeys(key.writer[value] for value in cycle if value in key.writer))
-            found.add("cyclic-versions", sentence, numbers, key=name)
+            anomalies.add("cyclic-versions", sentence, numbers, key=name)
             key.order = {}
-        _dependencies(name, key, transactions, edges)
+        _add_dependencies(name, key, transactions, edges)
     return edges
 
 
@@ -97,7 +98,8 @@ def _gather_aborted(transactions: Transactions, at_first: Callable[[Any], Any]) 
     return keys
 
 
-def _gather(transactions: Transactions, found: Anomalies, at_first: Callable[[Any], Any]) -> dict[Any, _Key]:
+def _collect_keys(transactions: Transactions, anomalies: Anomalies, at_first: Callable[[Any], Any]) -> dict[Any, _Key]:
+    """Return the writes, reads and inferred version order of each key. Report anomalies within a transaction."""
     keys = _gather_aborted(transactions, at_first)
     for number, transaction in enumerate(transactions.live):
         current: dict[Any, Any] = {}  # key -> the value that a read must return now
@@ -113,7 +115,7 @@ def _gather(transactions: Transactions, found: Anomalies, at_first: Callable[[An
                         if value == key.first
                         else "more than once, so its writer cannot be told"
                     )
-                    found.add("duplicate-writes", sentence, (number, key.writer.get(value, number)), key=name)
+                    anomalies.add("duplicate-writes", sentence, (number, key.writer.get(value, number)), key=name)
                 key.writer[value] = number
                 if name in own:
                     key.intermediate.add(own[name])
@@ -126,7 +128,7 @@ def _gather(transactions: Transactions, found: Anomalies, at_first: Callable[[An
                 key.readers.setdefault(value, []).append(number)
             elif current[name] != value:
                 steps = f"its own earlier steps imply {show(current[name])}"
-                found.add("internal", f"read {show(name)} as {show(value)} where {steps}", (number,), key=name)
+                anomalies.add("internal", f"read {show(name)} as {show(value)} where {steps}", (number,), key=name)
                 # Weak levels allow a second read to differ, but its value must be a committed one too.
                 if name not in own and key.readers.get(value, [])[-1:] != [number]:
                     key.readers.setdefault(value, []).append(number)
@@ -135,46 +137,52 @@ def _gather(transactions: Transactions, found: Anomalies, at_first: Callable[[An
     return keys
 
 
-def _read_uncommitted(name: Any, key: _Key, transactions: Transactions, found: Anomalies) -> None:
+def _report_uncommitted_reads(name: Any, key: _Key, transactions: Transactions, anomalies: Anomalies) -> None:
     writers = {number for number in key.writer.values() if transactions.live[number].known_reads}
     for value, readers in key.readers.items():
-        read, writer = f"read {show(name)} as {show(value)}", key.writer.get(value)
-        both = [number for number in readers if number in writers]
-        if len(both) > 1:
-            sentence = f"{len(both)} transactions {read}, and each wrote it"
-            found.add("lost-update", sentence, tuple(both[:5]), key=name)
-        outside = [number for number in readers if number != writer]
-        if value in key.intermediate and writer is not None and outside:
+        read = f"read {show(name)} as {show(value)}"
+        writer = key.writer.get(value)
+        updaters = [number for number in readers if number in writers]
+        if len(updaters) > 1:
+            sentence = f"{len(updaters)} transactions {read}, and each wrote it"
+            anomalies.add("lost-update", sentence, tuple(updaters[:5]), key=name)
+
+        other_readers = [number for number in readers if number != writer]
+        if value in key.intermediate and writer is not None and other_readers:
             sentence = f"{read}, which its transaction had overwritten before it ended"
-            found.add("G1b", sentence, (writer, outside[0]), key=name)
+            anomalies.add("G1b", sentence, (writer, other_readers[0]), key=name)
         if writer in readers and writer is not None:
-            found.add("future-read", f"{read}, which it wrote only afterwards", (writer,), key=name)
+            anomalies.add("future-read", f"{read}, which it wrote only afterwards", (writer,), key=name)
+
         if writer is not None or value == key.first:
             continue
         if value not in key.aborted:
-            found.add("garbage-read", f"{read}, which no client wrote", (readers[0],), key=name)
+            anomalies.add("garbage-read", f"{read}, which no client wrote", (readers[0],), key=name)
             continue
         aborted = (key.aborted[value],)
-        found.add("G1a", f"{read}, whose write certainly failed", (readers[0],), aborted=aborted, key=name)
-        if both:
+        anomalies.add("G1a", f"{read}, whose write certainly failed", (readers[0],), aborted=aborted, key=name)
+        if updaters:
             sentence = f"wrote {show(name)} after reading {show(value)}, whose write certainly failed"
-            found.add("dirty-update", sentence, (both[0],), aborted=aborted, key=name)
+            anomalies.add("dirty-update", sentence, (updaters[0],), aborted=aborted, key=name)
 
 
 def _order_by(key: _Key, pairs: Iterable[tuple[int, int]]) -> None:
     """Order the versions of this key as the transactions in ``pairs``."""
     for source, target in pairs:
-        earlier, later = key.touched[source][1], key.touched[target][0]
+        earlier = key.touched[source][1]
+        later = key.touched[target][0]
         if earlier != later:
             key.order.setdefault(earlier, set()).add(later)
             if later == key.first:  # the initial value came back: this adds a cycle, which is reported
                 key.order.setdefault(later, set()).add(earlier)
 
 
-def _dependencies(name: Any, key: _Key, transactions: Transactions, edges: Edges) -> None:
+def _add_dependencies(name: Any, key: _Key, transactions: Transactions, edges: Edges) -> None:
+    """Add the wr, ww and rw edges that follow from the version order of one key."""
     for value, readers in key.readers.items():
         for number in readers if value in key.writer else ():
             edges.add(key.writer[value], number, Kind.WR, name, value, None)
+
     order = without_implied(key.order, key.first)
     followed = {value for later in order.values() for value in later}
     for earlier, later in ((earlier, later) for earlier, laters in order.items() for later in laters):
@@ -185,12 +193,14 @@ def _dependencies(name: Any, key: _Key, transactions: Transactions, edges: Edges
             edges.add(key.writer[earlier], target, Kind.WW, name, earlier, later)
         for number in key.readers.get(earlier, ()):
             edges.add(number, target, Kind.RW, name, earlier, later)
+
+    # Readers of the initial value come before the writers of all versions that may have been the first.
     observed = key.readers.keys() | followed
-    first = [
+    first_writes = [
         (number, value)
         for value, number in key.writer.items()
         if (value not in followed or value in order.get(key.first, ()))
         and (transactions.live[number].known_reads or value in observed)
     ]
-    for reader, writer, value in transactions.pairs(key.readers.get(key.first, ()), first):
+    for reader, writer, value in transactions.pairs(key.readers.get(key.first, ()), first_writes):
         edges.add(reader, writer, Kind.RW, name, key.first, value)

@@ -39,7 +39,9 @@ class Anomalies(Tally[Anomaly]):
         self.count(name, lambda: Anomaly(name, sentence, vertices, **more))
 
 
-APPEND, READ, WRITE = "append", "r", "w"
+APPEND = "append"
+READ = "r"
+WRITE = "w"
 _NAMES = {"append": APPEND, "r": READ, "read": READ, "w": WRITE, "write": WRITE}
 _PLAIN = frozenset((int, str))
 MAX_PROBLEMS = 20
@@ -75,7 +77,8 @@ class Transactions:
         first = sorted(writes, key=lambda pair: self.live[pair[0]].operation.return_ns or 0)
         last = sorted(readers, key=lambda number: -self.live[number].operation.call_ns)
         if len(first) * len(last) > MAX_PAIRED**2:
-            first, last = first[:MAX_PAIRED], last[:MAX_PAIRED]
+            first = first[:MAX_PAIRED]
+            last = last[:MAX_PAIRED]
         return ((reader, writer, value) for writer, value in first for reader in last)
 
 
@@ -90,36 +93,39 @@ def show(value: Any) -> str:
 
 def parse_transactions(operations: Iterable[Operation], writer: str) -> Transactions:
     """Return the transactions that write by ``writer`` (APPEND or WRITE). ``problems`` has the first 20 others."""
-    found = Transactions()
+    transactions = Transactions()
     for operation in operations:
         if operation.f != "txn":
             continue
-        known = operation.ok
+        has_results = operation.ok
         try:
-            micro = [_micro(item, writer, known) for item in operation.value or ()]
+            micro = [_parse_micro_operation(item, writer, has_results) for item in operation.value or ()]
         except (TypeError, ValueError) as error:
-            found.skipped += 1
-            if len(found.problems) < MAX_PROBLEMS:
-                found.problems.append(f"operation {operation.index} is left out: {error}")
+            transactions.skipped += 1
+            if len(transactions.problems) < MAX_PROBLEMS:
+                transactions.problems.append(f"operation {operation.index} is left out: {error}")
             continue
-        transaction = Transaction(operation, micro, known)
-        (found.aborted if operation.failed else found.live).append(transaction)
-    return found
+        transaction = Transaction(operation, micro, has_results)
+        (transactions.aborted if operation.failed else transactions.live).append(transaction)
+    return transactions
 
 
-def _micro(item: Any, writer: str, known: bool) -> Micro:
+def _parse_micro_operation(item: Any, writer: str, has_results: bool) -> Micro:
     if not isinstance(item, list | tuple) or len(item) != 3:
         raise ValueError(f"{item!r} is not a micro-operation [f, key, value]")
     name, key, value = item
     f = _NAMES.get(str(name).lstrip(":"))
     if f not in (READ, writer):
         raise ValueError(f"{name!r} is not one of {writer}, r")
+
     key = key if type(key) in _PLAIN else freeze(key)
     if f == writer or writer == WRITE:
         return f, key, value if type(value) in _PLAIN else freeze(value)
-    if not known or value is None:
-        return f, key, [] if known else None
+
+    if not has_results or value is None:
+        return f, key, [] if has_results else None
     if not isinstance(value, list | tuple):
         raise ValueError(f"a read of a list gave {value!r}, which is no list")
-    plain = _PLAIN.issuperset(map(type, value))
-    return f, key, value if plain and type(value) is list else [*value] if plain else [*map(freeze, value)]
+    if not _PLAIN.issuperset(map(type, value)):
+        return f, key, [*map(freeze, value)]
+    return f, key, value if type(value) is list else [*value]

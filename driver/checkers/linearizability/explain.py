@@ -23,7 +23,7 @@ from raftmon.driver.checkers.linearizability.search import Limits, search
 from raftmon.driver.checkers.zones.observations import CAS, MISMATCH, WRITE, observe
 from raftmon.driver.checkers.zones.zones import Conflict, ZoneConflict, find_violations
 from raftmon.driver.histories.functions import SWAPPING
-from raftmon.driver.histories.history import NEVER, Columns, freeze, is_pair
+from raftmon.driver.histories.history import NEVER, OUTCOME_FAIL, Columns, freeze, is_pair
 from raftmon.driver.histories.operation import Operation, Outcome
 
 
@@ -44,6 +44,7 @@ def describe(
         violations = find_violations(seen) if unique else []
         if violations:
             return describe_violation(violations[0], columns, scale, key)
+
     *others, last = sorted(operations, key=lambda operation: operation.call_ns)
     if not others:
         return f"{on_key(key)}{scale.words(last)} is impossible whatever else happened"
@@ -55,22 +56,23 @@ def describe(
 def describe_violation(violation: ZoneConflict, columns: Columns, scale: Scale, key: Any) -> str:
     """Return a sentence on a violation that the zones show."""
     operations = [columns.operation(row) for row in violation.rows]
-    words = list(map(scale.words, operations))
-    first, last = words[0], words[-1]
+    labels = list(map(scale.words, operations))
+    first = labels[0]
+    last = labels[-1]
     match violation.conflict:
         case Conflict.NEVER_WRITTEN:
-            text = _never_written(operations[0], scale, columns)
+            text = _describe_unwritten_value(operations[0], scale, columns)
         case Conflict.FUTURE_READ:
             text = f"{first} saw the value of {last}, which began only after that"
         case Conflict.DOUBLE_CAS:
             text = f"{first} and {last} both replaced {value_text(_seen_by(operations[0]))}, which was there once"
         case Conflict.CAS_CYCLE:
-            ring = "; ".join(words[:4]) + ("; …" if len(words) > 4 else "")
+            ring = "; ".join(labels[:4]) + ("; …" if len(labels) > 4 else "")
             text = f"each of these saw what another of them wrote, so that none can be first: {ring}"
         case Conflict.CHAIN_ORDER:
-            text = _chain_order(operations, words)
+            text = _describe_chain_order(operations, labels)
         case Conflict.ZONES:
-            text = _zones(operations, words)
+            text = _describe_zone_conflict(operations, labels)
         case Conflict.INITIAL:
             text = f"{last} saw what was there at first, though {first} had ended before it began"
     return on_key(key) + text
@@ -83,32 +85,35 @@ def _seen_by(operation: Operation, after: int = 0) -> Any:
     return operation.value[after] if operation.f in SWAPPING else operation.value
 
 
-def _never_written(observer: Operation, scale: Scale, columns: Columns) -> str:
+def _describe_unwritten_value(observer: Operation, scale: Scale, columns: Columns) -> str:
     value = _seen_by(observer)
     for row in range(len(columns)):
         candidate = columns.value[row]
         hit = candidate == value or (is_pair(candidate) and candidate[1] == value)
-        if hit and columns.outcome[row] == 1:
+        if hit and columns.outcome[row] == OUTCOME_FAIL:
             operation = columns.operation(row)
             if operation.key == observer.key and operation.f not in ("read", "get", "r"):
                 failed = f"{scale.words(operation)}, which certainly failed"
                 return f"{scale.words(observer)} saw {value_text(value)}, which only came from {failed}"
-    at_first = f" (if registers hold it at first, say so: {initial_option(value)})"
+
+    hint = f" (if registers hold it at first, say so: {initial_option(value)})"
     plain = isinstance(value, int | str) and not isinstance(value, bool)
-    return f"{scale.words(observer)} saw {value_text(value)}, which was never written{at_first if plain else ''}"
+    return f"{scale.words(observer)} saw {value_text(value)}, which was never written{hint if plain else ''}"
 
 
-def _chain_order(operations: list[Operation], words: list[str]) -> str:
+def _describe_chain_order(operations: list[Operation], labels: list[str]) -> str:
     later, earlier = operations
     replaces = later.f in SWAPPING and not later.failed and earlier.f not in SWAPPING
     if replaces and freeze(later.value[0]) == freeze(_seen_by(earlier)):
-        return f"{words[1]} was stale: {words[0]}, which replaced that value, had ended before it began"
+        return f"{labels[1]} was stale: {labels[0]}, which replaced that value, had ended before it began"
     order = f"put {value_text(_seen_by(later, 1))} after {value_text(_seen_by(earlier, 1))}"
-    return f"{words[0]} ended before {words[1]} began, though the cas between them {order}"
+    return f"{labels[0]} ended before {labels[1]} began, though the cas between them {order}"
 
 
-def _zones(operations: list[Operation], words: list[str]) -> str:
-    (a1, b2, b1, a2), (first, second, third, fourth) = operations, words
+def _describe_zone_conflict(operations: list[Operation], labels: list[str]) -> str:
+    # a1 and a2 belong to one value, b1 and b2 to another (see ZoneConflict).
+    a1, b2, b1, a2 = operations
+    first, second, third, fourth = labels
     if b1 == b2 and a1 == a2:
         return f"{first} and {third} each ended before the other began"
     if b1 == b2:
@@ -120,7 +125,7 @@ def _zones(operations: list[Operation], words: list[str]) -> str:
 
 
 EXPLAIN_S = 2.0
-_SMALL = 40  # the number of operations in a picture
+_MAX_DRAWN = 40  # the number of operations in a picture
 
 
 class Budgeted:
@@ -136,8 +141,8 @@ class Budgeted:
 
     def limited(self, timeout_s: float | None, memory_mb: float | None) -> Self:
         """Return a copy with these limits, if they are tighter than its own."""
-        times, sizes = (self.timeout_s, timeout_s), (self.memory_mb, memory_mb)
-        timeout_s, memory_mb = (min((one for one in pair if one is not None), default=None) for pair in (times, sizes))
+        timeout_s = min((limit for limit in (self.timeout_s, timeout_s) if limit is not None), default=None)
+        memory_mb = min((limit for limit in (self.memory_mb, memory_mb) if limit is not None), default=None)
         return replace(self, timeout_s=timeout_s, memory_mb=memory_mb)  # type: ignore[type-var]
 
     def explaining(self, explain_s: float) -> Self:
@@ -164,37 +169,40 @@ class _Shrinker:
         self.trial_s = timeout_s / 20
         self.smallest: list[Operation] = []
         self.beside: list[Operation] = []  # operations that may have happened too; every search includes them
-        self.sure = True  # whether all trials so far were decided
+        self.all_decided = True  # whether all trials so far were decided
 
-    def wrong(self, operations: Sequence[Operation], *, trial: bool = False) -> bool:
+    def is_invalid(self, operations: Sequence[Operation], *, trial: bool = False) -> bool:
         """Whether there is no linearization. Raises _OutOfTime if the time limit is reached first.
 
         A *trial* gets only a small part of the time, because a shorter history can need a longer search. An undecided
         trial counts as valid, and the result is then not proved minimal.
         """
         left_s = max(0.0, self.deadline - time.perf_counter())
-        found = search(
+        result = search(
             [*operations, *self.beside], self.model, Limits(min(left_s, self.trial_s) if trial else left_s, 1000)
         )
-        if found.valid is Valid.UNKNOWN:
+        if result.valid is Valid.UNKNOWN:
             if not trial or left_s <= self.trial_s:
                 raise _OutOfTime
-            self.sure = False
-        return found.valid is Valid.NO
+            self.all_decided = False
+        return result.valid is Valid.NO
 
-    def shortest_beginning(self, operations: list[Operation]) -> list[Operation]:
-        ends = sorted({one.return_ns for one in operations if one.return_ns is not None})
-        place = bisect_left(ends, True, hi=len(ends) - 1, key=lambda end_ns: self.wrong(_until(operations, end_ns)))
-        return _until(operations, ends[place])
+    def shortest_invalid_prefix(self, operations: list[Operation]) -> list[Operation]:
+        ends = sorted({operation.return_ns for operation in operations if operation.return_ns is not None})
+        position = bisect_left(
+            ends, True, hi=len(ends) - 1, key=lambda end_ns: self.is_invalid(_known_at(operations, end_ns))
+        )
+        return _known_at(operations, ends[position])
 
     def leave_out(self, operations: list[Operation]) -> list[Operation]:
         """Remove unnecessary operations, in chunks whose size is halved, and return the rest."""
         chunk = max(1, len(operations) // 2)
         while True:
-            before, start = len(operations), 0
+            before = len(operations)
+            start = 0
             while start < len(operations):
                 kept = self._without(operations, range(start, min(start + chunk, len(operations))))
-                if len(kept) < len(operations) and self.wrong(kept, trial=True):
+                if len(kept) < len(operations) and self.is_invalid(kept, trial=True):
                     self.smallest = operations = kept
                 else:
                     start += chunk
@@ -202,84 +210,96 @@ class _Shrinker:
                 return operations
             chunk = max(1, chunk // 2)
 
-    def _without(self, operations: list[Operation], places: range) -> list[Operation]:
-        """Return ``operations`` without those at ``places`` that can be removed."""
+    def _without(self, operations: list[Operation], positions: range) -> list[Operation]:
+        """Return ``operations`` without those at ``positions`` that can be removed."""
         everything = [*operations, *self.beside]
         prepared: list[Any] = list(map(self.model.prepare, everything))
-        gone = {place for place in places if prepared[place] is None or self.model.observes(prepared[place])}
-        for place in (place for place in places if place not in gone):
-            rest = [n for n, p in enumerate(prepared) if n != place and n not in gone and p is not None]
-            if self.model.unnoticed(prepared[place], [prepared[n] for n in rest]) or (
-                isinstance(self.model, CasRegister) and _superseded(everything, prepared, place, rest)
+        removed = {
+            position for position in positions if prepared[position] is None or self.model.observes(prepared[position])
+        }
+        for position in (position for position in positions if position not in removed):
+            rest = [n for n, step in enumerate(prepared) if n != position and n not in removed and step is not None]
+            if self.model.unnoticed(prepared[position], [prepared[n] for n in rest]) or (
+                isinstance(self.model, CasRegister) and _is_superseded(everything, prepared, position, rest)
             ):
-                gone.add(place)
-        return [operation for place, operation in enumerate(operations) if place not in gone]
+                removed.add(position)
+        return [operation for position, operation in enumerate(operations) if position not in removed]
 
 
-def _superseded(operations: list[Operation], prepared: list[Any], place: int, rest: list[int]) -> bool:
+def _is_superseded(operations: list[Operation], prepared: list[Any], position: int, rest: list[int]) -> bool:
     """Whether a register's value was certainly written again before any operation saw it.
 
     That is the case if another operation wrote the same value and began after this one had ended, and if every
     operation that saw the value began after the end of the other one. The value of this operation was then never seen.
     """
-    end, wrote = operations[place].end_ns, prepared[place][2]
+    end = operations[position].end_ns
+    wrote = prepared[position][2]
     if any(prepared[n][0] == MISMATCH for n in rest):
         return False
-    looks = (operations[n].call_ns for n in rest if prepared[n][0] != WRITE and prepared[n][1] == wrote)
-    first_look = min(looks, default=NEVER)
-    again = (operations[n] for n in rest if prepared[n][0] in (WRITE, CAS) and prepared[n][2] == wrote)
-    return any(end < one.call_ns and one.end_ns < first_look for one in again)
+
+    read_calls = (operations[n].call_ns for n in rest if prepared[n][0] != WRITE and prepared[n][1] == wrote)
+    first_read_ns = min(read_calls, default=NEVER)
+    rewrites = (operations[n] for n in rest if prepared[n][0] in (WRITE, CAS) and prepared[n][2] == wrote)
+    return any(end < operation.call_ns and operation.end_ns < first_read_ns for operation in rewrites)
 
 
-def _until(operations: Sequence[Operation], end_ns: int) -> list[Operation]:
+def _known_at(operations: Sequence[Operation], end_ns: int) -> list[Operation]:
     """Return the operations as known at ``end_ns``: without later calls, and with later returns as indefinite."""
-    known = (one for one in operations if one.call_ns <= end_ns)
-    done = ((one, one.return_ns is None or one.return_ns <= end_ns) for one in known)
-    return [one if ended else _unanswered(one) for one, ended in done if ended or not one.failed]
+    known = []
+    for operation in operations:
+        if operation.call_ns > end_ns:
+            continue
+        if operation.return_ns is None or operation.return_ns <= end_ns:
+            known.append(operation)
+        elif not operation.failed:
+            known.append(_unanswered(operation))
+    return known
 
 
 def _unanswered(operation: Operation) -> Operation:
     return replace(operation, return_ns=None, outcome=Outcome.INFO)
 
 
-def _name(operation: Operation) -> tuple[int, int, str, int]:
+def _identity(operation: Operation) -> tuple[int, int, str, int]:
     return operation.process, operation.call_ns, operation.f, operation.index
 
 
 def shrink(operations: Sequence[Operation], model: Model, timeout_s: float = EXPLAIN_S) -> tuple[list[Operation], bool]:
     """Return a small invalid part of a partition, and whether it is minimal. It is the smallest found in time."""
     shrinker = _Shrinker(model, timeout_s)
-    originals = {_name(one): one for one in operations}
-    best, minimal = list(operations), False
+    originals = {_identity(operation): operation for operation in operations}
+    best = list(operations)
+    minimal = False
     try:
-        if not shrinker.wrong(best):
+        if not shrinker.is_invalid(best):
             return best, False
         # the largest step first: it makes every later search short
-        best = shrinker.smallest = shrinker.shortest_beginning(best)
+        best = shrinker.smallest = shrinker.shortest_invalid_prefix(best)
         best = shrinker.leave_out(best)
-        whole = [originals[_name(one)] for one in best]
-        if any(one is not other for one, other in zip(best, whole, strict=True)):
+        with_responses = [originals[_identity(operation)] for operation in best]
+        if any(operation is not other for operation, other in zip(best, with_responses, strict=True)):
             # Fewer operations may suffice with the responses that came after that prefix. But the operations that
             # waited for these may have seen the effects of others that began until then. So all that may have changed
             # something are kept in ``beside``, as indefinite ones.
-            shrinker.beside = may_have_happened(whole, operations, model)
-            if shrinker.wrong(whole, trial=True):
-                shrinker.sure = True
-                best = shrinker.leave_out(whole)
-        minimal = shrinker.sure
+            shrinker.beside = may_have_happened(with_responses, operations, model)
+            if shrinker.is_invalid(with_responses, trial=True):
+                shrinker.all_decided = True
+                best = shrinker.leave_out(with_responses)
+        minimal = shrinker.all_decided
     except _OutOfTime:
         best = shrinker.smallest or best
-    return [originals[_name(one)] for one in best], minimal
+    return [originals[_identity(operation)] for operation in best], minimal
 
 
 def may_have_happened(kept: Sequence[Operation], operations: Sequence[Operation], model: Model) -> list[Operation]:
     """Return all other operations that may have changed something before ``kept`` ended, as indefinite ones."""
-    names, found = {_name(one) for one in kept}, []
-    for one in _until(operations, max((one.last_ns for one in kept), default=0)):
-        prepared = None if _name(one) in names else model.prepare(_unanswered(one))
+    kept_identities = {_identity(operation) for operation in kept}
+    possible = []
+    for operation in _known_at(operations, max((operation.last_ns for operation in kept), default=0)):
+        prepared = None if _identity(operation) in kept_identities else model.prepare(_unanswered(operation))
         if prepared is not None and not model.observes(prepared):
-            found.append(_unanswered(one))
-    return found
+            possible.append(_unanswered(operation))
+    return possible
 
 
 def explain(
@@ -287,15 +307,20 @@ def explain(
 ) -> Counterexample:
     """Return the counterexample for a partition that is invalid under ``model``. Without time, it is not reduced."""
     if timeout_s <= 0:  # only the verdict is needed, and a short search would end before it checked the clock
-        last_ns = max((one.return_ns for one in operations if one.return_ns is not None), default=None)
-        some = "; ".join(map(scale.words, operations[:3]))
-        sentence = f"{on_key(key)}no order explains all of {len(operations)} operations, among them {some}"
-        return Counterexample(tuple(operations), sentence, key, last_ns, timeline(operations[:_SMALL], scale))
-    small, minimal = shrink(operations, model, timeout_s)
-    beside = may_have_happened(small, operations, model)
-    small.sort(key=lambda operation: operation.call_ns)
-    at_ns = max((operation.call_ns for operation in small), default=None)
-    picture = timeline(small[-_SMALL:], scale)
-    if len(small) > _SMALL:
-        picture = f"(the last {_SMALL} of {len(small)})\n{picture}"
-    return Counterexample(tuple(small), describe(small, model, scale, key, beside), key, at_ns, picture, minimal)
+        last_ns = max(
+            (operation.return_ns for operation in operations if operation.return_ns is not None), default=None
+        )
+        sample = "; ".join(map(scale.words, operations[:3]))
+        sentence = f"{on_key(key)}no order explains all of {len(operations)} operations, among them {sample}"
+        return Counterexample(tuple(operations), sentence, key, last_ns, timeline(operations[:_MAX_DRAWN], scale))
+
+    witnesses, minimal = shrink(operations, model, timeout_s)
+    beside = may_have_happened(witnesses, operations, model)
+    witnesses.sort(key=lambda operation: operation.call_ns)
+    at_ns = max((operation.call_ns for operation in witnesses), default=None)
+    picture = timeline(witnesses[-_MAX_DRAWN:], scale)
+    if len(witnesses) > _MAX_DRAWN:
+        picture = f"(the last {_MAX_DRAWN} of {len(witnesses)})\n{picture}"
+    return Counterexample(
+        tuple(witnesses), describe(witnesses, model, scale, key, beside), key, at_ns, picture, minimal
+    )

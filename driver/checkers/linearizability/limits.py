@@ -30,10 +30,11 @@ class Limits:
 
     def part(self, seconds: float) -> Limits:
         """Return the same limits with less time: at most ``seconds``, and at most what remains here."""
-        made = Limits(seconds, None, self.clock, self.resident_bytes)
-        made._deadline = min(made._deadline, self._deadline)
-        made.memory_mb, made._ceiling = self.memory_mb, self._ceiling
-        return made
+        limits = Limits(seconds, None, self.clock, self.resident_bytes)
+        limits._deadline = min(limits._deadline, self._deadline)
+        limits.memory_mb = self.memory_mb
+        limits._ceiling = self._ceiling
+        return limits
 
     def left_s(self) -> float:
         """Return the remaining time in seconds, or infinity without a limit."""

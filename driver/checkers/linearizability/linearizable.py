@@ -25,13 +25,13 @@ def scale_of(history: History) -> Scale:
 
 def nothing_known(model: Model, history: History) -> str:
     """Return the message for a history with none of the model's functions."""
-    there, known = (", ".join(sorted(names)) for names in (history.functions(), model.functions))
-    return f"unknown: a {model.name} knows none of this history's functions ({there}), only {known}"
+    present, known = (", ".join(sorted(names)) for names in (history.functions(), model.functions))
+    return f"unknown: a {model.name} knows none of this history's functions ({present}), only {known}"
 
 
 _FIRST_S, _GROWTH = 0.05, 5  # initial time limit per partition, and its growth each time that it was not enough
 _MORE_S = 1.0  # maximum for the other partitions after one was found to be invalid
-_OTHERS = "another key was found to be wrong, so the search ended"
+_ANOTHER_KEY_FAILED = "another key was found to be wrong, so the search ended"
 
 
 def search_partitions(
@@ -43,36 +43,41 @@ def search_partitions(
     again as that took, at most a second. They get none if only the verdict is needed (``explain_s`` is 0). Partitions
     that are undecided when the limits are reached are unknown.
     """
-    found: dict[Hashable, Search] = {}
+    results: dict[Hashable, Search] = {}
     waiting = sorted(groups, key=lambda name: len(groups[name]))
-    began, seconds, wrong = limits.clock(), _FIRST_S, False
+    began = limits.clock()
+    seconds = _FIRST_S
+    has_failure = False
     while waiting:
-        again = []
-        for place, name in enumerate(waiting):
+        undecided = []
+        for position, name in enumerate(waiting):
             reason = limits.out_of_time() or limits.out_of_memory()
             if reason is not None:
-                before = found.get(name) or Search(Valid.UNKNOWN, [], list(groups[name][:1]))
-                found[name] = replace(before, reason=_OTHERS if wrong else reason)
+                before = results.get(name) or Search(Valid.UNKNOWN, [], list(groups[name][:1]))
+                results[name] = replace(before, reason=_ANOTHER_KEY_FAILED if has_failure else reason)
                 continue
-            share = limits.left_s() / (len(waiting) - place)  # of the remaining time
+
+            share = limits.left_s() / (len(waiting) - position)  # of the remaining time
             result = search(groups[name], model, limits if len(waiting) == 1 else limits.part(min(share, seconds)))
-            found[name] = result
+            results[name] = result
             if result.valid is Valid.UNKNOWN and limits.out_of_memory() is None:
-                again.append(name)
-            if result.valid is Valid.NO and not wrong:
-                wrong, limits = True, limits.part(min(_MORE_S, explain_s, max(_FIRST_S, limits.clock() - began)))
-        waiting, seconds = again, seconds * _GROWTH
-    return found
+                undecided.append(name)
+            if result.valid is Valid.NO and not has_failure:
+                has_failure = True
+                limits = limits.part(min(_MORE_S, explain_s, max(_FIRST_S, limits.clock() - began)))
+        waiting = undecided
+        seconds = seconds * _GROWTH
+    return results
 
 
-def first_failure(found: dict[Hashable, Search]) -> Hashable:
+def first_failure(results: dict[Hashable, Search]) -> Hashable:
     """Return the invalid partition that failed first, by the return of the operations that could not be placed."""
 
     def moment(name: Hashable) -> float:
-        returns = [o.return_ns for o in found[name].stuck if o.return_ns is not None]
+        returns = [o.return_ns for o in results[name].stuck if o.return_ns is not None]
         return min(returns, default=float("inf"))
 
-    return min((name for name, result in found.items() if result.valid is Valid.NO), key=moment)
+    return min((name for name, result in results.items() if result.valid is Valid.NO), key=moment)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,27 +97,31 @@ class Linearizable(Budgeted):
 
     def check(self, history: History) -> Result:
         """Check every partition separately (P-compositionality: Herlihy and Wing, 1990, theorem 1)."""
-        model, limits = self.model, Limits(self.timeout_s, self.memory_mb)
+        model = self.model
+        limits = Limits(self.timeout_s, self.memory_mb)
         if history.meta.initial is not None:
             model = model.starting_at(history.meta.initial)
         if len(history) and model.functions and not history.functions() & model.functions:
             return Result(Valid.UNKNOWN, self.name, nothing_known(model, history), {"operations": len(history)})
+
         groups: dict[Hashable, list[Operation]] = {}
         for operation in history.operations:
             groups.setdefault(model.partition(operation), []).append(operation)
-        found = search_partitions(groups, model, limits, self.explain_s)
-        undecided = [result for result in found.values() if result.valid is Valid.UNKNOWN]
-        strange = sorted(history.functions() - model.functions) if model.functions else []
+        results = search_partitions(groups, model, limits, self.explain_s)
+
+        undecided = [result for result in results.values() if result.valid is Valid.UNKNOWN]
+        unsupported = sorted(history.functions() - model.functions) if model.functions else []
         details: dict[str, Any] = {
             "model": model.name,
             "operations": len(history),
             "keys": len(groups),
-            "configurations": sum(result.configurations for result in found.values()),
-            **({"left_out": strange} if strange else {}),
+            "configurations": sum(result.configurations for result in results.values()),
+            **({"left_out": unsupported} if unsupported else {}),
         }
-        failed = sum(result.valid is Valid.NO for result in found.values())
+
+        failed = sum(result.valid is Valid.NO for result in results.values())
         if failed:
-            worst = groups[first_failure(found)]
+            worst = groups[first_failure(results)]
             counterexample = explain(worst, model, scale_of(history), worst[0].key, self.explanation_s(limits))
             details |= {"failed_keys": failed, "undecided_keys": len(undecided)}
             return Result(Valid.NO, self.name, f"invalid: {counterexample.sentence}", details, counterexample)
@@ -120,11 +129,12 @@ class Linearizable(Budgeted):
             longest = undecided[0]
             details["longest_prefix"] = [operation.index for operation in longest.order]
             sentence = (
-                f"unknown: {longest.reason}; {len(undecided)} of {len(found)} keys are undecided, and of the first of "
+                f"unknown: {longest.reason}; {len(undecided)} of {len(results)} keys are undecided, "
+                "and of the first of "
                 f"them {len(longest.order)} operations could be put in order"
             )
             return Result(Valid.UNKNOWN, self.name, sentence, details)
-        sentence = f"valid: {len(history)} operations on {len(found)} keys are linearizable as {model.name}"
+        sentence = f"valid: {len(history)} operations on {len(results)} keys are linearizable as {model.name}"
         return Result(Valid.YES, self.name, sentence, details)
 
 
@@ -132,22 +142,23 @@ class AroundSearch:
     """Base class of checkers that decide some histories themselves, and leave the rest to ``search``."""
 
     def __init__(self, search: Linearizable) -> None:
-        self.search, self.name = search, search.name
+        self.search = search
+        self.name = search.name
 
     @property
     def stops_by_itself(self) -> bool:
         """See ``Linearizable``. The checker's own time is bounded by the history."""
         return self.search.stops_by_itself
 
-    def _with(self, search: Linearizable) -> Self:
-        made = copy.copy(self)
-        made.search = search
-        return made
+    def _with_search(self, search: Linearizable) -> Self:
+        checker = copy.copy(self)
+        checker.search = search
+        return checker
 
     def limited(self, timeout_s: float | None, memory_mb: float | None) -> Self:
         """Return a copy with these limits."""
-        return self._with(self.search.limited(timeout_s, memory_mb))
+        return self._with_search(self.search.limited(timeout_s, memory_mb))
 
     def explaining(self, explain_s: float) -> Self:
         """Return a copy that spends at most ``explain_s`` on shrinking a counterexample."""
-        return self._with(self.search.explaining(explain_s))
+        return self._with_search(self.search.explaining(explain_s))

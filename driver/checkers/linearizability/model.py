@@ -185,5 +185,5 @@ class NondeterministicModel(Model):
 
     def step(self, state: frozenset[Any], operation: Any) -> Any:
         """See Model."""
-        after = frozenset(one for before in state for one in self.steps(before, operation))
+        after = frozenset(successor for before in state for successor in self.steps(before, operation))
         return after or ILLEGAL

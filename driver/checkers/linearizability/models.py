@@ -35,22 +35,27 @@ from raftmon.setup.errors import InputError
 APPEND_TO = "append to"
 """An append that reports the previous text. Its value is (text found, text appended)."""
 
-_MOST = 50_000_000  # the maximum total length of the results, in characters
+_MAX_RESULT_CHARACTERS = 50_000_000  # the maximum total length of the results, in characters
 _GONE = ("what is no beginning of any answer",)
 _LIST = "[]"  # how ``freeze`` begins a list
 
 
 def text_effects(operations: Sequence[tuple[str, Any]], initial: Any = "") -> list[Effect] | None:
     """Return the effect of each (function, value). None if values are neither texts nor lists, or far too long."""
-    sent = [value for f, value in operations if f == APPEND_TO]
-    answers = {value for f, value in operations if f == "get"}.union(*((found, found + part) for found, part in sent))
+    reporting_appends = [value for f, value in operations if f == APPEND_TO]
+    answers = {value for f, value in operations if f == "get"}.union(
+        *((previous, previous + part) for previous, part in reporting_appends)
+    )
     puts = {value for f, value in operations if f not in ("get", "append", APPEND_TO)} | {"", initial}
-    appended = collections.Counter([*(value for f, value in operations if f == "append"), *(part for _, part in sent)])
+    appended = collections.Counter(
+        [*(value for f, value in operations if f == "append"), *(part for _, part in reporting_appends)]
+    )
+
     texts = all(isinstance(value, str) for value in (*answers, *puts, *appended))
     lists = all(value == "" or (isinstance(value, tuple) and value[:1] == (_LIST,)) for value in answers | puts)
-    if not (texts or lists) or sum(map(len, answers)) > _MOST:
+    if not (texts or lists) or sum(map(len, answers)) > _MAX_RESULT_CHARACTERS:
         return None
-    parts = _Parts(answers, puts, appended, texts=texts)
+    parts = _AppendParser(answers, puts, appended, texts=texts)
 
     def effect(f: str, value: Any) -> Effect:
         if f == "get":
@@ -64,7 +69,7 @@ def text_effects(operations: Sequence[tuple[str, Any]], initial: Any = "") -> li
     return [effect(f, value) for f, value in operations]
 
 
-class _Parts:
+class _AppendParser:
     """Splits results into the parts that were appended.
 
     ``after[part][text]`` is the text after ``part`` was appended to ``text``, for all texts that lead to a result.
@@ -72,12 +77,15 @@ class _Parts:
     """
 
     def __init__(self, answers: set[Any], puts: set[Any], appended: collections.Counter[Any], *, texts: bool) -> None:
-        self._puts, self._appended, self._texts = puts, appended, texts
+        self._puts = puts
+        self._appended = appended
+        self._texts = texts
         self._empty = [""] if texts else [text for text in ("", (_LIST,)) if text in puts]
         self._lengths = sorted({len(part) for part in appended if part != ""}) if texts else [1]
         self._put_lengths = sorted({len(value) for value in puts})
         self.after: dict[Any, dict[Hashable, Hashable]] = defaultdict(dict)
         self.sure: dict[Any, set[Hashable]] = defaultdict(set)
+
         taken_apart: list[tuple[Any, set[int]]] = []  # results that can have been built in only one way
         for answer in sorted(answers, key=len, reverse=True):
             if any(len(answer) in ends and longer[: len(answer)] == answer for longer, ends in taken_apart):
@@ -96,30 +104,34 @@ class _Parts:
         ways: dict[int, int] = dict.fromkeys(self._begins(answer), 1)
         steps: dict[int, list[int]] = defaultdict(list)  # end of a part -> its possible starts
         waiting = sorted(ways)
-        for place in waiting:  # grows; offsets only increase, and each is added when it is first reached
-            for end in self._ends(answer, place):
+        for offset in waiting:  # grows; offsets only increase, and each is added when it is first reached
+            for end in self._ends(answer, offset):
                 if end not in ways:
                     ways[end] = 0
                     insort(waiting, end)
-                ways[end] += ways[place]
-                steps[end].append(place)
-        whole = len(answer)
-        if whole not in ways:
+                ways[end] += ways[offset]
+                steps[end].append(offset)
+
+        length = len(answer)
+        if length not in ways:
             return set()
-        alone = ways[whole] == 1
-        back, seen = [whole], {whole}
-        while back:
-            end = back.pop()
-            for place in steps[end]:
-                part = answer[place:end] if self._texts else answer[place]
-                texts = [answer[:place]] if self._texts or place > 1 else self._empty
+        is_unambiguous = ways[length] == 1
+
+        # Walk back from the end, so that only steps are recorded that lead to the complete result.
+        pending = [length]
+        seen = {length}
+        while pending:
+            end = pending.pop()
+            for offset in steps[end]:
+                part = answer[offset:end] if self._texts else answer[offset]
+                texts = [answer[:offset]] if self._texts or offset > 1 else self._empty
                 self.after[part].update(dict.fromkeys(texts, answer[:end]))
-                if alone and len(texts) == 1:
+                if is_unambiguous and len(texts) == 1:
                     self.sure[part].add(texts[0])
-                if place not in seen:
-                    seen.add(place)
-                    back.append(place)
-        return seen if alone else set()
+                if offset not in seen:
+                    seen.add(offset)
+                    pending.append(offset)
+        return seen if is_unambiguous else set()
 
     def _begins(self, answer: Any) -> Iterator[int]:
         """Yield the offsets at which the text of the last put, or the empty text, can have ended."""
@@ -129,15 +141,15 @@ class _Parts:
             if answer[:length] in self._puts and (self._texts or length > 1 or answer == ""):
                 yield length
 
-    def _ends(self, answer: Any, place: int) -> Iterator[int]:
+    def _ends(self, answer: Any, offset: int) -> Iterator[int]:
         """Yield the offsets at which a part that was appended at ``place`` can end."""
         if not self._texts:
-            if place and place < len(answer) and answer[place] in self._appended:
-                yield place + 1
+            if offset and offset < len(answer) and answer[offset] in self._appended:
+                yield offset + 1
             return
         for length in self._lengths:
-            if place + length <= len(answer) and answer[place : place + length] in self._appended:
-                yield place + length
+            if offset + length <= len(answer) and answer[offset : offset + length] in self._appended:
+                yield offset + length
 
 
 class _Container(Model):
@@ -153,12 +165,15 @@ class _Container(Model):
 
     def prepare(self, operation: Operation) -> tuple[str, Any] | None:
         """Return (what happened, value), or None if the operation proves nothing."""
-        f, value = operation.f, freeze(operation.value)
+        f = operation.f
+        value = freeze(operation.value)
         if operation.failed or f not in (self._put, self._take):
             return None
         if f == self._put:
             return ("put", value)
-        return ("take", None) if operation.indefinite else ("empty" if value is None else "taken", value)
+        if operation.indefinite:
+            return ("take", None)
+        return ("empty" if value is None else "taken", value)
 
     def observes(self, operation: tuple[str, Any]) -> bool:
         return operation[0] == "empty"
@@ -173,12 +188,12 @@ class _Container(Model):
 
     def step(self, state: tuple[Any, ...], operation: tuple[str, Any]) -> Any:
         """See Model."""
-        what, value = operation
-        if what == "put":
+        action, value = operation
+        if action == "put":
             return self.with_value(state, value)
-        if what == "empty":
+        if action == "empty":
             return ILLEGAL if state else state
-        if not state or (what == "taken" and state[self._next] != value):
+        if not state or (action == "taken" and state[self._next] != value):
             return ILLEGAL
         return state[:-1] if self._next else state[1:]
 
@@ -188,7 +203,8 @@ class FifoQueue(_Container):
 
     name = "fifo-queue"
     functions = frozenset(("enqueue", "dequeue"))
-    _put, _take = "enqueue", "dequeue"
+    _put = "enqueue"
+    _take = "dequeue"
 
     _next = 0
 
@@ -198,7 +214,8 @@ class Stack(_Container):
 
     name = "stack"
     functions = frozenset(("push", "pop"))
-    _put, _take = "push", "pop"
+    _put = "push"
+    _take = "pop"
 
 
 class PriorityQueue(Stack):
@@ -206,15 +223,16 @@ class PriorityQueue(Stack):
 
     name = "priority-queue"
     functions = frozenset(("insert", "extract-max"))
-    _put, _take = "insert", "extract-max"
+    _put = "insert"
+    _take = "extract-max"
 
     def with_value(self, state: tuple[Any, ...], value: Any) -> tuple[Any, ...]:
         """Return the state with one more value, sorted. Raises InputError if two values cannot be compared."""
         try:
-            place = bisect_right(state, value)
+            position = bisect_right(state, value)
         except TypeError as error:
             raise InputError(f"a priority queue of values that cannot be compared: {error}") from error
-        return (*state[:place], value, *state[place:])
+        return (*state[:position], value, *state[position:])
 
 
 class KeyValue(ModelOfValue):
@@ -231,8 +249,8 @@ class KeyValue(ModelOfValue):
         f = {"read": "get", "write": "put", "set": "put", "del": "delete"}.get(operation.f, operation.f)
         if operation.failed or (f == "get" and operation.indefinite) or f not in ("get", "put", "append", "delete"):
             return None
-        told = operation.has_seen and operation.ok and isinstance(operation.seen, str)
-        if f == "append" and told and isinstance(operation.value, str):
+        reports_previous = operation.has_seen and operation.ok and isinstance(operation.seen, str)
+        if f == "append" and reports_previous and isinstance(operation.value, str):
             return (APPEND_TO, (operation.seen, operation.value))
         return (f, "" if operation.value is None or f == "delete" else freeze(operation.value))
 
@@ -271,8 +289,8 @@ class KeyValue(ModelOfValue):
         if f == "get":
             return state if value == state else ILLEGAL
         if f == APPEND_TO:
-            found, value = value
-            if found != state:
+            previous, value = value
+            if previous != state:
                 return ILLEGAL
         elif f != "append":
             return value
@@ -290,8 +308,8 @@ def _unseen_text(text: Any, seen: set[Any]) -> bool:
     return isinstance(text, str) and text != "" and all(isinstance(s, str) and text not in s for s in seen)
 
 
-_LOOKS = ("contains", "read")
-_OfSets = tuple[str, Any, bool | None]
+_SET_READS = ("contains", "read")
+_SetStep = tuple[str, Any, bool | None]
 
 
 class SetModel(Model):
@@ -304,46 +322,51 @@ class SetModel(Model):
         """Return the empty set."""
         return frozenset()
 
-    def prepare(self, operation: Operation) -> _OfSets | None:
+    def prepare(self, operation: Operation) -> _SetStep | None:
         """Return (function, element or frozenset, whether it was there or None), or None if it proves nothing."""
-        f, answered = operation.f, operation.ok
-        if operation.failed or f not in self.functions or (f in _LOOKS and not answered):
+        f = operation.f
+        answered = operation.ok
+        if operation.failed or f not in self.functions or (f in _SET_READS and not answered):
             return None
         if f != "read":
-            there = was_there(operation.extra) if answered else None
-            return None if f in _LOOKS and there is None else (f, freeze(operation.value), there)
+            was_present = was_there(operation.extra) if answered else None
+            return None if f in _SET_READS and was_present is None else (f, freeze(operation.value), was_present)
+
         elements = operation.value or ()
         plain = set(map(type, elements)) <= {int, str}  # ``freeze`` returns these unchanged
         return ("read", frozenset(elements if plain else map(freeze, elements)), None)
 
-    def observes(self, operation: _OfSets) -> bool:
+    def observes(self, operation: _SetStep) -> bool:
         """Whether the operation only reads."""
-        return operation[0] in _LOOKS
+        return operation[0] in _SET_READS
 
-    def unnoticed(self, operation: _OfSets, others: Sequence[_OfSets]) -> bool:
+    def unnoticed(self, operation: _SetStep, others: Sequence[_SetStep]) -> bool:
         """Whether it adds an element that no read has and no other operation uses: it came after every read."""
         f, value, _ = operation
-        touched = any((o == "read" and value in v) or (o != "read" and v == value) for o, v, _ in others)
+        touched = any(
+            (other_f == "read" and value in other_value) or (other_f != "read" and other_value == value)
+            for other_f, other_value, _ in others
+        )
         return f == "add" and not touched
 
-    def barren(self, definite: Sequence[_OfSets], optional: Sequence[_OfSets]) -> Callable[[Any], bool] | None:
+    def barren(self, definite: Sequence[_SetStep], optional: Sequence[_SetStep]) -> Callable[[Any], bool] | None:
         """Return a test for sets that are no subset of any read, None if elements are not only added."""
-        if any(f not in ("add", "read") or there is not None for f, _, there in (*definite, *optional)):
+        if any(f not in ("add", "read") or was_present is not None for f, _, was_present in (*definite, *optional)):
             return None
         reads = sorted({value for f, value, _ in definite if f == "read"}, key=len, reverse=True)
         return lambda state: not any(state <= read for read in reads)
 
-    def step(self, state: frozenset[Any], operation: _OfSets) -> Any:
+    def step(self, state: frozenset[Any], operation: _SetStep) -> Any:
         """See Model."""
-        f, value, found = operation
+        f, value, reported = operation
         if f == "read":
             return state if value == state else ILLEGAL
-        there = value in state
-        if found is not None and found is not there:
+        is_present = value in state
+        if reported is not None and reported is not is_present:
             return ILLEGAL
-        if f == "add" and not there:
+        if f == "add" and not is_present:
             return state | {value}
-        return state - {value} if f == "remove" and there else state
+        return state - {value} if f == "remove" and is_present else state
 
 
 _ADDS = {"add": 1, **COUNTING}
@@ -366,14 +389,17 @@ class Counter(ModelOfValue):
 
     def prepare(self, operation: Operation) -> tuple[Any, Any] | None:
         """Return (number added, value after it), each None if unknown. A write is (``_PUT``, number)."""
-        f, value = operation.f, operation.value
+        f = operation.f
+        value = operation.value
         if operation.failed:
             return None
         if f in ("write", "delete"):
             return (_PUT, value if f == "write" else 0)
         if f == "read":
             return (None, value) if operation.ok else None
-        sign, answer = _ADDS.get(f.removesuffix(AND_GET)), None
+
+        sign = _ADDS.get(f.removesuffix(AND_GET))
+        answer = None
         if f.endswith(AND_GET) and is_pair(value):
             value, answer = value[0], value[1] if operation.ok else None
         number = 1 if value is None else value
@@ -424,10 +450,15 @@ class Lock(Model):
 
     def effects(self, definite: Sequence[tuple[str, Any]], optional: Sequence[tuple[str, Any]]) -> list[Effect]:
         """Return the operations as effects on the lock's owner."""
-        return [
-            other(None) if f == "held" else compare(None, owner) if f == "acquire" else compare(owner, None)
-            for f, owner in (*definite, *optional)
-        ]
+        effects = []
+        for f, owner in (*definite, *optional):
+            if f == "held":
+                effects.append(other(None))
+            elif f == "acquire":
+                effects.append(compare(None, owner))
+            else:
+                effects.append(compare(owner, None))
+        return effects
 
     def step(self, state: Any, operation: tuple[str, Any]) -> Any:
         """See Model."""

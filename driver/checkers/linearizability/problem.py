@@ -25,35 +25,37 @@ class Steps:
         self._numbers: dict[Any, int] = {}
         self._answers: dict[tuple[int, int], int] = {}
         kinds: dict[Hashable, int] = {}
-        self.kinds = [self._kind(one, kinds) for one in prepared]
+        self.kinds = [self._kind(operation, kinds) for operation in prepared]
         self._number(model.initial())
 
     def _kind(self, prepared: Any, kinds: dict[Hashable, int]) -> int:
-        fresh = len(self.operations)
+        """Return the number of an operation's kind. A new kind is added to ``kinds``."""
+        next_number = len(self.operations)
         if isinstance(prepared, tuple):  # anything else is a kind of its own
             try:
-                known = kinds.setdefault((prepared, repr(prepared)), fresh)  # 1 and True are equal, not the same
+                number = kinds.setdefault((prepared, repr(prepared)), next_number)  # 1 and True are equal, not the same
             except TypeError:
-                known = fresh
-            if known != fresh:
-                return known
+                number = next_number
+            if number != next_number:
+                return number
         self.operations.append(prepared)
-        return fresh
+        return next_number
 
     def _number(self, state: Any) -> int:
-        fresh = len(self.states)
-        known = self._numbers.setdefault(state, fresh)
-        if known == fresh:
+        """Return the number of a state. A new state gets the next one."""
+        next_number = len(self.states)
+        number = self._numbers.setdefault(state, next_number)
+        if number == next_number:
             self.states.append(state)
             self.barren.append(self._is_barren is not None and self._is_barren(state))
-        return known
+        return number
 
     def step(self, state: int, kind: int) -> int:
         """Return the number of the state after an operation of ``kind``, or -1 if it is illegal."""
-        known = self._answers.get((state, kind))
-        if known is None:
-            known = self._answers[state, kind] = self.ask(state, kind)
-        return known
+        number = self._answers.get((state, kind))
+        if number is None:
+            number = self._answers[state, kind] = self.ask(state, kind)
+        return number
 
     def ask(self, state: int, kind: int) -> int:
         """Return the result of ``step`` without the cache. Raises what the model raises."""
@@ -87,18 +89,21 @@ def lay_out(operations: Sequence[Operation], model: Model) -> SearchProblem:
         else:
             definite.append((operation, prepared))
     _prune(model, definite, optional)
-    laid = definite + [pair for group in optional.values() for pair in group]
-    classes, start = [], len(definite)
+
+    ordered = definite + [pair for group in optional.values() for pair in group]
+    classes = []
+    start = len(definite)
     for group in optional.values():
         classes.append(range(start, start + len(group)))
         start += len(group)
-    prepared_all = [prepared for _, prepared in laid]
+
+    prepared_all = [prepared for _, prepared in ordered]
     barren = model.barren(prepared_all[: len(definite)], prepared_all[len(definite) :])
     return SearchProblem(
-        [operation for operation, _ in laid],
+        [operation for operation, _ in ordered],
         Steps(model, prepared_all, barren),
         len(definite),
-        [operation.call_ns for operation, _ in laid],
+        [operation.call_ns for operation, _ in ordered],
         [operation.end_ns for operation, _ in definite],
         [model.observes(prepared) for _, prepared in definite],
         classes,
@@ -108,6 +113,7 @@ def lay_out(operations: Sequence[Operation], model: Model) -> SearchProblem:
 def _prune(
     model: Model, definite: list[tuple[Operation, Any]], optional: dict[Hashable, list[tuple[Operation, Any]]]
 ) -> None:
+    """Remove the optional operations that cannot help any other, according to the model."""
     pairs = [pair for group in optional.values() for pair in group]
     keep = iter(model.prune([prepared for _, prepared in definite], [prepared for _, prepared in pairs]))
     for signature, group in list(optional.items()):

@@ -42,7 +42,9 @@ class CasRegister(ModelOfValue):
         kind = FUNCTIONS.get(operation.f)
         if kind not in self.kinds:
             return None
-        failed, value = operation.failed, operation.value
+
+        failed = operation.failed
+        value = operation.value
         if kind == READ:
             return (READ, freeze(value), None) if operation.ok else None
         if kind == CAS:
@@ -53,16 +55,20 @@ class CasRegister(ModelOfValue):
             if failed:
                 return (MISMATCH, freeze(value[0]), None) if is_mismatch(operation) else None
             return (CAS, freeze(value[0]), freeze(value[1]))
+
         if failed:
             return None
         if kind == WRITE:
             return (WRITE, None, freeze(value))
-        there = was_there(operation.extra) if operation.ok else None
-        if there is False:
+
+        was_present = was_there(operation.extra) if operation.ok else None
+        if was_present is False:
             return (READ, self.initial_value, None)
         if kind == EXISTS:
-            return (MISMATCH, self.initial_value, None) if there else None
-        return (DELETE if there else WRITE, self.initial_value if there else None, self.initial_value)
+            return (MISMATCH, self.initial_value, None) if was_present else None
+        if was_present:
+            return (DELETE, self.initial_value, self.initial_value)
+        return (WRITE, None, self.initial_value)
 
     def observes(self, operation: tuple[int, Any, Any]) -> bool:
         """Whether the operation is a read, a failed cas, or a cas of a value to itself."""
@@ -72,13 +78,15 @@ class CasRegister(ModelOfValue):
     def unnoticed(self, operation: tuple[int, Any, Any], others: Sequence[tuple[int, Any, Any]]) -> bool:
         """Whether no other operation depends on the written value, so that the next change is a write."""
         wrote = operation[2]
-        return all(kind not in _MINDING and (kind == WRITE or saw != wrote) for kind, saw, _ in others)
+        return all(kind not in _NEEDING_ANOTHER_VALUE and (kind == WRITE or saw != wrote) for kind, saw, _ in others)
 
     def prune(self, definite: Sequence[tuple[int, Any, Any]], optional: Sequence[tuple[int, Any, Any]]) -> list[bool]:
         """Return for each optional operation whether it can help another one."""
-        if any(kind in _MINDING for kind, _, _ in definite):
+        if any(kind in _NEEDING_ANOTHER_VALUE for kind, _, _ in definite):
             return [True] * len(optional)
+
         seen = {saw for kind, saw, _ in definite if kind != WRITE}
+        # An indefinite cas whose new value is needed makes its expected value needed too.
         waiting = [(saw, wrote) for kind, saw, wrote in optional if kind == CAS]
         while True:
             further = {saw for saw, wrote in waiting if wrote in seen} - seen
@@ -95,14 +103,16 @@ class CasRegister(ModelOfValue):
         kind, saw, wrote = operation
         if kind == WRITE:
             return wrote
-        if kind in _MINDING:
-            return ILLEGAL if saw == state else state if kind == MISMATCH else wrote
+        if kind in _NEEDING_ANOTHER_VALUE:
+            if saw == state:
+                return ILLEGAL
+            return state if kind == MISMATCH else wrote
         if saw != state:
             return ILLEGAL
         return wrote if kind == CAS else state
 
 
-_MINDING = (MISMATCH, DELETE)
+_NEEDING_ANOTHER_VALUE = (MISMATCH, DELETE)
 """The kinds that are possible at any value except the one that they name."""
 _EFFECTS: dict[int, Callable[[Any, Any], Effect]] = {
     READ: lambda saw, _: look(saw),
@@ -136,11 +146,11 @@ class MultiRegister(Model):
 
     def __init__(self, initial_values: Any = None) -> None:
         """``initial_values``: a dict with the initial value of each register, or one value for all registers."""
-        each = isinstance(initial_values, dict)
-        self._first = {freeze(k): freeze(v) for k, v in initial_values.items()} if each else {}
-        self._all = None if each else freeze(initial_values)
-        self._places: dict[Any, int] = {}
-        self._begin: list[Any] = []  # the initial value of the register at each place
+        is_per_key = isinstance(initial_values, dict)
+        self._initial_by_key = {freeze(k): freeze(v) for k, v in initial_values.items()} if is_per_key else {}
+        self._default_initial = None if is_per_key else freeze(initial_values)
+        self._positions: dict[Any, int] = {}
+        self._initial_state: list[Any] = []  # the initial value of the register at each place
 
     def starting_at(self, value: Any) -> MultiRegister:
         """Return the same registers with other initial values: a dict by register, or one for all."""
@@ -151,11 +161,11 @@ class MultiRegister(Model):
 
     def initial(self) -> Hashable:
         """Return the initial values."""
-        return tuple(self._begin)
+        return tuple(self._initial_state)
 
     def at_first(self, key: Any) -> Any:
         """Return the initial value of a register."""
-        return self._first.get(key, self._all)
+        return self._initial_by_key.get(key, self._default_initial)
 
     def partition(self, operation: Operation) -> Hashable:
         """Return None: there is one partition, because every operation may use every register."""
@@ -168,13 +178,15 @@ class MultiRegister(Model):
             return None
         if not all(isinstance(part, list | tuple) and len(part) == 3 for part in parts):
             return None
+
         saw: list[tuple[int, Any]] = []
         wrote: dict[int, Any] = {}
         for f, name, value in parts:
-            key, value = freeze(name), freeze(value)
-            place = self._places.setdefault(key, len(self._begin))
-            if place == len(self._begin):
-                self._begin.append(self.at_first(key))
+            key = freeze(name)
+            value = freeze(value)
+            place = self._positions.setdefault(key, len(self._initial_state))
+            if place == len(self._initial_state):
+                self._initial_state.append(self.at_first(key))
             if FUNCTIONS.get(f) != READ:
                 wrote[place] = value
             elif operation.ok and (place not in wrote or wrote[place] != value):
@@ -187,15 +199,16 @@ class MultiRegister(Model):
 
     def step(self, state: tuple[Any, ...], operation: _Parts) -> Any:
         """See Model."""
-        if len(state) < len(self._begin):
-            state = (*state, *self._begin[len(state) :])
+        if len(state) < len(self._initial_state):
+            state = (*state, *self._initial_state[len(state) :])
         saw, wrote = operation
         for place, value in saw:
             if state[place] != value:
                 return ILLEGAL
+
         if not wrote:
             return state
-        held = list(state)
+        values = list(state)
         for place, value in wrote:
-            held[place] = value
-        return tuple(held)
+            values[place] = value
+        return tuple(values)

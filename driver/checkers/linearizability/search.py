@@ -54,66 +54,74 @@ _GUESS = 500  # configurations per guess
 _GUESSES = 12  # guesses before the number of configurations doubles with each one
 _LUCK = 0.1  # the probability that a push is tried before better ones
 _POP, _WAITED, _PUSH = range(3)
+_REASON = 3  # the position, in a walk's result, of the reason why it was given up
 
 
 def stack_walk(problem: SearchProblem, limits: Limits) -> Walked:
     """See ``walk``. The prepared operations are (put, taken, take or empty; value)."""
     random = Random(1)
     guesses = (
-        _Guess(problem, limits, _GUESS << max(0, number - _GUESSES + 1), random, _LUCK if number else 0.0).run()
+        _StackWalker(problem, limits, _GUESS << max(0, number - _GUESSES + 1), random, _LUCK if number else 0.0).run()
         for number in count()
     )
-    return next(found for found in guesses if found[3] != LOST)
+    return next(result for result in guesses if result[_REASON] != LOST)
 
 
-class _Guess(Walker):
+class _StackWalker(Walker):
     """A walk that tries the most promising steps of a stack first, with some randomness."""
 
     def __init__(self, problem: SearchProblem, limits: Limits, patience: int, random: Random, luck: float) -> None:
         super().__init__(problem, limits, patience)
         self.does = [problem.steps.operations[kind] for kind in problem.steps.kinds]
-        self.random, self.luck = random, luck
+        self.random = random
+        self.luck = luck
 
     def _best_last(self, branches: list[tuple[int, int]]) -> list[tuple[int, int]]:
-        returns, waited = self.problem.returns, dict[object, int]()
+        returns = self.problem.returns
+        pop_deadlines = dict[object, int]()
         for number in self.missing:
-            what, value = self.does[number]
-            if what == "taken" and returns[number] < waited.get(value, NEVER):
-                waited[value] = returns[number]
+            action, value = self.does[number]
+            if action == "taken" and returns[number] < pop_deadlines.get(value, NEVER):
+                pop_deadlines[value] = returns[number]
+
         ranked = []
         for number, after in branches:
-            what, value = self.does[number]
-            group, soon = _POP, returns[number]
-            if what == "put":
-                group, soon = (_WAITED, waited[value]) if value in waited else (_PUSH, soon)
-                soon = -1 if self.random.random() < self.luck else soon
-            ranked.append((group, soon, number, after))
+            action, value = self.does[number]
+            group = _POP
+            deadline = returns[number]
+            if action == "put":
+                group, deadline = (_WAITED, pop_deadlines[value]) if value in pop_deadlines else (_PUSH, deadline)
+                deadline = -1 if self.random.random() < self.luck else deadline
+            ranked.append((group, deadline, number, after))
         return [(number, after) for _, _, number, after in sorted(ranked, reverse=True)]
 
     def _is_dead_end(self, used: int, state: int, unseen: int) -> bool:
         """Whether the operation that must return first is impossible. Later calls cannot help it."""
-        problem, does = self.problem, self.does
-        what, value = does[min(self.missing, key=problem.returns.__getitem__)]
-        if what == "put":
+        problem = self.problem
+        steps = self.does
+        action, value = steps[min(self.missing, key=problem.returns.__getitem__)]
+        if action == "put":
             return False
-        for some in problem.classes:  # the next indefinite operation of each class
-            number = next((one for one in some if not used >> (one - problem.definite) & 1), None)
+
+        for group in problem.classes:  # the next indefinite operation of each class
+            number = next((member for member in group if not used >> (member - problem.definite) & 1), None)
             if (
                 number is not None
                 and problem.calls[number] <= self.end
-                and does[number] in (("take", None), ("put", value))
+                and steps[number] in (("take", None), ("put", value))
             ):
                 return False
-        if what == "taken" and any(does[number] == ("put", value) for number in self.missing):
+        if action == "taken" and any(steps[number] == ("put", value) for number in self.missing):
             return False
-        pops = Counter(does[number][1] for number in self.missing if does[number][0] == "taken")
-        for one in reversed(problem.steps.states[state]):
-            if what == "taken" and one == value:
+
+        pops = Counter(steps[number][1] for number in self.missing if steps[number][0] == "taken")
+        for stacked in reversed(problem.steps.states[state]):
+            if action == "taken" and stacked == value:
                 return False
-            if not pops[one]:
+            if not pops[stacked]:
                 return True
-            pops[one] -= 1
-        return bool(what != "empty")
+            pops[stacked] -= 1
+        return bool(action != "empty")
 
 
 __all__ = ["Limits", "Search", "search", "suited_walk"]
@@ -142,12 +150,13 @@ class Search:
 
 def suited_walk(model: Model) -> SuitedWalk | None:
     """Return the special search for a model, or None. It returns None for histories that it does not support."""
-    if isinstance(model, FifoQueue) and _knows(model, FifoQueue):
+    if isinstance(model, FifoQueue) and _inherits_unchanged(model, FifoQueue):
         return fifo_walk
-    if isinstance(model, Stack) and _knows(model, Stack, "with_value"):
+    if isinstance(model, Stack) and _inherits_unchanged(model, Stack, "with_value"):
         return stack_walk
-    speaker = next(owner for owner in type(model).__mro__ if "effects" in vars(owner))
-    if speaker is Model or not _knows(model, speaker):
+
+    base = next(owner for owner in type(model).__mro__ if "effects" in vars(owner))
+    if base is Model or not _inherits_unchanged(model, base):
         return None
 
     def guided(problem: SearchProblem, limits: Limits) -> Walked | None:
@@ -158,18 +167,18 @@ def suited_walk(model: Model) -> SuitedWalk | None:
     return guided
 
 
-def _knows(model: Model, speaker: type, *more: str) -> bool:
-    """Whether the methods of ``speaker`` apply to ``model``: no subclass changed what operations mean."""
-    return all(getattr(type(model), name) is getattr(speaker, name) for name in ("step", "prepare", *more))
+def _inherits_unchanged(model: Model, base: type, *more: str) -> bool:
+    """Whether ``model`` inherits the methods of ``base`` that define what operations mean."""
+    return all(getattr(type(model), name) is getattr(base, name) for name in ("step", "prepare", *more))
 
 
-def _walked(problem: SearchProblem, model: Model, limits: Limits) -> Walked:
+def _run_best_walk(problem: SearchProblem, model: Model, limits: Limits) -> Walked:
     """Run the plain walk, which costs the least. If it gets lost, run the one that suits the model."""
     suited = suited_walk(model)
     if suited is None:
         return _walk(problem, limits)
     plain = _walk(problem, limits, _PATIENCE)
-    if plain[3] != LOST:
+    if plain[_REASON] != LOST:
         return plain
     return suited(problem, limits) or _walk(problem, limits)
 
@@ -177,7 +186,11 @@ def _walked(problem: SearchProblem, model: Model, limits: Limits) -> Walked:
 def search(operations: Sequence[Operation], model: Model, limits: Limits | None = None) -> Search:
     """Return the result of a search for a linearization of one partition. Raises what the model's ``step`` raises."""
     problem = lay_out(operations, model)
-    found, order, stuck, reason, configurations = _walked(problem, model, limits or Limits())
-    valid = Valid.UNKNOWN if reason else Valid.YES if found else Valid.NO
-    named = problem.operations
-    return Search(valid, [named[n] for n in order], [named[n] for n in stuck], reason, configurations)
+    is_linearizable, order, stuck, reason, configurations = _run_best_walk(problem, model, limits or Limits())
+    if reason:
+        valid = Valid.UNKNOWN
+    else:
+        valid = Valid.YES if is_linearizable else Valid.NO
+
+    numbered = problem.operations
+    return Search(valid, [numbered[n] for n in order], [numbered[n] for n in stuck], reason, configurations)

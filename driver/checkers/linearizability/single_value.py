@@ -52,27 +52,31 @@ def shrink_bounds(
     value. ``once`` maps the only operation that can have written a value to those that needed it. ``first`` are the
     operations that needed the initial value, if no operation can have restored it.
     """
-    makers = np.array([*once], np.int64)
-    needers = np.array([one for some in once.values() for one in some], np.int64)
+    writers = np.array([*once], np.int64)
+    readers = np.array([reader for group in once.values() for reader in group], np.int64)
     counts = list(map(len, once.values()))
-    starts = np.cumsum([0, *counts])[:-1]  # the index of each maker's first needer
-    replacing, at_first = np.array(changes, np.int64), np.array(first, np.int64)
+    starts = np.cumsum([0, *counts])[:-1]  # the index of each writer's first reader
+    replacing = np.array(changes, np.int64)
+    initial_readers = np.array(first, np.int64)
+
     for _ in range(_ROUNDS):
         before = earliest.copy(), latest.copy()
-        begins, ends = earliest[replacing], latest[replacing]
-        latest[at_first] = np.minimum(latest[at_first], ends.min(initial=NEVER))
-        if len(makers):
-            # before its maker: the latest start of a change that ended before the value was needed; after its needers:
-            # the earliest end of a change that began after the value had to be there
-            by_end, by_begin = np.argsort(ends), np.argsort(begins)
+        begins = earliest[replacing]
+        ends = latest[replacing]
+        latest[initial_readers] = np.minimum(latest[initial_readers], ends.min(initial=NEVER))
+        if len(writers):
+            # A writer comes after every change that ended before its value was needed. Its readers come before every
+            # change that began after the value had to be there.
+            by_end = np.argsort(ends)
+            by_begin = np.argsort(begins)
             begun = np.maximum.accumulate([_LONG_AGO, *begins[by_end]])
             ended = np.minimum.accumulate([NEVER, *ends[by_begin][::-1]])[::-1]
-            needed = np.maximum.reduceat(earliest[needers], starts)
-            earliest[makers] = np.maximum(earliest[makers], begun[np.searchsorted(ends[by_end], needed)])
-            latest[makers] = np.minimum(latest[makers], np.minimum.reduceat(latest[needers], starts))
-            gone = ended[np.searchsorted(begins[by_begin], latest[makers], "right")]
-            earliest[needers] = np.maximum(earliest[needers], np.repeat(earliest[makers], counts))
-            latest[needers] = np.minimum(latest[needers], np.repeat(gone, counts))
+            needed = np.maximum.reduceat(earliest[readers], starts)
+            earliest[writers] = np.maximum(earliest[writers], begun[np.searchsorted(ends[by_end], needed)])
+            latest[writers] = np.minimum(latest[writers], np.minimum.reduceat(latest[readers], starts))
+            replaced_by = ended[np.searchsorted(begins[by_begin], latest[writers], "right")]
+            earliest[readers] = np.maximum(earliest[readers], np.repeat(earliest[writers], counts))
+            latest[readers] = np.minimum(latest[readers], np.repeat(replaced_by, counts))
         if np.array_equal(before, (earliest, latest)):
             break
     return next(iter(np.flatnonzero(earliest > latest).tolist()), None)
@@ -86,7 +90,7 @@ Configuration = tuple[int, int, int, int, int, Path]  # low, window, used, value
 
 def guided_walk(problem: SearchProblem, effects: Sequence[Effect], initial: Hashable, limits: Limits) -> Walked:
     """See ``walk``. ``effects`` are those of the problem's operations, ``initial`` is the initial value."""
-    return _Guided(problem, effects, initial, limits).run()
+    return _GuidedWalker(problem, effects, initial, limits).run()
 
 
 @dataclass(slots=True, eq=False)
@@ -108,40 +112,42 @@ class _Kind:
 
     def after(self, value: int) -> int:
         """Return the value after the operation, or _NOT if it is impossible."""
-        found = self.changes.get(value, self.otherwise)
-        return value if found == _SAME else found
+        result = self.changes.get(value, self.otherwise)
+        return value if result == _SAME else result
 
 
-def _kinds(effects: Sequence[Effect], initial: Hashable) -> tuple[int, list[_Kind]]:
+def _classify_effects(effects: Sequence[Effect], initial: Hashable) -> tuple[int, list[_Kind]]:
+    """Number the values. Return the number of the initial value, and the kind of each effect."""
     numbers: dict[Any, int] = {NOT: _NOT, SAME: _SAME}
     for effect in effects:
         for value in effect.changes:
             if value not in numbers:
                 numbers[value] = len(numbers) - 1
+
     known: dict[Hashable, _Kind] = {}
-    found = []
+    kinds = []
     for effect in effects:
         changes = {numbers[value]: numbers.get(after, _LOST) for value, after in effect.changes.items()}
         otherwise = numbers.get(effect.otherwise, _LOST)
-        handle = (tuple(changes.items()), otherwise)
-        kind = known.get(handle)
+        signature = (tuple(changes.items()), otherwise)
+        kind = known.get(signature)
         if kind is None:
-            afters = changes.values()
-            kind = known[handle] = _Kind(
+            results = changes.values()
+            kind = known[signature] = _Kind(
                 len(known),
                 changes,
                 otherwise,
                 needs=tuple(value for value, after in changes.items() if after != _NOT),
                 observes=otherwise < 0 and all(after in (_NOT, _SAME, value) for value, after in changes.items()),
-                total=otherwise != _NOT and _NOT not in afters,
-                overwrites=otherwise >= 0 and all(after == otherwise for after in afters),
-                minds=otherwise != _NOT and _NOT in afters,
+                total=otherwise != _NOT and _NOT not in results,
+                overwrites=otherwise >= 0 and all(after == otherwise for after in results),
+                minds=otherwise != _NOT and _NOT in results,
             )
-        found.append(kind)
-    return numbers.get(initial, _LOST), found
+        kinds.append(kind)
+    return numbers.get(initial, _LOST), kinds
 
 
-class _Optional:
+class _IndefiniteOperations:
     """Indefinite operations. Those of a kind have adjacent bits in ``used``, and are used in order of their calls."""
 
     def __init__(
@@ -154,17 +160,21 @@ class _Optional:
                 members[kinds[number].number].append(number)
         self._earliest = earliest
         self._members = members
-        self._place: dict[int, tuple[int, int]] = {}
-        place = 0
-        for kind, some in members.items():
-            self._place[kind] = place, (1 << len(some)) - 1
-            place += len(some)
-        self.bringing, self.leaving = defaultdict[int, list[int]](list), defaultdict[int, list[int]](list)
+
+        self._bit_field: dict[int, tuple[int, int]] = {}
+        shift = 0
+        for kind, numbers in members.items():
+            self._bit_field[kind] = shift, (1 << len(numbers)) - 1
+            shift += len(numbers)
+
+        self.bringing = defaultdict[int, list[int]](list)
+        self.leaving = defaultdict[int, list[int]](list)
         for kind in members:
             for value in self.kinds[kind].results:
                 self.bringing[value].append(kind)
             for value in self.kinds[kind].needs:
                 self.leaving[value].append(kind)
+
         writes = [kind for kind in members if self.kinds[kind].otherwise >= 0]
         once = {kind for kind in writes if self.kinds[kind].otherwise in last_need}
         self._often = [kind for kind in writes if kind not in once]
@@ -174,26 +184,28 @@ class _Optional:
 
     def next(self, kind: int, used: int, latest: int) -> tuple[int, int] | None:
         """Return the next operation of a kind that can have happened by ``latest``, and the new ``used``, or None."""
-        place, mask = self._place[kind]
-        some = self._members[kind]
-        count = (used >> place & mask).bit_count()
-        if count == len(some) or self._earliest[some[count]] > latest:
+        shift, mask = self._bit_field[kind]
+        numbers = self._members[kind]
+        count = (used >> shift & mask).bit_count()
+        if count == len(numbers) or self._earliest[numbers[count]] > latest:
             return None
-        return some[count], used | 1 << (place + count)
+        return numbers[count], used | 1 << (shift + count)
 
     def writes(self, low: int, latest: int) -> Iterator[int]:
         """Yield the kinds that replace any value, except those whose own value is not needed any more."""
         yield from self._often
-        for place in range(bisect_right(self._once_earliest, latest) - 1, -1, -1):
-            if self._once_needed[place] < low:
+        for position in range(bisect_right(self._once_earliest, latest) - 1, -1, -1):
+            if self._once_needed[position] < low:
                 return
-            yield self._once[place]
+            yield self._once[position]
 
 
-class _Guided:
+class _GuidedWalker:
     def __init__(self, problem: SearchProblem, effects: Sequence[Effect], initial: Hashable, limits: Limits) -> None:
-        self.definite, self.limits, self.calls = problem.definite, limits, problem.calls
-        self.initial, self.kinds = _kinds(effects, initial)
+        self.definite = problem.definite
+        self.limits = limits
+        self.calls = problem.calls
+        self.initial, self.kinds = _classify_effects(effects, initial)
         self.needers: dict[int, list[int]] = defaultdict(list)  # definite operations that need exactly this value
         self.bringers: dict[int, list[int]] = defaultdict(list)
         for number, kind in enumerate(self.kinds):
@@ -202,35 +214,47 @@ class _Guided:
             if not kind.observes:
                 for value in kind.results:
                     self.bringers[value].append(number)
+
         once = {  # values that only one operation can have written
             value: needers
             for value, needers in self.needers.items()
             if len(self.bringers[value]) == 1 and value != self.initial
         }
-        surely = [n for n in range(self.definite) if not self.kinds[n].observes and self.kinds[n].otherwise != _SAME]
-        makers = {self.bringers[value][0]: needers for value, needers in once.items()}
-        first = [] if self.bringers[self.initial] else self.needers[self.initial]
+        certain_changes = [
+            n for n in range(self.definite) if not self.kinds[n].observes and self.kinds[n].otherwise != _SAME
+        ]
+        readers_of_writer = {self.bringers[value][0]: needers for value, needers in once.items()}
+        initial_readers = [] if self.bringers[self.initial] else self.needers[self.initial]
         earliest = np.array(problem.calls, np.int64)
         latest = np.array(problem.returns + [NEVER] * (len(problem.calls) - problem.definite), np.int64)
-        found = shrink_bounds(earliest, latest, surely, makers, first)
-        self.earliest, self.latest = earliest.tolist(), latest.tolist()
-        self.impossible = makers[found][0] if found is not None and found >= self.definite else found
+        conflict = shrink_bounds(earliest, latest, certain_changes, readers_of_writer, initial_readers)
+        self.earliest = earliest.tolist()
+        self.latest = latest.tolist()
+        self.impossible = (
+            readers_of_writer[conflict][0] if conflict is not None and conflict >= self.definite else conflict
+        )
+
         last_need = {value: needers[-1] for value, needers in once.items()}
-        self.optional = _Optional(self.kinds, self.definite, self.earliest, last_need)
+        self.optional = _IndefiniteOperations(self.kinds, self.definite, self.earliest, last_need)
         self.seen = Entered()
 
     def run(self) -> Walked:
         if self.impossible is not None:
             return False, [], [self.impossible], "", 0
-        entered, best, best_path = 0, -1, None
+
+        entered = 0
+        best = -1
+        best_path = None
         best_next: list[int] = []
         stack: list[Configuration] = [(0, 0, 0, self.initial, _LONG_AGO, None)]
         while stack:
             low, window, used, value, since, path = stack.pop()
-            low, window, path, opened, blocking = self._absorb(low, window, value, path)
+            low, window, path, candidates, blocking = self._place_observations(low, window, value, path)
             done = low + window.bit_count()
             if done > best:
-                best, best_path, best_next = done, path, opened
+                best = done
+                best_path = path
+                best_next = candidates
             if low == self.definite:
                 return True, self._order(path), [], "", entered
             if self.seen.before((low, window, value), used, since):
@@ -239,128 +263,151 @@ class _Guided:
             reason = self.limits.reached(entered)
             if reason is not None:
                 return False, self._order(best_path), best_next, reason, entered
-            stack += self._branches((low, window, used, value, since, path), opened, blocking)
+            stack += self._branches((low, window, used, value, since, path), candidates, blocking)
         return False, self._order(best_path), best_next, "", entered
 
-    def _absorb(self, low: int, window: int, value: int, path: Path) -> tuple[int, int, Path, list[int], int]:
+    def _place_observations(
+        self, low: int, window: int, value: int, path: Path
+    ) -> tuple[int, int, Path, list[int], int]:
         """Place every legal observation. Also return what can be next, and the operation that must end first."""
-        calls, latest, earliest, kinds, total = self.calls, self.latest, self.earliest, self.kinds, self.definite
+        calls = self.calls
+        latest = self.latest
+        earliest = self.earliest
+        kinds = self.kinds
+        total = self.definite
         while True:
-            opened, end, blocking, number, bits = [], NEVER, -1, low, window
+            candidates = []
+            end = NEVER
+            blocking = -1
+            number = low
+            bits = window
             while number < total and calls[number] <= end:
                 if not bits & 1:
-                    opened.append(number)
+                    candidates.append(number)
                     if latest[number] < end or blocking < 0:
-                        end, blocking = latest[number], number
+                        end = latest[number]
+                        blocking = number
                 bits >>= 1
                 number += 1
-            opened = [one for one in opened if earliest[one] <= end]
+            candidates = [operation for operation in candidates if earliest[operation] <= end]
+
             absorbed = False
-            for one in opened:
-                kind = kinds[one]
+            for operation in candidates:
+                kind = kinds[operation]
                 if kind.observes and kind.after(value) != _NOT:
-                    window |= 1 << (one - low)
-                    path, absorbed = (one, False, path), True
+                    window |= 1 << (operation - low)
+                    path = (operation, False, path)
+                    absorbed = True
             if not absorbed:
-                return low, window, path, opened, blocking
+                return low, window, path, candidates, blocking
             low, window = from_missing(low, window)
 
-    def _branches(self, at: Configuration, opened: list[int], blocking: int) -> list[Configuration]:
+    def _branches(self, configuration: Configuration, candidates: list[int], blocking: int) -> list[Configuration]:
         """Return the configurations to try next, the best one last."""
-        low, window, used, value, since, path = at
-        kinds, latest = self.kinds, self.latest
+        low, window, used, value, since, path = configuration
+        kinds = self.kinds
+        latest = self.latest
         end = latest[blocking]
-        needed, stirred = self._needed(opened, used, end)
-        leaving = self._is_left(opened, used, value, end)
-        found: list[tuple[int, int, Configuration]] = []
+        needed, needs_change = self._needed_values(candidates, used, end)
+        leaving = self._can_replace(candidates, used, value, end)
+
+        ranked: list[tuple[int, int, Configuration]] = []
         seen: set[tuple[int, bool]] = set()
-        for number in sorted(opened, key=latest.__getitem__):
+        for number in sorted(candidates, key=latest.__getitem__):
             kind = kinds[number]
             after = kind.after(value)
             if kind.observes or after == _NOT:
                 continue
             further = from_missing(low, window | 1 << (number - low))
-            wanted = leaving if after == value else after in needed or stirred
-            aside = kind.total and self.earliest[number] <= since
-            if number == blocking and aside:
-                more = (*further, used, value, since, (number, True, path))
-                found.append((1 if wanted else 0, latest[number], more))
-            if (kind.number, aside) in seen or (kind.total and number != blocking and not wanted):
+            wanted = leaving if after == value else after in needed or needs_change
+            can_be_overwritten = kind.total and self.earliest[number] <= since
+            if number == blocking and can_be_overwritten:
+                branch = (*further, used, value, since, (number, True, path))
+                ranked.append((1 if wanted else 0, latest[number], branch))
+            if (kind.number, can_be_overwritten) in seen or (kind.total and number != blocking and not wanted):
                 continue
-            seen.add((kind.number, aside))
-            if after != value and self._dead_end(*further, used, value):
+            seen.add((kind.number, can_be_overwritten))
+            if after != value and self._is_dead_end(*further, used, value):
                 continue
-            more = (*further, used, after, end if kind.overwrites else since, (number, False, path))
-            found.append((0 if wanted or not kind.total else 2, latest[number], more))
-        again = leaving and since < end  # writing the current value again lets other writes be overwritten
-        for kind_number in self._useful(needed, stirred, value, low, end):
-            kind, more_used = self.optional.kinds[kind_number], self.optional.next(kind_number, used, end)
+            branch = (*further, used, after, end if kind.overwrites else since, (number, False, path))
+            ranked.append((0 if wanted or not kind.total else 2, latest[number], branch))
+
+        rewrite_helps = leaving and since < end  # writing the current value again lets other writes be overwritten
+        for kind_number in self._useful_kinds(needed, needs_change, value, low, end):
+            kind = self.optional.kinds[kind_number]
+            more_used = self.optional.next(kind_number, used, end)
             after = kind.after(value)
             if (kind_number, False) in seen or more_used is None or after == _NOT:
                 continue
-            if after == value and not (again and kind.overwrites):
+            if after == value and not (rewrite_helps and kind.overwrites):
                 continue
-            if after == value or not self._dead_end(low, window, more_used[1], value):
+            if after == value or not self._is_dead_end(low, window, more_used[1], value):
                 since_now = end if kind.overwrites else since
-                more = (low, window, more_used[1], after, since_now, (more_used[0], False, path))
-                found.append((3, kind_number, more))
-        found.sort(key=lambda one: one[:2], reverse=True)
-        return [more for _, _, more in found]
+                branch = (low, window, more_used[1], after, since_now, (more_used[0], False, path))
+                ranked.append((3, kind_number, branch))
 
-    def _needed(self, opened: list[int], used: int, end: int) -> tuple[set[int], bool]:
+        ranked.sort(key=lambda entry: entry[:2], reverse=True)
+        return [branch for _, _, branch in ranked]
+
+    def _needed_values(self, candidates: list[int], used: int, end: int) -> tuple[set[int], bool]:
         """Return the needed values, and whether an operation needs any value except the current one."""
         needed: set[int] = set()
-        stirred = False
-        for one in opened:
-            kind = self.kinds[one]
+        needs_change = False
+        for operation in candidates:
+            kind = self.kinds[operation]
             needed.update(kind.needs)
-            stirred |= kind.minds
+            needs_change |= kind.minds
+
         waiting = list(needed) if self.optional.kinds else []
         while waiting:
             for number in self.optional.bringing.get(waiting.pop(), ()):
-                more = [value for value in self.optional.kinds[number].needs if value not in needed]
-                if more and self.optional.next(number, used, end) is not None:
-                    needed.update(more)
-                    waiting += more
-        return needed, stirred
+                new_values = [value for value in self.optional.kinds[number].needs if value not in needed]
+                if new_values and self.optional.next(number, used, end) is not None:
+                    needed.update(new_values)
+                    waiting += new_values
+        return needed, needs_change
 
-    def _is_left(self, opened: list[int], used: int, value: int, end: int) -> bool:
+    def _can_replace(self, candidates: list[int], used: int, value: int, end: int) -> bool:
         """Whether an operation that needs ``value`` can replace it now, perhaps after a write of the same value."""
-        if any(value in self.kinds[one].needs and not self.kinds[one].observes for one in opened):
+        if any(value in self.kinds[operation].needs and not self.kinds[operation].observes for operation in candidates):
             return True
         return any(self.optional.next(kind, used, end) is not None for kind in self.optional.leaving.get(value, ()))
 
-    def _useful(self, needed: set[int], stirred: bool, value: int, low: int, end: int) -> dict[int, None]:
-        """Return indefinite kinds worth trying: they write a value in ``needed`` or, if ``stirred``, replace any."""
+    def _useful_kinds(self, needed: set[int], needs_change: bool, value: int, low: int, end: int) -> dict[int, None]:
+        """Return indefinite kinds worth trying: they write a needed value or, if ``needs_change``, replace any."""
         optional = self.optional
         if not optional.kinds:
             return {}
-        found = dict.fromkeys(kind for one in needed for kind in optional.bringing.get(one, ()))
-        if stirred:
-            found.update(dict.fromkeys(optional.leaving.get(value, ())))
-            found.update(dict.fromkeys(optional.writes(low, end)))
-        return found
+        kinds = dict.fromkeys(kind for needed_value in needed for kind in optional.bringing.get(needed_value, ()))
+        if needs_change:
+            kinds.update(dict.fromkeys(optional.leaving.get(value, ())))
+            kinds.update(dict.fromkeys(optional.writes(low, end)))
+        return kinds
 
-    def _dead_end(self, low: int, window: int, used: int, value: int) -> bool:
+    def _is_dead_end(self, low: int, window: int, used: int, value: int) -> bool:
         """Whether a remaining operation needs ``value``, which was just replaced, and none can restore it in time."""
-        calls, latest, needers = self.calls, self.latest, self.needers.get(value)
+        calls = self.calls
+        latest = self.latest
+        needers = self.needers.get(value)
         if not needers or needers[-1] < low:
             return False
+
         end = NEVER
-        for place in range(bisect_left(needers, low), len(needers)):
-            one = needers[place]
-            if calls[one] > end:
+        for position in range(bisect_left(needers, low), len(needers)):
+            operation = needers[position]
+            if calls[operation] > end:
                 break
-            if not window >> (one - low) & 1:
-                end = min(end, latest[one])
+            if not window >> (operation - low) & 1:
+                end = min(end, latest[operation])
         if end == NEVER:
             return False
+
         bringers = self.bringers[value]
-        for place in range(bisect_left(bringers, low), len(bringers)):
-            one = bringers[place]
-            if one >= self.definite or calls[one] > end:
+        for position in range(bisect_left(bringers, low), len(bringers)):
+            operation = bringers[position]
+            if operation >= self.definite or calls[operation] > end:
                 break
-            if not window >> (one - low) & 1:
+            if not window >> (operation - low) & 1:
                 return False
         return all(self.optional.next(kind, used, end) is None for kind in self.optional.bringing.get(value, ()))
 
@@ -370,6 +417,7 @@ class _Guided:
         while path is not None:
             number, at_once, path = path
             steps.append((number, at_once))
+
         groups: list[tuple[list[int], list[int]]] = [([], [])]
         for number, at_once in reversed(steps):
             if at_once:

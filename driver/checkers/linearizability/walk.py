@@ -36,15 +36,18 @@ def from_missing(low: int, window: int) -> tuple[int, int]:
 
 def open_operations(calls: Sequence[int], returns: Sequence[int], low: int, window: int) -> tuple[list[int], int]:
     """Return the operations with a return that may come next, and the earliest return among the missing ones."""
-    earliest, found, number, total = NEVER, [], low, len(returns)
+    earliest = NEVER
+    candidates = []
+    number = low
+    total = len(returns)
     while number < total and calls[number] <= earliest:
         if not window & 1:
-            found.append(number)
+            candidates.append(number)
             if returns[number] < earliest:
                 earliest = returns[number]
         window >>= 1
         number += 1
-    return found, earliest
+    return candidates, earliest
 
 
 class Entered:
@@ -97,23 +100,26 @@ class Walker:
         stack: list[tuple[int, int, int, int, Path, int]] = [(0, 0, 0, 0, None, sum(problem.observes))]
         while stack:
             low, window, used, state, path, unseen = stack.pop()
-            low, window, path, unseen, branches = self._absorb(low, window, state, path, unseen)
+            low, window, path, unseen, branches = self._place_observations(low, window, state, path, unseen)
             taken = low + window.bit_count()
             if taken > self.best[0]:
-                self.best, self.best_next = (taken, path), self.missing
+                self.best = (taken, path)
+                self.best_next = self.missing
             if low == problem.definite:
                 return True, order_of(path), [], "", self.entered
             if self.seen.before((low, window, state), used) or self._is_dead_end(used, state, unseen):
                 continue
+
             self.entered += 1
             reason = self.limits.reached(self.entered)
             if self.patience and self.entered % LOOK_EVERY == 0 and self.entered > self.patience + 2 * self.best[0]:
                 reason = LOST
             if reason is not None:
                 return False, order_of(self.best[1]), self.best_next, reason, self.entered
-            for number, after in self._optional(used, state, branches):
-                more = used | 1 << (number - problem.definite)
-                stack.append((low, window, more, after, (number, path), unseen))
+
+            for number, after in self._indefinite_steps(used, state, branches):
+                now_used = used | 1 << (number - problem.definite)
+                stack.append((low, window, now_used, after, (number, path), unseen))
             for number, after in self._best_last(branches):
                 stack.append((*from_missing(low, window | 1 << (number - low)), used, after, (number, path), unseen))
         return False, order_of(self.best[1]), self.best_next, "", self.entered
@@ -122,11 +128,13 @@ class Walker:
         """Whether a missing operation, or one of ``unseen`` observations, has become impossible."""
         return bool(unseen) and self.problem.steps.barren[state]
 
-    def _absorb(
+    def _place_observations(
         self, low: int, window: int, state: int, path: Path, unseen: int
     ) -> tuple[int, int, Path, int, list[tuple[int, int]]]:
         """Place every legal observation. Also return the steps that remain."""
-        step, kinds, returns = self.problem.steps.step, self.problem.steps.kinds, self.problem.returns
+        step = self.problem.steps.step
+        kinds = self.problem.steps.kinds
+        returns = self.problem.returns
         while True:
             branches: dict[int, tuple[int, int]] = {}  # the first to return of each kind
             absorbed = False
@@ -137,7 +145,9 @@ class Walker:
                     continue
                 if self.problem.observes[number]:
                     window |= 1 << (number - low)
-                    path, unseen, absorbed = (number, path), unseen - 1, True
+                    path = (number, path)
+                    unseen = unseen - 1
+                    absorbed = True
                     continue
                 known = branches.get(kinds[number])
                 if known is None or returns[number] < returns[known[0]]:
@@ -151,7 +161,7 @@ class Walker:
         returns = self.problem.returns
         return sorted(branches, key=lambda branch: (-returns[branch[0]], branch[0]))
 
-    def _optional(self, used: int, state: int, branches: list[tuple[int, int]]) -> list[tuple[int, int]]:
+    def _indefinite_steps(self, used: int, state: int, branches: list[tuple[int, int]]) -> list[tuple[int, int]]:
         """Return the next indefinite operation of each class, and the state after it.
 
         They are tried after definite ones. Operations with the same effect as a definite one that can be next are left
@@ -159,18 +169,18 @@ class Walker:
         """
         problem = self.problem
         kinds = problem.steps.kinds
-        there = {kinds[number] for number, _ in branches}
-        found: list[tuple[int, int]] = []
+        definite_kinds = {kinds[number] for number, _ in branches}
+        steps: list[tuple[int, int]] = []
         for group in problem.classes:
             for number in group:
                 if used >> (number - problem.definite) & 1:
                     continue
-                if problem.calls[number] <= self.end and kinds[number] not in there:
+                if problem.calls[number] <= self.end and kinds[number] not in definite_kinds:
                     after = problem.steps.step(state, kinds[number])
                     if after >= 0 and after != state:
-                        found.append((number, after))
+                        steps.append((number, after))
                 break
-        return found
+        return steps
 
 
 def order_of(path: Path) -> list[int]:

@@ -26,7 +26,7 @@ from raftmon.driver.checkers.findings import Findings
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
 
-_PARTS = 1 << 20
+_PLACES_PER_INDEX = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,11 +47,11 @@ class Committed:
     @property
     def place(self) -> int:
         """The place in the log: a number that increases with the index, and with the part."""
-        return self.index * _PARTS + self.part
+        return self.index * _PLACES_PER_INDEX + self.part
 
 
 def _index(place: int) -> int:
-    return place // _PARTS
+    return place // _PLACES_PER_INDEX
 
 
 def same_text(value: Any) -> Any:
@@ -80,7 +80,7 @@ def check_order(
     reads: Iterable[Operation],
     repeated: set[tuple[Any, Any]],
     initial: Any,
-    found: Findings,
+    findings: Findings,
 ) -> None:
     """Report operations that contradict the log's order. Pairs in ``repeated`` are skipped: their entry is unclear."""
     spans = _spans(entries, initial)
@@ -93,40 +93,46 @@ def check_order(
             span = (0, END)  # the log never changes the key
         if span is not None and pair not in repeated and not operation.failed:
             known.append((operation, span[0], span[1]))
-    known.sort(key=lambda one: one[0].call_ns)
+    known.sort(key=lambda row: row[0].call_ns)
+
     written = [(operation, first) for operation, first, _ in known if operation.f != "read"]
     calls = [operation.call_ns for operation, _ in written]
     # per write: the one with the lowest place, of it and all later ones
-    lowest = [*accumulate(reversed(written), lambda *pair: min(*pair, key=lambda one: one[1]))][::-1]
+    lowest = [*accumulate(reversed(written), lambda *pair: min(*pair, key=lambda row: row[1]))][::-1]
+
     low, cause = 0, None  # the highest place of all operations that had returned before this one was called
     returned: list[tuple[int, int, int, Operation]] = []
     for number, (operation, first, last) in enumerate(known):
         while returned and returned[0][0] < operation.call_ns:
             _, _, place, other = heappop(returned)
             low, cause = (place, other) if place > low else (low, cause)
-        name, key, taken = _name(operation), operation.key, first
+        name = _describe(operation)
+        key = operation.key
+        effect_place = first
         if operation.f == "read":
-            taken = max(first, low)
-            later, place = next(iter(lowest[bisect_right(calls, operation.end_ns) :][:1]), (operation, END + 1))
+            effect_place = max(first, low)
+            next_write = bisect_right(calls, operation.end_ns)
+            later, place = lowest[next_write] if next_write < len(lowest) else (operation, END + 1)
             value = f"{key} was read as {operation.value!r}"
-            if cause is not None and taken > last:
-                ended = f"after {_name(cause)} (at least index {_index(low)}) had returned"
+            if cause is not None and effect_place > last:
+                ended = f"after {_describe(cause)} (at least index {_index(low)}) had returned"
                 sentence = f"{value}, which index {_index(last + 1)} overwrote, {ended}"
-                found.add("stale-read", sentence, [cause, operation], key=key)
+                findings.add("stale-read", sentence, [cause, operation], key=key)
                 continue
-            if taken >= place:
-                ahead = f"{_name(later)}, which stands at {_index(place)}, was called"
-                sentence = f"{value} (at least index {_index(taken)}) before {ahead}"
-                found.add("future-read", sentence, [operation, later], key=key)
+            if effect_place >= place:
+                ahead = f"{_describe(later)}, which stands at {_index(place)}, was called"
+                sentence = f"{value} (at least index {_index(effect_place)}) before {ahead}"
+                findings.add("future-read", sentence, [operation, later], key=key)
                 continue
         elif cause is not None and first < low:
             sentence = (
-                f"{name} stands at index {_index(first)}, though {_name(cause)}, which stands at {_index(low)}, had "
+                f"{name} stands at index {_index(first)}, though {_describe(cause)}, "
+                f"which stands at {_index(low)}, had "
                 "returned before it was called"
             )
-            found.add("order-contradicted", sentence, [cause, operation], key=key)
+            findings.add("order-contradicted", sentence, [cause, operation], key=key)
         if operation.ok and operation.return_ns is not None:
-            heappush(returned, (operation.return_ns, number, taken, operation))
+            heappush(returned, (operation.return_ns, number, effect_place, operation))
 
 
 def _pair(operation: Operation) -> tuple[Any, Any]:
@@ -134,7 +140,7 @@ def _pair(operation: Operation) -> tuple[Any, Any]:
     return same_text(operation.key), same_text(written_value(operation))
 
 
-def _name(operation: Operation) -> str:
+def _describe(operation: Operation) -> str:
     return f"{operation.f} of {operation.value!r} to {operation.key}"
 
 
@@ -193,84 +199,97 @@ class Wire:
     ) -> None:
         self._committed = committed
         self._complete = complete
-        self._whole = complete and not foreign
+        self._fully_decoded = complete and not foreign
         self._initial = same_text(initial)
         self._unsaid = sorted(unsaid)
-        self._unseen = "the wire was not seen completely"
+        self._gap_reason = "the wire was not seen completely"
         if complete and foreign:
-            self._unseen = "no codec reads all connections between the nodes"
+            self._gap_reason = "no codec reads all connections between the nodes"
         self._advice = ""
         if not_understood:
-            self._unseen += f" (a codec did not understand a message: {not_understood})"
+            self._gap_reason += f" (a codec did not understand a message: {not_understood})"
             self._advice = f". {SAID}mend the codec, with raftmon decode and raftmon test codec"
 
     def check(self, history: History) -> Result:
         """Compare every read and write of the history with the log."""
-        found = Findings()
-        logs = _logs(self._committed, found)
+        findings = Findings()
+        logs = _build_logs(self._committed, findings)
         kinds = ("write",) if self._unsaid else ("write", "cas")
-        writes = [o for o in history.operations if o.f in kinds]
-        reads = [o for o in history.operations if o.f == "read" and o.ok and not self._unsaid]
+        writes = [operation for operation in history.operations if operation.f in kinds]
+        reads = [
+            operation for operation in history.operations if operation.f == "read" and operation.ok and not self._unsaid
+        ]
+
         longest = max(logs, key=lambda log: len(log.entries))  # keys that no log has belong to it
-        of_key = {key: log for log in logs for key in log.of_key}
-        mine: dict[int, tuple[list[Operation], list[Operation]]] = {id(log): ([], []) for log in logs}
+        log_of_key = {key: log for log in logs for key in log.of_key}
+        by_log: dict[int, tuple[list[Operation], list[Operation]]] = {id(log): ([], []) for log in logs}
         for operation in (*writes, *reads):
-            mine[id(of_key.get(same_text(operation.key), longest))][operation.f == "read"].append(operation)
+            log_writes, log_reads = by_log[id(log_of_key.get(same_text(operation.key), longest))]
+            (log_reads if operation.f == "read" else log_writes).append(operation)
+
         local_reads = (history.meta.config.get("promises") or {}).get("register") == LOCAL_READS
-        repeated = sum(self._compare(log, *mine[id(log)], found, local_reads=local_reads) for log in logs)
+        repeated = sum(self._compare(log, *by_log[id(log)], findings, local_reads=local_reads) for log in logs)
+
         entries = sum(len(log.entries) for log in logs)
         missing = ("acked-not-committed", "read-never-committed")
-        doubtful = [] if self._whole else [name for name in missing if name in found.counts]
+        doubtful = [] if self._fully_decoded else [name for name in missing if name in findings.counts]
         unknown = None
         if not entries:
-            unknown, doubtful = "no committed entry was seen on the wire", list(missing)
+            unknown = "no committed entry was seen on the wire"
+            doubtful = list(missing)
         elif doubtful:
-            unknown = f"{self._unseen}, and {found.examples[doubtful[0]][0].sentence}{self._advice}"
+            unknown = f"{self._gap_reason}, and {findings.examples[doubtful[0]][0].sentence}{self._advice}"
         elif not self._complete:
-            unknown = f"{self._unseen}; what was seen agrees with the clients{self._advice}"
+            unknown = f"{self._gap_reason}; what was seen agrees with the clients{self._advice}"
         sizes = {"entries": entries, "writes": len(writes), "reads": len(reads), "repeated": repeated}
-        return found.result(
+        return findings.result(
             self.name,
-            good=_agreement(entries, writes, len(reads), self._unsaid),
+            good=_describe_agreement(entries, writes, len(reads), self._unsaid),
             details={**sizes, "unsaid": self._unsaid},
             harmless=doubtful,
             unknown=unknown,
         )
 
     def _compare(
-        self, log: Log, writes: list[Operation], reads: list[Operation], found: Findings, *, local_reads: bool
+        self, log: Log, writes: list[Operation], reads: list[Operation], findings: Findings, *, local_reads: bool
     ) -> int:
         """Check the operations on the keys of one log. Return the number of (key, value) pairs that were left out."""
         writers: dict[tuple[Any, Any], list[Operation]] = {}
         for operation in writes:
             writers.setdefault(_pair(operation), []).append(operation)
-        repeated = {pair for pair, many in writers.items() if len(many) > 1}
+        repeated = {pair for pair, attempts in writers.items() if len(attempts) > 1}
         repeated |= {pair for pair, places in log.places.items() if len(places) > 1}
-        _check_writes(writers, log, repeated, found, complete=self._whole)
+        _check_writes(writers, log, repeated, findings, complete=self._fully_decoded)
         if self._unsaid:
             return len(repeated)
+
         for read in reads:
             pair = _pair(read)
             if pair[1] != self._initial and pair not in log.places:
                 sentence = f"{read.key} was read as {read.value!r}, and no such entry was ever seen committed"
-                found.add("read-never-committed", sentence, [read], key=read.key)
+                findings.add("read-never-committed", sentence, [read], key=read.key)
+
         keys = {key for key, _ in (*writers, *map(_pair, reads))}
         for (key, value), places in log.places.items():
             if key in keys and value is not None and (key, value) not in writers:
                 entry = log.entries[places[0]]
                 sentence = f"{key} = {value} was committed at index {entry.index}, and no client wrote it"
-                found.add("phantom-commit", sentence, key=key, at_ns=entry.time_ns)
+                findings.add("phantom-commit", sentence, key=key, at_ns=entry.time_ns)
+
         if local_reads:
             reads = [read for read in reads if int(read.process) in LAST_READS]
-        if self._whole:
-            check_order(log.entries, writes, reads, repeated, self._initial, found)
+        if self._fully_decoded:
+            check_order(log.entries, writes, reads, repeated, self._initial, findings)
         return len(repeated)
 
 
-def _agreement(entries: int, writes: list[Operation], reads: int, unsaid: Sequence[str]) -> str:
+def _describe_agreement(entries: int, writes: list[Operation], reads: int, unsaid: Sequence[str]) -> str:
     """Return the message for a log that agrees with the clients. A refused cas needs no entry."""
-    of = Counter(operation.outcome for operation in writes)
-    attempts = f"{of[Outcome.OK]} acknowledged writes, {of[Outcome.FAIL]} refused, {of[Outcome.INFO]} without an answer"
+    counts = Counter(operation.outcome for operation in writes)
+    attempts = (
+        f"{counts[Outcome.OK]} acknowledged writes, {counts[Outcome.FAIL]} refused, "
+        f"{counts[Outcome.INFO]} without an answer"
+    )
     agrees = f"the log on the wire ({entries} committed entries) agrees with the clients: {attempts}"
     if unsaid:
         names = ", ".join(unsaid)
@@ -278,7 +297,7 @@ def _agreement(entries: int, writes: list[Operation], reads: int, unsaid: Sequen
     return f"{agrees}, {reads} reads"
 
 
-def _logs(committed: Iterable[Committed], found: Findings) -> list[Log]:
+def _build_logs(committed: Iterable[Committed], findings: Findings) -> list[Log]:
     """Return one log per Raft group, and at least one."""
     logs: dict[str, Log] = {}
     for given in committed:
@@ -290,9 +309,10 @@ def _logs(committed: Iterable[Committed], found: Findings) -> list[Log]:
                 f"two entries were committed at index {entry.index}: {other.key} = {other.value} of term {other.term} "
                 f"and {entry.key} = {entry.value} of term {entry.term}"
             )
-            found.add("index-contradicted", sentence, key=entry.key, at_ns=max(entry.time_ns, other.time_ns))
+            findings.add("index-contradicted", sentence, key=entry.key, at_ns=max(entry.time_ns, other.time_ns))
         elif entry.time_ns < other.time_ns:
             log.entries[entry.place] = entry
+
     for log in logs.values():
         for place, entry in sorted(log.entries.items()):
             log.places.setdefault((entry.key, entry.value), []).append(place)
@@ -304,33 +324,38 @@ def _check_writes(
     writers: dict[tuple[Any, Any], list[Operation]],
     log: Log,
     repeated: set[tuple[Any, Any]],
-    found: Findings,
+    findings: Findings,
     *,
     complete: bool,
 ) -> None:
     for pair, operations in writers.items():
-        (key, value), places, one = pair, log.places.get(pair, []), operations[0]
+        key, value = pair
+        places = log.places.get(pair, [])
+        write = operations[0]
         acknowledged = [operation for operation in operations if operation.ok]
         if len(acknowledged) > len(places):
             sentence = (
                 f"{acknowledged[-1].f} of {value} to {key} was acknowledged, and its entry was not seen committed"
             )
-            found.add("acked-not-committed", sentence, acknowledged[-1:], key=one.key)
+            findings.add("acked-not-committed", sentence, acknowledged[-1:], key=write.key)
         if places and all(operation.failed for operation in operations):
-            sentence = f"{one.f} of {value} to {key} failed, yet index {_index(places[0])} commits it"
-            found.add("failed-but-committed", sentence, [one], key=one.key)
+            sentence = f"{write.f} of {value} to {key} failed, yet index {_index(places[0])} commits it"
+            findings.add("failed-but-committed", sentence, [write], key=write.key)
+
         if pair in repeated or not places or not complete:
             continue  # order and times need a complete recording
         entry = log.entries[places[0]]
-        if entry.time_ns < one.call_ns:
-            sentence = f"{key} = {value} was committed at index {entry.index} before its {one.f} was called"
-            found.add("committed-before-call", sentence, [one], key=one.key, at_ns=entry.time_ns)
-        number = log.of_key[key].index(entry.place) if one.f == "cas" and one.ok else 0
-        if number:  # the value before the first entry is unknown
-            before, expected = log.entries[log.of_key[key][number - 1]], same_text(one.value[0])
+        if entry.time_ns < write.call_ns:
+            sentence = f"{key} = {value} was committed at index {entry.index} before its {write.f} was called"
+            findings.add("committed-before-call", sentence, [write], key=write.key, at_ns=entry.time_ns)
+
+        position = log.of_key[key].index(entry.place) if write.f == "cas" and write.ok else 0
+        if position:  # the value before the first entry is unknown
+            before = log.entries[log.of_key[key][position - 1]]
+            expected = same_text(write.value[0])
             if before.value != expected:
                 sentence = (
-                    f"cas of {one.key} from {expected} to {value} was acknowledged, but index {before.index} had set "
+                    f"cas of {write.key} from {expected} to {value} was acknowledged, but index {before.index} had set "
                     f"it to {before.value}, and index {entry.index} follows"
                 )
-                found.add("cas-contradicted", sentence, [one], key=one.key)
+                findings.add("cas-contradicted", sentence, [write], key=write.key)

@@ -26,7 +26,16 @@ import numpy as np
 from numpy.typing import NDArray
 
 from raftmon.driver.histories.functions import VOCABULARY
-from raftmon.driver.histories.history import NEVER, Columns, Integers, Values, is_pair
+from raftmon.driver.histories.history import (
+    NEVER,
+    OUTCOME_FAIL,
+    OUTCOME_INFO,
+    OUTCOME_OK,
+    Columns,
+    Integers,
+    Values,
+    is_pair,
+)
 from raftmon.driver.histories.operation import Operation, was_there
 
 SKIP, READ, WRITE, CAS, DELETE, MISMATCH, EXISTS = range(7)
@@ -35,7 +44,6 @@ _KINDS = {"read": READ, "write": WRITE, "swap": CAS, "delete": DELETE, "exists":
 FUNCTIONS = {name: _KINDS[function.does] for name, function in VOCABULARY.items() if function.does in _KINDS}
 
 Bytes = NDArray[np.int8]
-_OK, _FAIL, _INFO = 0, 1, 2
 
 
 @dataclass(slots=True)
@@ -68,14 +76,16 @@ def observe(columns: Columns, initial: Any = None) -> Observations:
     """Return the observations in ``columns``. Values are compared as JSON values: 1, 1.0 and true differ."""
     kind = np.array([FUNCTIONS.get(name, SKIP) for name in columns.f_names] or [SKIP], np.int8)[columns.f]
     strange = ~np.array([name in FUNCTIONS for name in columns.f_names] or [False])[columns.f]
-    kind[((kind == READ) | (kind == EXISTS)) & (columns.outcome != _OK)] = SKIP
-    kind[(kind != CAS) & (columns.outcome == _FAIL)] = SKIP
+    kind[((kind == READ) | (kind == EXISTS)) & (columns.outcome != OUTCOME_OK)] = SKIP
+    kind[(kind != CAS) & (columns.outcome == OUTCOME_FAIL)] = SKIP
     size = len(columns)
-    saw, wrote = np.full(size, -1, np.int64), np.full(size, -1, np.int64)
+    saw = np.full(size, -1, np.int64)
+    wrote = np.full(size, -1, np.int64)
     values = columns.value
     simple_rows = np.flatnonzero((kind == READ) | (kind == WRITE))
     cas_rows = np.flatnonzero(kind == CAS)
     simple = values if len(simple_rows) == size else [values[row] for row in simple_rows.tolist()]
+
     expected: list[Any] = []
     new: list[Any] = []
     kept: list[int] = []
@@ -84,19 +94,22 @@ def observe(columns: Columns, initial: Any = None) -> Observations:
         rare = special.get(row)
         value = values[row]
         pair = value if is_pair(value) else None
-        if outcome == _FAIL and rare is not None and rare.get("has_seen"):
-            kind[row], pair = READ, (rare.get("seen"), None)
+        if outcome == OUTCOME_FAIL and rare is not None and rare.get("has_seen"):
+            kind[row] = READ
+            pair = (rare.get("seen"), None)
         elif pair is None:
-            kind[row], strange[row] = SKIP, True
+            kind[row] = SKIP
+            strange[row] = True
             continue
-        elif outcome == _FAIL:
+        elif outcome == OUTCOME_FAIL:
             kind[row] = MISMATCH if is_mismatch(columns.operation(row)) else SKIP
         expected.append(pair[0])
         new.append(pair[1])
         kept.append(row)
-    known = Values()
+
+    codebook = Values()
     simple_codes, expected_codes, new_codes, initial_codes = (
-        np.fromiter(known.codes(items), np.int64, len(items)) for items in (simple, expected, new, [initial])
+        np.fromiter(codebook.codes(items), np.int64, len(items)) for items in (simple, expected, new, [initial])
     )
     is_read = kind[simple_rows] == READ
     saw[simple_rows[is_read]] = simple_codes[is_read]
@@ -108,13 +121,17 @@ def observe(columns: Columns, initial: Any = None) -> Observations:
     saw[kind == SKIP] = -1
     wrote[kind == SKIP] = -1
     wrote[kind == DELETE] = initial_codes[0]
-    for row in np.flatnonzero((kind == EXISTS) | ((kind == DELETE) & (columns.outcome == _OK))).tolist():
-        there = was_there(columns.rare.get(row, {}).get("extra"))
-        if there is False or (there and kind[row] == EXISTS):
-            kind[row], saw[row], wrote[row] = MISMATCH if there else READ, initial_codes[0], -1
+
+    for row in np.flatnonzero((kind == EXISTS) | ((kind == DELETE) & (columns.outcome == OUTCOME_OK))).tolist():
+        was_present = was_there(columns.rare.get(row, {}).get("extra"))
+        if was_present is False or (was_present and kind[row] == EXISTS):
+            kind[row] = MISMATCH if was_present else READ
+            saw[row] = initial_codes[0]
+            wrote[row] = -1
         elif kind[row] == EXISTS:
-            kind[row], strange[row] = SKIP, True
-    indefinite = columns.outcome == _INFO
+            kind[row] = SKIP
+            strange[row] = True
+    indefinite = columns.outcome == OUTCOME_INFO
     return_ns = np.where(indefinite, NEVER, columns.return_ns)
     return Observations(
         kind,
@@ -124,7 +141,7 @@ def observe(columns: Columns, initial: Any = None) -> Observations:
         columns.call_ns,
         return_ns,
         indefinite,
-        known.objects,
+        codebook.objects,
         int(initial_codes[0]),
         np.flatnonzero(strange),
     )
@@ -139,44 +156,51 @@ def distinguish_deletes(seen: Observations, columns: Columns) -> tuple[Observati
     deletes = np.flatnonzero(seen.kind == DELETE)
     if not len(deletes):
         return seen, set()
+
     seen = replace(seen, kind=seen.kind.copy(), saw=seen.saw.copy(), wrote=seen.wrote.copy(), values=list(seen.values))
-    left: set[int] = set()
+    ambiguous_keys: set[int] = set()
     for key in np.unique(seen.key[deletes]).tolist():
         of_key = deletes[seen.key[deletes] == key]
-        if not _one_key(seen, columns, key, of_key):
-            seen.kind[of_key], seen.saw[of_key], seen.wrote[of_key] = DELETE, -1, seen.initial
-            left.add(key)
-    return seen, left
+        if not _distinguish_deletes_of_key(seen, columns, key, of_key):
+            seen.kind[of_key] = DELETE
+            seen.saw[of_key] = -1
+            seen.wrote[of_key] = seen.initial
+            ambiguous_keys.add(key)
+    return seen, ambiguous_keys
 
 
-def _extra(columns: Columns, row: int, name: str) -> int | None:
+def _integer_field(columns: Columns, row: int, name: str) -> int | None:
     number = (columns.rare.get(row, {}).get("extra") or {}).get(name)
     return int(number) if isinstance(number, int) else None
 
 
-def _one_key(seen: Observations, columns: Columns, key: int, deletes: Integers) -> bool:
+def _distinguish_deletes_of_key(seen: Observations, columns: Columns, key: int, deletes: Integers) -> bool:
+    """Give each delete of a key its own value in ``seen``. Return False if the revisions do not suffice for that."""
     removed = [was_there(columns.rare.get(row, {}).get("extra")) for row in deletes.tolist()]  # else it is a read
     if seen.indefinite[deletes].any() or None in removed:
         return False
-    made = [(_extra(columns, row, "revision"), row) for row in deletes.tolist()]
-    known = sorted((revision, row) for revision, row in made if revision is not None)
+    reported = [(_integer_field(columns, row, "revision"), row) for row in deletes.tolist()]
+    known = sorted((revision, row) for revision, row in reported if revision is not None)
     revisions = [revision for revision, _ in known]
-    if len(known) < len(made) or len(set(revisions)) < len(revisions):
+    if len(known) < len(reported) or len(set(revisions)) < len(revisions):
         return False
-    looks = np.flatnonzero((seen.key == key) & (seen.saw == seen.initial) & np.isin(seen.kind, (READ, CAS)))
+
+    empty_reads = np.flatnonzero((seen.key == key) & (seen.saw == seen.initial) & np.isin(seen.kind, (READ, CAS)))
     first_code = len(seen.values)
     changes = []
-    for row in looks.tolist():
-        revision = _extra(columns, row, "revision")
+    for row in empty_reads.tolist():
+        revision = _integer_field(columns, row, "revision")
         if revision is None or seen.indefinite[row]:
             return False
         # A successful cas created a revision itself. What it saw is older.
-        place = (bisect_left if seen.kind[row] == CAS else bisect_right)(revisions, revision)
-        if place:
-            changes.append((row, first_code + place - 1))
+        deletes_before = (bisect_left if seen.kind[row] == CAS else bisect_right)(revisions, revision)
+        if deletes_before:
+            changes.append((row, first_code + deletes_before - 1))
+
     for row, code in changes:
         seen.saw[row] = code
     for number, (revision, row) in enumerate(known):
-        seen.kind[row], seen.wrote[row] = WRITE, first_code + number
+        seen.kind[row] = WRITE
+        seen.wrote[row] = first_code + number
         seen.values.append(f"nothing since revision {revision}")
     return True

@@ -89,7 +89,8 @@ class Zones:
 
     def bounds(self) -> tuple[Integers, Integers]:
         """Return the earliest return (finish) and the latest call (start) of each block, by its root."""
-        finish, start = np.full(len(self.root), NEVER, np.int64), np.full(len(self.root), LONG_AGO, np.int64)
+        finish = np.full(len(self.root), NEVER, np.int64)
+        start = np.full(len(self.root), LONG_AGO, np.int64)
         np.minimum.at(finish, self.root, self.earliest_return())
         np.maximum.at(start, self.root, self.latest_call())
         finish[self.group_initial] = LONG_AGO  # as if written before everything
@@ -98,35 +99,45 @@ class Zones:
 
 def group_by_value(seen: Observations, rows: Integers) -> Zones | list[ZoneConflict]:
     """Group operations by value. If that is impossible, return the violations instead."""
-    saw, wrote, keys = seen.saw[rows], seen.wrote[rows], seen.key[rows]
+    saw = seen.saw[rows]
+    wrote = seen.wrote[rows]
+    keys = seen.key[rows]
     count = len(seen.values)
+    # A group is a pair of key and value, encoded as one number.
     pairs, inverse = _distinct(np.concatenate((keys * count + saw, keys * count + wrote)) + 1)
     pairs -= 1  # nothing seen, or written, on the first key is -1
-    saw_group, wrote_group = inverse[: len(rows)], inverse[len(rows) :]
+    saw_group = inverse[: len(rows)]
+    wrote_group = inverse[len(rows) :]
     saw_group[saw < 0] = -1
     wrote_group[wrote < 0] = -1
     group_key, group_value = np.divmod(pairs, count)
+
     effective = _effective(seen, rows, saw_group, wrote_group, len(pairs))
-    rows, saw_group, wrote_group = rows[effective], saw_group[effective], wrote_group[effective]
+    rows = rows[effective]
+    saw_group = saw_group[effective]
+    wrote_group = wrote_group[effective]
     producer = np.full(len(pairs), -1, np.int64)
     writes = wrote_group >= 0
     producer[wrote_group[writes]] = rows[writes]
     initial = group_value == seen.initial
     reads = saw_group >= 0
     orphan = reads & (producer[saw_group] < 0) & ~initial[saw_group]
-    found = _first_conflict(Conflict.NEVER_WRITTEN, seen, orphan, seen.return_ns[rows], rows)
+    conflicts = _first_conflict(Conflict.NEVER_WRITTEN, seen, orphan, seen.return_ns[rows], rows)
+
     cas = reads & writes
     parent = np.full(len(pairs), -1, np.int64)
     parent[wrote_group[cas]] = saw_group[cas]
     order = np.lexsort((seen.call_ns[rows[cas]], saw_group[cas]))
-    one, two = rows[cas][order][:-1], rows[cas][order][1:]
+    earlier_cas = rows[cas][order][:-1]
+    later_cas = rows[cas][order][1:]
     same = np.diff(saw_group[cas][order]) == 0
-    found += _first_conflict(Conflict.DOUBLE_CAS, seen, same, seen.call_ns[two], one, two)
+    conflicts += _first_conflict(Conflict.DOUBLE_CAS, seen, same, seen.call_ns[later_cas], earlier_cas, later_cas)
+
     root, depth, cyclic = _chains(parent)
     if len(cyclic):
-        found.append(_cycle(seen, parent, producer, int(cyclic[0]), group_key))
-    if found:
-        return found
+        conflicts.append(_report_cas_cycle(seen, parent, producer, int(cyclic[0]), group_key))
+    if conflicts:
+        return conflicts
     group = np.where(writes, wrote_group, saw_group)
     return Zones(seen, rows, group, group_key, group_value, initial, producer, parent, root, depth)
 
@@ -137,44 +148,47 @@ def _distinct(numbers: Integers) -> tuple[Integers, Integers]:
     if largest > 4 * len(numbers) + 1024:
         distinct, inverse = np.unique(numbers, return_inverse=True)
         return distinct, inverse
-    there = np.zeros(largest + 1, np.bool_)
-    there[numbers] = True
-    return np.flatnonzero(there), (np.cumsum(there) - 1)[numbers]
+
+    is_present = np.zeros(largest + 1, np.bool_)
+    is_present[numbers] = True
+    return np.flatnonzero(is_present), (np.cumsum(is_present) - 1)[numbers]
 
 
 def _effective(seen: Observations, rows: Integers, saw: Integers, wrote: Integers, groups: int) -> Flags:
     """Return which operations count: all definite ones, and the indefinite ones whose value was seen."""
-    doubtful = seen.indefinite[rows]
-    if not doubtful.any():
+    indefinite = seen.indefinite[rows]
+    if not indefinite.any():
         return np.ones(len(rows), np.bool_)
+
     observed = np.zeros(groups, np.bool_)
-    definite_saw = saw[~doubtful]
+    definite_saw = saw[~indefinite]
     observed[definite_saw[definite_saw >= 0]] = True
-    chained = np.flatnonzero(doubtful & (saw >= 0))  # indefinite cas: an effective one has itself seen a value
-    maker = dict(zip(wrote[chained].tolist(), saw[chained].tolist(), strict=True))
-    waiting = [group for group in maker if observed[group]]
+
+    chained = np.flatnonzero(indefinite & (saw >= 0))  # indefinite cas: an effective one has itself seen a value
+    expected_of = dict(zip(wrote[chained].tolist(), saw[chained].tolist(), strict=True))
+    waiting = [group for group in expected_of if observed[group]]
     while waiting:
-        expected = maker[waiting.pop()]
+        expected = expected_of[waiting.pop()]
         if not observed[expected]:
             observed[expected] = True
-            if expected in maker:
+            if expected in expected_of:
                 waiting.append(expected)
-    return ~doubtful | observed[wrote]
+    return ~indefinite | observed[wrote]
 
 
-def _earliest(found: Flags, times: Integers) -> list[int]:
-    """Return the position with the least time, of those found. Empty if there is none."""
-    places = np.flatnonzero(found)
-    return [int(places[np.argmin(times[places])])] if len(places) else []
+def _earliest(mask: Flags, times: Integers) -> list[int]:
+    """Return a list of the position in ``mask`` with the least time. It is empty if the mask selects nothing."""
+    positions = np.flatnonzero(mask)
+    return [int(positions[np.argmin(times[positions])])] if len(positions) else []
 
 
 def _first_conflict(
-    conflict: Conflict, seen: Observations, found: Flags, times: Integers, *rows: Integers
+    conflict: Conflict, seen: Observations, mask: Flags, times: Integers, *rows: Integers
 ) -> list[ZoneConflict]:
-    """Return the conflict with the least time, of those found, between the operations in ``rows``. Empty if none."""
+    """Return a list of the earliest conflict in ``mask``, between the operations in ``rows``. It may be empty."""
     return [
         ZoneConflict(conflict, tuple(int(column[n]) for column in rows), int(seen.key[rows[0][n]]), int(times[n]))
-        for n in _earliest(found, times)
+        for n in _earliest(mask, times)
     ]
 
 
@@ -194,13 +208,15 @@ def _chains(parent: Integers) -> tuple[Integers, Integers, Integers]:
     return root, depth, np.flatnonzero(parent[root] >= 0)
 
 
-def _cycle(seen: Observations, parent: Integers, producer: Integers, group: int, group_key: Integers) -> ZoneConflict:
+def _report_cas_cycle(
+    seen: Observations, parent: Integers, producer: Integers, group: int, group_key: Integers
+) -> ZoneConflict:
     visited: dict[int, None] = {}
     while group not in visited:
         visited[group] = None
         group = int(parent[group])
-    ring = [*visited][[*visited].index(group) :]
-    rows = tuple(int(producer[one]) for one in reversed(ring))  # each saw what the one before it wrote
+    cycle = [*visited][[*visited].index(group) :]
+    rows = tuple(int(producer[member]) for member in reversed(cycle))  # each saw what the one before it wrote
     return ZoneConflict(Conflict.CAS_CYCLE, rows, int(group_key[group]), int(seen.call_ns[list(rows)].max()))
 
 
@@ -214,24 +230,29 @@ def find_violations(seen: Observations, rows: Integers | None = None) -> list[Zo
     rows = rows[np.isin(seen.kind[rows], (READ, WRITE, CAS))]
     if not len(rows):
         return []
-    found = group_by_value(seen, rows)
-    if isinstance(found, Zones):
-        producer = found.producer[found.group]
-        early = (producer >= 0) & (seen.return_ns[found.rows] < seen.call_ns[producer])
-        future = _first_conflict(Conflict.FUTURE_READ, seen, early, seen.call_ns[producer], found.rows, producer)
-        found = [*future, *_chain_order(found), *_zone_conflicts(found)]
-    return sorted(found, key=lambda violation: violation.at_ns)
+
+    zones = group_by_value(seen, rows)
+    if isinstance(zones, Zones):
+        producer = zones.producer[zones.group]
+        early = (producer >= 0) & (seen.return_ns[zones.rows] < seen.call_ns[producer])
+        future = _first_conflict(Conflict.FUTURE_READ, seen, early, seen.call_ns[producer], zones.rows, producer)
+        violations = [*future, *_find_chain_conflicts(zones), *_zone_conflicts(zones)]
+    else:
+        violations = zones
+    return sorted(violations, key=lambda violation: violation.at_ns)
 
 
-def _chain_order(zones: Zones) -> list[ZoneConflict]:
+def _find_chain_conflicts(zones: Zones) -> list[ZoneConflict]:
     """Report an operation that ended before one on an earlier value of the same block began."""
-    earliest, latest = zones.earliest_return(), zones.latest_call()
+    earliest = zones.earliest_return()
+    latest = zones.latest_call()
     chained = np.zeros(len(zones.root), np.bool_)
     chained[zones.root[zones.depth > 0]] = True
     groups = np.flatnonzero(chained[zones.root])
     if not len(groups):
         return []
     groups = groups[np.lexsort((zones.depth[groups], zones.root[groups]))]
+
     # A running maximum that restarts with each block: ranks are offset by the block's number, so they never decrease.
     rank = np.empty(len(groups), np.int64)
     by_call = np.argsort(latest[groups], kind="stable")
@@ -242,11 +263,13 @@ def _chain_order(zones: Zones) -> list[ZoneConflict]:
     bad = np.flatnonzero(~new_block[1:] & (earliest[groups[1:]] < latest[groups][by_call][before]))
     if not len(bad):
         return []
+
     first = bad[np.argmin(earliest[groups[bad + 1]])]
-    later, earlier = int(groups[first + 1]), int(groups[by_call[before[first]]])
+    later = int(groups[first + 1])
+    earlier = int(groups[by_call[before[first]]])
     seen = zones.seen
-    ended = _first(zones, np.array([later]), seen.return_ns)
-    began = _first(zones, np.array([earlier]), seen.call_ns, int(seen.return_ns[ended]))
+    ended = _earliest_member(zones, np.array([later]), seen.return_ns)
+    began = _earliest_member(zones, np.array([earlier]), seen.call_ns, int(seen.return_ns[ended]))
     return [ZoneConflict(Conflict.CHAIN_ORDER, (ended, began), int(zones.group_key[later]), int(seen.call_ns[began]))]
 
 
@@ -256,44 +279,51 @@ def _zone_conflicts(zones: Zones) -> list[ZoneConflict]:
     If any two forward zones overlap, two neighbours do. A backward zone can only be inside the last forward zone that
     begins before it.
     """
-    (finish, start), key = zones.bounds(), zones.group_key
+    finish, start = zones.bounds()
+    key = zones.group_key
     roots = np.unique(zones.root)
     roots = roots[start[roots] > LONG_AGO]
     forward = roots[finish[roots] < start[roots]]
     backward = roots[finish[roots] >= start[roots]]
     forward = forward[np.lexsort((finish[forward], key[forward]))]
-    one, two = forward[:-1], forward[1:]
-    overlap = (key[one] == key[two]) & (finish[two] < start[one])
-    pairs = [(int(one[n]), int(two[n])) for n in _earliest(overlap, finish[two])]
+
+    earlier = forward[:-1]
+    later = forward[1:]
+    overlap = (key[earlier] == key[later]) & (finish[later] < start[earlier])
+    pairs = [(int(earlier[n]), int(later[n])) for n in _earliest(overlap, finish[later])]
+
     both = np.concatenate((forward, backward))
     is_forward = np.arange(len(both)) < len(forward)
     time = np.concatenate((finish[forward], start[backward]))
     order = np.lexsort((is_forward, time, key[both]))  # at equal times the backward zone is first
     number = np.cumsum(is_forward[order]) - 1
     inside = ~is_forward[order] & (number >= 0)
-    inner, outer = both[order[inside]], forward[number[inside]]
+    inner = both[order[inside]]
+    outer = forward[number[inside]]
     enclosed = (key[inner] == key[outer]) & (finish[inner] < start[outer])
     pairs += [(int(outer[n]), int(inner[n])) for n in _earliest(enclosed, finish[inner])]
     return [_zone_violation(zones, *pair, finish) for pair in pairs]
 
 
-def _zone_violation(zones: Zones, one: int, two: int, finish: Integers) -> ZoneConflict:
+def _zone_violation(zones: Zones, root_a: int, root_b: int, finish: Integers) -> ZoneConflict:
     """Return the violation with the earliest operations by which two blocks must each come before the other."""
     seen = zones.seen
-    groups_a, groups_b = (np.flatnonzero(zones.root == root) for root in (one, two))
-    if finish[two] == LONG_AGO:
+    groups_a, groups_b = (np.flatnonzero(zones.root == root) for root in (root_a, root_b))
+    if finish[root_b] == LONG_AGO:
         groups_a, groups_b = groups_b, groups_a
-    b1 = _first(zones, groups_b, seen.return_ns)
-    a2 = _first(zones, groups_a, seen.call_ns, int(seen.return_ns[b1]))
-    key, at_ns = int(zones.group_key[one]), int(seen.call_ns[a2])
-    if LONG_AGO in (finish[one], finish[two]):
+
+    b1 = _earliest_member(zones, groups_b, seen.return_ns)
+    a2 = _earliest_member(zones, groups_a, seen.call_ns, int(seen.return_ns[b1]))
+    key = int(zones.group_key[root_a])
+    at_ns = int(seen.call_ns[a2])
+    if LONG_AGO in (finish[root_a], finish[root_b]):
         return ZoneConflict(Conflict.INITIAL, (b1, a2), key, at_ns)
-    a1 = _first(zones, groups_a, seen.return_ns)
-    b2 = _first(zones, groups_b, seen.call_ns, int(seen.return_ns[a1]))
+    a1 = _earliest_member(zones, groups_a, seen.return_ns)
+    b2 = _earliest_member(zones, groups_b, seen.call_ns, int(seen.return_ns[a1]))
     return ZoneConflict(Conflict.ZONES, (a1, b2, b1, a2), key, max(at_ns, int(seen.call_ns[b2])))
 
 
-def _first(zones: Zones, groups: Integers, times: Integers, after_ns: int = LONG_AGO) -> int:
+def _earliest_member(zones: Zones, groups: Integers, times: Integers, after_ns: int = LONG_AGO) -> int:
     """Return the member of ``groups`` with the least time after ``after_ns`` (there must be one)."""
     members = zones.rows[np.isin(zones.group, groups)]
     members = members[times[members] > after_ns]
@@ -312,7 +342,8 @@ def binding_mismatches(seen: Observations, rows: Integers) -> Integers:
     zones = group_by_value(seen, rows[np.isin(seen.kind[rows], (READ, WRITE, CAS))])
     if not isinstance(zones, Zones):
         return mismatches
-    times, values = _changes(zones)
+
+    times, values = _value_changes(zones)
     before = np.searchsorted(times, seen.call_ns[mismatches], "left")
     unchanged = before == np.searchsorted(times, seen.return_ns[mismatches], "right")
     held = np.concatenate(([seen.initial], values))[before]
@@ -320,7 +351,7 @@ def binding_mismatches(seen: Observations, rows: Integers) -> Integers:
     return unexplained
 
 
-def _changes(zones: Zones) -> tuple[Integers, Integers]:
+def _value_changes(zones: Zones) -> tuple[Integers, Integers]:
     """Return the times at which the value changes in one linearization, and the new values.
 
     A forward zone begins at its finish, and a backward one as soon as possible: at its start, or after the forward zone
@@ -328,14 +359,17 @@ def _changes(zones: Zones) -> tuple[Integers, Integers]:
     """
     finish, start = zones.bounds()
     latest = zones.latest_call()
-    there = np.flatnonzero(latest > LONG_AGO)
+    groups = np.flatnonzero(latest > LONG_AGO)
     forward = finish < start
-    ahead = np.unique(zones.root[there][forward[zones.root[there]]])
-    ahead = ahead[np.argsort(finish[ahead])]
-    around = np.concatenate(([LONG_AGO], start[ahead]))[np.searchsorted(finish[ahead], start, "left")]
-    begin = np.where(forward, finish, np.maximum(start, around))[zones.root]
-    root = zones.root[there]
-    order = there[np.lexsort((zones.depth[there], root, forward[root], begin[there]))]
+    forward_roots = np.unique(zones.root[groups][forward[zones.root[groups]]])
+    forward_roots = forward_roots[np.argsort(finish[forward_roots])]
+    enclosing_end = np.concatenate(([LONG_AGO], start[forward_roots]))[
+        np.searchsorted(finish[forward_roots], start, "left")
+    ]
+    begin = np.where(forward, finish, np.maximum(start, enclosing_end))[zones.root]
+
+    root = zones.root[groups]
+    order = groups[np.lexsort((zones.depth[groups], root, forward[root], begin[groups]))]
     written = np.where(zones.producer >= 0, zones.seen.call_ns[zones.producer], LONG_AGO)
     replaced = np.concatenate(([LONG_AGO], latest[order][:-1]))
     times = np.maximum.accumulate(np.maximum(np.maximum(begin, written)[order], replaced))

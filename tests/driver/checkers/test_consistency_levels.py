@@ -5,7 +5,7 @@ import random
 import pytest
 
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.checkers.consistency_levels import LEVELS, AtLevel, _judge
+from raftmon.driver.checkers.consistency_levels import LEVELS, AtLevel, _check_level
 from raftmon.driver.checkers.linearizability.limits import Limits
 from raftmon.driver.checkers.linearizability.linearizable import Linearizable
 from raftmon.driver.checkers.linearizability.model import ILLEGAL, Model, NondeterministicModel
@@ -53,7 +53,7 @@ def test_every_level_agrees_with_every_view_tried(level):
     verdicts = set()
     for _ in range(60 * TIMES):
         rows = _random_rows(rng)
-        judged = _judge(_made(rows), CasRegister(), level, Limits(10, 1000))
+        judged = _check_level(_made(rows), CasRegister(), level, Limits(10, 1000))
         assert judged.valid is (Valid.YES if holds(level, rows) else Valid.NO), rows
         verdicts.add(judged.valid)
     assert verdicts == {Valid.YES, Valid.NO}
@@ -79,7 +79,7 @@ def test_a_planted_fault_is_found_and_explained(level):
     assert level in result.sentence
     assert result.counterexample is not None
     assert len(result.counterexample.operations) <= len(PLANTED[level])
-    assert _judge(list(result.counterexample.operations), CasRegister(), level, Limits(5, 100)).valid is Valid.NO
+    assert _check_level(list(result.counterexample.operations), CasRegister(), level, Limits(5, 100)).valid is Valid.NO
 
 
 def test_what_is_stale_in_real_time_is_right_below_linearizable():
