@@ -69,20 +69,21 @@ def collect(
     ruled: Iterable[str] = (),
 ) -> Evidence:
     """Return the evidence about one *invalid* result. ``together`` and ``ruled`` are those of the complete run."""
-    found = result.counterexample
-    named, key = ((), None) if found is None else (found.operations, found.key)
+    counterexample = result.counterexample
+    involved, key = ((), None) if counterexample is None else (counterexample.operations, counterexample.key)
     violation = (result.details.get("violations") or [{}])[0]
     rule = violation.get("invariant")
+
     appends = (
         "SELECT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0 GROUP BY grp ORDER BY count(*) DESC LIMIT 8"
     )
     groups = [] if wire is None else [RecordedGroup(wire, str(name)) for (name,) in wire.execute(appends)]
     # of several groups, the one whose log has the most of these writes, or else the one with the most appends
-    seen = [[group.witnessed(one) for one in named[:MOST_OPERATIONS]] for group in groups]
-    most = max(
-        range(len(groups)), key=lambda one: sum(bool(operation.entries) for operation in seen[one]), default=None
-    )
-    group = None if most is None else groups[most]
+    by_group = [[group.witnessed(operation) for operation in involved[:MOST_OPERATIONS]] for group in groups]
+    logged_writes = [sum(bool(operation.entries) for operation in operations) for operations in by_group]
+    best = logged_writes.index(max(logged_writes)) if groups else None
+    group = None if best is None else groups[best]
+
     of_key = history.by_key().get(key, []) if key is not None else []
     unsent = () if wire is None else wire.execute("SELECT sentence FROM violations WHERE invariant = ?", (SENT_ALL,))
     witnesses = tuple(
@@ -95,7 +96,7 @@ def collect(
         checker=result.checker,
         sentence=result.sentence,
         key=key,
-        operations=tuple(map(Witnessed, named[:MOST_OPERATIONS]) if most is None else seen[most]),
+        operations=tuple(map(Witnessed, involved[:MOST_OPERATIONS]) if best is None else by_group[best]),
         rule=rule,
         broken=violation.get("sentence", ""),
         messages=witnesses,
@@ -111,7 +112,7 @@ def collect(
         ruled=tuple(ruled),
         successions=tuple(successions(events)),
         unsent={str(sentence).partition(" ")[0]: str(sentence) for (sentence,) in unsent},
-        ignored=None if group is None else _ignored(group, key, of_key, named),
+        ignored=None if group is None else _find_ignored_condition(group, key, of_key, involved),
         origin="" if wire is None else find_origin(wire, rule, witnesses),
         first_violation=None if wire is None else _find_first_violation(wire),
         changed_data=tuple((int(event["time_ns"]), str(event["node"])) for event in changes),
@@ -124,22 +125,24 @@ def _find_first_violation(wire: sqlite3.Connection) -> tuple[int, str] | None:
     return (rows[0]["complete_ns"], rows[0]["invariant"]) if rows else None
 
 
-def _ignored(
+def _find_ignored_condition(
     group: RecordedGroup, key: object, of_key: Sequence[Operation], named: Sequence[Operation]
 ) -> IgnoredCondition | None:
     """Return the first compare-and-set whose condition did not hold, from the named operations or those among them."""
-    if not named or not any(one.f == "cas" and one.ok for one in of_key):
+    if not named or not any(operation.f == "cas" and operation.ok for operation in of_key):
         return None
-    first_ns, last_ns = min(one.call_ns for one in named), max(one.last_ns for one in named)
-    found = [one for one in group.ignored(key, of_key) if first_ns <= one.operation.call_ns <= last_ns]
-    return next((one for one in found if one.operation in named), found[0] if found else None)
+
+    first_ns = min(operation.call_ns for operation in named)
+    last_ns = max(operation.last_ns for operation in named)
+    swaps = [swap for swap in group.ignored(key, of_key) if first_ns <= swap.operation.call_ns <= last_ns]
+    return next((swap for swap in swaps if swap.operation in named), swaps[0] if swaps else None)
 
 
-def _text(value: object) -> bytes:
+def _as_logged(value: object) -> bytes:
     return orjson.dumps(value, default=str).strip(b'"')
 
 
-def _bytes(row: sqlite3.Row) -> bytes:
+def _value_bytes(row: sqlite3.Row) -> bytes:
     return row["value"] if isinstance(row["value"], bytes) else str(row["value"] or "").encode()
 
 
@@ -164,10 +167,15 @@ class RecordedGroup(NamedTuple):
         of an operation is unknown, its bytes contain the key. Entries may also have the client's key after a separator.
         ``most`` limits the number of entries.
         """
-        text, names = str(key), [str(key)]
+        text = str(key)
+        names = [str(key)]
         if not self.wire.execute("SELECT 1 FROM entries WHERE key = ? LIMIT 1", names).fetchone():
-            ends = self.wire.execute("SELECT DISTINCT key FROM entries WHERE substr(key, -length(?1)) = ?1", names)
-            names = [str(one) for (one,) in ends if not str(one)[: -len(text)][-1:].isalnum()] if text else []
+            suffix_matches = self.wire.execute(
+                "SELECT DISTINCT key FROM entries WHERE substr(key, -length(?1)) = ?1", names
+            )
+            names = (
+                [str(name) for (name,) in suffix_matches if not str(name)[: -len(text)][-1:].isalnum()] if text else []
+            )
         return self.rows(_ROWS, since_ns, text, orjson.dumps(names).decode(), most)
 
     def number(self, row: sqlite3.Row) -> int:
@@ -176,7 +184,7 @@ class RecordedGroup(NamedTuple):
             SELECT position, part FROM entries WHERE message = ? AND log_index = ? AND term = ? AND value IS NOT NULL
             ORDER BY position, part
         """
-        places = [tuple(one) for one in self.wire.execute(query, (row["message"], row["log_index"], row["term"]))]
+        places = [tuple(place) for place in self.wire.execute(query, (row["message"], row["log_index"], row["term"]))]
         return places.index((row["position"], row["part"])) + 1 if len(places) > 1 else 0
 
     def replaced(self, row: sqlite3.Row) -> tuple[str, int, int] | None:
@@ -185,7 +193,9 @@ class RecordedGroup(NamedTuple):
             SELECT m.source, m.term, m.time_ns FROM entries e JOIN messages m ON m.id = e.message
             WHERE e.log_index = ?2 AND e.term > ?3 AND m.grp = ?1 ORDER BY m.id LIMIT 1
         """
-        return next(((str(a), int(b), int(c)) for a, b, c in self.rows(query, row["log_index"], row["term"])), None)
+        for leader, term, time_ns in self.rows(query, row["log_index"], row["term"]):
+            return str(leader), int(term), int(time_ns)
+        return None
 
     def quorum_ns(self, times: Iterable[int]) -> int | None:
         """Return the time of the response that completes a quorum with the leader. ``times``: one per other node."""
@@ -199,29 +209,36 @@ class RecordedGroup(NamedTuple):
         the entry before it took effect.
         """
         writers: dict[bytes, list[Operation]] = defaultdict(list)
-        for one in operations:
-            if one.f in ("write", "cas"):
-                writers[_text(written_value(one))].append(one)
-        rows = [(row, _bytes(row).strip(b'"')) for row in self.of_key(key) if row["key"] is not None]
-        times = Counter(text for _, text in rows)
+        for operation in operations:
+            if operation.f in ("write", "cas"):
+                writers[_as_logged(written_value(operation))].append(operation)
+
+        rows = [(row, _value_bytes(row).strip(b'"')) for row in self.of_key(key) if row["key"] is not None]
+        occurrences = Counter(text for _, text in rows)
         before: tuple[sqlite3.Row, bytes] | None = None  # the entry that wrote the present value, if that is known
         for row, text in rows:
-            mine = writers.get(text, [])
-            if mine and all(one.f == "cas" and one.failed for one in mine):
+            candidates = writers.get(text, [])
+            if candidates and all(operation.f == "cas" and operation.failed for operation in candidates):
                 continue
-            written = bool(mine) and all(one.f == "write" and not one.failed for one in mine)
-            swapped = mine[0] if len(mine) == 1 and mine[0].f == "cas" and mine[0].ok and times[text] == 1 else None
-            if swapped is not None and before is not None and before[1] != _text(swapped.value[0]):
+            written = bool(candidates) and all(
+                operation.f == "write" and not operation.failed for operation in candidates
+            )
+            swapped = (
+                candidates[0]
+                if len(candidates) == 1 and candidates[0].f == "cas" and candidates[0].ok and occurrences[text] == 1
+                else None
+            )
+            if swapped is not None and before is not None and before[1] != _as_logged(swapped.value[0]):
                 pair = row, before[0]
                 if not any(map(self.replaced, pair)):
-                    names = [entry_name(one["log_index"], self.number(one)) for one in pair]
+                    names = [entry_name(entry["log_index"], self.number(entry)) for entry in pair]
                     yield IgnoredCondition(swapped, names[0], before[1].decode("utf-8", "replace"), names[1])
             before = (row, text) if written or swapped is not None else None
 
     def witnessed(self, operation: Operation) -> Witnessed:
         """Return what the messages contain about an operation."""
         if operation.f == "read":
-            return replace(self._served(operation), deposed=self._find_deposal(operation))
+            return replace(self._witness_read(operation), deposed=self._find_deposal(operation))
         entries = tuple(self._entries(operation, written_value(operation)))
         grows = operation.f in ("add", "append")  # later writes of a set or list may contain the value, too
         return Witnessed(operation, entries[:1] if grows else entries, deposed=self._find_deposal(operation))
@@ -229,7 +246,7 @@ class RecordedGroup(NamedTuple):
     def list_values(self, key: object) -> frozenset[bytes]:
         """Return the values that decoded entries write to a key."""
         rows = self.wire.execute("SELECT DISTINCT value FROM entries WHERE key = ? AND length(value)", (str(key),))
-        return frozenset(_bytes(row).strip(b'"') for row in rows)
+        return frozenset(_value_bytes(row).strip(b'"') for row in rows)
 
     def _find_deposal(self, operation: Operation) -> Succession | None:
         """Return when the leader that an operation waited at first accepted an append of its successor, or None."""
@@ -256,17 +273,21 @@ class RecordedGroup(NamedTuple):
         If some entries are equal to the value, others that only contain it do not count. Of these, the first one
         counts, and those with the same bytes: a later compare-and-set contains the value that it expects.
         """
-        text = _text(value)
+        text = _as_logged(value)
         pattern = re.compile(rb"(?<![0-9A-Za-z_.-])" + re.escape(text) + rb"(?![0-9A-Za-z_])")
-        holding: dict[tuple[int, ...], sqlite3.Row] = {}  # of a transaction that has the value twice, the first one
-        same: dict[tuple[int, ...], sqlite3.Row] = {}
+        containing: dict[tuple[int, ...], sqlite3.Row] = {}  # of a transaction that has the value twice, the first one
+        equal: dict[tuple[int, ...], sqlite3.Row] = {}
         for row in self.of_key(operation.key, operation.call_ns, _MOST_READ):
-            blob, place = _bytes(row), (row["log_index"], row["term"], row["position"])
+            blob = _value_bytes(row)
+            place = (row["log_index"], row["term"], row["position"])
             if row["key"] is not None and blob.strip(b'"') == text:
-                same.setdefault(place, row)
-            elif _pickled(blob, operation.key, value) or pattern.search(_payload(row, str(operation.key).encode())):
-                holding.setdefault(place, row)
-        again = [row for row in holding.values() if row["value"] == next(iter(holding.values()))["value"]]
+                equal.setdefault(place, row)
+            elif _is_pickled_write(blob, operation.key, value) or pattern.search(
+                _payload(row, str(operation.key).encode())
+            ):
+                containing.setdefault(place, row)
+        identical = [row for row in containing.values() if row["value"] == next(iter(containing.values()))["value"]]
+
         acknowledged = """
             SELECT min(time_ns) FROM messages WHERE grp = ?1 AND kind = 'MsgAppResp' AND NOT reject AND target = ?2
                 AND log_index >= ?3 AND time_ns >= ?4
@@ -278,37 +299,50 @@ class RecordedGroup(NamedTuple):
             WHERE grp = ?1 AND kind = 'MsgAppResp' AND NOT reject AND target = ?2 AND log_index > 0 LIMIT 1
         """
         is_doubted = "commit_majority" in list_doubted(read_meta(self.wire))
-        for row in (list(same.values()) or again)[:_MOST_ENTRIES]:
-            index, leader, sent_ns = row["log_index"], row["source"], row["time_ns"]
+        for row in (list(equal.values()) or identical)[:_MOST_ENTRIES]:
+            index = row["log_index"]
+            leader = row["source"]
+            sent_ns = row["time_ns"]
             at_ns = self.quorum_ns(time for (time,) in self.rows(acknowledged, leader, index, sent_ns))
             known = at_ns is not None or self.value(answers, leader) is not None
             if is_doubted:
                 at_ns = None
                 known = False
             yield LogEntry(
-                *(index, row["term"], str(leader), sent_ns, at_ns, row["first_packet"], known),
-                *(self.replaced(row), self.number(row)),
+                index=index,
+                term=row["term"],
+                leader=str(leader),
+                proposed_ns=sent_ns,
+                quorum_ns=at_ns,
+                packet=row["first_packet"],
+                quorum_known=known,
+                replaced=self.replaced(row),
+                number=self.number(row),
             )
 
-    def _served(self, operation: Operation) -> Witnessed:
+    def _witness_read(self, operation: Operation) -> Witnessed:
         """Return which node led when it served a read, and when it last heard from a quorum of its term."""
-        at_ns, node = operation.last_ns, operation.node
+        at_ns = operation.last_ns
+        node = operation.node
         led = f"SELECT max(term) FROM messages WHERE grp = ?1 AND time_ns <= ?2 AND {_LED}"
-        own, top = self.value(f"{led} AND source = ?3", at_ns, node), self.value(led, at_ns)
-        if own is None or own == top:
-            return Witnessed(operation, leader=None if own is None else node)
+        own_term = self.value(f"{led} AND source = ?3", at_ns, node)
+        newest_term = self.value(led, at_ns)
+        if own_term is None or own_term == newest_term:
+            return Witnessed(operation, leader=None if own_term is None else node)
+
         moved_on = """
             SELECT 1 FROM messages WHERE grp = ?1 AND source = ?2 AND term > ?3 AND time_ns <= ?4
                 AND kind IN ('MsgAppResp', 'MsgHeartbeatResp', 'MsgVote') LIMIT 1
         """
-        if self.value(moved_on, node, own, at_ns):
+        if self.value(moved_on, node, own_term, at_ns):
             return Witnessed(operation)  # it is a follower or candidate again, so another leader served the read
+
         heard = """
             SELECT max(time_ns) FROM messages WHERE grp = ?1 AND target = ?2 AND time_ns <= ?3 AND delivered IS NOT 0
                 AND kind IN ('MsgAppResp', 'MsgHeartbeatResp') AND NOT reject AND term <= ?4
             GROUP BY source ORDER BY 1 DESC
         """
-        since_ns = self.quorum_ns(time for (time,) in self.rows(heard, node, at_ns, own))
+        since_ns = self.quorum_ns(time for (time,) in self.rows(heard, node, at_ns, own_term))
         return Witnessed(operation, leader=node, served_without_quorum_ns=since_ns)
 
     def around(self, node: str, down_ns: int, up_ns: int) -> dict[str, Any]:
@@ -337,7 +371,7 @@ class RecordedGroup(NamedTuple):
 
 def _payload(row: sqlite3.Row, key: bytes) -> bytes:
     """Return the part of an entry's bytes that may contain a value: after the key, and after headers such as NATS'."""
-    blob = _bytes(row)
+    blob = _value_bytes(row)
     if row["key"] is not None:
         return blob
     rest = blob[blob.find(key) + len(key) :]
@@ -345,7 +379,7 @@ def _payload(row: sqlite3.Row, key: bytes) -> bytes:
     return rest[headers + 4 :] if headers >= 0 else rest
 
 
-def _pickled(blob: bytes, key: object, value: object) -> bool:
+def _is_pickled_write(blob: bytes, key: object, value: object) -> bool:
     """Whether the bytes are a pickled command (PySyncObj's) with this key and value. Nothing is unpickled."""
     if not blob.startswith(b"\x80"):
         return False
@@ -364,20 +398,21 @@ def _restarts(events: Iterable[Mapping[str, Any]], group: RecordedGroup | None) 
     down: dict[str, int] = {}
     lost: dict[str, str] = {}
     for event in events:
-        name, node = event.get("event"), str(event.get("node", ""))
+        name = event.get("event")
+        node = str(event.get("node", ""))
         if name in NODE_ENDS:
             down.setdefault(node, int(event["time_ns"]))
         elif name == "fault started" and "power cut" in str(event.get("effect", "")):
             lost.update(_POWER_CUT.findall(str(event["effect"])))
         elif name == "node started" and node in down:
             span = down.pop(node), int(event["time_ns"])
-            more = {} if group is None else group.around(node, *span)
-            yield NodeRestart(node, *span, lost=lost.pop(node, None), **more)
+            log_and_term = {} if group is None else group.around(node, *span)
+            yield NodeRestart(node, *span, lost=lost.pop(node, None), **log_and_term)
 
 
 def _last_reads(of_key: Iterable[Operation]) -> dict[str, str]:
-    reads = [one for one in of_key if one.process in LAST_READS and one.f == "read" and one.ok]
-    texts = {one.node: repr(one.value) for one in reads if one.node is not None}
+    reads = [read for read in of_key if read.process in LAST_READS and read.f == "read" and read.ok]
+    texts = {read.node: repr(read.value) for read in reads if read.node is not None}
     shown = {node: text if len(text) <= 60 else f"{text[:57]}…" for node, text in texts.items()}
     return {node: f"{text}, as the last read through it returned" for node, text in shown.items()}
 
@@ -390,6 +425,6 @@ def copies(wire: sqlite3.Connection | None, events: Iterable[Mapping[str, Any]])
     """
     for kind, count in () if wire is None else wire.execute(query):
         yield f"rules copied or forged {count} {kind}"
-    again = [str(event.get("text", "")) for event in events if event.get("event") == "message-delivered-again"]
-    if again:
-        yield f"{len(again)} recorded messages were delivered again, the first: {again[0]}"
+    redelivered = [str(event.get("text", "")) for event in events if event.get("event") == "message-delivered-again"]
+    if redelivered:
+        yield f"{len(redelivered)} recorded messages were delivered again, the first: {redelivered[0]}"

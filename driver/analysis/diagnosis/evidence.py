@@ -14,14 +14,14 @@ from typing import Any, NamedTuple
 from raftmon.driver.histories.operation import NEVER, Operation
 from raftmon.driver.storage.run_folder import NODE_ENDS
 
-_SPOKEN_NS = 1_000_000_000
+_INTERVAL_NS = 1_000_000_000
 """Leaders are compared in intervals of this length, in which each sends several messages (heartbeats)."""
 _LEAST_MS = {"wire": 500.0, "status": 1000.0}
 """The shortest overlap to report.
 
 A new leader begins before the old one has learned about it, and nodes are queried every 0.5 s.
 """
-_MOST = 20
+_MAX_OVERLAPS = 20
 
 
 class LedTogether(NamedTuple):
@@ -49,11 +49,13 @@ class LedTogether(NamedTuple):
 
     def sentence(self, zero_ns: int) -> str:
         """Describe the overlap. Times count from ``zero_ns``."""
-        who = [f"{node} (term {term})" if term else node for node, term in zip(self.nodes, self.terms, strict=True)]
+        leaders = [f"{node} (term {term})" if term else node for node, term in zip(self.nodes, self.terms, strict=True)]
         where = f" of {self.group}" if self.group else ""
         how = "acted as leader" if self.witness == "wire" else "said that they led"
         times = [f"{(at_ns - zero_ns) / 1e9:.1f} s" for at_ns in (self.start_ns, self.stop_ns)]
-        return f"{who[0]} and {who[1]} both {how}{where} from {times[0]} to {times[1]}, for {self.ms / 1000:.1f} s"
+        return (
+            f"{leaders[0]} and {leaders[1]} both {how}{where} from {times[0]} to {times[1]}, for {self.ms / 1000:.1f} s"
+        )
 
 
 class Succession(NamedTuple):
@@ -73,31 +75,34 @@ class _Reign(NamedTuple):
 
 def led_together(wire: sqlite3.Connection | None, events: Iterable[Mapping[str, Any]]) -> list[LedTogether]:
     """Return up to 20 pairs of nodes that led at the same time for 0.5 s (in messages) or 1 s (by their reports)."""
-    listed = list(events)
+    all_events = list(events)
     ends: dict[str, list[int]] = defaultdict(list)  # after that, the kernel may still send a node's data
-    for event in listed:
+    for event in all_events:
         if event.get("event") in NODE_ENDS:
             ends[str(event.get("node"))].append(int(event["time_ns"]))
-    found = [] if wire is None else list(_on_the_wire(wire, ends))
-    shown = {frozenset(one.nodes) for one in found}
-    found += [one for one in _by_their_word(listed) if frozenset(one.nodes) not in shown]
-    return sorted(found, key=lambda one: one.start_ns)[:_MOST]
+
+    overlaps = [] if wire is None else list(_overlaps_in_messages(wire, ends))
+    known_pairs = {frozenset(overlap.nodes) for overlap in overlaps}
+    overlaps += [overlap for overlap in _overlaps_in_reports(all_events) if frozenset(overlap.nodes) not in known_pairs]
+    return sorted(overlaps, key=lambda overlap: overlap.start_ns)[:_MAX_OVERLAPS]
 
 
 def successions(events: Iterable[Mapping[str, Any]]) -> Iterator[Succession]:
     """Yield every change of the leader, as reported by the nodes. A node that still claims an older term is ignored."""
-    last, newest = "", 0
+    leader = ""
+    newest_term = 0
     for event in events:
         term = int(event.get("term") or 0)
-        if event.get("event") != "status" or event.get("role") != "leader" or term < newest:
+        if event.get("event") != "status" or event.get("role") != "leader" or term < newest_term:
             continue
-        node, newest = str(event["node"]), term
-        if last and node != last:
-            yield Succession(last, node, int(event["time_ns"]))
-        last = node
+        node = str(event["node"])
+        newest_term = term
+        if leader and node != leader:
+            yield Succession(leader, node, int(event["time_ns"]))
+        leader = node
 
 
-def _on_the_wire(wire: sqlite3.Connection, ends: Mapping[str, list[int]]) -> Iterator[LedTogether]:
+def _overlaps_in_messages(wire: sqlite3.Connection, ends: Mapping[str, list[int]]) -> Iterator[LedTogether]:
     """Yield the overlaps according to messages that only leaders send. Messages from rules are ignored."""
     query = """
         SELECT grp, source, term, min(time_ns), max(time_ns) FROM messages
@@ -106,51 +111,54 @@ def _on_the_wire(wire: sqlite3.Connection, ends: Mapping[str, list[int]]) -> Ite
         GROUP BY grp, source, term, time_ns / ? ORDER BY 4
     """
     groups: dict[str, dict[tuple[str, int], list[list[int]]]] = defaultdict(lambda: defaultdict(list))
-    for group, source, term, first_ns, last_ns in wire.execute(query, (_SPOKEN_NS,)):
+    for group, source, term, first_ns, last_ns in wire.execute(query, (_INTERVAL_NS,)):
         spans = groups[str(group)][str(source), int(term)]
-        if spans and first_ns - spans[-1][1] < _SPOKEN_NS:
+        if spans and first_ns - spans[-1][1] < _INTERVAL_NS:
             spans[-1][1] = max(spans[-1][1], last_ns)
         else:
             spans.append([first_ns, last_ns])
-    for group, spoken in groups.items():
+
+    for group, active_spans in groups.items():
         reigns = [
             _Reign(
                 node, term, start_ns, min((at for at in ends.get(node, ()) if start_ns < at < stop_ns), default=stop_ns)
             )
-            for (node, term), spans in spoken.items()
+            for (node, term), spans in active_spans.items()
             for start_ns, stop_ns in spans
         ]
-        yield from _pairs(reigns, group, "wire")
+        yield from _find_overlaps(reigns, group, "wire")
 
 
-def _by_their_word(events: Iterable[Mapping[str, Any]]) -> Iterator[LedTogether]:
+def _overlaps_in_reports(events: Iterable[Mapping[str, Any]]) -> Iterator[LedTogether]:
     """Yield the overlaps according to the events ``status``, each of which is valid until the node's next one."""
     leading: dict[str, tuple[int, int]] = {}
     reigns: list[_Reign] = []
     for event in events:
-        name, node = event.get("event"), str(event.get("node", ""))
+        name = event.get("event")
+        node = str(event.get("node", ""))
         leads = name == "status" and event.get("role") == "leader"
         if name in ("status", *NODE_ENDS, "workload ended") and not (leads and node in leading):
-            for one in list(leading) if name == "workload ended" else leading.keys() & {node}:
-                reigns.append(_Reign(one, *leading.pop(one), int(event["time_ns"])))
+            for leader in list(leading) if name == "workload ended" else leading.keys() & {node}:
+                reigns.append(_Reign(leader, *leading.pop(leader), int(event["time_ns"])))
         if leads:  # perhaps still, in a newer term
             leading[node] = int(event.get("term") or 0), leading.get(node, (0, int(event["time_ns"])))[1]
-    yield from _pairs(reigns, "", "status")
+    yield from _find_overlaps(reigns, "", "status")
 
 
-def _pairs(reigns: Iterable[_Reign], group: str, witness: str) -> Iterator[LedTogether]:
-    listed = sorted(reigns, key=lambda reign: reign.start_ns)
-    for place, one in enumerate(listed, 1):
-        for other in listed[place:]:
-            if other.start_ns >= one.stop_ns:
+def _find_overlaps(reigns: Iterable[_Reign], group: str, witness: str) -> Iterator[LedTogether]:
+    by_start = sorted(reigns, key=lambda reign: reign.start_ns)
+    for position, reign in enumerate(by_start, 1):
+        for other in by_start[position:]:
+            if other.start_ns >= reign.stop_ns:
                 break
-            stop_ns = min(one.stop_ns, other.stop_ns)
-            if one.node != other.node and (stop_ns - other.start_ns) / 1e6 >= _LEAST_MS[witness]:
-                terms = one.term, other.term
-                yield LedTogether((one.node, other.node), terms, group, other.start_ns, stop_ns, witness)
+            stop_ns = min(reign.stop_ns, other.stop_ns)
+            if reign.node != other.node and (stop_ns - other.start_ns) / 1e6 >= _LEAST_MS[witness]:
+                terms = reign.term, other.term
+                yield LedTogether((reign.node, other.node), terms, group, other.start_ns, stop_ns, witness)
 
 
-RECOVERY, MAJORITY = "recovery", "majority"
+RECOVERY = "recovery"
+MAJORITY = "majority"
 """The names of results about the nodes, not about what clients saw (``raftmon.driver.analysis.results``).
 
 A node did not recover, or a leader acted without the others.

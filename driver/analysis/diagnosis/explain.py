@@ -38,11 +38,11 @@ from raftmon.driver.storage.run_folder import json_lines, json_object
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.errors import InputError
 
-_ASKED_NS = 600_000_000
+_POLL_DELAY_NS = 600_000_000
 """The longest delay until a new leader is known, because each node is asked every half second."""
 UNKNOWN = "cause unknown: nothing on the wire or in the nodes' stores singles one out"
 _RULE_ITSELF = "a server broke a rule of Raft"
-_OF_ELECTIONS = (
+_ELECTION_RULES = (
     "election_safety",
     "one_vote",
     "vote_own",
@@ -51,10 +51,10 @@ _OF_ELECTIONS = (
     "one_role",
     "term_remembered",
 )
-_OF_ONE_NODE = ("one_vote", "vote_own", "term_remembered", "vote_log", "log_kept", "ack_kept")
-_OF_LOST_ENTRIES = ("leader_completeness", "state_machine_safety", "log_matching", "no_cut_below_commit")
+_SINGLE_NODE_RULES = ("one_vote", "vote_own", "term_remembered", "vote_log", "log_kept", "ack_kept")
+_LOST_ENTRY_RULES = ("leader_completeness", "state_machine_safety", "log_matching", "no_cut_below_commit")
 _UNCHECKED = "it does not check the condition in the order of its log"
-_OF_NODES = {
+_CAUSE_BY_CHECKER = {
     RECOVERY: "a server ended, or did not serve again; its own log, in nodes/NAME of the run's folder, says why",
     MAJORITY: "the leader waited for no majority: it may be the only node that votes",
 }
@@ -62,11 +62,11 @@ _OF_NODES = {
 
 def blame(evidence: Evidence) -> str:
     """Return one sentence that names the cause, or says that it is unknown."""
-    if evidence.checker in _OF_NODES:
-        return _OF_NODES[evidence.checker]
-    found = next((sentence for suspicion in _SUSPICIONS if (sentence := suspicion(evidence))), None)
-    if found is not None:
-        return found
+    if evidence.checker in _CAUSE_BY_CHECKER:
+        return _CAUSE_BY_CHECKER[evidence.checker]
+    cause = next((sentence for suspicion in _SUSPICIONS if (sentence := suspicion(evidence))), None)
+    if cause is not None:
+        return cause
     if evidence.wire:
         return f"{UNKNOWN}{_earlier_rule(evidence)}{_meanwhile(evidence)}"
     read = f"the {evidence.read:,} Raft messages of this run carry no entries"
@@ -92,24 +92,24 @@ def _meanwhile(evidence: Evidence) -> str:
     return f"; meanwhile {', '.join(evidence.ruled)}" if evidence.ruled else ""
 
 
-def _names(restarts: Iterable[NodeRestart]) -> str:
+def _join_node_names(restarts: Iterable[NodeRestart]) -> str:
     *others, last = sorted({restart.node for restart in restarts})
     return f"{', '.join(others)} and {last}" if others else last
 
 
-def _within(evidence: Evidence) -> list[NodeRestart]:
+def _relevant_restarts(evidence: Evidence) -> list[NodeRestart]:
     """Return the restarts that began after the first response, and were over before the anomaly was complete."""
-    named = [one.operation for one in evidence.operations]
-    first_ns = min((one.return_ns for one in named if one.return_ns is not None), default=NEVER)
+    named = [witnessed.operation for witnessed in evidence.operations]
+    first_ns = min((operation.return_ns for operation in named if operation.return_ns is not None), default=NEVER)
     restarts = [restart for restart in evidence.restarts if restart.up_ns < evidence.complete_ns]
-    if evidence.rule in _OF_ONE_NODE:  # the sentences of these rules begin with the node
+    if evidence.rule in _SINGLE_NODE_RULES:  # the sentences of these rules begin with the node
         return [restart for restart in restarts if re.match(rf"{re.escape(restart.node)}\b", evidence.broken)]
     return [restart for restart in restarts if not named or first_ns < restart.down_ns]
 
 
 def _changed_data(evidence: Evidence) -> str | None:
     """A fault took entries from a node's disk, between their commit and the message that lacks them."""
-    if evidence.rule not in _OF_LOST_ENTRIES or not evidence.messages:
+    if evidence.rule not in _LOST_ENTRY_RULES or not evidence.messages:
         return None
     first_ns = min(message.time_ns for message in evidence.messages)
     changes = [
@@ -146,7 +146,8 @@ def _got_other_result(evidence: Evidence) -> str | None:
             own = f"its entry {entries[0].named()} of term {entries[0].term}" if entries else "its entry"
             return (
                 f"a client got the result of the entry that replaced its own: process {operation.process}'s "
-                f"{_told(witnessed)} at {evidence.at(operation.return_ns)}, when {deposed.before} followed "
+                f"{_describe_acknowledgement(witnessed)} at {evidence.at(operation.return_ns)}, "
+                f"when {deposed.before} followed "
                 f"{deposed.after}, whose log lacks {own}. Compare the term of the applied entry, not only its index"
             )
     return None
@@ -160,8 +161,11 @@ def _was_replaced_unanswered(entry: LogEntry, operation: Operation) -> bool:
 
 
 def _forgot_term(evidence: Evidence) -> str | None:
+    """A node was in a lower term after a restart than before."""
     forgot = [
-        one for one in _within(evidence) if one.term_after is not None and one.term_after < (one.term_before or 0)
+        restart
+        for restart in _relevant_restarts(evidence)
+        if restart.term_after is not None and restart.term_after < (restart.term_before or 0)
     ]
     if not forgot or evidence.rule not in (
         None,
@@ -174,10 +178,12 @@ def _forgot_term(evidence: Evidence) -> str | None:
         "log_matching",
     ):
         return None
+
     first = forgot[0]
     how = "the power cut took it" if first.lost else "it was not kept over the restart"
     return (
-        f"the disk forgot the term and the vote of {_names(forgot)}: {first.node} was in term {first.term_before} "
+        f"the disk forgot the term and the vote of {_join_node_names(forgot)}: "
+        f"{first.node} was in term {first.term_before} "
         f"before it ended at {evidence.at(first.down_ns)} and in term {first.term_after} afterwards; {how}"
     )
 
@@ -186,67 +192,93 @@ def _forgot_vote(evidence: Evidence) -> str | None:
     """Votes or leaders of one term contradict each other, with a restart or a power cut in between."""
     if evidence.rule not in ("one_vote", "vote_own", "vote_log", "election_safety"):
         return None
-    times = [one.time_ns for one in evidence.messages]
-    between = [one for one in evidence.restarts if times and min(times) < one.down_ns < max(times)]
+    times = [message.time_ns for message in evidence.messages]
+    between = [restart for restart in evidence.restarts if times and min(times) < restart.down_ns < max(times)]
     between = [restart for restart in between if restart.up_ns < evidence.complete_ns]
     if evidence.rule != "election_safety":  # the node that voted is the one that forgot
-        between = [one for one in between if re.match(rf"{re.escape(one.node)}\b", evidence.broken)]
+        between = [restart for restart in between if re.match(rf"{re.escape(restart.node)}\b", evidence.broken)]
     if not between:
         return None
-    how = "they ended" if len(between) > 1 else "its power was cut" if between[0].lost else "it ended"
+
+    if len(between) > 1:
+        how = "they ended"
+    else:
+        how = "its power was cut" if between[0].lost else "it ended"
     return (
-        f"the disk forgot the vote of {_names(between)}: {how} at {evidence.at(between[0].down_ns)}, between these "
+        f"the disk forgot the vote of {_join_node_names(between)}: "
+        f"{how} at {evidence.at(between[0].down_ns)}, between these "
         f"messages, and what was voted before was not kept ({evidence.broken})"
     )
 
 
 def _lost_log(evidence: Evidence) -> str | None:
-    short = [one for one in _within(evidence) if one.log_after is not None and one.log_after < (one.log_before or 0)]
-    if not short or evidence.rule in _OF_ELECTIONS:
+    """A node's log was shorter after a restart than before."""
+    shortened = [
+        restart
+        for restart in _relevant_restarts(evidence)
+        if restart.log_after is not None and restart.log_after < (restart.log_before or 0)
+    ]
+    if not shortened or evidence.rule in _ELECTION_RULES:
         return None
-    first = max(short, key=lambda one: (one.log_before or 0) - (one.log_after or 0))
-    gone, ended = f"entries {(first.log_after or 0) + 1} to {first.log_before}", evidence.at(first.down_ns)
-    if first.lost:
+
+    worst = max(shortened, key=lambda restart: (restart.log_before or 0) - (restart.log_after or 0))
+    gone = f"entries {(worst.log_after or 0) + 1} to {worst.log_before}"
+    ended = evidence.at(worst.down_ns)
+    if worst.lost:
         return (
-            f"the disk forgot: {_names(short)} acknowledged entries before they were synced, and the power cut at "
-            f"{ended} took {gone} of {first.node}"
+            f"the disk forgot: {_join_node_names(shortened)} acknowledged entries before they were synced, "
+            "and the power cut at "
+            f"{ended} took {gone} of {worst.node}"
         )
     return (
-        f"acknowledged entries were lost by a restart: {first.node} had {gone} before it ended at {ended}, and not "
+        f"acknowledged entries were lost by a restart: {worst.node} had {gone} before it ended at {ended}, and not "
         "afterwards"
     )
 
 
 def _power_cut(evidence: Evidence) -> str | None:
     """A power cut removed unsynced data between an acknowledgement and the anomaly, and the messages show no more."""
-    cut = [one for one in _within(evidence) if one.lost]
+    cut = [restart for restart in _relevant_restarts(evidence) if restart.lost]
     if not cut or evidence.rule is not None:
         return None
-    when = evidence.at(min(one.down_ns for one in cut))
-    return f"the disk forgot: what was acknowledged before the power cut of {_names(cut)} at {when} was not synced"
+    when = evidence.at(min(restart.down_ns for restart in cut))
+    return (
+        f"the disk forgot: what was acknowledged before the power cut of {_join_node_names(cut)} at {when} was "
+        "not synced"
+    )
 
 
 def _succeeded(evidence: Evidence, *functions: str) -> list[Witnessed]:
     """Return the acknowledged operations of these functions. Default: all except reads."""
-    done = [one for one in evidence.operations if one.operation.ok and one.operation.return_ns is not None]
-    return [one for one in done if (one.operation.f in functions if functions else one.operation.f != "read")]
+    done = [
+        witnessed
+        for witnessed in evidence.operations
+        if witnessed.operation.ok and witnessed.operation.return_ns is not None
+    ]
+    return [
+        witnessed
+        for witnessed in done
+        if (witnessed.operation.f in functions if functions else witnessed.operation.f != "read")
+    ]
 
 
-def _told(one: Witnessed) -> str:
-    return f"{one.operation.f} {one.operation.value!r} through {one.operation.node} was acknowledged"
+def _describe_acknowledgement(witnessed: Witnessed) -> str:
+    return f"{witnessed.operation.f} {witnessed.operation.value!r} through {witnessed.operation.node} was acknowledged"
 
 
 def _before_quorum(evidence: Evidence) -> str | None:
-    for one in _succeeded(evidence):
-        returned_ns = one.operation.return_ns or 0
-        late = [entry for entry in one.entries if entry.quorum_ns is None or entry.quorum_ns > returned_ns]
-        if late and len(late) == len(one.entries) and all(entry.quorum_known for entry in late):
-            had = (
+    """A write was acknowledged before a quorum had its entry."""
+    for write in _succeeded(evidence):
+        returned_ns = write.operation.return_ns or 0
+        late = [entry for entry in write.entries if entry.quorum_ns is None or entry.quorum_ns > returned_ns]
+        if late and len(late) == len(write.entries) and all(entry.quorum_known for entry in late):
+            quorum = (
                 f"a quorum had it at {evidence.at(late[0].quorum_ns)}" if late[0].quorum_ns else "no quorum ever had it"
             )
             return (
-                f"the server answered before a quorum had it: {_told(one)} at {evidence.at(returned_ns)}, and of entry "
-                f"{late[0].named()} of term {late[0].term} {had}"
+                "the server answered before a quorum had it: "
+                f"{_describe_acknowledgement(write)} at {evidence.at(returned_ns)}, and of entry "
+                f"{late[0].named()} of term {late[0].term} {quorum}"
             )
     return None
 
@@ -257,17 +289,18 @@ def _both_won(evidence: Evidence, *, applied: bool) -> str | None:
     If the entries of some are missing (not ``applied``), one may have been lost, though conditions are checked.
     """
     winners: dict[str, list[Witnessed]] = {}
-    for one in _succeeded(evidence, "cas"):
-        if isinstance(one.operation.value, tuple | list):
-            winners.setdefault(repr(one.operation.value[0]), []).append(one)
-    expected, several = next(((value, some) for value, some in winners.items() if len(some) > 1), ("", []))
-    if not several or (applied and not all(one.entries for one in several)):
+    for swap in _succeeded(evidence, "cas"):
+        if isinstance(swap.operation.value, tuple | list):
+            winners.setdefault(repr(swap.operation.value[0]), []).append(swap)
+    expected, several = next(((value, swaps) for value, swaps in winners.items() if len(swaps) > 1), ("", []))
+    if not several or (applied and not all(swap.entries for swap in several)):
         return None
+
     won = f"the server let several compare-and-sets of one value win: {len(several)} replaced {expected}"
     if not applied:
         why = "it lost one of them or did not check the condition (the wire lacks some of their entries)"
         return f"{won}, and all were acknowledged; {why}"
-    entries = sorted((one.entries[0] for one in several), key=lambda entry: entry.place)
+    entries = sorted((swap.entries[0] for swap in several), key=lambda entry: entry.place)
     places = " and ".join(entry.named() for entry in entries)
     return f"{won}, entries {places} were both committed, and all were acknowledged; {_UNCHECKED}"
 
@@ -275,10 +308,10 @@ def _both_won(evidence: Evidence, *, applied: bool) -> str | None:
 def _condition_ignored(evidence: Evidence) -> str | None:
     if evidence.ignored is None:
         return None
-    one, entry, value, writer = evidence.ignored
+    cas, entry, value, writer = evidence.ignored
     return (
-        f"the server accepted a compare-and-set whose condition did not hold: {one.f} {one.value!r} through {one.node} "
-        f"was acknowledged and is entry {entry}, but entry {writer} had set {one.key} to {value}; {_UNCHECKED}"
+        f"the server accepted a compare-and-set whose condition did not hold: {cas.f} {cas.value!r} through {cas.node} "
+        f"was acknowledged and is entry {entry}, but entry {writer} had set {cas.key} to {value}; {_UNCHECKED}"
     )
 
 
@@ -287,36 +320,42 @@ def _may_be_cause(evidence: Evidence, time_ns: int) -> bool:
     return not _succeeded(evidence, "read") or time_ns <= evidence.complete_ns
 
 
-def _twice(evidence: Evidence) -> str | None:
-    for one in evidence.operations:
-        if len(one.entries) > 1 and one.operation.f != "read" and _may_be_cause(evidence, one.entries[1].proposed_ns):
-            places = " and ".join(entry.named(f"term {entry.term}") for entry in one.entries)
-            what = f"{one.operation.f} {one.operation.value!r}"  # librdkafka also sends again to the next leader
+def _sent_twice(evidence: Evidence) -> str | None:
+    """One write is in the log more than once. Libraries such as librdkafka send again to the next leader."""
+    for witnessed in evidence.operations:
+        if (
+            len(witnessed.entries) > 1
+            and witnessed.operation.f != "read"
+            and _may_be_cause(evidence, witnessed.entries[1].proposed_ns)
+        ):
+            places = " and ".join(entry.named(f"term {entry.term}") for entry in witnessed.entries)
+            what = f"{witnessed.operation.f} {witnessed.operation.value!r}"
             return f"it was sent twice: {what} is in the log at {places}, by the client library or a server"
     return None
 
 
 def _stale_leader(evidence: Evidence) -> str | None:
-    for one in _succeeded(evidence, "read"):
-        if one.served_without_quorum_ns is not None:
+    """A leader of an older term served a read."""
+    for read in _succeeded(evidence, "read"):
+        if read.served_without_quorum_ns is not None:
             return (
-                f"the read was served without a quorum: {one.leader} answered at "
-                f"{evidence.at(one.operation.return_ns)}, and had heard from no quorum since "
-                f"{evidence.at(one.served_without_quorum_ns)}"
+                f"the read was served without a quorum: {read.leader} answered at "
+                f"{evidence.at(read.operation.return_ns)}, and had heard from no quorum since "
+                f"{evidence.at(read.served_without_quorum_ns)}"
             )
     return None
 
 
 def _never_sent(evidence: Evidence) -> str | None:
     reads = [] if evidence.rule is not None else _succeeded(evidence, "read")
-    unsent = next((said for one in reads if (said := evidence.unsent.get(one.operation.node or ""))), None)
+    unsent = next((sentence for read in reads if (sentence := evidence.unsent.get(read.operation.node or ""))), None)
     return unsent and f"the leaders left entries out for the node that served the read: {unsent}"
 
 
 def _lacks_entry(evidence: Evidence) -> str | None:
     """A read misses an entry that a quorum had, and that was acknowledged, before the read began."""
-    written = [(one.entries[-1], one.operation) for one in _succeeded(evidence) if one.entries]
-    for read in (one.operation for one in _succeeded(evidence, "read")):
+    written = [(witnessed.entries[-1], witnessed.operation) for witnessed in _succeeded(evidence) if witnessed.entries]
+    for read in (witnessed.operation for witnessed in _succeeded(evidence, "read")):
         before = [
             (entry, write)
             for entry, write in written
@@ -324,8 +363,9 @@ def _lacks_entry(evidence: Evidence) -> str | None:
         ]
         if not before:
             continue
+
         last, write = max(before, key=lambda pair: pair[0].place)
-        older = any(written_value(one) == read.value and entry.place < last.place for entry, one in written)
+        older = any(written_value(other) == read.value and entry.place < last.place for entry, other in written)
         if read.value is None or older or "stale-read" in evidence.sentence:
             return (
                 f"the read lacks an entry of the log: {read.node} answered {read.value!r} at "
@@ -337,10 +377,11 @@ def _lacks_entry(evidence: Evidence) -> str | None:
 
 
 def _two_leaders(evidence: Evidence) -> str | None:
+    """Two nodes were leaders at once while the anomaly's operations ran."""
     if evidence.rule is not None or not evidence.operations:
         return None
-    first_ns = min(one.operation.call_ns for one in evidence.operations)
-    last_ns = max(one.operation.last_ns for one in evidence.operations)
+    first_ns = min(witnessed.operation.call_ns for witnessed in evidence.operations)
+    last_ns = max(witnessed.operation.last_ns for witnessed in evidence.operations)
     for pair in evidence.together:
         if pair.start_ns < last_ns and first_ns < pair.stop_ns:
             leaders = pair.sentence(evidence.zero_ns)
@@ -352,10 +393,10 @@ def _another_led(evidence: Evidence) -> str | None:
     """The leader changed between an acknowledgement and the anomaly, and no messages show more."""
     if evidence.rule is not None or evidence.wire:
         return None
-    first_ns = min((one.operation.return_ns or 0 for one in _succeeded(evidence)), default=NEVER)
-    last_ns = max((one.operation.call_ns for one in evidence.operations), default=0)
+    first_ns = min((witnessed.operation.return_ns or 0 for witnessed in _succeeded(evidence)), default=NEVER)
+    last_ns = max((witnessed.operation.call_ns for witnessed in evidence.operations), default=0)
     for change in evidence.successions:
-        if first_ns < change.at_ns < last_ns + _ASKED_NS:
+        if first_ns < change.at_ns < last_ns + _POLL_DELAY_NS:
             return (
                 f"the leader changed: from {evidence.at(change.at_ns)} on, or shortly before, {change.after} led "
                 f"instead of {change.before}, and need not have had all that {change.before} had acknowledged"
@@ -363,28 +404,29 @@ def _another_led(evidence: Evidence) -> str | None:
     return None
 
 
-def _replaced(evidence: Evidence) -> str | None:
+def _replaced_entry(evidence: Evidence) -> str | None:
     """An entry that a quorum had is missing in the log of a later leader, and no restart explains it."""
-    for one in _succeeded(evidence):
-        lost = one.entries[-1] if one.entries else None
+    for write in _succeeded(evidence):
+        lost = write.entries[-1] if write.entries else None
         if lost and lost.quorum_ns is not None and lost.replaced and lost.replaced[2] >= lost.quorum_ns:
             leader, term, when_ns = lost.replaced
             if not _may_be_cause(evidence, when_ns):
                 continue
             return (
-                f"a committed entry was lost: {_told(one)}, a quorum had it (entry {lost.named()} of term {lost.term}) "
+                f"a committed entry was lost: {_describe_acknowledgement(write)}, "
+                f"a quorum had it (entry {lost.named()} of term {lost.term}) "
                 f"at {evidence.at(lost.quorum_ns)}, and {leader}, leader of term {term}, put another in its place at "
                 f"{evidence.at(when_ns)}{_earlier_rule(evidence)}"
             )
     return None
 
 
-def _rule(evidence: Evidence) -> str | None:
+def _broke_rule(evidence: Evidence) -> str | None:
     broken = f"{_RULE_ITSELF}, {evidence.rule} ({evidence.means}): {evidence.broken}"
     return None if evidence.rule is None else evidence.origin or broken
 
 
-def _stores(evidence: Evidence) -> str | None:
+def _stores_differ(evidence: Evidence) -> str | None:
     held = "; ".join(f"{node}: {words}" for node, words in evidence.stores.items())
     return f"the servers applied the same log differently: {held}" if evidence.differ else None
 
@@ -392,9 +434,23 @@ def _stores(evidence: Evidence) -> str | None:
 _SUSPICIONS: tuple[Callable[[Evidence], str | None], ...] = (
     _got_other_result,
     _changed_data,
-    *(_forgot_term, _forgot_vote, _lost_log, _power_cut, _replaced, _rule, _stores, _never_sent, _before_quorum),
-    *(partial(_both_won, applied=True), _condition_ignored, _twice, _stale_leader, _two_leaders, _another_led),
-    *(partial(_both_won, applied=False), _lacks_entry),
+    _forgot_term,
+    _forgot_vote,
+    _lost_log,
+    _power_cut,
+    _replaced_entry,
+    _broke_rule,
+    _stores_differ,
+    _never_sent,
+    _before_quorum,
+    partial(_both_won, applied=True),
+    _condition_ignored,
+    _sent_twice,
+    _stale_leader,
+    _two_leaders,
+    _another_led,
+    partial(_both_won, applied=False),
+    _lacks_entry,
 )
 
 
@@ -426,20 +482,24 @@ class Explanation:
 
 def explain(evidence: Evidence, config: Mapping[str, Any] | None = None) -> Explanation:
     """Return the explanation of an anomaly. Pure. ``config`` is the run's configuration."""
-    wire = [line for one in evidence.operations for line in _wire_lines(evidence, one)]
+    wire = [line for witnessed in evidence.operations for line in _wire_lines(evidence, witnessed)]
     if evidence.rule is not None:
         wire.append(f"{evidence.rule}: {evidence.broken}")
-        wire += [f"{one.sentence} at {evidence.at(one.time_ns)} [packet {one.packet}]" for one in evidence.messages]
+        wire += [
+            f"{message.sentence} at {evidence.at(message.time_ns)} [packet {message.packet}]"
+            for message in evidence.messages
+        ]
     wire += evidence.copies
-    wire += [one.sentence(evidence.zero_ns) for one in evidence.together[:_MOST_PAIRS]]
+    wire += [overlap.sentence(evidence.zero_ns) for overlap in evidence.together[:_MOST_PAIRS]]
+
     nodes = [f"{node} holds {words}" for node, words in evidence.stores.items()]
-    nodes += [_restart_line(evidence, one) for one in evidence.restarts]
+    nodes += [_restart_line(evidence, restart) for restart in evidence.restarts]
     decoded = evidence.read or evidence.wire
     return Explanation(
         checker=evidence.checker,
         anomaly=evidence.sentence,
         blame=blame(evidence),
-        clients=tuple(_client_line(evidence, one.operation) for one in evidence.operations)
+        clients=tuple(_client_line(evidence, witnessed.operation) for witnessed in evidence.operations)
         or ("the anomaly names no operation of a client",),
         wire=tuple(wire) or ("nothing about these operations" if decoded else "no Raft message was decoded",),
         nodes=tuple(nodes) or ("they were not asked, and none was restarted",),
@@ -448,38 +508,39 @@ def explain(evidence: Evidence, config: Mapping[str, Any] | None = None) -> Expl
     )
 
 
-def _client_line(evidence: Evidence, one: Operation) -> str:
-    value = repr(one.value)
+def _client_line(evidence: Evidence, operation: Operation) -> str:
+    value = repr(operation.value)
     shown = value if len(value) <= 60 else f"{value[:57]}…"
-    ended = one.outcome.value + (f" at {evidence.at(one.return_ns)}" if one.return_ns else "")
-    text = f"process {one.process} {one.f} {one.key} {shown} through {one.node}"
-    return f"{text}: called at {evidence.at(one.call_ns)}, {ended}"
+    ended = operation.outcome.value + (f" at {evidence.at(operation.return_ns)}" if operation.return_ns else "")
+    text = f"process {operation.process} {operation.f} {operation.key} {shown} through {operation.node}"
+    return f"{text}: called at {evidence.at(operation.call_ns)}, {ended}"
 
 
-def _wire_lines(evidence: Evidence, one: Witnessed) -> Iterator[str]:
-    what = f"{one.operation.f} {one.operation.value!r}"
-    if one.operation.f == "read":
-        if one.served_without_quorum_ns is not None:
-            since = evidence.at(one.served_without_quorum_ns)
-            yield f"{one.leader}, which served the read, led an older term and heard from no quorum since {since}"
+def _wire_lines(evidence: Evidence, witnessed: Witnessed) -> Iterator[str]:
+    what = f"{witnessed.operation.f} {witnessed.operation.value!r}"
+    if witnessed.operation.f == "read":
+        if witnessed.served_without_quorum_ns is not None:
+            since = evidence.at(witnessed.served_without_quorum_ns)
+            yield f"{witnessed.leader}, which served the read, led an older term and heard from no quorum since {since}"
         return
-    for entry in one.entries:
+
+    for entry in witnessed.entries:
         had = "no quorum had it" if entry.quorum_known else "whether a quorum had it is unknown"
         if entry.quorum_ns:
             had = f"a quorum had it at {evidence.at(entry.quorum_ns)}"
         sent = f"sent by {entry.leader} at {evidence.at(entry.proposed_ns)} [packet {entry.packet}]"
         yield f"{what}: entry {entry.named()} of term {entry.term}, {sent}, {had}"
-    if not one.entries and evidence.wire:
+    if not witnessed.entries and evidence.wire:
         yield f"{what}: no entry found"
 
 
-def _restart_line(evidence: Evidence, one: NodeRestart) -> str:
-    words = [f"{one.node} ended at {evidence.at(one.down_ns)}, started at {evidence.at(one.up_ns)}"]
-    if one.log_before is not None and one.log_after is not None:
-        words.append(f"log up to {one.log_before} before, {one.log_after} after")
-    if one.term_before is not None and one.term_after is not None:
-        words.append(f"term {one.term_before} before, {one.term_after} after")
-    return "; ".join([*words, f"its disk lost {one.lost}"] if one.lost else words)
+def _restart_line(evidence: Evidence, restart: NodeRestart) -> str:
+    clauses = [f"{restart.node} ended at {evidence.at(restart.down_ns)}, started at {evidence.at(restart.up_ns)}"]
+    if restart.log_before is not None and restart.log_after is not None:
+        clauses.append(f"log up to {restart.log_before} before, {restart.log_after} after")
+    if restart.term_before is not None and restart.term_after is not None:
+        clauses.append(f"term {restart.term_before} before, {restart.term_after} after")
+    return "; ".join([*clauses, f"its disk lost {restart.lost}"] if restart.lost else clauses)
 
 
 def explain_results(
@@ -489,46 +550,48 @@ def explain_results(
 
     If the evidence cannot be read, the explanation says why, because a verdict must not depend on it.
     """
-    wrong = [one for one in results if one.valid is Valid.NO]
-    if not wrong:
+    invalid = [result for result in results if result.valid is Valid.NO]
+    if not invalid:
         return []
+
     events = list(json_lines(folder / "events.jsonl"))
     config = json_object(folder / "config.json").get("config")
-    found = []
-    with _wire(folder) as wire:
-        for result in wrong:
+    explanations = []
+    with _open_messages(folder) as wire:
+        for result in invalid:
             try:
-                together, ruled = led_together(wire, events), _ruled(json_object(folder / "monitor.json"))
+                together = led_together(wire, events)
+                ruled = _describe_rule_hits(json_object(folder / "monitor.json"))
                 evidence = collect(result, history, wire, events, stores, zero_ns, together, ruled)
-                found.append(explain(evidence, config if isinstance(config, dict) else {}))
+                explanations.append(explain(evidence, config if isinstance(config, dict) else {}))
             except Exception as error:
                 why = f"cause unknown: the evidence could not be read ({type(error).__name__}: {error})"
-                found.append(Explanation(result.checker, result.sentence, why, (), (), ()))
-    return found
+                explanations.append(Explanation(result.checker, result.sentence, why, (), (), ()))
+    return explanations
 
 
 def leaders_together(folder: Path) -> list[LedTogether]:
     """Return the pairs of nodes that were leaders at the same time in this run. Empty if that is unknown."""
-    with contextlib.suppress(sqlite3.Error), _wire(folder) as wire:
+    with contextlib.suppress(sqlite3.Error), _open_messages(folder) as wire:
         return led_together(wire, json_lines(folder / "events.jsonl"))
     return []
 
 
 def tampered(folder: Path) -> list[str]:
     """Return descriptions of the messages that rules copied or forged in this run."""
-    with contextlib.suppress(sqlite3.Error), _wire(folder) as wire:
+    with contextlib.suppress(sqlite3.Error), _open_messages(folder) as wire:
         return list(copies(wire, ()))
     return []
 
 
-def _ruled(counters: Mapping[str, Any]) -> Iterator[str]:
+def _describe_rule_hits(counters: Mapping[str, Any]) -> Iterator[str]:
     for name, counts in (counters.get("rules") or {}).items():
         if counts.get("hits") and not name.startswith(RULES_OF_FAULTS):
             yield f"rule {name} acted on {format_rule_count(counters, name, counts['hits'])}"
 
 
 @contextlib.contextmanager
-def _wire(folder: Path) -> Iterator[sqlite3.Connection | None]:
+def _open_messages(folder: Path) -> Iterator[sqlite3.Connection | None]:
     """Open the run's messages. An unreadable database is no evidence; the checkers report it."""
     with contextlib.ExitStack() as stack:
         wire = None

@@ -32,13 +32,13 @@ ABOUT_NODES = (RECOVERY, MAJORITY)
 _ACCEPT = "--allow-crash accepts it"
 
 
-class _Hard(NamedTuple):
+class _DestructiveFault(NamedTuple):
     """A fault that requires more of a system than to reconnect."""
 
     name: str
     start_ns: int
     nodes: frozenset[str]
-    what: str
+    severity: str
 
 
 def recovery_result(
@@ -49,34 +49,39 @@ def recovery_result(
     The result is *unknown* if it is unclear whether the node had to survive. ``plan`` is the content of config.json,
     ``monitor`` that of monitor.json. ``tampered`` describes messages that rules copied or forged.
     """
-    config, nodes = plan.get("config") or {}, list(plan.get("nodes") or ())
+    config = plan.get("config") or {}
+    nodes = list(plan.get("nodes") or ())
     if config.get("allow_crash") or facts.interrupted or facts.running is None or not nodes:
         return []
+
     if changes := describe_changed_data(monitor or {}):
         tampered = [*tampered, *changes]
     elif config.get("scripts") and (monitor or {}).get("modified"):
         tampered = [*tampered, "rules in Python may have changed what nodes sent"]
+
     survives = frozenset(plan.get("survives", SURVIVES))
     kills = [{**act, "hard": CRASH} for act in list_node_acts(monitor or {}, facts.ended_ns) if act["what"] == "killed"]
-    hard = list(_hard([*facts.faults, *kills], len(nodes), survives))
+    destructive = list(_find_destructive_faults([*facts.faults, *kills], len(nodes), survives))
     zero_ns = 0 if facts.began_ns is None else facts.began_ns
-    wrong: list[str] = []
-    unsure: list[str] = []
-    for one in facts.stayed_down:
-        excuse = _excuse(hard, str(one["node"]), int(one["at_ns"]), tampered)
-        reason = f"{one['program']} ended by itself at {(one['at_ns'] - zero_ns) / 1e9:.1f} s and did not come back"
+
+    failures: list[str] = []
+    doubts: list[str] = []
+    for crash in facts.stayed_down:
+        excuse = _find_excuse(destructive, str(crash["node"]), int(crash["at_ns"]), tampered)
+        reason = f"{crash['program']} ended by itself at {(crash['at_ns'] - zero_ns) / 1e9:.1f} s and did not come back"
         if excuse is None:
-            wrong.append(reason)
+            failures.append(reason)
         elif excuse:
-            unsure.append(f"{reason}; whether it has to survive that is not known: {excuse}")
-    if (silent := _silent(facts, plan, hard, monitor, tampered)) is not None:
-        wrong.append(silent)
+            doubts.append(f"{reason}; whether it has to survive that is not known: {excuse}")
+    if (silent := _describe_silent_majority(facts, plan, destructive, monitor, tampered)) is not None:
+        failures.append(silent)
+
     details = {"stayed_down": list(facts.stayed_down), "running": list(facts.running)}
-    if wrong:
-        look = f"see the nodes' own words (nodes/NAME in the run's folder); {_ACCEPT}"
-        return [Result(Valid.NO, RECOVERY, f"invalid: {'; '.join(wrong)}. {SAID}{look}", details)]
-    if unsure:
-        return [Result(Valid.UNKNOWN, RECOVERY, f"unknown: {'; '.join(unsure)}. {SAID}{_ACCEPT}", details)]
+    if failures:
+        advice = f"see the nodes' own words (nodes/NAME in the run's folder); {_ACCEPT}"
+        return [Result(Valid.NO, RECOVERY, f"invalid: {'; '.join(failures)}. {SAID}{advice}", details)]
+    if doubts:
+        return [Result(Valid.UNKNOWN, RECOVERY, f"unknown: {'; '.join(doubts)}. {SAID}{_ACCEPT}", details)]
     return []
 
 
@@ -89,23 +94,27 @@ def read_kept_results(folder: RunFolder, names: Sequence[str]) -> list[Result]:
     """Return those of the named results that results.json has."""
     with contextlib.suppress(KeyError, TypeError, AttributeError):  # a damaged file says nothing
         kept = folder.read(RESULTS).get("checkers") or {}
-        found = [kept[name] for name in names if name in kept]
-        return [Result(one["valid"], one["checker"], one["sentence"], one.get("details") or {}) for one in found]
+        rows = [kept[name] for name in names if name in kept]
+        return [Result(row["valid"], row["checker"], row["sentence"], row.get("details") or {}) for row in rows]
     return []
 
 
 def exceeds_promises(faults: Iterable[Mapping[str, Any]], size: int, survives: Collection[str]) -> bool:
     """Whether one of these faults is certainly more than a cluster of ``size`` nodes promises to survive."""
-    return any(fault.what != UNCLEAR for fault in _hard(faults, size, survives))
+    return any(fault.severity != UNCLEAR for fault in _find_destructive_faults(faults, size, survives))
 
 
-def _hard(faults: Iterable[Mapping[str, Any]], size: int, survives: Collection[str]) -> Iterator[_Hard]:
+def _find_destructive_faults(
+    faults: Iterable[Mapping[str, Any]], size: int, survives: Collection[str]
+) -> Iterator[_DestructiveFault]:
     """Yield the faults that the system does not promise to survive. Simultaneous crashes count together."""
-    done = [one for one in faults if one.get("did") and one.get("start_ns")]
-    crashes = [one for one in done if one.get("hard") == CRASH]
-    for one in done:
-        what, nodes, start_ns = one.get("hard", UNCLEAR), frozenset(one.get("nodes") or ()), int(one["start_ns"])
-        if what == CRASH:
+    injected = [fault for fault in faults if fault.get("did") and fault.get("start_ns")]
+    crashes = [fault for fault in injected if fault.get("hard") == CRASH]
+    for fault in injected:
+        severity = fault.get("hard", UNCLEAR)
+        nodes = frozenset(fault.get("nodes") or ())
+        start_ns = int(fault["start_ns"])
+        if severity == CRASH:
             down = {
                 node
                 for other in crashes
@@ -113,51 +122,71 @@ def _hard(faults: Iterable[Mapping[str, Any]], size: int, survives: Collection[s
                 for node in other.get("nodes") or ()
             }
             if 2 * len(down) > size and CRASH in survives:
-                what, nodes = CRASH_OF_MOST, frozenset()
-        if what and what not in survives:
-            yield _Hard(str(one["name"]), start_ns, nodes, what)
+                severity = CRASH_OF_MOST
+                nodes = frozenset()
+        if severity and severity not in survives:
+            yield _DestructiveFault(str(fault["name"]), start_ns, nodes, severity)
 
 
-def _excuse(hard: Iterable[_Hard], node: str, at_ns: int, tampered: Sequence[str]) -> str | None:
+def _find_excuse(
+    destructive: Iterable[_DestructiveFault], node: str, at_ns: int, tampered: Sequence[str]
+) -> str | None:
     """Return why a node may have exited at that time: empty if it may, None if it may not, else what is unclear."""
     doubts = list(tampered)
-    for one in hard:
-        if one.start_ns > at_ns or (one.nodes and node not in one.nodes):
+    for fault in destructive:
+        if fault.start_ns > at_ns or (fault.nodes and node not in fault.nodes):
             continue
-        if one.what != UNCLEAR:
+        if fault.severity != UNCLEAR:
             return ""
-        doubts.append(f"{one.name} came before")
+        doubts.append(f"{fault.name} came before")
     return "; ".join(doubts) if doubts else None
 
 
-def _silent(
+def _describe_silent_majority(
     facts: RunFacts,
     plan: Mapping[str, Any],
-    hard: Sequence[_Hard],
+    destructive: Sequence[_DestructiveFault],
     monitor: Mapping[str, Any] | None,
     tampered: Sequence[str],
 ) -> str | None:
     """Return a message if a connected majority was running, and yet did not serve."""
-    nodes, final, config = list(plan["nodes"]), facts.final_reads, plan["config"]
-    served = facts.health_after is not False or (final.wanted and final.unread != final.wanted)
-    lasting = any("@" not in rule for rule in config.get("rules") or ()) or bool(config.get("scripts"))
-    lasting |= any(one["stop_ns"] is None for one in rule_windows(monitor, None, facts.ended_ns))
-    failed = any(one.get("error") for one in facts.faults)
-    failed |= any(one.spoils is Spoils.RECORD for one in find_disturbances(monitor, math.inf)) if monitor else False
-    if served or lasting or failed or tampered or any(one.what == UNCLEAR for one in hard):
+    nodes = list(plan["nodes"])
+    config = plan["config"]
+    final_reads = facts.final_reads
+    answered_a_read = final_reads.wanted and final_reads.unread != final_reads.wanted
+    if facts.health_after is not False or answered_a_read:
         return None
-    harmed = {node for one in hard for node in one.nodes or nodes}
-    sound = [node for node in facts.running or () if node in nodes and node not in harmed]
-    if 2 * len(sound) <= len(nodes):
+
+    # The system is not to blame if the run itself may have kept the nodes from serving.
+    if tampered or _may_have_rules_at_end(config, monitor, facts.ended_ns):
         return None
-    after = "after the last heal" if any(one.get("did") for one in facts.faults) else "at the end"
+    if any(fault.get("error") for fault in facts.faults) or any(fault.severity == UNCLEAR for fault in destructive):
+        return None
+    if monitor and any(disturbance.spoils is Spoils.RECORD for disturbance in find_disturbances(monitor, math.inf)):
+        return None
+
+    # A fault that names no nodes affects all of them.
+    damaged = {node for fault in destructive for node in fault.nodes or nodes}
+    healthy = [node for node in facts.running or () if node in nodes and node not in damaged]
+    is_majority = 2 * len(healthy) > len(nodes)
+    if not is_majority:
+        return None
+
+    when = "after the last heal" if any(fault.get("did") for fault in facts.faults) else "at the end"
     waited_s = config.get("start_timeout_s", 0)
-    return f"{', '.join(sound)} ran {after}, a majority, and no quorum served clients within {waited_s:g} s"
+    return f"{', '.join(healthy)} ran {when}, a majority, and no quorum served clients within {waited_s:g} s"
+
+
+def _may_have_rules_at_end(config: Mapping[str, Any], monitor: Mapping[str, Any] | None, ended_ns: int | None) -> bool:
+    """Whether the run has rules in Python, rules without a time such as ``@0s..8s``, or rules that never ended."""
+    if config.get("scripts") or any("@" not in rule for rule in config.get("rules") or ()):
+        return True
+    return any(window["stop_ns"] is None for window in rule_windows(monitor, None, ended_ns))
 
 
 LAST_READS_NAME = "last-reads"
 
-_LOOK = (
+_LAST_READS_ADVICE = (
     "see why the nodes do not serve (nodes/NAME in the run's folder); if the system only needs longer to come back, "
     "let the faults end earlier"
 )
@@ -172,28 +201,33 @@ def last_reads_result(
     have succeeded. ``faults`` are rows with ``did`` and ``stop_ns``, including rules that were active for a time.
     ``monitor`` is the content of monitor.json.
     """
-    final, done = facts.final_reads, [fault for fault in faults if fault.get("did")]
-    lasting = [one["did"] for one in rule_windows(monitor, None, facts.ended_ns) if one["stop_ns"] is None]
-    stop = f"let what was in force to the end stop before, as @0s..8s does ({'; '.join(lasting)}); else "
-    advice = stop * bool(lasting) + _LOOK
-    unread = _unread(history, final) if final.unread is None else final.unread
-    after = "after the last heal" if done else "at the end"
-    first = f"; the first error: {final.error}" if final.error else ""
+    final = facts.final_reads
+    injected = [fault for fault in faults if fault.get("did")]
+    lasting = [window["did"] for window in rule_windows(monitor, None, facts.ended_ns) if window["stop_ns"] is None]
+    advice = _LAST_READS_ADVICE
+    if lasting:
+        advice = f"let what was in force to the end stop before, as @0s..8s does ({'; '.join(lasting)}); else {advice}"
+
+    unread = _count_unread_keys(history, final) if final.unread is None else final.unread
+    when = "after the last heal" if injected else "at the end"
+    first_error = f"; the first error: {final.error}" if final.error else ""
     if not final.wanted:
-        heals, columns = [fault["stop_ns"] for fault in done if fault.get("stop_ns")], history.columns
-        good = (columns.outcome == OUTCOMES.index(Outcome.OK)) & (columns.call_ns >= max(heals, default=0))
-        if not heals or facts.health_after is not False or np.any(good):
+        heals = [fault["stop_ns"] for fault in injected if fault.get("stop_ns")]
+        columns = history.columns
+        succeeded = (columns.outcome == OUTCOMES.index(Outcome.OK)) & (columns.call_ns >= max(heals, default=0))
+        if not heals or facts.health_after is not False or np.any(succeeded):
             return []
         why = "after the last heal no operation succeeded, and no quorum of the nodes answered"
-    elif not unread or (not done and unread < final.wanted and not final.error):
+    elif not unread or (not injected and unread < final.wanted and not final.error):
         return []
     elif unread == final.wanted:
-        why = f"nobody saw what the system holds {after}: no node answered any of the {unread:,} last reads{first}"
+        why = f"nobody saw what the system holds {when}: no node answered any of the {unread:,} last reads{first_error}"
     elif final.error:
-        why = f"{unread:,} of the {final.wanted:,} last reads {after} were answered by no node{first}"
+        why = f"{unread:,} of the {final.wanted:,} last reads {when} were answered by no node{first_error}"
     else:
-        why = f"of {final.wanted:,} keys only {final.wanted - unread:,} could be read {after}, for want of time"
+        why = f"of {final.wanted:,} keys only {final.wanted - unread:,} could be read {when}, for want of time"
         advice = "run it again with fewer --keys"
+
     details = {"wanted": final.wanted, "unread": unread}
     return [Result(Valid.UNKNOWN, LAST_READS_NAME, f"unknown: {why}. {SAID}{advice}", details)]
 
@@ -219,23 +253,23 @@ def partly_read(final: FinalReads) -> str | None:
             f"last reads: a sample, {final.made:,} of {final.wanted:,} through each node, for want of time; "
             "what the others hold was not looked at again"
         )
-    few = [
-        f"{node} answered {made:,} of {final.wanted:,}"
-        for node, made in (final.by_node or {}).items()
-        if made < final.wanted
+    incomplete = [
+        f"{node} answered {answered:,} of {final.wanted:,}"
+        for node, answered in (final.by_node or {}).items()
+        if answered < final.wanted
     ]
-    return f"last reads: {', '.join(few)} ({final.error})"
+    return f"last reads: {', '.join(incomplete)} ({final.error})"
 
 
-def _unread(history: History, final: FinalReads) -> int:
+def _count_unread_keys(history: History, final: FinalReads) -> int:
     """Return the number of unread keys for older runs, in which every node was asked the same calls once, in order."""
-    asked: dict[str | None, int] = {}
+    last_position: dict[str | None, int] = {}
     answered: set[int] = set()
     columns = history.columns
-    last = (columns.process >= LAST_READS.start) & (columns.process < LAST_READS.stop)
-    for row in sorted(np.flatnonzero(last).tolist(), key=lambda row: int(columns.call_ns[row])):
+    is_final_read = (columns.process >= LAST_READS.start) & (columns.process < LAST_READS.stop)
+    for row in sorted(np.flatnonzero(is_final_read).tolist(), key=lambda row: int(columns.call_ns[row])):
         node = columns.places[int(columns.place[row])][0]
-        place = asked[node] = asked.get(node, -1) + 1
+        position = last_position[node] = last_position.get(node, -1) + 1
         if OUTCOMES[int(columns.outcome[row])] is Outcome.OK:
-            answered.add(place)
+            answered.add(position)
     return final.wanted - len(answered)

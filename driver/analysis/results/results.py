@@ -58,29 +58,33 @@ class RunFacts:
 
     def to_json(self) -> dict[str, Any]:
         """Return the facts as fields of ``results.json``. Those of a named tuple are left out if they are unknown."""
-        found = {one.name: getattr(self, one.name) for one in fields(self)}
-        for name, value in found.items():
+        facts = {fact.name: getattr(self, fact.name) for fact in fields(self)}
+        for name, value in facts.items():
             if isinstance(value, LeaderAt | FinalReads):
-                found[name] = {name: one for name, one in value._asdict().items() if one is not None and one != ""}
-        return found
+                facts[name] = {name: part for name, part in value._asdict().items() if part is not None and part != ""}
+        return facts
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> RunFacts:
         """Return the facts in ``results.json``. Fields that an older version did not write keep their defaults."""
-        known = _known(cls, value)
+        arguments = _read_fields(cls, value)
         for name, kind in (("leader_before", LeaderAt), ("leader_after", LeaderAt), ("final_reads", FinalReads)):
-            if name in known:
-                known[name] = kind(**{field: one for field, one in value[name].items() if field in kind._fields})
-        return cls(**known)
+            if name in arguments:
+                arguments[name] = kind(**{field: part for field, part in value[name].items() if field in kind._fields})
+        return cls(**arguments)
 
 
-def _known(kind: type[RunFacts | Results], value: Mapping[str, Any]) -> dict[str, Any]:
+def _read_fields(kind: type[RunFacts | Results], value: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields of a class that a JSON object has. Raises TypeError or ValueError for lists that are none."""
-    return {
-        one.name: given if one.default_factory is MISSING else one.default_factory(given)  # type: ignore[call-arg]
-        for one in fields(kind)
-        if (given := value.get(one.name)) is not None
-    }
+    arguments = {}
+    for declared in fields(kind):
+        stored = value.get(declared.name)
+        if stored is None:
+            continue
+        # The factory is a type such as list or dict, which rejects content of another kind.
+        factory: Any = declared.default_factory
+        arguments[declared.name] = stored if factory is MISSING else factory(stored)
+    return arguments
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,8 +126,12 @@ class Results:
         """Return the content of ``results.json``."""
         if self.error is not None:
             return {"valid": self.valid.value, "error": self.error, **self.facts.to_json()}
-        own = {one.name: getattr(self, one.name) for one in fields(self) if one.name not in ("facts", "error")}
-        return {**own, "valid": self.valid.value, **self.facts.to_json()}
+        content = {
+            declared.name: getattr(self, declared.name)
+            for declared in fields(self)
+            if declared.name not in ("facts", "error")
+        }
+        return {**content, "valid": self.valid.value, **self.facts.to_json()}
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Results:
@@ -131,6 +139,6 @@ class Results:
 
         Raises ValueError or TypeError if the object has other content.
         """
-        known = _known(cls, value)
-        known |= {"valid": Valid(value.get("valid", Valid.UNKNOWN)), "facts": RunFacts.from_json(value)}
-        return cls(**known)
+        arguments = _read_fields(cls, value)
+        arguments |= {"valid": Valid(value.get("valid", Valid.UNKNOWN)), "facts": RunFacts.from_json(value)}
+        return cls(**arguments)

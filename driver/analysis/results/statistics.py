@@ -18,7 +18,7 @@ import numpy as np
 
 from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns
-from raftmon.driver.histories.history import NEVER, OUTCOMES, History
+from raftmon.driver.histories.history import NEVER, OUTCOME_OK, OUTCOMES, History
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.histories.outages import longest_silence_ms, silences, successes
 from raftmon.driver.histories.readers.formats import read_history
@@ -43,7 +43,8 @@ def with_terms(faults: Iterable[Mapping[str, Any]], record: Path, ended_ns: int 
     with contextlib.suppress(RaftmonError, sqlite3.Error), contextlib.closing(open_store(record)) as wire:
         group = busiest_group(wire)
         for row in rows:
-            start_ns, stop_ns = in_force_ns(row), row.get("stop_ns") or ended_ns
+            start_ns = in_force_ns(row)
+            stop_ns = row.get("stop_ns") or ended_ns
             if start_ns is not None and stop_ns is not None and row.get("did"):
                 terms = [newest_term(wire, group, at_ns) for at_ns in (start_ns, stop_ns)]
                 row["terms"] = terms if all(terms) else None
@@ -67,16 +68,18 @@ def operation_table(history: History) -> dict[str, dict[str, Any]]:
             outcome.value: int(np.count_nonzero(rows & (columns.outcome == number)))
             for number, outcome in enumerate(OUTCOMES)
         }
-        done = rows & (columns.outcome == 0) & (columns.return_ns != NEVER)
-        latency_ms = (columns.return_ns[done] - columns.call_ns[done]) / 1e6
-        spread = {}
+
+        succeeded = rows & (columns.outcome == OUTCOME_OK) & (columns.return_ns != NEVER)
+        latency_ms = (columns.return_ns[succeeded] - columns.call_ns[succeeded]) / 1e6
+        quantiles = {}
         if latency_ms.size:
             p50, p99 = np.percentile(latency_ms, [50, 99])
-            spread = {"p50": float(p50), "p99": float(p99), "max": float(latency_ms.max())}
+            quantiles = {"p50": float(p50), "p99": float(p99), "max": float(latency_ms.max())}
+
         failed = np.flatnonzero(rows & (columns.outcome == OUTCOMES.index(Outcome.FAIL))).tolist()
         rare = [columns.rare.get(row, {}) for row in failed]
-        lost = sum(bool(one.get("has_seen") or (one.get("extra") or {}).get("mismatch")) for one in rare)
-        table[name] = {**counts, **({"lost_races": lost} if lost else {}), "latency_ms": spread}
+        lost = sum(bool(fields.get("has_seen") or (fields.get("extra") or {}).get("mismatch")) for fields in rare)
+        table[name] = {**counts, **({"lost_races": lost} if lost else {}), "latency_ms": quantiles}
     return table
 
 
@@ -88,9 +91,10 @@ def client_outages(
     The last outage ends with the clients' work. Later successes, such as the last reads, do not count. An operation
     without a response counts as waiting for the clients' timeout.
     """
-    columns, timeout_ns = history.columns, round(config.get("op_timeout_s", 2.0) * 1e9)
+    columns = history.columns
+    timeout_ns = round(config.get("op_timeout_s", 2.0) * 1e9)
     until_ns = np.where(columns.return_ns == NEVER, columns.call_ns + timeout_ns, columns.return_ns)
-    found = []
+    noticed = []
     for outage in outages(history, facts.began_ns, work_ended_ns(config, facts), least_ms):
         start_ns = (facts.began_ns or 0) + outage["start_s"] * 1e9
         stop_ns = start_ns + outage["ms"] * 1e6
@@ -98,10 +102,11 @@ def client_outages(
         if config.get("programs"):  # unlike raftmon's clients, an application may be idle after a quick success
             is_slow = until_ns - columns.call_ns >= least_ms * 1e6
             is_waiting &= is_slow | (columns.outcome != OUTCOMES.index(Outcome.OK))
-        asked = columns.call_ns[is_waiting]
-        if len(asked) and stop_ns - max(start_ns, float(asked.min())) >= least_ms * 1e6:
-            found.append(outage)
-    return found
+
+        calls_ns = columns.call_ns[is_waiting]
+        if len(calls_ns) and stop_ns - max(start_ns, float(calls_ns.min())) >= least_ms * 1e6:
+            noticed.append(outage)
+    return noticed
 
 
 def outages(
@@ -114,8 +119,12 @@ def outages(
     if began_ns is None or ended_ns is None:
         return []
     starts_ns, lengths_ms = silences(successes(history), began_ns, ended_ns)
-    found = zip(starts_ns.tolist(), lengths_ms.tolist(), strict=True)
-    return [{"start_s": round((at - began_ns) / 1e9, 3), "ms": round(ms, 1)} for at, ms in found if ms >= least_ms]
+    periods = zip(starts_ns.tolist(), lengths_ms.tolist(), strict=True)
+    return [
+        {"start_s": round((start_ns - began_ns) / 1e9, 3), "ms": round(ms, 1)}
+        for start_ns, ms in periods
+        if ms >= least_ms
+    ]
 
 
 def split(
@@ -125,7 +134,7 @@ def split(
 
     ``faults`` are rows with ``name``, ``did``, ``start_ns`` and ``stop_ns`` (None: never healed).
     """
-    found = []
+    annotated = []
     for outage in outages:
         start_ns = (began_ns or 0) + outage["start_s"] * 1e9
         stop_ns = start_ns + outage["ms"] * 1e6
@@ -137,13 +146,14 @@ def split(
                 shared_ms = (until_ns - max(start_ns, from_ns)) / 1e6
                 if shared_ms >= 1:
                     during[fault["name"]] = round(during.get(fault["name"], 0.0) + shared_ms, 1)
-        found.append({**outage, "during": during})
-    return found
+        annotated.append({**outage, "during": during})
+    return annotated
 
 
 def work_ended_ns(config: Mapping[str, Any], facts: RunFacts) -> int | None:
     """Return when clients stopped beginning operations, or None if they did not. The run waits for those in flight."""
-    began_ns, ended_ns = facts.began_ns, facts.ended_ns
+    began_ns = facts.began_ns
+    ended_ns = facts.ended_ns
     if began_ns is None or ended_ns is None or "duration_s" not in config:
         return ended_ns
     return int(min(ended_ns, began_ns + round(config["duration_s"] * 1e9)))
@@ -174,18 +184,24 @@ class Observation:
 def observe(folder: RunFolder) -> Observation:
     """Return the observation of a run. Raises InputError if no fault was healed, or no message decoded."""
     results = Results.from_json(folder.read(RESULTS))
-    began_ns, ended_ns = results.facts.began_ns, results.facts.ended_ns
-    done = [fault for fault in results.facts.faults if fault["did"] and fault["stop_ns"]]
-    if not done or began_ns is None or ended_ns is None:
+    began_ns = results.facts.began_ns
+    ended_ns = results.facts.ended_ns
+    healed_faults = [fault for fault in results.facts.faults if fault["did"] and fault["stop_ns"]]
+    if not healed_faults or began_ns is None or ended_ns is None:
         raise InputError(f"no fault was done and healed in {folder.path}: nothing can be compared")
-    start_ns, heal_ns = done[0]["start_ns"], done[0]["stop_ns"]
+
+    start_ns = healed_faults[0]["start_ns"]
+    heal_ns = healed_faults[0]["stop_ns"]
     after_ns = min(heal_ns + round(AFTER_S * 1e9), ended_ns)
-    asked_ns = max(heal_ns, min(after_ns, work_ended_ns(results.config, results.facts) or after_ns))
+    clients_end_ns = max(heal_ns, min(after_ns, work_ended_ns(results.config, results.facts) or after_ns))
     answers = successes(read_history(folder.path))
+
     leaders = "SELECT count(*) FROM changes WHERE grp = ? AND what = 'leader' AND time_ns BETWEEN ? AND ?"
     with contextlib.closing(open_store(folder.path / "messages.sqlite")) as wire:
         group = busiest_group(wire)
         before, healed, after = (newest_term(wire, group, at_ns) for at_ns in (start_ns, heal_ns, after_ns))
         changes = wire.execute(leaders, (group, heal_ns, after_ns)).fetchone()[0]
-    gap_ms, outage_ms = longest_silence_ms(answers, began_ns, start_ns), longest_silence_ms(answers, heal_ns, asked_ns)
+
+    gap_ms = longest_silence_ms(answers, began_ns, start_ns)
+    outage_ms = longest_silence_ms(answers, heal_ns, clients_end_ns)
     return Observation(results.valid.value, gap_ms, outage_ms, after - before, healed - before, int(changes))

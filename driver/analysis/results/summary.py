@@ -22,15 +22,18 @@ from raftmon.driver.checkers.coverage import UNDERSTOOD, judged_words
 from raftmon.monitor.message_rules.stage import what_rules_missed
 from raftmon.setup.binaries.servers import spec_of
 
-_SHOWN = 5
-_COUNTS, _QUANTILES = ("ok", "fail", "info"), ("p50", "p99", "max")
+_MAX_LINES = 5
+_COUNTS = ("ok", "fail", "info")
+_QUANTILES = ("p50", "p99", "max")
 _LONG_MS = 1000.0
 COLOURS = {"valid": "bold green", "invalid": "bold red", "unknown": "bold yellow"}
 
 
 def milliseconds(value: float | None) -> str:
     """Format a duration given in ms: ``3.1 ms``, ``2.5 s``, or ``–`` for None."""
-    return "–" if value is None else f"{value:.1f} ms" if value < 1000 else f"{value / 1000:.1f} s"
+    if value is None:
+        return "–"
+    return f"{value:.1f} ms" if value < 1000 else f"{value / 1000:.1f} s"
 
 
 def fault_lines(results: Results, *, receipts: bool = True) -> list[Text]:
@@ -41,22 +44,24 @@ def fault_lines(results: Results, *, receipts: bool = True) -> list[Text]:
     began = results.facts.began_ns or 0
     ended_ns = work_ended_ns(results.config, results.facts)
     lines = []
-    for fault in sorted([*results.facts.faults, *results.rule_windows], key=lambda one: in_force_ns(one) or 0):
+    for fault in sorted([*results.facts.faults, *results.rule_windows], key=lambda row: in_force_ns(row) or 0):
         if (from_ns := in_force_ns(fault)) and fault["did"]:
             start = (from_ns - began) / 1e9
             stop = (fault["stop_ns"] - began) / 1e9 if fault["stop_ns"] else None
             span = f"{start:5.1f}s .. {f'{stop:.1f}s' if stop is not None else 'not healed'}"
-            back = fault.get("recovered_ms")
-            notable = back is not None and (receipts or back >= _LONG_MS)
-            after = f"; a quorum answered {milliseconds(back)} after the heal" if notable else ""
+            recovered_ms = fault.get("recovered_ms")
+            notable = recovered_ms is not None and (receipts or recovered_ms >= _LONG_MS)
+            recovery = f"; a quorum answered {milliseconds(recovered_ms)} after the heal" if notable else ""
             late = " (after the clients had ended)" if ended_ns is not None and from_ns >= ended_ns else ""
-            first, last = fault.get("terms") or (0, 0)
-            terms = f"; term {first} → {last}" if last > first else ""
-            lines.append(Text(f"{span}  {fault['did']}{late}{terms}{after}"))
+            first_term, last_term = fault.get("terms") or (0, 0)
+            terms = f"; term {first_term} → {last_term}" if last_term > first_term else ""
+            lines.append(Text(f"{span}  {fault['did']}{late}{terms}{recovery}"))
+
             receipt = fault.get("receipt")
             if receipt is not None and (receipts or receipt["verdict"] == "mismatch"):
                 style = "yellow" if receipt["verdict"] == "mismatch" else "dim"
                 lines.append(Text(f"{'':16}{receipt['verdict']}: {receipt['sentence']}", style=style))
+
         if fault.get("unavailable"):
             lines.append(Text(f"not done: {fault['name']}: {fault['unavailable']}", style="yellow"))
         if fault.get("error"):
@@ -66,44 +71,53 @@ def fault_lines(results: Results, *, receipts: bool = True) -> list[Text]:
 
 def leader_words(results: Results) -> list[Text]:
     """Return lines on the leaders at the start and at the end, and on nodes that were leaders at the same time."""
-    before, after = results.facts.leader_before, results.facts.leader_after
-    lines = [Text(one["sentence"], style="yellow") for one in results.leaders_at_once]
+    before = results.facts.leader_before
+    after = results.facts.leader_after
+    lines = [Text(overlap["sentence"], style="yellow") for overlap in results.leaders_at_once]
     if not before:
         return lines
+
     # Terms of different groups cannot be compared, and 0 is not a term.
     terms = ""
     if after and before.term and after.term and before.group == after.group:
         terms = f", term {before.term} → {after.term}"
+
     if not after:
-        words = "led at the start, and nobody at the end as far as anybody can say"
+        course = "led at the start, and nobody at the end as far as anybody can say"
     elif before == after:  # without terms, the leaders in between are unknown
-        words = f"led throughout, term {before.term}" if before.term else "led at the start and at the end"
+        course = f"led throughout, term {before.term}" if before.term else "led at the start and at the end"
     elif before.leader == after.leader:
-        words = f"led at the start and, after others or a pause, again at the end{terms}"
+        course = f"led at the start and, after others or a pause, again at the end{terms}"
     else:
-        words = f"led at the start, {after.leader} at the end{terms}"
-    return [Text(f"{before.leader} {words}"), *lines]
+        course = f"led at the start, {after.leader} at the end{terms}"
+    return [Text(f"{before.leader} {course}"), *lines]
 
 
-def _monitor(results: Results) -> Text:
+def _describe_monitor(results: Results) -> Text:
     counters = results.monitor
     if not counters:
         ended = "did not end properly: what it counted is not known"
         return Text(ended if results.config.get("monitored", True) else "no monitor stood between the nodes")
+
     # Without root, the kernel's counters are unreadable (None). Gaps in packet ids replace them.
-    kernel, user = counters.get("queue_kernel_dropped"), counters.get("queue_user_dropped")
+    kernel = counters.get("queue_kernel_dropped")
+    user = counters.get("queue_user_dropped")
     lost = counters.get("queue_id_gaps", 0) if kernel is None and user is None else (kernel or 0) + (user or 0)
-    own, packets = counters.get("own_time_us", {}), counters.get("packets", 0)
+    times_us = counters.get("own_time_us", {})
+    packets = counters.get("packets", 0)
     changed = f" and {counters['modified']:,} changed" if counters.get("modified") else ""
     text = (
         f"{packets:,} packets seen, {(counters.get('recorder') or {}).get('packets', 0):,} recorded, "
         f"{counters.get('dropped', 0):,} dropped{changed} by rules; {lost} dropped by the kernel queue, "
         f"{counters.get('truncated', 0)} truncated"
     )
+
     if queued := packets - counters.get("passed", 0):
         text += f"; {queued:,} were on links with rules" * bool(counters.get("passed"))
-        text += f"; processing time per packet {own.get('p50', 0):.0f} µs (p50), {own.get('p99', 0):.0f} µs (p99)"
-        text += f", {milliseconds(own['max'] / 1000)} (max)" if "max" in own else ""
+        text += (
+            f"; processing time per packet {times_us.get('p50', 0):.0f} µs (p50), {times_us.get('p99', 0):.0f} µs (p99)"
+        )
+        text += f", {milliseconds(times_us['max'] / 1000)} (max)" if "max" in times_us else ""
     if stalls := counters.get("stalls_ms"):
         text += "; longest standstill: " + ", ".join(f"{name} {milliseconds(ms)}" for name, ms in stalls.items())
     return Text(text)
@@ -111,15 +125,16 @@ def _monitor(results: Results) -> Text:
 
 def outage_lines(results: Results) -> list[Text]:
     """Return a line for each of the longest outages, in order of time, and one with the number of the others."""
-    chosen, lines = sorted(results.outages, key=lambda one: -one["ms"])[:_SHOWN], []
-    shown = sorted(chosen, key=lambda one: one["start_s"])
-    for one in shown:
-        whole = milliseconds(one["ms"])
-        parts = {name: milliseconds(ms) for name, ms in (one.get("during") or {}).items()}
-        during = "".join(f", {f'{part} of it ' * (part != whole)}during {name}" for name, part in parts.items())
-        lines.append(Text(f"{one['start_s']:5.1f}s  no operation of any client succeeded for {whole}{during}"))
+    longest = sorted(results.outages, key=lambda outage: -outage["ms"])[:_MAX_LINES]
+    lines = []
+    shown = sorted(longest, key=lambda outage: outage["start_s"])
+    for outage in shown:
+        length = milliseconds(outage["ms"])
+        parts = {name: milliseconds(ms) for name, ms in (outage.get("during") or {}).items()}
+        during = "".join(f", {f'{part} of it ' * (part != length)}during {name}" for name, part in parts.items())
+        lines.append(Text(f"{outage['start_s']:5.1f}s  no operation of any client succeeded for {length}{during}"))
     if rest := len(results.outages) - len(shown):
-        lines.append(Text(f"and {rest:,} more, none longer than {milliseconds(min(one['ms'] for one in shown))}"))
+        lines.append(Text(f"and {rest:,} more, none longer than {milliseconds(min(outage['ms'] for outage in shown))}"))
     return lines
 
 
@@ -129,35 +144,40 @@ def rule_lines(results: Results, *, listed: Collection[str] = ()) -> list[Text]:
     Rules named in ``listed`` are already listed as faults. They are included only if they raised errors. If there are
     too many lines, problems come first.
     """
-    counters, began_ns, lines = results.monitor or {}, results.facts.began_ns or 0, list[Text]()
+    counters = results.monitor or {}
+    began_ns = results.facts.began_ns or 0
+    lines = list[Text]()
     for name, counts in (counters.get("rules") or {}).items():
         if name.startswith(RULES_OF_FAULTS) or (name in listed and not counts.get("errors")):
             continue
-        saw = "was called for" if counts.get("scripted") else "matched"
+        verb = "was called for" if counts.get("scripted") else "matched"
         matches = format_rule_count(counters, name, counts.get("packets", 0))
-        did = f"{saw} {matches}, acted on {counts.get('hits', 0):,} of them" if counts.get("packets") else ""
-        lines.append(Text(f"{name}{' (removed)' * counts.get('removed', False)}: {did or 'matched nothing'}"))
+        counts_text = f"{verb} {matches}, acted on {counts.get('hits', 0):,} of them" if counts.get("packets") else ""
+        lines.append(Text(f"{name}{' (removed)' * counts.get('removed', False)}: {counts_text or 'matched nothing'}"))
         if counts.get("errors"):
-            words = f"{name}: your code raised {counts['errors']:,} times, and the packets passed; see monitor.log"
-            lines.append(Text(words, style="red"))
+            problem = f"{name}: your code raised {counts['errors']:,} times, and the packets passed; see monitor.log"
+            lines.append(Text(problem, style="red"))
+
     lines += [Text(sentence, style="yellow") for sentence in what_rules_missed(counters)]
     for act in counters.get("node_acts") or []:
         text = f"{(act['done_ns'] - began_ns) / 1e9:5.1f}s  rule {act['rule']} {act['what']} {act['node']}"
         if act["done_ns"] > act["packet_ns"]:
             text += f", {milliseconds((act['done_ns'] - act['packet_ns']) / 1e6)} after its packet came"
         lines.append(Text(text))
-    return _first(sorted(lines, key=lambda line: not line.style) if len(lines) > _SHOWN else lines, "monitor.json")
+    return _truncate(
+        sorted(lines, key=lambda line: not line.style) if len(lines) > _MAX_LINES else lines, "monitor.json"
+    )
 
 
-def _first(lines: Sequence[Text], where: str) -> list[Text]:
+def _truncate(lines: Sequence[Text], where: str) -> list[Text]:
     """Return the first few lines, and the number of further ones in ``where``."""
-    rest = len(lines) - _SHOWN
-    return [*lines[:_SHOWN], *([Text(f"and {rest:,} more, in {where}")] if rest > 0 else [])]
+    rest = len(lines) - _MAX_LINES
+    return [*lines[:_MAX_LINES], *([Text(f"and {rest:,} more, in {where}")] if rest > 0 else [])]
 
 
 _COUNTED = re.compile(r"(?<=agrees with the clients): [^;]* reads$")
 """The number of compared reads. It is left out, because the row ``clients`` has these counts."""
-_NEXT = {"invalid": "raftmon explain {}", "unknown": "raftmon run --replay {}", "valid": "raftmon timeline {}"}
+_NEXT_COMMAND = {"invalid": "raftmon explain {}", "unknown": "raftmon run --replay {}", "valid": "raftmon timeline {}"}
 
 
 def box(results: Results, folder: str, *, verbose: bool = False) -> Panel:
@@ -168,40 +188,49 @@ def box(results: Results, folder: str, *, verbose: bool = False) -> Panel:
     attached = results.config.get("attached")
     rows = _attached_rows(results, folder) if attached else _rows(results, folder, verbose=verbose)
     for name, lines in rows:
-        if listed := list(lines):
-            body.add_row(name, Group(*listed))
+        if content := list(lines):
+            body.add_row(name, Group(*content))
+
     verdict = results.valid.value
-    title, colour = Text(verdict.upper(), style=COLOURS[verdict]), COLOURS[verdict]
+    title = Text(verdict.upper(), style=COLOURS[verdict])
+    colour = COLOURS[verdict]
     interventions = [Text(f"In this run, {sentence}.", style="bold") for sentence in results.interventions]
     return Panel(
-        Group(*interventions, *_said(results), Text(), body), title=title, title_align="left", border_style=colour
+        Group(*interventions, *_verdict_lines(results), Text(), body),
+        title=title,
+        title_align="left",
+        border_style=colour,
     )
 
 
-def _said(results: Results) -> Iterator[Text]:
+def _verdict_lines(results: Results) -> Iterator[Text]:
     """Yield the checkers' messages, the decisive ones first. Those of a valid run do not repeat that it is valid."""
-    of = {row["sentence"]: row["valid"] for row in results.checkers.values()}
-    known = {one["anomaly"]: one for one in results.explanations}
+    verdict_of = {row["sentence"]: row["valid"] for row in results.checkers.values()}
+    explanations = {explanation["anomaly"]: explanation for explanation in results.explanations}
     doubted = results.valid is Valid.UNKNOWN  # a broken assumption makes every finding doubtful
     order = ("unknown", "invalid", "valid") if doubted else ("invalid", "unknown", "valid")
+
     availability = results.checkers.get("availability", {})
     details = availability.get("details", {})
     repeated = availability["sentence"] if details.get("label") == "unknown" and not details.get("how") else None
-    sentences = [one for one in results.sentences if one != repeated]  # another checker gives that reason
-    rules = results.checkers.get("invariants", {})
-    if rules.get("valid") == "invalid":  # what clients saw is usually a consequence
-        sentences.sort(key=lambda sentence: sentence != rules["sentence"])
-    for sentence in sorted(sentences, key=lambda sentence: order.index(of.get(sentence, "valid"))):
-        word = of.get(sentence, "valid")
-        plain = _COUNTED.sub("", judged_words(sentence).removeprefix(f"{word}: "))
-        if doubted and word == "invalid":
+    sentences = [
+        sentence for sentence in results.sentences if sentence != repeated
+    ]  # another checker gives that reason
+    invariants = results.checkers.get("invariants", {})
+    if invariants.get("valid") == "invalid":  # what clients saw is usually a consequence
+        sentences.sort(key=lambda sentence: sentence != invariants["sentence"])
+
+    for sentence in sorted(sentences, key=lambda sentence: order.index(verdict_of.get(sentence, "valid"))):
+        verdict = verdict_of.get(sentence, "valid")
+        plain = _COUNTED.sub("", judged_words(sentence).removeprefix(f"{verdict}: "))
+        if doubted and verdict == "invalid":
             yield Text(f"doubtful: {plain}", style="dim")
             continue
         yield Text(
-            plain if word in (results.valid.value, "valid") else f"{word}: {plain}",
-            style=COLOURS[word] * (word != "valid"),
+            plain if verdict in (results.valid.value, "valid") else f"{verdict}: {plain}",
+            style=COLOURS[verdict] * (verdict != "valid"),
         )
-        if (explained := known.get(sentence)) is not None:
+        if (explained := explanations.get(sentence)) is not None:
             if repeats_rule(explained["blame"]):
                 yield from (Text(f"  {line}") for line in explained["wire"] if line.startswith("Msg"))
             else:
@@ -212,35 +241,27 @@ def _said(results: Results) -> Iterator[Text]:
 
 def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str, Iterable[RenderableType]]]:
     """Yield (name, lines) in the order of time and importance."""
-    config, where = results.config, shlex.quote(folder)
+    config = results.config
+    where = shlex.quote(folder)
     causes = results.checkers.get(EXPERIMENT, {}).get("details", {}).get("causes", ())  # shown above the rows
     yield "verdicts", (Text(f"{part}: {word}", style=COLOURS[word]) for part, word in results.verdicts.items())
     yield "because", (Text(reason, style="yellow") for reason in results.reasons if reason not in causes)
-    yield "warning", _first([Text(warning, style="yellow") for warning in results.warnings], "results.json")
+    yield "warning", _truncate([Text(warning, style="yellow") for warning in results.warnings], "results.json")
     if verbose:
-        table = Table("operation", box=None, pad_edge=False, header_style="dim")
-        for name in (*_COUNTS, *_QUANTILES):
-            table.add_column(name, justify="right")
-        for f, row in results.operations.items():
-            latencies = (row.get("latency_ms", {}).get(name) for name in _QUANTILES)
-            table.add_row(f, *(str(row[name]) for name in _COUNTS), *map(milliseconds, latencies))
-        yield "clients", [table]
-        # how much the checkers understood, together for all that understood everything
-        details = (row.get("details", {}) for row in results.checkers.values())
-        extents = [one[UNDERSTOOD] for one in details if UNDERSTOOD in one and not one[UNDERSTOOD]["passed_over"]]
-        most = [max((int(one[name]) for one in extents), default=0) for name in ("judged", "indefinite")]
-        words = f"all {most[0]:,} operations or messages; {most[1]:,} of unknown outcome (info), none passed over"
-        yield "judged", [Text(words)] * bool(extents)
+        yield "clients", [_operation_table(results)]
+        yield "judged", _describe_extent(results)
     else:
-        yield "clients", _clients(results)
-    yield "faults", fault_lines(results) if verbose else _first(fault_lines(results, receipts=False), "the report")
+        yield "clients", _describe_clients(results)
+
+    yield "faults", fault_lines(results) if verbose else _truncate(fault_lines(results, receipts=False), "the report")
     variables = (config.get("options") or {}).get("environment")
     yield "environment", map(Text, variables if isinstance(variables, list) else ())
     yield "outages", outage_lines(results)
-    windows = {one["name"].removeprefix("rule ") for one in results.rule_windows}
+    windows = {window["name"].removeprefix("rule ") for window in results.rule_windows}
     yield "rules", rule_lines(results, listed=() if verbose else windows)
     yield "crash", (Text(death, style="red") for death in results.facts.deaths)
     yield "leaders", leader_words(results)
+
     if inferred := results.checkers.get("invariants", {}).get("details", {}).get("inferred"):
         yield "inferred", [Text(inferred)]
     deviations = results.checkers.get("invariants", {}).get("details", {}).get("deviations", ()) if verbose else ()
@@ -248,8 +269,9 @@ def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str
     if results.disturbed:  # the verdict is still right, but the measured times are not
         why = f"disturbed: {'; '.join(results.disturbed)}. The verdict stands"
         yield "times", [Text(f"{why}; how long clients waited says little about the system", style="yellow")]
+
     if verbose or (results.monitor is None and config.get("monitored", True)):
-        yield "monitor", [_monitor(results)]
+        yield "monitor", [_describe_monitor(results)]
     if verbose:  # system, server, workload and seed repeat the run
         nodes = [f"{node} {spec}" for node, spec in (config.get("servers") or {}).items()]
         named = ", ".join(filter(None, (spec_of(str(config.get("server") or "")), *nodes)))
@@ -257,32 +279,59 @@ def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str
         yield "run", [Text(f"{system}, workload {config.get('workload')}, seed {config.get('seed')}")]
     elif results.valid is not Valid.YES and "seed" in config:
         yield "seed", [Text(str(config["seed"]))]
+
     yield "report", [Text(str(Path(folder) / "report.html"))]
     unsure = [row["sentence"] for row in results.checkers.values() if row["valid"] == "unknown"]
     advice = what_to_do(unsure, where) if results.valid is Valid.UNKNOWN else ""
     if results.valid is Valid.UNKNOWN and config.get("programs"):
         advice = advice or f"raftmon timeline {where}"
-    yield "next", [Text(advice or _NEXT[results.valid.value].format(where))]
+    yield "next", [Text(advice or _NEXT_COMMAND[results.valid.value].format(where))]
+
+
+def _operation_table(results: Results) -> Table:
+    """Return a table with the outcomes and latencies of each function."""
+    table = Table("operation", box=None, pad_edge=False, header_style="dim")
+    for name in (*_COUNTS, *_QUANTILES):
+        table.add_column(name, justify="right")
+    for f, row in results.operations.items():
+        latencies = (row.get("latency_ms", {}).get(name) for name in _QUANTILES)
+        table.add_row(f, *(str(row[name]) for name in _COUNTS), *map(milliseconds, latencies))
+    return table
+
+
+def _describe_extent(results: Results) -> Iterator[Text]:
+    """Yield one line for all checkers that skipped nothing, with the number of operations that they checked."""
+    extents = [row.get("details", {}).get(UNDERSTOOD) for row in results.checkers.values()]
+    complete = [extent for extent in extents if extent is not None and not extent["passed_over"]]
+    if complete:
+        checked = max(int(extent["judged"]) for extent in complete)
+        indefinite = max(int(extent["indefinite"]) for extent in complete)
+        yield Text(
+            f"all {checked:,} operations or messages; {indefinite:,} of unknown outcome (info), none passed over"
+        )
 
 
 def _attached_rows(results: Results, folder: str) -> Iterator[tuple[str, Iterable[RenderableType]]]:
     """Yield (name, lines) for ``raftmon monitor``. ``folder`` is empty if there is no report."""
     yield "warning", (Text(warning, style="yellow") for warning in [*results.warnings, *results.disturbed])
     yield "rules", rule_lines(results)
-    yield "monitor", [_monitor(results)]
+    yield "monitor", [_describe_monitor(results)]
     if folder:
         yield "report", [Text(str(Path(folder) / "report.html"))]
         yield "next", [Text(f"raftmon timeline {shlex.quote(folder)}")]
 
 
-def _clients(results: Results) -> Iterator[Text]:
-    rows, clients = results.operations.values(), results.facts.clients
+def _describe_clients(results: Results) -> Iterator[Text]:
+    rows = results.operations.values()
+    clients = results.facts.clients
     if not rows:
         return
+
     ok, fail, info = (sum(row[outcome] for row in rows) for outcome in _COUNTS)
     lost = sum(row.get("lost_races", 0) for row in rows)
     refused = f", {fail - lost:,} were refused" if fail > lost else ""
     races = f" ({lost:,} compare-and-sets lost a race{refused})" if lost else ""
-    known = {name: ms for name in _QUANTILES[:2] if (ms := clients.get(f"all_{name}_ms"))}
-    times = ", ".join(f"{milliseconds(ms)} ({name})" for name, ms in known.items())
+
+    latencies = {name: ms for name in _QUANTILES[:2] if (ms := clients.get(f"all_{name}_ms"))}
+    times = ", ".join(f"{milliseconds(ms)} ({name})" for name, ms in latencies.items())
     yield Text(f"{ok:,} ok, {fail:,} fail{races}, {info:,} unknown{'; latency ' * bool(times)}{times}")

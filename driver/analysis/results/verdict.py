@@ -54,7 +54,7 @@ from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.errors import RaftmonError
 
 _WRITES = ("write", "cas", "add", "append", "enqueue", "delete")
-_LATE_NS = 1_500_000_000
+_REPORT_DELAY_NS = 1_500_000_000
 """Nodes report the leader every half second, so a report soon after a response is valid for the response, too."""
 _SHOWN = 5
 
@@ -81,28 +81,44 @@ def majority_result(
     log by Raft messages. The result is *unknown* if they do not, and if the adapter does not define whether the system
     needs a majority (``AdapterHooks.needs_majority``).
     """
-    nodes, needed, began_ns = list(plan.get("nodes") or ()), plan.get("needs_majority"), plan.get("began_ns") or 0
-    if len(nodes) < 2 or needed is False:
+    nodes = list(plan.get("nodes") or ())
+    needs_majority = plan.get("needs_majority")
+    began_ns = plan.get("began_ns") or 0
+    if len(nodes) < 2 or needs_majority is False:
         return []
-    listed = sorted((one for one in events if isinstance(one.get("time_ns"), int)), key=lambda one: int(one["time_ns"]))
-    if any("member-" in str(event.get("fault", "")) for event in listed if event.get("event") == "fault started"):
+
+    by_time = sorted(
+        (event for event in events if isinstance(event.get("time_ns"), int)), key=lambda event: int(event["time_ns"])
+    )
+    if any("member-" in str(event.get("fault", "")) for event in by_time if event.get("event") == "fault started"):
         return []  # a node may be the only member left, and so a majority
-    for alone in alone_times(nodes, (monitor or {}).get("rule_windows") or ()):
-        until_ns = _led_until(listed, alone)
-        found = [one for one in _acknowledged(history, alone) if (one.return_ns or NEVER) + _LATE_NS < until_ns]
-        if not found:
+
+    for isolation in alone_times(nodes, (monitor or {}).get("rule_windows") or ()):
+        until_ns = _led_until(by_time, isolation)
+        acknowledged = [
+            write
+            for write in _acknowledged_writes(history, isolation)
+            if (write.return_ns or NEVER) + _REPORT_DELAY_NS < until_ns
+        ]
+        if not acknowledged:
             continue
-        times = [f"{(at_ns - began_ns) / 1e9:.1f} s" for at_ns in alone[1:]]
-        writes = "a write" if len(found) == 1 else f"{len(found):,} writes"
-        reason = f"{alone.node} led, reached no other node from {times[0]} to {times[1]}, and acknowledged {writes}"
-        valid, why = Valid.UNKNOWN, "whether it needs a majority is not known"
+
+        times = [f"{(at_ns - began_ns) / 1e9:.1f} s" for at_ns in isolation[1:]]
+        writes = "a write" if len(acknowledged) == 1 else f"{len(acknowledged):,} writes"
+        reason = f"{isolation.node} led, reached no other node from {times[0]} to {times[1]}, and acknowledged {writes}"
+        valid = Valid.UNKNOWN
+        why = "whether it needs a majority is not known"
         advice = "give the adapter needs_majority = True or False (docs/adapters.md)"
-        if needed or raft:
-            valid, why = Valid.NO, "a leader needs a majority"
+        if needs_majority or raft:
+            valid = Valid.NO
+            why = "a leader needs a majority"
             advice = "see that every node votes before it counts as ready, and that writes wait for a majority"
-        shown = Counterexample(tuple(found[:_SHOWN]), reason, found[0].key, found[0].return_ns)
-        details = {**alone._asdict(), "writes": len(found)}
-        return [Result(valid, MAJORITY, f"{valid.value}: {reason}; {why}. {SAID}{advice}", details, shown)]
+
+        counterexample = Counterexample(
+            tuple(acknowledged[:_SHOWN]), reason, acknowledged[0].key, acknowledged[0].return_ns
+        )
+        details = {**isolation._asdict(), "writes": len(acknowledged)}
+        return [Result(valid, MAJORITY, f"{valid.value}: {reason}; {why}. {SAID}{advice}", details, counterexample)]
     return []
 
 
@@ -112,70 +128,72 @@ def alone_times(nodes: Sequence[str], windows: Iterable[Mapping[str, Any]]) -> I
     One direction is enough, because TCP needs acknowledgements.
     """
     cuts: dict[frozenset[str], list[tuple[int, int]]] = {}
-    for one in windows:
-        for pair in {frozenset(str(link).split("->")) for link in one["links"]}:
-            cuts.setdefault(pair, []).append((int(one["start_ns"]), int(one["stop_ns"] or NEVER)))
+    for window in windows:
+        for pair in {frozenset(str(link).split("->")) for link in window["links"]}:
+            cuts.setdefault(pair, []).append((int(window["start_ns"]), int(window["stop_ns"] or NEVER)))
+
     for node in nodes:
         spans = [(0, NEVER)]
         for other in nodes:
             if other != node:
-                both = itertools.product(spans, _joined(cuts.get(frozenset((node, other)), ())))
-                shared = [(max(one[0], two[0]), min(one[1], two[1])) for one, two in both]
+                pairs = itertools.product(spans, _merge_spans(cuts.get(frozenset((node, other)), ())))
+                shared = [(max(span[0], cut[0]), min(span[1], cut[1])) for span, cut in pairs]
                 spans = [span for span in shared if span[0] < span[1]]
         yield from (Alone(node, *span) for span in spans)
 
 
-def _joined(spans: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+def _merge_spans(spans: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
     """Return the spans in order, and merge those that overlap."""
-    found: list[tuple[int, int]] = []
+    merged: list[tuple[int, int]] = []
     for start_ns, stop_ns in sorted(spans):
-        if found and start_ns <= found[-1][1]:
-            found[-1] = found[-1][0], max(stop_ns, found[-1][1])
+        if merged and start_ns <= merged[-1][1]:
+            merged[-1] = merged[-1][0], max(stop_ns, merged[-1][1])
         else:
-            found.append((start_ns, stop_ns))
-    return found
+            merged.append((start_ns, stop_ns))
+    return merged
 
 
-def _led_until(events: Iterable[Mapping[str, Any]], alone: Alone) -> int:
+def _led_until(events: Iterable[Mapping[str, Any]], isolation: Alone) -> int:
     """Return until when a node that was the leader when it was cut off reported that it is. 0 if it was not."""
-    led = False
+    was_leader = False
     for event in events:
-        if event.get("node") != alone.node or event.get("event") not in ("status", *NODE_ENDS):
+        if event.get("node") != isolation.node or event.get("event") not in ("status", *NODE_ENDS):
             continue
-        leads = event["event"] == "status" and event.get("role") == "leader"
-        if event["time_ns"] <= alone.start_ns:
-            led = leads
-        elif not leads:
-            return int(event["time_ns"]) if led else 0
-    return NEVER if led else 0
+        is_leader = event["event"] == "status" and event.get("role") == "leader"
+        if event["time_ns"] <= isolation.start_ns:
+            was_leader = is_leader
+        elif not is_leader:
+            return int(event["time_ns"]) if was_leader else 0
+    return NEVER if was_leader else 0
 
 
-def _acknowledged(history: History, alone: Alone) -> Iterator[Operation]:
+def _acknowledged_writes(history: History, isolation: Alone) -> Iterator[Operation]:
     """Yield the writes through a node that were called and acknowledged while it was cut off."""
     columns = history.columns
-    inside = (columns.call_ns >= alone.start_ns) & (columns.return_ns <= alone.stop_ns)
+    inside = (columns.call_ns >= isolation.start_ns) & (columns.return_ns <= isolation.stop_ns)
     for row in (inside & (columns.outcome == OUTCOMES.index(Outcome.OK))).nonzero()[0].tolist():
         operation = columns.operation(row)
-        if operation.node == alone.node and operation.f in _WRITES:
+        if operation.node == isolation.node and operation.f in _WRITES:
             yield operation
 
 
-_MUCH = 0.5
+_MAX_UNDECODED_SHARE = 0.5
 """If more than this share of the bytes between nodes was not understood, the messages are called incomplete."""
 
 
 def unread_words(counters: Mapping[str, Any] | None, config: Mapping[str, Any]) -> list[str]:
     """Return messages on traffic that was not decoded. ``counters`` is the content of monitor.json."""
     note = unread_wire(counters, str(config.get("system", "")))
-    found = [note] if note else []
+    notes = [note] if note else []
     recorder = (counters or {}).get("recorder") or {}
-    seen = (recorder.get("sinks") or {}).get("messages") or {}
-    messages, size = int(seen.get("messages") or 0), int(recorder.get("bytes") or 0)
-    strange = sum(int(seen.get(name) or 0) for name in ("foreign_bytes", "unparsed_bytes"))
-    if messages and strange > _MUCH * size:
-        rest = f"{decimal(strange)} were not understood"
-        found.append(f"only {messages:,} messages read in {decimal(size)} between nodes: {rest}")
-    return found
+    decoder_counts = (recorder.get("sinks") or {}).get("messages") or {}
+    messages = int(decoder_counts.get("messages") or 0)
+    size = int(recorder.get("bytes") or 0)
+    undecoded = sum(int(decoder_counts.get(name) or 0) for name in ("foreign_bytes", "unparsed_bytes"))
+    if messages and undecoded > _MAX_UNDECODED_SHARE * size:
+        rest = f"{decimal(undecoded)} were not understood"
+        notes.append(f"only {messages:,} messages read in {decimal(size)} between nodes: {rest}")
+    return notes
 
 
 def fault_windows(faults: Sequence[dict[str, Any]]) -> list[FaultWindow]:
@@ -257,41 +275,51 @@ def add_application_verdict(folder: RunFolder, cluster: Results, left_out: Seque
 
 def judge_cluster(folder: RunFolder, facts: RunFacts) -> Results:
     """Return the results of ``judge_run`` without those of applications."""
-    plan, config = folder.read(CONFIG), folder.config
+    plan = folder.read(CONFIG)
+    config = folder.config
     history = read_history(folder.path)
     workload = config.get("workload", "register")
-    monitor, record = folder.load("monitor.json"), folder.path / "messages.sqlite"
+    monitor = folder.load("monitor.json")
+    record = folder.path / "messages.sqlite"
     facts = replace(facts, faults=with_terms(facts.faults, record, facts.ended_ns))
-    ruled = with_terms(rule_windows(monitor, facts.began_ns, facts.ended_ns), record, facts.ended_ns)
-    faults = [*facts.faults, *ruled]
+    timed_rules = with_terms(rule_windows(monitor, facts.began_ns, facts.ended_ns), record, facts.ended_ns)
+    faults = [*facts.faults, *timed_rules]
+
     results = judged(folder, history, workload, list(plan.get("nodes", {})), trusted=True)
-    looked = last_reads_result(history, facts, faults, monitor)
-    results += looked
+    missing_reads = last_reads_result(history, facts, faults, monitor)
+    results += missing_reads
     results += recovery_result(facts, plan, monitor, tampered(folder.path))
-    led = {**plan, "began_ns": facts.began_ns}
+    timed_plan = {**plan, "began_ns": facts.began_ns}
     raft = _replicates_by_raft(record)
-    results += majority_result(history, led, monitor, json_lines(folder.events), raft=raft)
+    results += majority_result(history, timed_plan, monitor, json_lines(folder.events), raft=raft)
+
     disturbed = []  # the times that were measured are partly those of the monitor
     with contextlib.suppress(OSError, ValueError):
-        found = disturbances_of(history, folder.path) or ()
-        disturbed = [one.sentence for one in found if one.spoils is Spoils.TIMES]
+        disturbances = disturbances_of(history, folder.path) or ()
+        disturbed = [disturbance.sentence for disturbance in disturbances if disturbance.spoils is Spoils.TIMES]
     began_ns = facts.began_ns or 0
-    without = client_outages(history, config, facts)
+    outages = client_outages(history, config, facts)
     results += check_experiment(history, facts.faults, monitor)
-    availability = check_safely(_make_availability(results, facts, monitor or {}, without, disturbed), history)
+    availability = check_safely(_make_availability(results, facts, monitor or {}, outages, disturbed), history)
+
     reasons = _reasons(history, facts)
-    kept = (one for one in [*results, availability] if one.checker != Assumptions().name or one.valid is not Valid.YES)
+    kept = (
+        result
+        for result in [*results, availability]
+        if result.checker != Assumptions().name or result.valid is not Valid.YES
+    )
     sentences = [result.sentence for result in kept]
     sentences += unread_words(monitor, config)
-    if not looked and (partly := partly_read(facts.final_reads)):
+    if not missing_reads and (partly := partly_read(facts.final_reads)):
         sentences.append(partly)
     if raised := facts.clients.get("raised"):
         sentences.append(f"operations have no known outcome where the adapter's client fails: {raised}")
+
     valid = combine(results)
     if valid is Valid.YES and reasons:
         valid = Valid.UNKNOWN
-    seen = [result for result in results if result.checker not in ABOUT_NODES]  # their sentences say all of it
-    explanations = [one.to_json() for one in explained(folder, seen, history, facts.began_ns)]
+    explainable = [result for result in results if result.checker not in ABOUT_NODES]  # their sentences say all of it
+    explanations = [explanation.to_json() for explanation in explained(folder, explainable, history, facts.began_ns)]
     return Results(
         valid=valid,
         facts=facts,
@@ -299,13 +327,13 @@ def judge_cluster(folder: RunFolder, facts: RunFacts) -> Results:
         reasons=reasons,
         checkers={result.checker: result.as_json() for result in [*results, availability]},
         operations=operation_table(history),
-        outages=split(without, faults, facts.began_ns),
+        outages=split(outages, faults, facts.began_ns),
         monitor=monitor,
         config=config,
         explanations=explanations,
-        rule_windows=ruled,
+        rule_windows=timed_rules,
         disturbed=disturbed,
-        leaders_at_once=[one.to_json(began_ns) for one in leaders_together(folder.path)],
+        leaders_at_once=[overlap.to_json(began_ns) for overlap in leaders_together(folder.path)],
         interventions=describe_interventions(monitor or {}),
         warnings=collect_warnings(facts.faults, monitor),
     )
@@ -320,8 +348,8 @@ def stores_result(folder: RunFolder, nodes: Sequence[str]) -> list[Result]:
 def store_words(folder: RunFolder) -> dict[str, str]:
     """Return each node's hash and revision as text. Empty if they were not requested."""
     path = folder.path / STORES
-    found = ((one.node, one.value) for one in (read_history(path) if path.exists() else ()))
-    known = ((node, value) for node, value in found if node is not None and isinstance(value, dict))
+    responses = ((response.node, response.value) for response in (read_history(path) if path.exists() else ()))
+    known = ((node, value) for node, value in responses if node is not None and isinstance(value, dict))
     return {node: f"hash {value.get('hash')} at revision {value.get('revision')}" for node, value in known}
 
 
@@ -343,7 +371,8 @@ def explain_run(folder: RunFolder, *, trusted: bool = False) -> list[Explanation
 
     Raises InputError if the folder has no readable history, and if ``judged`` does.
     """
-    history, nodes = read_history(folder.path), list(folder.read(CONFIG).get("nodes") or ())
+    history = read_history(folder.path)
+    nodes = list(folder.read(CONFIG).get("nodes") or ())
     results = judged(folder, history, folder.config.get("workload", "register"), nodes, trusted=trusted)
     of_applications = explain_applications(folder.path, check_applications(folder.path), folder.zero_ns())
     return explained(folder, results + kept_of_nodes(folder), history, folder.began_ns()) + of_applications
