@@ -31,13 +31,14 @@ from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.setup.errors import InputError, RaftmonError
 
-_EVERY_NS, _LOOKS_NS = 5_000_000_000, 200_000_000
+_CHECK_INTERVAL_NS = 5_000_000_000
+_POLL_NS = 200_000_000
 _WINDOW_NS = 60_000_000_000
-_MOST = 100_000  # operations that are checked at once
-_CHECKED_S = 60.0
+_MAX_OPERATIONS = 100_000  # operations that are checked at once
+_CHECK_TIMEOUT_S = 60.0
 
 
-_Found = tuple[list[Result], list[int]]
+_CheckResults = tuple[list[Result], list[int]]
 """The results of a check, and the delays (ns) of the reads since the last one."""
 
 
@@ -57,34 +58,41 @@ class ClientWatch:
             raise InputError("--clients copies packets, which needs root or CAP_NET_RAW: run it with sudo") from error
         except OSError as error:
             raise InputError(f"packets of --interface {interface} cannot be copied: {error.strerror}") from error
+
         where = f"TCP port {', '.join(map(str, ports))}" if ports else "all TCP connections"
-        self._what = f"{where} on {interface or 'all interfaces'}"
-        self._closed, self._record = closed, record
+        self._description = f"{where} on {interface or 'all interfaces'}"
+        self._closed = closed
+        self._record = record
         self._observed = Observed()
         self._traffic = Traffic(self._observed, tls_keys)
         self._table = self._traffic.table()
         self._packets = self._dropped = 0
         self._ended_ns = 0
+
         self._process: BaseProcess | None = None
-        self._answer: Connection | None = None
-        self._began_ns = self._due_ns = self._since_ns = self._asked_ns = time.monotonic_ns()
-        self._due_ns += _EVERY_NS
+        self._result_pipe: Connection | None = None
+        self._began_ns = self._due_ns = self._since_ns = self._check_began_ns = time.monotonic_ns()
+        self._due_ns += _CHECK_INTERVAL_NS
         self._missing: deque[tuple[int, int]] = deque([(0, 0)])
-        self._told = self._asked = 0  # operations
+        self._reported_operations = 0
+        self._submitted_operations = 0
+
         self._silent = False
-        self._late, self._latest_ns, self._too_many = 0, 0, 0
+        self._late = 0
+        self._latest_ns = 0
+        self._skipped_operations = 0
         self._verdicts = {Valid.YES: 0, Valid.NO: 0, Valid.UNKNOWN: 0}
         self._decisive: dict[Valid, str] = {}
 
-    def _end(self, number: int, _: object) -> None:
+    def _handle_signal(self, number: int, _: object) -> None:
         self._ended_ns = time.monotonic_ns()
         signal.signal(number, signal.default_int_handler)  # a second one also ends the last check
 
     def run(self) -> int:
         """Follow the clients until a signal comes. Return the exit status of the verdict on the complete time."""
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            signal.signal(number, self._end)
-        print(f"following {self._what}; Ctrl-C ends it with a verdict", file=sys.stderr, flush=True)
+            signal.signal(number, self._handle_signal)
+        print(f"following {self._description}; Ctrl-C ends it with a verdict", file=sys.stderr, flush=True)
         with self._socket:
             if self._record is None:
                 self._follow(None)
@@ -97,7 +105,8 @@ class ClientWatch:
         writer = PcapngWriter(["clients"], time.time_ns() - time.monotonic_ns(), "raftmon")
         if file is not None:
             file.write(writer.header)
-        look_ns = 0
+
+        next_poll_ns = 0
         while (packet := self._socket.packet()) is not None or not self._ended_ns:
             if packet is not None:
                 if self._ended_ns and packet[0] > self._ended_ns:
@@ -106,62 +115,67 @@ class ClientWatch:
                 self._table.packet(packet[1], (packet[0], 0, CapturedPacket(self._packets, *packet)))
                 if file is not None:
                     file.write(writer.packet(0, *packet))
-            if (packet is None or not self._packets % 64) and (now_ns := time.monotonic_ns()) >= look_ns:
-                look_ns = now_ns + _LOOKS_NS
-                self._look(now_ns)
+            if (packet is None or not self._packets % 64) and (now_ns := time.monotonic_ns()) >= next_poll_ns:
+                next_poll_ns = now_ns + _POLL_NS
+                self._poll_checks(now_ns)
                 if file is not None:
                     file.flush()
 
-    def _look(self, now_ns: int) -> None:
+    def _poll_checks(self, now_ns: int) -> None:
         """Take the result of the last check if it is there, and begin the next one if it is time."""
-        if self._answer is not None:
-            if not self._answer.poll():
-                if self._observed.size > 3 * _MOST:  # more than can be checked
-                    self._too_many += max(0, self._observed.operations - self._asked - _MOST)
-                    self._asked = self._observed.operations - _MOST
+        if self._result_pipe is not None:
+            if not self._result_pipe.poll():
+                if self._observed.size > 3 * _MAX_OPERATIONS:  # more than can be checked
+                    self._skipped_operations += max(
+                        0, self._observed.operations - self._submitted_operations - _MAX_OPERATIONS
+                    )
+                    self._submitted_operations = self._observed.operations - _MAX_OPERATIONS
                     self._forget(now_ns)
                 return
-            self._take(*self._received())
-            self._due_ns = max(self._due_ns, now_ns + now_ns - self._asked_ns)  # checks take at most half of a CPU
-        if now_ns >= self._due_ns or self._observed.size > 2 * _MOST:
-            self._due_ns = now_ns + _EVERY_NS
-            if self._observed.operations == self._told:
+            self._report_check(*self._receive_results())
+            # Pause as long as the check took, so that checks use at most half of a CPU.
+            self._due_ns = max(self._due_ns, now_ns + (now_ns - self._check_began_ns))
+
+        if now_ns >= self._due_ns or self._observed.size > 2 * _MAX_OPERATIONS:
+            self._due_ns = now_ns + _CHECK_INTERVAL_NS
+            if self._observed.operations == self._reported_operations:
                 self._report_silence()
             else:
                 self._forget(now_ns)
-                self._ask(now_ns)
+                self._start_check(now_ns)
 
     def _forget(self, now_ns: int) -> None:
         self._dropped += self._socket.dropped()
         traffic = self._traffic
         traffic.record_strays()
         self._missing.append((now_ns, self._dropped + traffic.missing_bytes + traffic.taps.unparsed))
-        before_ns = max(now_ns - _WINDOW_NS, self._observed.time_of_last(_MOST))
+        before_ns = max(now_ns - _WINDOW_NS, self._observed.time_of_last(_MAX_OPERATIONS))
         while len(self._missing) > 1 and self._missing[1][0] < before_ns:
             self._missing.popleft()
         self._observed.forget(before_ns)
 
-    def _ask(self, now_ns: int) -> None:
+    def _start_check(self, now_ns: int) -> None:
         """Let a new process check the operations that are known. It has a copy of all memory."""
         context = multiprocessing.get_context("fork")
-        self._answer, answers = context.Pipe(duplex=False)
+        self._result_pipe, answers = context.Pipe(duplex=False)
         self._process = context.Process(target=self._check, args=(answers,), daemon=True)
         self._process.start()
         answers.close()
-        self._asked_ns, self._asked = now_ns, self._observed.operations
+        self._check_began_ns = now_ns
+        self._submitted_operations = self._observed.operations
 
     def _check(self, answers: Connection) -> None:
         for number in (signal.SIGINT, signal.SIGTERM):  # the first process ends this one
             signal.signal(number, signal.SIG_IGN if number == signal.SIGINT else signal.SIG_DFL)
         gc.freeze()
-        answers.send(self._checked())
+        answers.send(self._run_checkers())
 
-    def _checked(self) -> _Found:
+    def _run_checkers(self) -> _CheckResults:
         registers, versions = self._observed.histories(Path("clients"), closed=self._closed)
         results = check_histories(
             (registers, versions, self._observed.log_history(Path("clients"))),
             self._observed.others,
-            lambda checker, history: check_safely(checker, history, _CHECKED_S),
+            lambda checker, history: check_safely(checker, history, _CHECK_TIMEOUT_S),
             closed=self._closed,
             complete=self._missing[0][1] == self._missing[-1][1],
         )
@@ -172,30 +186,34 @@ class ClientWatch:
             )
         elif unchecked := describe_unchecked(self._observed, registers):
             results.append(Result(Valid.UNKNOWN, "capture", f"unknown: {unchecked}"))
-        late = [delay_ns for one, delay_ns in late_reads(versions) if (one.return_ns or 0) > self._since_ns]
+
+        late = [delay_ns for read, delay_ns in late_reads(versions) if (read.return_ns or 0) > self._since_ns]
         return results, late
 
-    def _received(self) -> _Found:
-        assert self._answer is not None
+    def _receive_results(self) -> _CheckResults:
+        assert self._result_pipe is not None
         assert self._process is not None
         try:
-            found: _Found = self._answer.recv()
+            results: _CheckResults = self._result_pipe.recv()
         except EOFError as error:
             self._process.join()
             raise RaftmonError(f"the check of the operations ended with status {self._process.exitcode}") from error
         self._process.join()
-        self._answer.close()
-        self._answer = self._process = None
-        return found
+        self._result_pipe.close()
+        self._result_pipe = self._process = None
+        return results
 
-    def _take(self, results: list[Result], late_ns: list[int]) -> None:
+    def _report_check(self, results: list[Result], late_ns: list[int]) -> None:
         """Report a check: one line, and the operations that no order explains."""
         verdict = combine(results)
         self._verdicts[verdict] += 1
-        number, self._told = self._asked - self._told, self._asked
+        number = self._submitted_operations - self._reported_operations
+        self._reported_operations = self._submitted_operations
         self._late += len(late_ns)
         self._latest_ns = max(self._latest_ns, *late_ns, 0)
-        self._since_ns, self._silent = self._asked_ns, False
+        self._since_ns = self._check_began_ns
+        self._silent = False
+
         late = _lateness(len(late_ns), max(late_ns, default=0))
         _say(f"{_clock()}  {verdict.value:<7}  {number:>7,} operations{late}")
         if verdict is Valid.YES:
@@ -207,7 +225,7 @@ class ClientWatch:
                 if result.counterexample is not None:
                     for line in result.counterexample.timeline.splitlines():
                         _say(f"              {line}")
-        self._observed.forget(self._asked_ns)  # or the next checks would find it again
+        self._observed.forget(self._check_began_ns)  # or the next checks would find it again
 
     def _report_silence(self) -> None:
         """Say once that there is nothing to check, and why."""
@@ -224,27 +242,31 @@ class ClientWatch:
 
     def _conclude(self) -> int:
         """Check the operations since the last check, and report the results of all checks."""
-        if self._answer is not None:
-            self._take(*self._received())
+        if self._result_pipe is not None:
+            self._report_check(*self._receive_results())
         self._table.finish()
-        if self._observed.operations > self._told:
+        if self._observed.operations > self._reported_operations:
             self._forget(time.monotonic_ns())
-            self._asked_ns = time.monotonic_ns()
-            self._ask(self._asked_ns)
-            self._take(*self._received())
+            self._check_began_ns = time.monotonic_ns()
+            self._start_check(self._check_began_ns)
+            self._report_check(*self._receive_results())
+
         for sentence in self._traffic.sentences() + describe_uncertain(self._observed):
             _say(f"note: {sentence}")
         if self._dropped:
             _say(f"note: the kernel dropped {self._dropped:,} packets, as there were too many")
-        verdict = next((one for one in (Valid.NO, Valid.UNKNOWN) if self._verdicts[one]), Valid.YES)
+
+        verdict = next((candidate for candidate in (Valid.NO, Valid.UNKNOWN) if self._verdicts[candidate]), Valid.YES)
         why = self._decisive.get(verdict, "")
-        if self._too_many:
-            why = f"{self._too_many:,} operations came faster than they can be checked"
+        if self._skipped_operations:
+            why = f"{self._skipped_operations:,} operations came faster than they can be checked"
             verdict = verdict if verdict is Valid.NO else Valid.UNKNOWN
         if not self._observed.operations:
-            verdict, why = Valid.UNKNOWN, "no response to a client was seen"
+            verdict = Valid.UNKNOWN
+            why = "no response to a client was seen"
             if self._traffic.has_responses:
                 why = "no request is an operation that can be checked"
+
         seconds = (time.monotonic_ns() - self._began_ns) / 1e9
         why = why.removeprefix(f"{verdict.value}: ")
         _say(

@@ -46,26 +46,30 @@ class Clock:
 
 def compare_clocks(paths: Sequence[Path]) -> list[Clock]:
     """Return the clock of each capture, compared with the first one."""
-    seen: dict[int, int] = {}
+    first_times: dict[int, int] = {}
     if len(paths) > 1:
-        for handle, _, time_ns in _segments(paths[0]):
-            seen.setdefault(handle, time_ns)
-    return [Clock(paths[0]), *(_compared(path, seen) for path in paths[1:])]
+        for identity, _, time_ns in _segments(paths[0]):
+            first_times.setdefault(identity, time_ns)
+    return [Clock(paths[0]), *(_estimate_clock(path, first_times) for path in paths[1:])]
 
 
-def _compared(path: Path, seen: dict[int, int]) -> Clock:
+def _estimate_clock(path: Path, first_times: dict[int, int]) -> Clock:
+    """Return the clock of a capture. ``first_times`` has the time of each segment in the first capture."""
     differences: dict[bytes, list[int]] = {}  # by addresses, source first
     counted: set[int] = set()
-    for handle, ends, time_ns in _segments(path):
-        if handle in seen and handle not in counted:  # a repeated packet proves nothing
-            counted.add(handle)
-            differences.setdefault(ends, []).append(time_ns - seen[handle])
-    least, greatest = -(1 << 62), 1 << 62
-    for ends, there in differences.items():
-        half = len(ends) // 2
-        back = differences.get(ends[half:] + ends[:half])
-        if back is not None and max(back) <= min(there):  # ``there`` went from the first host to this one
-            least, greatest = max(least, max(back)), min(greatest, min(there))
+    for identity, addresses, time_ns in _segments(path):
+        if identity in first_times and identity not in counted:  # a repeated packet proves nothing
+            counted.add(identity)
+            differences.setdefault(addresses, []).append(time_ns - first_times[identity])
+
+    least = -(1 << 62)
+    greatest = 1 << 62
+    for addresses, outbound in differences.items():
+        half = len(addresses) // 2
+        inbound = differences.get(addresses[half:] + addresses[:half])
+        if inbound is not None and max(inbound) <= min(outbound):  # outbound: from the first host to this one
+            least = max(least, max(inbound))
+            greatest = min(greatest, min(outbound))
     if greatest == 1 << 62:
         return Clock(path, 0, None)
     return Clock(path, (least + greatest) // 2, (greatest - least) // 2)
@@ -79,9 +83,10 @@ def _segments(path: Path) -> Iterator[tuple[int, bytes, int]]:
             yield hash((segment.key, segment.seq, len(segment.payload))), segment.key[:-4], packet.time_ns
 
 
-_MASK, _HALF = 0xFFFFFFFF, 0x80000000
+_MASK = 0xFFFFFFFF
+_HALF = 0x80000000
 _MOST_BEGUN = 10_000  # connections that are compared with new ones
-_ENOUGH = 8  # bytes that identify the protocol of a new connection
+_IDENTIFYING_BYTES = 8  # bytes that identify the protocol of a new connection
 
 Mark = tuple[int, int, CapturedPacket]
 """(time by the first capture's clock, number of the capture, packet)."""
@@ -93,9 +98,10 @@ class Traffic:
     def __init__(self, observed: Observed, tls_keys: Path | None = None) -> None:
         self.observed = observed
         self.protocols: tuple[type[Conversation], ...] = tuple(
-            by_name(place) for places in declared("TRAFFIC") for place in places
+            by_name(name) for names in declared("TRAFFIC") for name in names
         )
-        self.taps, self.buffers = TapCounters(), Budget(64 << 20)
+        self.taps = TapCounters()
+        self.buffers = Budget(64 << 20)
         self.counts: Counter[str] = Counter()
         self.shared: dict[str, Any] = {}
         self.servers: dict[str, set[str]] = {}
@@ -103,7 +109,7 @@ class Traffic:
         self._owners: dict[tuple[tuple[str, int], ...], int] = {}
         self.encrypted: Counter[str] = Counter()
         self.tls_keys = KeyLog(tls_keys, lambda: [note.tls_keys for note in self.notes])
-        self._begun: dict[tuple[int, int], object] = {}
+        self._first_segments: dict[tuple[int, int], object] = {}
         self.missing_bytes = 0
         self.strays = StrayRequests()
         self.has_responses = False
@@ -140,8 +146,8 @@ class Traffic:
 
     def time_ns(self, mark: Any) -> int:
         """Return when the packet was captured."""
-        found: int = mark[0]
-        return found
+        time_ns: int = mark[0]
+        return time_ns
 
     def acknowledges(self, response: Mark, request: Mark) -> bool:
         """Whether the packet ``response`` acknowledges all of the packet ``request``."""
@@ -152,19 +158,22 @@ class Traffic:
     def is_copy(self, mark: Mark, connection: object) -> bool:
         """Whether a connection that begins with this packet was already seen under other addresses (NAT)."""
         segment = read_segment(mark[2].data)
-        first = connection if segment is None else self._begun.setdefault((segment.seq, segment.ack), connection)
-        if len(self._begun) > _MOST_BEGUN:
-            del self._begun[next(iter(self._begun))]
+        first = (
+            connection if segment is None else self._first_segments.setdefault((segment.seq, segment.ack), connection)
+        )
+        if len(self._first_segments) > _MOST_BEGUN:
+            del self._first_segments[next(iter(self._first_segments))]
         return first is not connection
 
     def read(self, clocks: Sequence[Clock]) -> None:
         """Read the packets of all captures in order of time, by the first capture's clock."""
         self.notes = [CaptureNotes() for _ in clocks]
         sources = [
-            _packets(place, clock, notes) for place, (clock, notes) in enumerate(zip(clocks, self.notes, strict=True))
+            _packets(number, clock, notes) for number, (clock, notes) in enumerate(zip(clocks, self.notes, strict=True))
         ]
-        tables = [self.table(place) for place in range(len(clocks))]
+        tables = [self.table(number) for number in range(len(clocks))]
         merged = sources[0] if len(sources) == 1 else iter(heapq.merge(*sources, key=lambda entry: entry[0]))
+
         bytes_before = taken_bytes()
         for first in merged:
             for mark in itertools.chain([first], itertools.islice(merged, _BATCH)):
@@ -173,6 +182,7 @@ class Traffic:
                 path = clocks[mark[1]].path
                 raise InputError(f"{path} has only zeros in place of packet {mark[2].number:,}: capture again")
             self._check_size(taken_bytes() - bytes_before)
+
         for table in tables:
             table.finish()
         self.record_strays()
@@ -204,18 +214,18 @@ class Traffic:
 
     def sentences(self) -> list[str]:
         """Return messages for the user on what was found in the captures, and on what they lack."""
-        found = [
+        sentences = [
             f"{name}: {len(servers)} server{'s' * (len(servers) != 1)} ({', '.join(sorted(servers)[:5])}), "
             f"{self.counts[f'{name} connections']} connections"
             for name, servers in sorted(self.servers.items())
         ]
         if self.encrypted:
             named = ", ".join(f"{server} ({count})" for server, count in self.encrypted.most_common(5))
-            found.append(
+            sentences.append(
                 f"{self.encrypted.total()} connections are encrypted (TLS), so their requests cannot be read without "
                 f"their secrets (--tls-keys): {named}"
             )
-        found += counted(
+        sentences += counted(
             (self.counts["decrypted connections"], "connections were decrypted"),
             (self.counts["other services"], "calls are of another gRPC service than etcd"),
             (self.counts["joined"], "connections began before the capture"),
@@ -223,7 +233,7 @@ class Traffic:
             (self.taps.unparsed, f"bytes were not understood; the first: {self.taps.why or 'no message'}"),
             (self.counts["requests without a response"], "requests have no response in the capture"),
         )
-        return found + [sentence for notes in self.notes for sentence in notes.sentences()]
+        return sentences + [sentence for notes in self.notes for sentence in notes.sentences()]
 
 
 def counted(*rows: tuple[int, str]) -> list[str]:
@@ -237,9 +247,9 @@ def acknowledged_by(mark: Mark) -> int:
     return 0 if segment is None else segment.ack
 
 
-def _packets(place: int, clock: Clock, notes: CaptureNotes) -> Iterator[Mark]:
+def _packets(number: int, clock: Clock, notes: CaptureNotes) -> Iterator[Mark]:
     path: Path = clock.path
-    return ((packet.time_ns - clock.ahead_ns, place, packet) for packet in read_capture(path, notes))
+    return ((packet.time_ns - clock.ahead_ns, number, packet) for packet in read_capture(path, notes))
 
 
 @dataclass(slots=True)
@@ -255,11 +265,12 @@ class _Connection:
     """A connection: it is followed as soon as its protocol is known."""
 
     def __init__(self, traffic: Traffic, client: Flow, server: Flow) -> None:
-        self._traffic, self._flows = traffic, (client, server)
+        self._traffic = traffic
+        self._flows = (client, server)
         self._joined = not client.from_start
         self._conversation: Conversation | None = None
         self._tls: TlsConnection | None = None
-        self._turned = 0  # 1 if the first captured packet was the server's
+        self._client_side = 0  # 1 if the first captured packet was the server's
         self._start = b""
         self._sides_ended = 0
         self._seen = [False, False]
@@ -281,17 +292,19 @@ class _Connection:
         self._end_stray(1 - side, mark[0])
         self._seen[side] = True
         if not self._seen[1 - side]:
-            acknowledged, before = acknowledged_by(mark), self._acknowledged[side]
+            acknowledged = acknowledged_by(mark)
+            before = self._acknowledged[side]
             self._acknowledged[side] = acknowledged
             if before is not None and self._joined:  # none of the other side's bytes are in the capture
                 self._traffic.missing_bytes += (acknowledged - before) & _MASK
+
         if self._tls is not None:
             payload = self._tls.data(side, payload)
             if self._tls.is_sealed:
                 self._give_up()
         if self._conversation is not None:
-            receive = self._conversation.receiver(side ^ self._turned)
-            self._traffic.has_responses |= side != self._turned
+            receive = self._conversation.receiver(side ^ self._client_side)
+            self._traffic.has_responses |= side != self._client_side
             if self._seen[1 - side] and self._tls is None:
                 self.sides[side].data = receive  # further bytes can skip this method
             if payload:
@@ -316,18 +329,26 @@ class _Connection:
             if side == SERVER:  # some servers speak first
                 return
             payload = self._start + payload
-            if len(payload) < _ENOUGH and (payload[:1] == b"*" or not payload.endswith(b"\r\n")):
+            if len(payload) < _IDENTIFYING_BYTES and (payload[:1] == b"*" or not payload.endswith(b"\r\n")):
                 self._start = payload
                 return
-        traffic, sender = self._traffic, address(self._flows[side])
+
+        traffic = self._traffic
+        sender = address(self._flows[side])
         protocol = next(
-            (one for one in traffic.protocols if one.recognises(payload, from_start=not self._joined)), None
+            (
+                candidate
+                for candidate in traffic.protocols
+                if candidate.recognises(payload, from_start=not self._joined)
+            ),
+            None,
         )
         if protocol is not None and sender in traffic.servers.get(protocol.name, ()):
             return  # a response that looks like a request
         if protocol is None:
             if self._tls is None and is_tls(payload):
-                self._tls, self._start = TlsConnection(traffic.tls_keys), b""
+                self._tls = TlsConnection(traffic.tls_keys)
+                self._start = b""
                 if not self._joined:
                     self._tls.data(CLIENT, payload)
                     return
@@ -337,7 +358,8 @@ class _Connection:
                 self._begin_stray(side, payload, mark)
             self.foreign |= not self._joined
             return
-        self._turned = side
+
+        self._client_side = side
         client, server = self._flows[::-1] if side else self._flows
         self._conversation = protocol(traffic, client, server, joined=self._joined)
         traffic.counts["joined"] += self._joined
@@ -347,7 +369,8 @@ class _Connection:
         """Count a connection that cannot be decrypted, or not any more."""
         server = min(self._flows, key=lambda flow: flow.source_port) if self._joined else self._flows[SERVER]
         self._traffic.encrypted[address(server)] += 1
-        self._tls, self.foreign = None, True
+        self._tls = None
+        self.foreign = True
         if self._conversation is not None:
             self._traffic.missing_bytes += 1
             self._conversation.close()
@@ -358,7 +381,7 @@ class _Connection:
             self._tls.hole(side)
         if self._conversation is not None:
             self._traffic.missing_bytes += size
-            self._conversation.hole(side ^ self._turned)
+            self._conversation.hole(side ^ self._client_side)
 
     def end(self) -> None:
         self._sides_ended += 1

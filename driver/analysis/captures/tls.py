@@ -18,13 +18,17 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 
 from raftmon.driver.analysis.captures.conversation import CLIENT, SERVER
 
-_HANDSHAKE, _DATA, _HEADER = 22, 23, 5
-_LARGEST = (1 << 14) + 2048
+_HANDSHAKE = 22
+_DATA = 23
+_HEADER = 5
+_MAX_RECORD_BYTES = (1 << 14) + 2048
 _MOST_SECRETS = 1_000_000  # of connections that are not in the capture
 _LABELS = (b"CLIENT_RANDOM", b"CLIENT_TRAFFIC_SECRET_0", b"SERVER_TRAFFIC_SECRET_0")
 _AHEAD, _AHEAD_AFTER_HOLE = 16, 4096  # records that may be missing
 _MOST_FAILED = 16  # records that the secrets do not open; a handshake has fewer
 _KEY_UPDATE = b"\x18\0\0\1"
+_SUPPORTED_VERSIONS = 43  # the type of this extension
+_TAG_BYTES = 16
 
 
 class _Suite(NamedTuple):
@@ -33,7 +37,8 @@ class _Suite(NamedTuple):
     key_size: int
 
 
-_AES_128, _AES_256 = _Suite(AESGCM, "sha256", 16), _Suite(AESGCM, "sha384", 32)
+_AES_128 = _Suite(AESGCM, "sha256", 16)
+_AES_256 = _Suite(AESGCM, "sha384", 32)
 _CHACHA = _Suite(ChaCha20Poly1305, "sha256", 32)
 _SUITES = {
     0x1301: _AES_128,
@@ -58,29 +63,31 @@ class KeyLog:
     """Secrets by the random bytes of a ClientHello, from the file ``path`` (it may grow) and captures (``more``)."""
 
     def __init__(self, path: Path | None, more: Callable[[], Iterable[bytearray]] = list) -> None:
-        self._path, self._more, self._read = path, more, 0
+        self._path = path
+        self._more = more
+        self._read_bytes = 0
         self._secrets: dict[bytes, dict[bytes, bytes]] = {}
         # A client writes its secrets before it sends data, but maybe after the end of the handshake.
         self.patience = 0 if path is None else 4
 
     def find(self, client_random: bytes) -> dict[bytes, bytes]:
         """Return the secrets of a connection by their labels. Clients may write some of them later."""
-        for found in self._more():
-            self._take(bytes(found))
-            found.clear()
+        for embedded in self._more():
+            self._parse_lines(bytes(embedded))
+            embedded.clear()
         if self._path is not None and self._path.exists():
             with self._path.open("rb") as file:
-                file.seek(self._read)
-                whole, end, _ = file.read().rpartition(b"\n")
-            self._read += len(whole) + len(end)
-            self._take(whole)
+                file.seek(self._read_bytes)
+                lines, newline, _ = file.read().rpartition(b"\n")
+            self._read_bytes += len(lines) + len(newline)
+            self._parse_lines(lines)
         return self._secrets.get(client_random, {})
 
     def forget(self, client_random: bytes) -> None:
         """Forget the secrets of a connection that were found."""
         self._secrets.pop(client_random, None)
 
-    def _take(self, lines: bytes) -> None:
+    def _parse_lines(self, lines: bytes) -> None:
         for line in lines.splitlines():
             words = line.removeprefix(codecs.BOM_UTF8).split()
             if len(words) != 3 or words[0] not in _LABELS:
@@ -94,31 +101,39 @@ class KeyLog:
                 del self._secrets[next(iter(self._secrets))]
 
 
-class _Records:
+class _RecordCipher:
     """What one side sends: its key, and the number of the next record."""
 
     def __init__(self, suite: _Suite, secret: bytes, key: bytes, iv: bytes) -> None:
-        self.suite, self.secret = suite, secret
-        self._cipher, self._iv = suite.cipher(key), iv
-        self._next, self.ahead, self.failed = 0, _AHEAD, 0
+        self.suite = suite
+        self.secret = secret
+        self._cipher = suite.cipher(key)
+        self._iv = iv
+        self._next = 0
+        self.ahead = _AHEAD
+        self.failed = 0
 
     def open(self, record: bytes) -> tuple[int, bytes] | None:
         """Return the type and the content of a record, or None if another key protects it."""
-        header, body = record[:_HEADER], record[_HEADER:]
+        header = record[:_HEADER]
+        body = record[_HEADER:]
+        # With AES-GCM in TLS 1.2, a record begins with 8 bytes of its nonce.
         explicit = 0 if len(self._iv) == 12 else 8
-        size = len(body) - explicit - 16
+        size = len(body) - explicit - _TAG_BYTES
         for number in range(self._next, self._next + self.ahead) if size >= 0 else ():
             sequence = number.to_bytes(8, "big")
             if explicit:
                 nonce = self._iv + body[:8]
             else:
                 nonce = (int.from_bytes(self._iv, "big") ^ number).to_bytes(12, "big")
-            more = header if self.secret else sequence + header[:3] + struct.pack(">H", size)
+            associated_data = header if self.secret else sequence + header[:3] + struct.pack(">H", size)
             try:
-                content = self._cipher.decrypt(nonce, body[explicit:], more)
+                content = self._cipher.decrypt(nonce, body[explicit:], associated_data)
             except (InvalidTag, ValueError):
                 continue
-            self._next, self.ahead = number + 1, 1
+
+            self._next = number + 1
+            self.ahead = 1
             if self.secret:  # the type follows the content, then zeros
                 content = content.rstrip(b"\0")
                 return content[-1], content[:-1]
@@ -127,10 +142,11 @@ class _Records:
         return None
 
 
-def _records_13(suite: _Suite, secret: bytes) -> _Records:
+def _records_13(suite: _Suite, secret: bytes) -> _RecordCipher:
     """Return the records that a traffic secret of TLS 1.3 protects (RFC 8446, section 7.3)."""
-    key, iv = _expand(suite, secret, b"key", suite.key_size), _expand(suite, secret, b"iv", 12)
-    return _Records(suite, secret, key, iv)
+    key = _expand(suite, secret, b"key", suite.key_size)
+    iv = _expand(suite, secret, b"iv", 12)
+    return _RecordCipher(suite, secret, key, iv)
 
 
 def _expand(suite: _Suite, secret: bytes, label: bytes, size: int) -> bytes:
@@ -140,18 +156,24 @@ def _expand(suite: _Suite, secret: bytes, label: bytes, size: int) -> bytes:
     return hmac.digest(secret, info, suite.digest)[:size]
 
 
-def _records_12(suite: _Suite, master: bytes, client_random: bytes, server_random: bytes) -> tuple[_Records, _Records]:
+def _records_12(
+    suite: _Suite, master: bytes, client_random: bytes, server_random: bytes
+) -> tuple[_RecordCipher, _RecordCipher]:
     """Return the records of both sides in TLS 1.2 (RFC 5246, section 6.3)."""
     seed = b"key expansion" + server_random + client_random
-    size, iv_size = suite.key_size, 12 if suite is _CHACHA else 4
-    block, step = b"", seed
+    size = suite.key_size
+    iv_size = 12 if suite is _CHACHA else 4
+    block = b""
+    step = seed
     while len(block) < 2 * (size + iv_size):
         step = hmac.digest(master, step, suite.digest)
         block += hmac.digest(master, step + seed, suite.digest)
-    keys, ivs = (block[:size], block[size : 2 * size]), block[2 * size :]
+
+    keys = (block[:size], block[size : 2 * size])
+    ivs = block[2 * size :]
     return (
-        _Records(suite, b"", keys[CLIENT], ivs[:iv_size]),
-        _Records(suite, b"", keys[SERVER], ivs[iv_size : 2 * iv_size]),
+        _RecordCipher(suite, b"", keys[CLIENT], ivs[:iv_size]),
+        _RecordCipher(suite, b"", keys[SERVER], ivs[iv_size : 2 * iv_size]),
     )
 
 
@@ -159,10 +181,12 @@ class TlsConnection:
     """Decrypts one connection. ``is_sealed``: this is impossible, as its secrets or its cipher are unknown."""
 
     def __init__(self, keys: KeyLog) -> None:
-        self._keys, self._held = keys, (bytearray(), bytearray())
+        self._key_log = keys
+        self._buffers = (bytearray(), bytearray())
         self._client_random = self._server_random = b""
-        self._suite, self._is_13 = 0, False
-        self._records: tuple[_Records, _Records] | None = None
+        self._cipher_suite = 0
+        self._is_tls13 = False
+        self._records: tuple[_RecordCipher, _RecordCipher] | None = None
         self._lost = [False, False]
         self._locked = 0  # encrypted records of the client, before its secrets were known
         self.is_sealed = False
@@ -174,75 +198,82 @@ class TlsConnection:
 
     def data(self, side: int, payload: bytes) -> bytes:
         """Return the application data of the records that these bytes complete."""
-        held, found = self._held[side], []
+        buffer = self._buffers[side]
+        plaintexts = []
         if self._lost[side] and not (payload[0] in (_HANDSHAKE, _DATA) and payload[1:2] == b"\x03"):
             return b""
+
         self._lost[side] = False
-        held += payload
-        while len(held) >= _HEADER and not self.is_sealed:
-            end = _HEADER + int.from_bytes(held[3:5], "big")
-            if end > _LARGEST:
+        buffer += payload
+        while len(buffer) >= _HEADER and not self.is_sealed:
+            end = _HEADER + int.from_bytes(buffer[3:5], "big")
+            if end > _MAX_RECORD_BYTES:
                 self.hole(side)
                 break
-            if len(held) < end:
+            if len(buffer) < end:
                 break
-            record = bytes(held[:end])
-            del held[:end]
-            found.append(self._record(side, record))
-        return b"".join(found)
+            record = bytes(buffer[:end])
+            del buffer[:end]
+            plaintexts.append(self._decrypt_record(side, record))
+        return b"".join(plaintexts)
 
     def hole(self, side: int) -> None:
         """Continue after missing bytes, at the next packet that begins with a record."""
-        self._held[side].clear()
+        self._buffers[side].clear()
         self._lost[side] = True
         if self._records is not None:
             self._records[side].ahead = _AHEAD_AFTER_HOLE
 
-    def _record(self, side: int, record: bytes) -> bytes:
+    def _decrypt_record(self, side: int, record: bytes) -> bytes:
         if record[0] == _HANDSHAKE and record[5] == 1 + side and self._records is None:
-            self._hello(side, record[_HEADER:])
+            self._parse_hello(side, record[_HEADER:])
             return b""
         if record[0] not in (_HANDSHAKE, _DATA):
             return b""
-        if self._records is None and not self._unlock():
+        if self._records is None and not self._load_secrets():
             if side == CLIENT and record[0] == _DATA and self._server_random:
                 self._locked += 1
-                self.is_sealed = self._locked > self._keys.patience
+                self.is_sealed = self._locked > self._key_log.patience
             return b""
+
         assert self._records is not None
         opened = self._records[side].open(record)
         if opened is None:
             self.is_sealed = self._records[side].failed > _MOST_FAILED
             return b""
+
         kind, content = opened
-        if self._is_13 and kind == _HANDSHAKE and content[:4] == _KEY_UPDATE:
+        if self._is_tls13 and kind == _HANDSHAKE and content[:4] == _KEY_UPDATE:
             before = self._records[side]
             secret = _expand(before.suite, before.secret, b"traffic upd", len(before.secret))
             renewed = _records_13(before.suite, secret)
             self._records = (renewed, self._records[SERVER]) if side == CLIENT else (self._records[CLIENT], renewed)
         return content if kind == _DATA else b""
 
-    def _hello(self, side: int, message: bytes) -> None:
+    def _parse_hello(self, side: int, message: bytes) -> None:
         """Read a ClientHello or a ServerHello: 4 bytes of type and size, 2 of version, 32 random ones."""
         if side == CLIENT:
             self._client_random = message[6:38]
             return
-        self._server_random = message[6:38]
-        place = 39 + message[38]
-        self._suite = int.from_bytes(message[place : place + 2], "big")
-        place += 5  # the compression, and the size of the extensions
-        while place + 4 <= len(message):
-            kind, size = struct.unpack_from(">HH", message, place)
-            if kind == 43:  # supported_versions
-                self._is_13 = message[place + 4 : place + 6] == b"\x03\x04"
-            place += 4 + size
 
-    def _unlock(self) -> bool:
+        self._server_random = message[6:38]
+        offset = 39 + message[38]  # after the session id, whose size is in byte 38
+        self._cipher_suite = int.from_bytes(message[offset : offset + 2], "big")
+        offset += 5  # the compression, and the size of the extensions
+        while offset + 4 <= len(message):
+            kind, size = struct.unpack_from(">HH", message, offset)
+            if kind == _SUPPORTED_VERSIONS:
+                self._is_tls13 = message[offset + 4 : offset + 6] == b"\x03\x04"
+            offset += 4 + size
+
+    def _load_secrets(self) -> bool:
         """Find the secrets. Return whether they are known."""
-        suite, secrets = _SUITES.get(self._suite), self._keys.find(self._client_random)
+        suite = _SUITES.get(self._cipher_suite)
+        secrets = self._key_log.find(self._client_random)
         if suite is None:
             return False
-        if self._is_13:
+
+        if self._is_tls13:
             client, server = (secrets.get(side + b"_TRAFFIC_SECRET_0") for side in (b"CLIENT", b"SERVER"))
             if client is not None and server is not None:
                 self._records = _records_13(suite, client), _records_13(suite, server)
@@ -250,5 +281,5 @@ class TlsConnection:
             self._records = _records_12(suite, master, self._client_random, self._server_random)
         if self._records is None:
             return False
-        self._keys.forget(self._client_random)
+        self._key_log.forget(self._client_random)
         return True

@@ -41,26 +41,31 @@ def check_captures(
     """
     with bounded_memory(memory_mb, paths[0]):
         clocks = compare_clocks(paths) if skew_ms is None else [Clock(path) for path in paths]
-        unknown = [clock for clock in clocks if clock.within_ns is None]
+        unknown_clocks = [clock for clock in clocks if clock.within_ns is None]
         within_ns = max(clock.within_ns or 0 for clock in clocks)
         observed = Observed(skew_ns=within_ns if skew_ms is None else round(skew_ms * 1e6), strict=strict)
         traffic = Traffic(observed, tls_keys)
         traffic.read(clocks)
         registers, versions = observed.histories(paths[0], closed=closed)
         logs = observed.log_history(paths[0])
-    found = (registers, versions, logs)
-    results = check_histories(found, observed.others, check, closed=closed, complete=traffic.is_complete)
+
+    histories = (registers, versions, logs)
+    results = check_histories(histories, observed.others, check, closed=closed, complete=traffic.is_complete)
     count_uncertain(results, observed)
-    history = next((one for one in (registers, versions) if len(one)), logs)
-    if not any(operation.ok and operation.node is not None for checked in found for operation in checked):
+    history = next((candidate for candidate in (registers, versions) if len(candidate)), logs)
+    if not any(operation.ok and operation.node is not None for checked in histories for operation in checked):
         results = [Result(Valid.UNKNOWN, "capture", f"unknown: {_describe_nothing_checked(traffic)}")]
     elif gap := describe_gap(traffic, registers):
         results = [result for result in results if result.valid is not Valid.YES]
         results.append(Result(Valid.UNKNOWN, "capture", f"unknown: {gap}"))
-    elif unknown:
-        why = f"unknown: no packets in {unknown[0].path} and {paths[0]} show how their clocks differ: give --skew-ms"
+    elif unknown_clocks:
+        why = (
+            f"unknown: no packets in {unknown_clocks[0].path} and {paths[0]} show how their clocks differ: "
+            "give --skew-ms"
+        )
         results.append(Result(Valid.UNKNOWN, "clocks", why))
-    history.notes += [Problem(None, sentence) for sentence in _sentences(traffic, observed, clocks)]
+
+    history.notes += [Problem(None, sentence) for sentence in _describe_captures(traffic, observed, clocks)]
     return history, results
 
 
@@ -127,22 +132,28 @@ def check_histories(
     registers, versions, logs = histories
     results = [check(CountedRegisters(), versions)] if len(versions) else []
     if len(registers):
-        results.append(_registers(registers, others, check, closed=closed, complete=complete))
+        results.append(_check_registers(registers, others, check, closed=closed, complete=complete))
     if len(logs):
         result = check(checkers_for("log", logs)[-1], logs)
         results.append(result if closed else _unless(result, "a client outside the capture deleted records"))
     return results
 
 
-def _registers(history: History, others: set[str], check: Check, *, closed: bool, complete: bool) -> Result:
+def _check_registers(history: History, others: set[str], check: Check, *, closed: bool, complete: bool) -> Result:
     """Check the registers. A violation must hold without what the capture does not prove."""
     result = check(RegisterChecker(), history)
     if result.valid is not Valid.NO or (closed and complete):
         return result
-    certain = [one for one in map(_without_absence, history) if one is not None and one.key not in others]
-    second = check(RegisterChecker(), history.with_operations(certain)) if complete and certain else None
-    if second is not None and second.valid is Valid.NO:
-        return _unless(second, "a client outside the capture wrote one of these values again")
+
+    certain = [
+        operation
+        for operation in map(_without_absence, history)
+        if operation is not None and operation.key not in others
+    ]
+    recheck = check(RegisterChecker(), history.with_operations(certain)) if complete and certain else None
+    if recheck is not None and recheck.valid is Valid.NO:
+        return _unless(recheck, "a client outside the capture wrote one of these values again")
+
     why = "clients outside the capture may have caused it (--closed: there are none that write)"
     if not complete:
         why = "the missing part of the capture may explain it"
@@ -167,16 +178,16 @@ def _without_absence(operation: Operation) -> Operation | None:
     return replace(operation, extra=None) if operation.f == "delete" else operation
 
 
-def _sentences(traffic: Traffic, observed: Observed, clocks: Sequence[Clock]) -> list[str]:
-    found = traffic.sentences()
+def _describe_captures(traffic: Traffic, observed: Observed, clocks: Sequence[Clock]) -> list[str]:
+    sentences = traffic.sentences()
     if observed.stores > 1:
-        found.append(
+        sentences.append(
             f"the servers are checked as {observed.stores} separate sets of data, as too few values passed between them"
         )
     if observed.others:
-        found.append(f"{OUTSIDE} wrote to {len(observed.others):,} keys")
+        sentences.append(f"{OUTSIDE} wrote to {len(observed.others):,} keys")
     logs = observed.logs
-    found += counted(
+    sentences += counted(
         (observed.late_by_promise, "reads may be late as documented; --strict checks them, too"),
         (
             observed.uncertain_spaces,
@@ -187,6 +198,7 @@ def _sentences(traffic: Traffic, observed: Observed, clocks: Sequence[Clock]) ->
     )
     for clock in clocks[1:]:
         if clock.within_ns:
-            ahead_ms, within_ms = clock.ahead_ns / 1e6, clock.within_ns / 1e6
-            found.append(f"the clock of {clock.path} is {ahead_ms:.3f} ms ahead (within {within_ms:.3f} ms)")
-    return found
+            ahead_ms = clock.ahead_ns / 1e6
+            within_ms = clock.within_ns / 1e6
+            sentences.append(f"the clock of {clock.path} is {ahead_ms:.3f} ms ahead (within {within_ms:.3f} ms)")
+    return sentences

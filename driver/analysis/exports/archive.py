@@ -29,6 +29,7 @@ def pack(folder: RunFolder, target: Path) -> tuple[int, int]:
         raise InputError(f"{folder.path} is not a run folder: {CONFIG} is missing")
     if target.exists():
         raise InputError(f"{target} exists: name another file")
+
     files = 0
     try:
         with (
@@ -36,11 +37,11 @@ def pack(folder: RunFolder, target: Path) -> tuple[int, int]:
             zipfile.ZipFile(partial, "w", zipfile.ZIP_DEFLATED, compresslevel=5) as archive,
         ):
             for path in sorted(folder.path.rglob("*")):
-                inside = path.relative_to(folder.path)
-                data = inside.parts[0] == "nodes" and inside.suffix != ".log"  # large, and no analysis reads it
-                if path.is_symlink() or not path.is_file() or path.name == LIVE or data:
+                relative = path.relative_to(folder.path)
+                is_data = relative.parts[0] == "nodes" and relative.suffix != ".log"  # large, and no analysis reads it
+                if path.is_symlink() or not path.is_file() or path.name == LIVE or is_data:
                     continue
-                archive.write(path, f"{folder.title}/{inside}")
+                archive.write(path, f"{folder.title}/{relative}")
                 files += 1
     except OSError as error:
         raise InputError(f"{target} cannot be written ({error.strerror}): name another place") from error
@@ -65,7 +66,7 @@ def unpack(source: Path, into: Path) -> RunFolder:
     """
     try:
         with zipfile.ZipFile(source) as archive:
-            members = [one for one in archive.infolist() if not one.is_dir()]
+            members = [member for member in archive.infolist() if not member.is_dir()]
             _check(source, members)
             folder = into.joinpath(*Path(members[0].filename).parts[:2])
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -80,10 +81,10 @@ def unpack(source: Path, into: Path) -> RunFolder:
 
 
 def _check(source: Path, members: list[zipfile.ZipInfo]) -> None:
-    parts = [Path(member.filename).parts for member in members]
-    if len({one[:2] for one in parts}) != 1 or not any(one[2:] == (CONFIG,) for one in parts):
+    paths = [Path(member.filename).parts for member in members]
+    if len({parts[:2] for parts in paths}) != 1 or not any(parts[2:] == (CONFIG,) for parts in paths):
         raise InputError(f"{source} is no zip of a run: raftmon export RUN --zip makes one")
-    if any(len(one) < 3 or ".." in one or one[0].startswith("/") for one in parts):
+    if any(len(parts) < 3 or ".." in parts or parts[0].startswith("/") for parts in paths):
         raise InputError(f"{source} would write outside its folder: it was not made by raftmon")
     if len(members) > _MOST_FILES or sum(member.file_size for member in members) > _MOST_BYTES:
         raise InputError(f"{source} is larger than any run of raftmon ({_MOST_BYTES // 1024**3} GiB at most)")

@@ -53,7 +53,8 @@ class RunRows:
     def wall_ns(self) -> int:
         """Second 0 as Unix time, in ns, or on CLOCK_MONOTONIC if the run did not record its wall time."""
         config = self.folder.read(CONFIG)
-        wall, monotonic = config.get("wall_ns"), config.get("monotonic_ns")
+        wall = config.get("wall_ns")
+        monotonic = config.get("monotonic_ns")
         if not isinstance(wall, int) or not isinstance(monotonic, int):
             return self.folder.zero_ns()
         return wall - monotonic + self.folder.zero_ns()
@@ -62,9 +63,12 @@ class RunRows:
         """Yield rows of ``OPERATION_COLUMNS`` in the order of their calls, none if there is no history."""
         if not self.folder.history.exists():
             return
-        columns, began_ns = read_history(self.folder.path).columns, self.folder.zero_ns()
+
+        columns = read_history(self.folder.path).columns
+        began_ns = self.folder.zero_ns()
         for row in range(len(columns)):
-            call_ns, return_ns = int(columns.call_ns[row]), int(columns.return_ns[row])
+            call_ns = int(columns.call_ns[row])
+            return_ns = int(columns.return_ns[row])
             node, host = columns.places[int(columns.place[row])]
             yield (
                 (call_ns - began_ns) / 1e9,
@@ -98,17 +102,17 @@ class RunRows:
         began_ns = self.folder.zero_ns()
         if not self.folder.events.exists():
             return
-        for found in json_objects(self.folder.events.read_bytes().splitlines()):
-            if not isinstance(found.get("time_ns"), int):
+        for event in json_objects(self.folder.events.read_bytes().splitlines()):
+            if not isinstance(event.get("time_ns"), int):
                 continue
-            at_s = (found.pop("time_ns") - began_ns) / 1e9
-            known = [text_of(found.pop(name, None)) for name in EVENT_COLUMNS[1:5]]
-            yield (at_s, *known, orjson.dumps(found).decode())
+            at_s = (event.pop("time_ns") - began_ns) / 1e9
+            columns = [text_of(event.pop(name, None)) for name in EVENT_COLUMNS[1:5]]
+            yield (at_s, *columns, orjson.dumps(event).decode())
 
     def table(self, name: str) -> Iterator[tuple[Any, ...]]:
         """Return the rows of one of ``TABLES``."""
-        found: Iterator[tuple[Any, ...]] = getattr(self, name)()
-        return found
+        rows: Iterator[tuple[Any, ...]] = getattr(self, name)()
+        return rows
 
     def records(self, name: str) -> Iterator[dict[str, Any]]:
         """Yield the same rows as dicts."""
@@ -149,7 +153,8 @@ def write_tables(rows: RunRows, folder: Path, form: str, *, quote_formulas: bool
                 written[path] = _write_parquet(partial, columns, rows.table(name))
                 continue
             with partial.open("w", newline="", encoding="utf-8", errors="backslashreplace") as file:
-                writer, written[path] = csv.writer(file), 0
+                writer = csv.writer(file)
+                written[path] = 0
                 writer.writerow(columns)
                 for row in rows.table(name):
                     writer.writerow(map(_quoted, row) if quote_formulas else row)
@@ -174,6 +179,7 @@ def _write_parquet(path: Path, columns: Sequence[str], table: Iterator[tuple[Any
         import pyarrow.parquet
     except ImportError as error:
         raise InputError("--parquet needs pyarrow: pip install 'raftmon[parquet]'") from error
+
     types = dict.fromkeys(_FLOATS, pyarrow.float64()) | dict.fromkeys(_INTEGERS, pyarrow.int64())
     schema = pyarrow.schema([(column, types.get(column, pyarrow.string())) for column in columns])
     count = 0
@@ -255,6 +261,6 @@ def load(run: str | Path | None = None, store: str | Path = "store") -> LoadedRu
 
     Raises InputError if there is none.
     """
-    found = LoadedRun(find_run(None if run is None else str(run), Path(store)).path)
-    found.rows  # noqa: B018  # raises InputError now if this is not a run folder
-    return found
+    loaded = LoadedRun(find_run(None if run is None else str(run), Path(store)).path)
+    loaded.rows  # noqa: B018  # raises InputError now if this is not a run folder
+    return loaded

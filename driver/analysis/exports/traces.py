@@ -23,7 +23,9 @@ from raftmon.driver.analysis.exports.tables import RunRows
 from raftmon.driver.storage.atomic_write import written_whole
 from raftmon.driver.storage.run_folder import RESULTS
 
-CLIENTS, NODES, FAULTS = 1, 2, 3
+CLIENTS = 1
+NODES = 2
+FAULTS = 3
 _NAMES = {CLIENTS: "clients", NODES: "nodes", FAULTS: "faults"}
 _FLIGHT_US = 100.0  # the monitor sees a message once, halfway between the nodes
 _SLICE_US = 60.0
@@ -46,19 +48,19 @@ def trace_events(rows: RunRows, most_messages: int, left_out: list[int]) -> Iter
     for pid, name in _NAMES.items():
         yield {"ph": "M", "pid": pid, "tid": 0, "name": "process_name", "args": {"name": name}}
         yield {"ph": "M", "pid": pid, "tid": 0, "name": "process_sort_index", "args": {"sort_index": pid}}
-    yield from _operations(rows)
-    yield from _messages(rows, most_messages, left_out)
-    yield from _faults(rows)
+    yield from _operation_events(rows)
+    yield from _message_events(rows, most_messages, left_out)
+    yield from _fault_events(rows)
 
 
 def _thread(pid: int, tid: int, name: str) -> dict[str, Any]:
     return {"ph": "M", "pid": pid, "tid": tid, "name": "thread_name", "args": {"name": name}}
 
 
-def _operations(rows: RunRows) -> Iterator[dict[str, Any]]:
+def _operation_events(rows: RunRows) -> Iterator[dict[str, Any]]:
     seen: set[int] = set()
-    for one in rows.records("operations"):
-        process = one["process"]
+    for row in rows.records("operations"):
+        process = row["process"]
         if process not in seen:
             seen.add(process)
             yield _thread(CLIENTS, process, f"process {process}")
@@ -66,30 +68,31 @@ def _operations(rows: RunRows) -> Iterator[dict[str, Any]]:
             "ph": "X",
             "pid": CLIENTS,
             "tid": process,
-            "cat": f"operation,{one['outcome']}",
-            "name": f"{one['f']} {one['key'] or ''} {'' if one['outcome'] == 'ok' else one['outcome']}".strip(),
-            "ts": round(one["at_s"] * 1e6, 3),
-            "dur": round((one["latency_ms"] or 0.0) * 1e3, 3),
-            "args": {name: one[name] for name in ("value", "outcome", "node", "error") if one[name] is not None},
+            "cat": f"operation,{row['outcome']}",
+            "name": f"{row['f']} {row['key'] or ''} {'' if row['outcome'] == 'ok' else row['outcome']}".strip(),
+            "ts": round(row["at_s"] * 1e6, 3),
+            "dur": round((row["latency_ms"] or 0.0) * 1e3, 3),
+            "args": {name: row[name] for name in ("value", "outcome", "node", "error") if row[name] is not None},
         }
 
 
-def _messages(rows: RunRows, most: int, left_out: list[int]) -> Iterator[dict[str, Any]]:
+def _message_events(rows: RunRows, most: int, left_out: list[int]) -> Iterator[dict[str, Any]]:
     slices: list[dict[str, Any]] = []
     nodes: dict[str, int] = {}
-    for number, one in enumerate(rows.records("messages"), 1):
+    for number, message in enumerate(rows.records("messages"), 1):
         if number > most:
             left_out[0] += 1
             continue
-        ends = [one["source"] or "?", one["target"] or "?"]
+        ends = [message["source"] or "?", message["target"] or "?"]
         for end in ends:
             if end not in nodes:
                 nodes[end] = len(nodes) + 1
                 yield _thread(NODES, nodes[end], end)
-        arguments = {name: value for name, value in one.items() if value is not None and name != "at_s"}
-        begin_us = one["at_s"] * 1e6 - _FLIGHT_US / 2
-        common = {"pid": NODES, "cat": "message", "name": one["kind"]}
-        lost = one["delivered"] == 0
+
+        arguments = {name: value for name, value in message.items() if value is not None and name != "at_s"}
+        begin_us = message["at_s"] * 1e6 - _FLIGHT_US / 2
+        common = {"pid": NODES, "cat": "message", "name": message["kind"]}
+        lost = message["delivered"] == 0
         for end, at_us, flow in ((ends[0], begin_us, "s"), (ends[1], begin_us + _FLIGHT_US, "f")):
             if flow == "f" and lost:
                 continue  # the message was dropped, so no arrow arrives
@@ -97,15 +100,17 @@ def _messages(rows: RunRows, most: int, left_out: list[int]) -> Iterator[dict[st
             slices.append({**where, "ph": "X", "args": arguments})
             if not lost:
                 yield {**where, "ph": flow, "id": number, **({"bp": "e"} if flow == "f" else {})}
+
     nearest: dict[int, tuple[float, float]] = {}  # track -> begin of its next slice, and of the one behind that
-    for one in sorted(slices, key=lambda one: -one["ts"]):  # each ends where the next begins: viewers draw no overlap
-        begin_us, next_us = nearest.get(one["tid"], (math.inf, math.inf))
-        if one["ts"] < begin_us:
-            begin_us, next_us = nearest[one["tid"]] = one["ts"], begin_us
-        yield {**one, "dur": round(min(_SLICE_US, next_us - begin_us), 3)}
+    # A slice ends where the next one begins, because viewers draw no overlap.
+    for event in sorted(slices, key=lambda event: -event["ts"]):
+        begin_us, next_us = nearest.get(event["tid"], (math.inf, math.inf))
+        if event["ts"] < begin_us:
+            begin_us, next_us = nearest[event["tid"]] = event["ts"], begin_us
+        yield {**event, "dur": round(min(_SLICE_US, next_us - begin_us), 3)}
 
 
-def _faults(rows: RunRows) -> Iterator[dict[str, Any]]:
+def _fault_events(rows: RunRows) -> Iterator[dict[str, Any]]:
     began_ns = rows.folder.zero_ns()
     for number, fault, stop_ns in rows.faults():
         yield _thread(FAULTS, number, str(fault.get("name")))
@@ -121,8 +126,11 @@ def _faults(rows: RunRows) -> Iterator[dict[str, Any]]:
         }
 
 
-_CLIENT, _INTERNAL = 3, 1
-_OK, _ERROR, _UNSET = 1, 2, 0
+_CLIENT = 3
+_INTERNAL = 1
+_OK = 1
+_ERROR = 2
+_UNSET = 0
 _STATUS = {"ok": _OK, "fail": _UNSET, "info": _ERROR}
 
 
@@ -130,8 +138,8 @@ def write_spans(value: dict[str, Any], target: Path) -> int:
     """Write what ``otlp`` or ``jaeger`` returned as JSON, and return the number of spans."""
     with written_whole(target) as partial:
         partial.write_bytes(orjson.dumps(value))
-    (found,) = value["data"] if "data" in value else value["resourceSpans"][0]["scopeSpans"]
-    return len(found["spans"])
+    (trace,) = value["data"] if "data" in value else value["resourceSpans"][0]["scopeSpans"]
+    return len(trace["spans"])
 
 
 def jaeger(rows: RunRows) -> dict[str, Any]:
@@ -143,12 +151,14 @@ def jaeger(rows: RunRows) -> dict[str, Any]:
     spans = resource["scopeSpans"][0]["spans"]
     tags = _tags(resource["resource"]["attributes"])
     service = next(tag["value"] for tag in tags if tag["key"] == "service.name")
-    listed = []
+
+    converted = []
     for span in spans:
         parent = {"refType": "CHILD_OF", "traceID": span["traceId"], "spanID": span["parentSpanId"]}
-        start_ns, stop_ns = int(span["startTimeUnixNano"]), int(span["endTimeUnixNano"])
+        start_ns = int(span["startTimeUnixNano"])
+        stop_ns = int(span["endTimeUnixNano"])
         failed = span.get("status", {}).get("code") == _ERROR
-        listed.append(
+        converted.append(
             {
                 "traceID": span["traceId"],
                 "spanID": span["spanId"],
@@ -161,17 +171,18 @@ def jaeger(rows: RunRows) -> dict[str, Any]:
                 "processID": "p1",
             }
         )
+
     processes = {"p1": {"serviceName": service, "tags": tags}}
-    return {"data": [{"traceID": spans[0]["traceId"], "spans": listed, "processes": processes}]}
+    return {"data": [{"traceID": spans[0]["traceId"], "spans": converted, "processes": processes}]}
 
 
 def _tags(attributes: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    found = []
-    for one in attributes:
-        number = one["value"].get("intValue")
-        kind, value = ("string", one["value"].get("stringValue")) if number is None else ("int64", int(number))
-        found.append({"key": one["key"], "type": kind, "value": value})
-    return found
+    tags = []
+    for attribute in attributes:
+        number = attribute["value"].get("intValue")
+        kind, value = ("string", attribute["value"].get("stringValue")) if number is None else ("int64", int(number))
+        tags.append({"key": attribute["key"], "type": kind, "value": value})
+    return tags
 
 
 def otlp(rows: RunRows) -> dict[str, Any]:
@@ -195,22 +206,29 @@ def otlp(rows: RunRows) -> dict[str, Any]:
 def _spans(rows: RunRows) -> Iterator[dict[str, Any]]:
     trace = hashlib.sha256(str(rows.folder.path.name).encode()).hexdigest()[:32]
     root = _id(trace, "run")
-    wall_ns, began_ns = rows.wall_ns, rows.folder.zero_ns()
+    wall_ns = rows.wall_ns
+    began_ns = rows.folder.zero_ns()
     ended_ns = rows.folder.read(RESULTS).get("ended_ns") or began_ns
     yield _span(trace, root, "", "run", _INTERNAL, wall_ns, wall_ns + ended_ns - began_ns, {})
+
     for number, fault, until_ns in rows.faults():
-        start_ns, stop_ns = wall_ns + fault["start_ns"] - began_ns, wall_ns + until_ns - began_ns
-        name, attributes = f"fault {fault.get('name')}", {"did": fault.get("did")}
+        start_ns = wall_ns + fault["start_ns"] - began_ns
+        stop_ns = wall_ns + until_ns - began_ns
+        name = f"fault {fault.get('name')}"
+        attributes = {"did": fault.get("did")}
         yield _span(trace, _id(trace, f"f{number - 1}"), root, name, _INTERNAL, start_ns, stop_ns, attributes)
-    for number, one in enumerate(rows.records("operations")):
-        start_ns = wall_ns + round(one["at_s"] * 1e9)
-        latency_ms = one["latency_ms"]
+
+    for number, operation in enumerate(rows.records("operations")):
+        start_ns = wall_ns + round(operation["at_s"] * 1e9)
+        latency_ms = operation["latency_ms"]
         stop_ns = (
             max(start_ns, wall_ns + ended_ns - began_ns) if latency_ms is None else start_ns + round(latency_ms * 1e6)
         )
-        attributes = {f"raftmon.{name}": one[name] for name in ("process", "node", "key", "value", "outcome", "error")}
-        made = _span(trace, _id(trace, f"o{number}"), root, one["f"], _CLIENT, start_ns, stop_ns, attributes)
-        yield {**made, "status": {"code": _STATUS.get(one["outcome"], _UNSET)}}
+        attributes = {
+            f"raftmon.{name}": operation[name] for name in ("process", "node", "key", "value", "outcome", "error")
+        }
+        span = _span(trace, _id(trace, f"o{number}"), root, operation["f"], _CLIENT, start_ns, stop_ns, attributes)
+        yield {**span, "status": {"code": _STATUS.get(operation["outcome"], _UNSET)}}
 
 
 def _id(trace: str, what: str) -> str:

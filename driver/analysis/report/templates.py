@@ -29,7 +29,7 @@ _FROM_THE_RIGHT = re.compile("[\u0590-\u08ff\ufb1d-\ufdff\ufe70-\ufefc]+")
 def _templates() -> Environment:
     from jinja2 import Environment, PackageLoader, StrictUndefined  # takes 0.1 s, and most commands write no page
 
-    made = Environment(
+    environment = Environment(
         loader=PackageLoader("raftmon.driver", ""),
         autoescape=True,
         undefined=StrictUndefined,
@@ -38,10 +38,14 @@ def _templates() -> Environment:
         keep_trailing_newline=True,
         finalize=lambda value: "" if value is None else value,
     )
-    made.filters |= {"drawn": drawn_text, "json": embedded_json}
+    environment.filters |= {"drawn": drawn_text, "json": embedded_json}
     web = files("raftmon.driver.analysis.report").joinpath("web")  # the pages' scripts and styles
-    made.globals |= {"web": lambda name: Markup((web / name).read_text(encoding="utf-8")), "SIGNS": SIGNS, "LIKE": LIKE}
-    return made
+    environment.globals |= {
+        "web": lambda name: Markup((web / name).read_text(encoding="utf-8")),
+        "SIGNS": SIGNS,
+        "LIKE": LIKE,
+    }
+    return environment
 
 
 def render(template: str, **data: Any) -> str:

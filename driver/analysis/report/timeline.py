@@ -7,6 +7,7 @@ Times are seconds from the clients' first operation. If there is too much data f
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import sqlite3
 from collections.abc import Iterable, Iterator, Mapping
@@ -18,7 +19,7 @@ import orjson
 
 from raftmon.driver.analysis.applications.timeline import build_application_story
 from raftmon.driver.checkers.availability.rule_windows import by_one_clock, rule_windows
-from raftmon.driver.histories.history import NEVER, Columns, Meta
+from raftmon.driver.histories.history import NEVER, OUTCOME_OK, OUTCOMES, Columns, Meta
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.histories.readers.jsonl import read_jsonl
 from raftmon.driver.histories.readers.pairing import pair
@@ -87,15 +88,16 @@ def _elections(record: sqlite3.Connection, began_ns: int) -> list[dict[str, Any]
         "SELECT term, candidate, start_ns, cause, silent_ms, end_ns, winner, votes FROM elections "
         f"ORDER BY start_ns LIMIT {_MAX_ELECTIONS}"
     )
-    found = []
+    elections = []
     for term, candidate, start_ns, cause, silent_ms, end_ns, winner, votes in record.execute(query):
         silence = f" after {silent_ms:.0f} ms of silence" if silent_ms is not None else ""
         text = f"{cause}{silence}; votes of {', '.join(orjson.loads(votes)) or 'nobody'}"
-        start, stop = _seconds(start_ns, began_ns), _seconds(end_ns, began_ns)
-        found.append(
+        start = _seconds(start_ns, began_ns)
+        stop = _seconds(end_ns, began_ns)
+        elections.append(
             {"term": term, "candidate": candidate, "start": start, "stop": stop, "winner": winner, "text": text}
         )
-    return found
+    return elections
 
 
 def _states(record: sqlite3.Connection, began_ns: int, notes: list[str]) -> list[list[Any]]:
@@ -103,8 +105,8 @@ def _states(record: sqlite3.Connection, began_ns: int, notes: list[str]) -> list
 
     If there are several Raft groups, the states are those of the group that the clients' writes go through.
     """
-    found: list[list[Any]] = []
-    rest: list[list[Any]] = []
+    role_changes: list[list[Any]] = []
+    index_changes: list[list[Any]] = []
     last: dict[str, tuple[Any, ...]] = {}
     query = (
         "SELECT time_ns, node, term, role, commit_index, match_index, leader FROM states WHERE grp = ? ORDER BY time_ns"
@@ -115,11 +117,17 @@ def _states(record: sqlite3.Connection, began_ns: int, notes: list[str]) -> list
             continue
         row = [round((time_ns - began_ns) / 1e9, 4), node, *values]
         last[node] = tuple(values)
-        (found if before is None or before[:2] != tuple(values[:2]) else rest).append(row)
-    step = max(1, -(-len(rest) // _MAX_STATES))
+        (role_changes if before is None or before[:2] != tuple(values[:2]) else index_changes).append(row)
+
+    step = _thinning_step(len(index_changes), _MAX_STATES)
     if step > 1:
         notes.append(f"match and commit are drawn at every {step}th change; terms and roles at each (up to 4,000)")
-    return sorted(found[:_MAX_STATES] + rest[::step], key=lambda row: row[0])
+    return sorted(role_changes[:_MAX_STATES] + index_changes[::step], key=lambda row: row[0])
+
+
+def _thinning_step(count: int, limit: int) -> int:
+    """Return the smallest k for which every k-th of ``count`` items makes at most ``limit``."""
+    return max(1, math.ceil(count / max(limit, 1)))
 
 
 def _messages(record: sqlite3.Connection, began_ns: int, around: list[float], notes: list[str]) -> dict[str, Any]:
@@ -132,18 +140,23 @@ def _messages(record: sqlite3.Connection, began_ns: int, around: list[float], no
     if total <= MAX_MESSAGES:
         chosen = None
     else:
-        chosen = _chosen(record, began_ns, around, [kind for kind, count in kinds.items() if count <= _RARE], total)
+        chosen = _choose_messages(
+            record, began_ns, around, [kind for kind, count in kinds.items() if count <= _RARE], total
+        )
         notes.append(
             f"{len(chosen):,} of {total:,} messages are drawn: rare kinds, undelivered ones and those around faults "
             "and elections first, then every k-th; rates count all of them (raftmon messages lists each)"
         )
+
     names: dict[str, int] = {}
     rows = []
     for number, time_ns, *fields in record.execute(f"SELECT {_COLUMNS} FROM messages ORDER BY id"):
         if chosen is None or number in chosen:
-            for place in (0, 1, 2, 12):
-                fields[place] = names.setdefault(fields[place] or "", len(names))
+            # The kind, source, target and verdict become positions in ``names``.
+            for column in (0, 1, 2, 12):
+                fields[column] = names.setdefault(fields[column] or "", len(names))
             rows.append([number, round((time_ns - began_ns) / 1e9, 6), *fields])
+
     entries: dict[int, str] = {}
     shown = {row[0] for row in rows if row[9]}
     query = "SELECT message, operation, key, value FROM entries WHERE position = 0 AND part = 0 ORDER BY message"
@@ -154,23 +167,28 @@ def _messages(record: sqlite3.Connection, began_ns: int, around: list[float], no
     return {"rows": rows, "names": list(names), "count": total, "entries": entries}
 
 
-def _chosen(record: sqlite3.Connection, began_ns: int, around: list[float], rare: list[str], total: int) -> set[int]:
+def _choose_messages(
+    record: sqlite3.Connection, began_ns: int, around: list[float], rare: list[str], total: int
+) -> set[int]:
+    """Return the ids to draw: a third for notable messages, a third around events, and a sample of the others."""
     marks = ", ".join("?" * len(rare))
     query = (
         f"SELECT id FROM messages WHERE kind IN ({marks}) OR delivered = 0 OR reject = 1 "
         "OR verdict IS NOT NULL AND verdict NOT LIKE 'accept%'"
     )
-    found = [row[0] for row in record.execute(query, rare)]
-    chosen = set(found[:: max(1, -(-len(found) // (MAX_MESSAGES // 3)))])
-    each = min(600, (MAX_MESSAGES // 3) // max(len(around), 1))
+    notable = [row[0] for row in record.execute(query, rare)]
+    chosen = set(notable[:: _thinning_step(len(notable), MAX_MESSAGES // 3)])
+
+    per_moment = min(600, (MAX_MESSAGES // 3) // max(len(around), 1))
     for moment in around:
         middle = int(moment * 1e9) + began_ns
         rows = record.execute(
             "SELECT id FROM messages WHERE time_ns BETWEEN ? AND ? ORDER BY id LIMIT ?",
-            (middle - 30_000_000, middle + 300_000_000, each),
+            (middle - 30_000_000, middle + 300_000_000, per_moment),
         )
         chosen.update(row[0] for row in rows)
-    step = max(1, -(-total // max(MAX_MESSAGES - len(chosen), 1)))
+
+    step = _thinning_step(total, MAX_MESSAGES - len(chosen))
     chosen.update(row[0] for row in record.execute("SELECT id FROM messages WHERE id % ? = 0", (step,)))
     return chosen
 
@@ -180,31 +198,32 @@ def _rates(record: sqlite3.Connection, began_ns: int) -> dict[str, Any]:
     first, last = record.execute("SELECT MIN(time_ns), MAX(time_ns) FROM messages").fetchone()
     if first is None:
         return {}
+
     width = max((last - first) // _BINS + 1, 1)
     kinds: dict[str, list[int]] = {}
     links: dict[str, list[int]] = {}
     query = "SELECT (time_ns - ?) / ?, kind, source, target, COUNT(*) FROM messages GROUP BY 1, 2, 3, 4"
-    for place, kind, source, target, count in record.execute(query, (first, width)):
+    for bin_number, kind, source, target, count in record.execute(query, (first, width)):
         for table, name in ((kinds, kind), (links, f"{source}->{target}")):
-            table.setdefault(name, [0] * _BINS)[min(place, _BINS - 1)] += count
+            table.setdefault(name, [0] * _BINS)[min(bin_number, _BINS - 1)] += count
     return {"start": (first - began_ns) / 1e9, "bin": width / 1e9, "kinds": kinds, "links": links}
 
 
 def _indexes(record: sqlite3.Connection) -> dict[tuple[str, str], int]:
-    found: dict[tuple[str, str], int] = {}
+    indexes: dict[tuple[str, str], int] = {}
     query = "SELECT key, value, MIN(log_index) FROM entries WHERE key IS NOT NULL AND log_index > 0 GROUP BY 1, 2"
     for key, value, index in record.execute(f"{query} LIMIT {_MAX_INDEXES}"):
         if value is not None:
-            found.setdefault((text_of(key), text_of(value)), index)
-    return found
+            indexes.setdefault((text_of(key), text_of(value)), index)
+    return indexes
 
 
 MAX_OPERATIONS = 12_000  # dots on the page
 BINS = 400
 _MAX_EVENTS = 2_000
 _MAX_LIVE_BYTES = 32 << 20  # of the history of a run that goes on
-_LOST = 3  # beside the codes of Columns.outcome
-_STRANGE = (TypeError, ValueError, KeyError, AttributeError)
+_IN_ANOMALY = 3  # beside the codes of Columns.outcome
+_TYPE_ERRORS = (TypeError, ValueError, KeyError, AttributeError)
 """What values of another type raise."""
 
 
@@ -215,19 +234,22 @@ def build_story(folder: Path, results: dict[str, Any], *, live: bool = False) ->
     that raftmon did not write are left out.
     """
     try:
-        return _built(folder, results, live=live)
-    except _STRANGE:
-        return _built(folder, {}, live=live)
+        return _assemble_story(folder, results, live=live)
+    except _TYPE_ERRORS:
+        return _assemble_story(folder, {}, live=live)
 
 
-def _built(folder: Path, results: dict[str, Any], *, live: bool) -> dict[str, Any]:
+def _assemble_story(folder: Path, results: dict[str, Any], *, live: bool) -> dict[str, Any]:
     results = by_one_clock(results)
-    began_ns, columns, notes = results.get("began_ns"), None, list[str]()
+    began_ns = results.get("began_ns")
+    columns = None
+    notes = list[str]()
     if not isinstance(began_ns, int):
         began_ns = RunFolder(folder).zero_ns()
     with contextlib.suppress(RaftmonError, OSError):
         path = folder / "history.jsonl"
-        columns = _newest(path) if live else read_history(path).columns
+        columns = _read_newest(path) if live else read_history(path).columns
+
     faults = _faults(results.get("faults") or (), began_ns)
     events = []
     with contextlib.suppress(OSError):
@@ -235,12 +257,13 @@ def _built(folder: Path, results: dict[str, Any], *, live: bool) -> dict[str, An
         events = list(events_of(lines[-_MAX_EVENTS:], began_ns))
     known = {fault["name"] for fault in faults}  # a session's results already have what was done to nodes
     faults += [fault for fault in faults_of(events) if fault["name"] not in known]
-    with contextlib.suppress(*_STRANGE):
+    with contextlib.suppress(*_TYPE_ERRORS):
         windows = results.get("rule_windows")
-        found = rule_windows(json_object(folder / "monitor.json")) if windows is None else windows
-        faults += _faults(found, began_ns)
+        timed_rules = rule_windows(json_object(folder / "monitor.json")) if windows is None else windows
+        faults += _faults(timed_rules, began_ns)
+
     moments = [time for fault in faults for time in (fault["start"], fault["stop"]) if time is not None]
-    outages = [(one["start_s"], one["ms"] / 1e3) for one in results.get("outages") or []]
+    outages = [(outage["start_s"], outage["ms"] / 1e3) for outage in results.get("outages") or []]
     story: dict[str, Any] = {"faults": faults}
     story["outages"] = [{"start": start, "stop": start + lasted} for start, lasted in outages]
     story["said"] = [event for event in events if event["event"] == "status"]
@@ -259,7 +282,7 @@ def _built(folder: Path, results: dict[str, Any], *, live: bool) -> dict[str, An
     return story
 
 
-def _newest(path: Path) -> Columns:
+def _read_newest(path: Path) -> Columns:
     """Return the operations at the end of a history that grows."""
     with path.open("rb") as file:
         if file.seek(0, os.SEEK_END) > _MAX_LIVE_BYTES:
@@ -278,11 +301,15 @@ def _with_ends(states: list[list[Any]], events: Iterable[dict[str, Any]]) -> lis
     After a restart, a state that equals the last one of the node's earlier life is ignored until a different one
     follows.
     """
-    ends = {**dict.fromkeys(NODE_ENDS, "down"), "node started": "follower"}
-    acts = [[one["t"], one["node"], None, ends[one["event"]]] for one in events if one["event"] in ends]
+    role_after = {**dict.fromkeys(NODE_ENDS, "down"), "node started": "follower"}
+    acts = [
+        [event["t"], event["node"], None, role_after[event["event"]]]
+        for event in events
+        if event["event"] in role_after
+    ]
     last: dict[str, list[Any]] = {}
     past: dict[str, list[Any]] = {}  # node -> term and role of its earlier life
-    found = []
+    merged = []
     for at_s, node, *state in sorted([*acts, *states], key=lambda row: (row[0], len(row))):
         if state[0] is None:
             if (before := last.get(node)) is None:
@@ -294,8 +321,8 @@ def _with_ends(states: list[list[Any]], events: Iterable[dict[str, Any]]) -> lis
         else:
             past.pop(node, None)
         last[node] = state
-        found.append([at_s, node, *state])
-    return found
+        merged.append([at_s, node, *state])
+    return merged
 
 
 def _seconds(time_ns: int | None, began_ns: int) -> float | None:
@@ -303,7 +330,7 @@ def _seconds(time_ns: int | None, began_ns: int) -> float | None:
 
 
 def _faults(rows: Iterable[Mapping[str, Any]], began_ns: int) -> list[dict[str, Any]]:
-    found = []
+    faults = []
     for fault in rows:
         if fault.get("start_ns") is not None:
             receipt = fault.get("receipt") or ""
@@ -311,22 +338,22 @@ def _faults(rows: Iterable[Mapping[str, Any]], began_ns: int) -> list[dict[str, 
                 receipt = ": ".join(receipt[name] for name in ("verdict", "sentence") if receipt.get(name))
             start, stop = (_seconds(fault.get(name), began_ns) for name in ("start_ns", "stop_ns"))
             did = fault.get("did") or fault.get("error") or ""
-            found.append({"name": fault["name"], "start": start, "stop": stop, "did": did, "receipt": receipt})
-    return found
+            faults.append({"name": fault["name"], "start": start, "stop": stop, "did": did, "receipt": receipt})
+    return faults
 
 
 def faults_of(events: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
     """Return the faults of a run that has no results yet, from rows of ``events_of``."""
-    found: list[dict[str, Any]] = []
+    faults: list[dict[str, Any]] = []
     for event in events:
         name = event.get("fault")
         if event["event"] == "fault started" and name:
-            found.append({"name": name, "start": event["t"], "stop": None, "did": event["text"], "receipt": ""})
+            faults.append({"name": name, "start": event["t"], "stop": None, "did": event["text"], "receipt": ""})
         elif event["event"] == "fault healed":
-            begun = next((one for one in found if one["name"] == name and one["stop"] is None), None)
+            begun = next((fault for fault in faults if fault["name"] == name and fault["stop"] is None), None)
             if begun is not None:
                 begun["stop"] = event["t"]
-    return found
+    return faults
 
 
 def events_of(lines: Iterable[bytes], began_ns: int) -> Iterator[dict[str, Any]]:
@@ -350,9 +377,11 @@ def events_of(lines: Iterable[bytes], began_ns: int) -> Iterator[dict[str, Any]]
 
 def _anomalies(results: dict[str, Any]) -> set[int]:
     """Return the indexes of the operations in checkers' counterexamples."""
-    shown = ((one.get("counterexample") or {}).get("operations") for one in (results.get("checkers") or {}).values())
-    found = (one["index"] if isinstance(one, dict) else one for some in shown for one in some or ())
-    return {index for index in found if index is not None}
+    indexes = set()
+    for result in (results.get("checkers") or {}).values():
+        for operation in (result.get("counterexample") or {}).get("operations") or ():
+            indexes.add(operation["index"] if isinstance(operation, dict) else operation)
+    return {index for index in indexes if index is not None}
 
 
 def _operations(
@@ -364,31 +393,34 @@ def _operations(
     """
     count = len(columns)
     codes = columns.outcome
-    odd = np.flatnonzero(codes != 0)
-    if len(odd) > MAX_OPERATIONS // 2:
-        odd = odd[:: -(-len(odd) // (MAX_OPERATIONS // 2))]
-    blamed = np.flatnonzero(np.isin(columns.index, list(anomalies))) if anomalies else odd[:0]
-    plain = np.flatnonzero(codes == 0)
-    plain = plain[:: max(1, -(-len(plain) // max(MAX_OPERATIONS - len(odd), 1)))]
-    rows = np.unique(np.concatenate([odd, plain, blamed]))
+    unsuccessful = np.flatnonzero(codes != OUTCOME_OK)
+    unsuccessful = unsuccessful[:: _thinning_step(len(unsuccessful), MAX_OPERATIONS // 2)]
+    successful = np.flatnonzero(codes == OUTCOME_OK)
+    successful = successful[:: _thinning_step(len(successful), MAX_OPERATIONS - len(unsuccessful))]
+    blamed = np.flatnonzero(np.isin(columns.index, list(anomalies)))
+    rows = np.unique(np.concatenate([unsuccessful, successful, blamed]))
     if len(rows) < count:
         notes.append(
             f"{len(rows):,} of {count:,} operations are drawn: evenly thinned, anomalies all kept; "
             "throughput and quantiles count all of them"
         )
+
     texts: dict[str, int] = {}
     table = []
     blame = set(blamed.tolist())
     for row in rows.tolist():
-        call_ns, return_ns = int(columns.call_ns[row]), int(columns.return_ns[row])
-        node, key = columns.places[columns.place[row]][0], columns.keys.objects[columns.key[row]]
+        call_ns = int(columns.call_ns[row])
+        return_ns = int(columns.return_ns[row])
+        node = columns.places[columns.place[row]][0]
+        key = columns.keys.objects[columns.key[row]]
         value = columns.value[row]
-        f, written = columns.f_names[columns.f[row]], value[-1] if isinstance(value, list | tuple) and value else value
+        f = columns.f_names[columns.f[row]]
+        written = value[-1] if isinstance(value, list | tuple) and value else value
         table.append(
             [
                 round((call_ns - began_ns) / 1e9, 5),
                 None if return_ns == NEVER else round((return_ns - call_ns) / 1e6, 3),
-                _LOST if row in blame else int(codes[row]),
+                _IN_ANOMALY if row in blame else int(codes[row]),
                 int(columns.process[row]),
                 *(texts.setdefault(text, len(texts)) for text in (text_of(node or ""), f, text_of(key)[:60])),
                 text_of(value)[:60],
@@ -401,19 +433,25 @@ def _operations(
 
 def _service(columns: Columns, began_ns: int) -> dict[str, Any]:
     """Return per bin the number of operations by outcome, and latency quantiles of the successful ones."""
-    call, codes = (columns.call_ns - began_ns) / 1e9, columns.outcome
-    start, end = float(call.min()), float(call.max()) + 1e-3
+    call = (columns.call_ns - began_ns) / 1e9
+    codes = columns.outcome
+    start = float(call.min())
+    end = float(call.max()) + 1e-3
     edges = np.linspace(start, end, BINS + 1)
-    counts = [np.histogram(call[codes == code], edges)[0].tolist() for code in range(3)]
-    good = (codes == 0) & (columns.return_ns != NEVER)
-    latency = (columns.return_ns[good] - columns.call_ns[good]) / 1e6
-    place = np.minimum(np.searchsorted(edges, call[good], side="right") - 1, BINS - 1)
-    order = np.argsort(place, kind="stable")
-    parts = np.split(latency[order], np.searchsorted(place[order], np.arange(1, BINS)))
-    found: dict[str, Any] = {"start": start, "bin": (end - start) / BINS, "counts": counts}
-    for share in (50, 99):
-        found[f"p{share}"] = [round(float(np.percentile(part, share)), 3) if len(part) else None for part in parts]
-    return found
+    counts = [np.histogram(call[codes == code], edges)[0].tolist() for code in range(len(OUTCOMES))]
+
+    succeeded = (codes == OUTCOME_OK) & (columns.return_ns != NEVER)
+    latency = (columns.return_ns[succeeded] - columns.call_ns[succeeded]) / 1e6
+    bin_number = np.minimum(np.searchsorted(edges, call[succeeded], side="right") - 1, BINS - 1)
+    order = np.argsort(bin_number, kind="stable")
+    parts = np.split(latency[order], np.searchsorted(bin_number[order], np.arange(1, BINS)))
+
+    service: dict[str, Any] = {"start": start, "bin": (end - start) / BINS, "counts": counts}
+    for percentile in (50, 99):
+        service[f"p{percentile}"] = [
+            round(float(np.percentile(part, percentile)), 3) if len(part) else None for part in parts
+        ]
+    return service
 
 
 def _end(story: dict[str, Any]) -> float:

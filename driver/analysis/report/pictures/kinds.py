@@ -21,7 +21,7 @@ _Examples = Sequence[Mapping[str, Any]]
 """The findings of a checker."""
 
 
-def _who(operation: Operation) -> str:
+def _name_client(operation: Operation) -> str:
     return f"process {operation.process}" + (f" at {operation.node}" if operation.node else "")
 
 
@@ -30,9 +30,11 @@ def _indexes(examples: _Examples) -> set[Any]:
     return {index for example in examples for index in example.get("operations") or ()}
 
 
-_MOST_PICTURES, _MOST_TRANSACTIONS = 4, 12
+_MOST_PICTURES = 4
+_MOST_TRANSACTIONS = 12
 _LEFT, _RIGHT, _HIGH, _STEP = 270, 730, 54, 84  # of the boxes, which are below each other
-_LINES, _LETTERS = 2, 72
+_LINES = 2
+_LETTERS = 72
 _WORDS = {
     "ww": "ww: overwrote it",
     "wr": "wr: read it",
@@ -42,28 +44,30 @@ _WORDS = {
 }
 
 
-def _cycles(examples: _Examples) -> str:
+def _draw_cycles(examples: _Examples) -> str:
     """Return a graph for each of the first anomalies that are cycles, one per name of an anomaly."""
     drawn: dict[str, str] = {}
     for example in examples:
-        graph, name = example.get("cycle"), str(example.get("name"))
+        graph = example.get("cycle")
+        name = str(example.get("name"))
         if isinstance(graph, Mapping) and name not in drawn and len(drawn) < _MOST_PICTURES:
-            drawn[name] = _cycle(name, graph, [str(step) for step in example.get("steps") or ()])
+            drawn[name] = _draw_cycle(name, graph, [str(step) for step in example.get("steps") or ()])
     return "".join(drawn.values())
 
 
-def _cycle(name: str, graph: Mapping[str, Any], steps: Sequence[str]) -> str:
+def _draw_cycle(name: str, graph: Mapping[str, Any], steps: Sequence[str]) -> str:
     transactions = [(str(who), str(what)) for who, what in graph.get("transactions") or ()][:_MOST_TRANSACTIONS]
     edges = [edge for edge in graph.get("edges") or () if max(edge[0], edge[1]) < len(transactions)]
     if not edges:
         return ""
+
     parts = [
         '<defs><marker id="tip" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="9" markerHeight="9" '
         'orient="auto-start-reverse"><path d="M0 0L8 4L0 8z" class="tip"/></marker></defs>'
     ]
-    parts += [_edge(a, b, str(kind)) for a, b, kind in edges]
-    for place, (who, what) in enumerate(transactions):
-        top = place * _STEP + 4
+    parts += [_draw_edge(a, b, str(kind)) for a, b, kind in edges]
+    for position, (who, what) in enumerate(transactions):
+        top = position * _STEP + 4
         parts.append(
             f'<rect x="{_LEFT}" y="{top}" width="{_RIGHT - _LEFT}" height="{_HIGH}" rx="5" class="box">'
             f"<title>{label(what, 300)}</title></rect>"
@@ -72,6 +76,7 @@ def _cycle(name: str, graph: Mapping[str, Any], steps: Sequence[str]) -> str:
         for number, line in enumerate(wrap(what, _LETTERS, max_lines=_LINES, placeholder="…")):
             y = top + 30 + 14 * number
             parts.append(f'<text x="{_LEFT + 8}" y="{y}" class="name">{label(line, _LETTERS)}</text>')
+
     order = [transactions[edge[0]][0] for edge in edges]
     title = label(f"{name}: {' before '.join([*order, order[0]])}", 300)
     listed = "".join(f"<li>{label(step, 400)}</li>" for step in steps)
@@ -82,11 +87,11 @@ def _cycle(name: str, graph: Mapping[str, Any], steps: Sequence[str]) -> str:
     )
 
 
-def _edge(a: int, b: int, kind: str) -> str:
+def _draw_edge(a: int, b: int, kind: str) -> str:
     """Return an arrow down on the right of the boxes, or up on their left."""
     x, way, anchor = (_RIGHT, 1, "start") if b > a else (_LEFT, -1, "end")
     far = x + way * min(30 + 20 * abs(b - a), 90)
-    start, end = (place * _STEP + _HIGH / 2 + 4 + way * 8 * side for place, side in ((a, 1), (b, -1)))
+    start, end = (position * _STEP + _HIGH / 2 + 4 + way * 8 * side for position, side in ((a, 1), (b, -1)))
     known = kind if kind in _WORDS else "realtime"
     return (
         f'<path d="M{x} {start}C{far} {start} {far} {end} {x} {end}" class="edge {known}" marker-end="url(#tip)"/>'
@@ -95,74 +100,92 @@ def _edge(a: int, b: int, kind: str) -> str:
     )
 
 
-_MOST_LOCKS, _MOST_HOLDS, _MOST_PROCESSES = 3, 300, 14
-_MOST_LEASES, _MOST_READS = 12, 300
+_MOST_LOCKS = 3
+_MOST_HOLDS = 300
+_MOST_PROCESSES = 14
+_MOST_LEASES = 12
+_MOST_READS = 300
 
 
-def _locks(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
+def _draw_locks(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
     """Return a picture for each of the first locks. Those with findings come first."""
-    locks: dict[Any, list[Operation]] = {freeze(one.get("key")): [] for one in examples}
+    locks: dict[Any, list[Operation]] = {freeze(example.get("key")): [] for example in examples}
     for operation in operations:
         if operation.f in ("acquire", "release", "guarded"):
             locks.setdefault(freeze(operation.key), []).append(operation)
-    drawn = [_lock(mine, [e for e in examples if freeze(e.get("key")) == key], zero_ns) for key, mine in locks.items()]
-    shown = [one for one in drawn if one]
+    drawn = [
+        _draw_lock(of_lock, [example for example in examples if freeze(example.get("key")) == key], zero_ns)
+        for key, of_lock in locks.items()
+    ]
+    shown = [svg for svg in drawn if svg]
     more = (
         f'<p class="hint">{len(shown) - _MOST_LOCKS} more locks are not drawn.</p>' if len(shown) > _MOST_LOCKS else ""
     )
     return "".join(shown[:_MOST_LOCKS]) + more
 
 
-def _lock(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
-    holds = holds_of(operations, Findings(), expires=any(one.f == "guarded" for one in operations))
+def _draw_lock(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
+    holds = holds_of(operations, Findings(), expires=any(operation.f == "guarded" for operation in operations))
     total = len(holds)
     if total > _MOST_HOLDS:
-        first_ns = min((at for one in examples if isinstance(at := one.get("at_ns"), int)), default=holds[0].start_ns)
-        place = sum(hold.start_ns < first_ns for hold in holds)
-        start = max(0, min(place - _MOST_HOLDS // 2, total - _MOST_HOLDS))
+        first_ns = min(
+            (at for example in examples if isinstance(at := example.get("at_ns"), int)), default=holds[0].start_ns
+        )
+        position = sum(hold.start_ns < first_ns for hold in holds)
+        start = max(0, min(position - _MOST_HOLDS // 2, total - _MOST_HOLDS))
         holds = holds[start : start + _MOST_HOLDS]
-    frame = frame_of([one for hold in holds for one in hold.operations], zero_ns)
+
+    frame = frame_of([operation for hold in holds for operation in hold.operations], zero_ns)
     if frame is None:
         return ""
-    bad, end_ns = _indexes(examples), frame.axis.end_ns
+
+    bad = _indexes(examples)
+    end_ns = frame.axis.end_ns
     processes = sorted({hold.acquire.process for hold in holds})[:_MOST_PROCESSES]
     rows = {process: frame.row(f"process {process}") for process in processes}
     for hold in holds:
-        asked, y = hold.acquire, rows.get(hold.acquire.process)
+        acquire = hold.acquire
+        y = rows.get(hold.acquire.process)
         if y is not None:
-            token = "" if asked.value is None else str(asked.value)
-            frame.bar(y, asked.call_ns, hold.start_ns, "asking", f"{_who(asked)} asks for the lock")
+            token = "" if acquire.value is None else str(acquire.value)
+            frame.bar(y, acquire.call_ns, hold.start_ns, "asking", f"{_name_client(acquire)} asks for the lock")
             released = "" if hold.release is not None else ", never released"
-            title = f"{_who(asked)} holds the lock, token {token or 'none'}{released}"
-            kind = "wrong" if asked.index in bad else "held"
+            title = f"{_name_client(acquire)} holds the lock, token {token or 'none'}{released}"
+            kind = "wrong" if acquire.index in bad else "held"
             frame.bar(y, hold.start_ns, min(hold.stop_ns, end_ns), kind, title, token)
-    overlaps = [one for one in examples if one.get("name") == "overlap"]
-    for one in overlaps:
-        if one["start_ns"] < end_ns:
-            frame.band(one["start_ns"], min(one.get("stop_ns") or end_ns, end_ns), str(one.get("sentence")))
+
+    overlaps = [overlap for overlap in examples if overlap.get("name") == "overlap"]
+    for overlap in overlaps:
+        if overlap["start_ns"] < end_ns:
+            frame.band(overlap["start_ns"], min(overlap.get("stop_ns") or end_ns, end_ns), str(overlap.get("sentence")))
+
     shown = "" if total == len(holds) else f", {len(holds)} of them drawn"
     title = f"lock {operations[0].key if operations else ''}: {total} times held{shown}"
     legend = "bars: certainly held; numbers: tokens; faint: asking or unreleased"
     return frame.svg(title, legend + ", red bands: two holders" * bool(overlaps))
 
 
-def _leases(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
+def _draw_leases(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
     """Return a picture with a row per lease: the promised time, renewals, the revoke, and reads of its key."""
     bad = {(example.get("operations") or [None])[-1] for example in examples}  # the contradicting one is last
-    leases = [one for one in operations if one.f == "grant" and one.outcome is Outcome.OK]
+    leases = [operation for operation in operations if operation.f == "grant" and operation.outcome is Outcome.OK]
     keys = {
-        freeze((one.extra or {}).get("lease")): freeze(one.key) for one in operations if one.f == "attach" and one.extra
+        freeze((operation.extra or {}).get("lease")): freeze(operation.key)
+        for operation in operations
+        if operation.f == "attach" and operation.extra
     }
-    wrong = {freeze(one.get("key")) for one in examples}
-    leases.sort(key=lambda one: freeze(one.key) not in wrong and keys.get(freeze(one.key)) not in wrong)
+    wrong = {freeze(example.get("key")) for example in examples}
+    leases.sort(key=lambda grant: freeze(grant.key) not in wrong and keys.get(freeze(grant.key)) not in wrong)
+
     drawn = leases[:_MOST_LEASES]
-    ids = {freeze(one.key) for one in drawn} | {keys.get(freeze(one.key)) for one in drawn} - {None}
-    mine = [one for one in operations if freeze(one.key) in ids]
-    frame = frame_of(mine, zero_ns)
+    ids = {freeze(grant.key) for grant in drawn} | {keys.get(freeze(grant.key)) for grant in drawn} - {None}
+    relevant = [operation for operation in operations if freeze(operation.key) in ids]
+    frame = frame_of(relevant, zero_ns)
     if frame is None:
         return ""
+
     for grant in drawn:
-        _lease(frame, grant, keys.get(freeze(grant.key)), mine, bad)
+        _draw_lease(frame, grant, keys.get(freeze(grant.key)), relevant, bad)
     shown = "" if len(drawn) == len(leases) else f", {len(drawn)} drawn, odd ones first"
     return frame.svg(
         f"{len(leases)} {'lease' if len(leases) == 1 else 'leases'}{shown}",
@@ -171,53 +194,62 @@ def _leases(operations: Sequence[Operation], examples: _Examples, zero_ns: int |
     )
 
 
-def _lease(frame: Frame, grant: Operation, key: Any, operations: Sequence[Operation], bad: set[Any]) -> None:
+def _draw_lease(frame: Frame, grant: Operation, key: Any, operations: Sequence[Operation], bad: set[Any]) -> None:
     y = frame.row(f"lease {grant.key}")
-    for from_ns, until_ns in _promised(grant, operations):
+    for from_ns, until_ns in _promised_periods(grant, operations):
         frame.bar(y, from_ns, min(until_ns, frame.axis.end_ns), "held", f"alive for {(until_ns - from_ns) / 1e9:.3f} s")
+
     reads = 0
-    for one in operations:
-        name, at_ns = freeze(one.key), one.return_ns or one.call_ns
-        if one.outcome is not Outcome.OK:
+    for operation in operations:
+        name = freeze(operation.key)
+        at_ns = operation.return_ns or operation.call_ns
+        if operation.outcome is not Outcome.OK:
             continue
-        if name == freeze(grant.key) and one.f in ("keepalive", "revoke"):
-            gone = one.f == "keepalive" and not one.value
-            title = "keepalive answered: the lease is gone" if gone else f"{one.f} {one.value or ''}"
-            frame.mark(y, at_ns, "bad" if one.index in bad else "at", title)
-        elif key is not None and name == key and one.f == "read" and reads < _MOST_READS:
+        if name == freeze(grant.key) and operation.f in ("keepalive", "revoke"):
+            gone = operation.f == "keepalive" and not operation.value
+            title = "keepalive answered: the lease is gone" if gone else f"{operation.f} {operation.value or ''}"
+            frame.mark(y, at_ns, "bad" if operation.index in bad else "at", title)
+        elif key is not None and name == key and operation.f == "read" and reads < _MOST_READS:
             reads += 1
-            shape = "bad" if one.index in bad else "no" if one.value is None else "yes"
-            frame.mark(y, at_ns, shape, f"read: {'gone' if one.value is None else one.value}")
+            presence = "no" if operation.value is None else "yes"
+            shape = "bad" if operation.index in bad else presence
+            frame.mark(y, at_ns, shape, f"read: {'gone' if operation.value is None else operation.value}")
 
 
-def _promised(grant: Operation, operations: Sequence[Operation]) -> list[list[int]]:
+def _promised_periods(grant: Operation, operations: Sequence[Operation]) -> list[list[int]]:
     """Return the periods in which the lease was promised to live, as [from, until]. They follow from the calls."""
-    found: list[list[int]] = []
-    for one in operations:
-        renews = one.f in ("grant", "keepalive") and freeze(one.key) == freeze(grant.key) and one.outcome is Outcome.OK
-        if renews and isinstance(one.value, int | float) and one.value:
-            until_ns = one.call_ns + int(one.value * 1e9)
-            if found and one.call_ns <= found[-1][1]:
-                found[-1][1] = max(found[-1][1], until_ns)
+    periods: list[list[int]] = []
+    for operation in operations:
+        renews = (
+            operation.f in ("grant", "keepalive")
+            and freeze(operation.key) == freeze(grant.key)
+            and operation.outcome is Outcome.OK
+        )
+        if renews and isinstance(operation.value, int | float) and operation.value:
+            until_ns = operation.call_ns + int(operation.value * 1e9)
+            if periods and operation.call_ns <= periods[-1][1]:
+                periods[-1][1] = max(periods[-1][1], until_ns)
             else:
-                found.append([one.call_ns, until_ns])
-    return found
+                periods.append([operation.call_ns, until_ns])
+    return periods
 
 
-_MOST_ODD, _MOST_POINTS = 12, 1500
+_MOST_ODD = 12
+_MOST_POINTS = 1500
 
 
-def _sets(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
+def _draw_sets(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
     """Return the number of acknowledged elements and of those that reads saw, and a row for each odd element."""
-    adds = [one for one in operations if one.f == "add" and one.outcome is not Outcome.FAIL]
+    adds = [operation for operation in operations if operation.f == "add" and operation.outcome is not Outcome.FAIL]
     reads = [
-        (one, {freeze(value) for value in one.value})
-        for one in operations
-        if one.f == "read" and one.outcome is Outcome.OK and isinstance(one.value, list | tuple | set)
+        (operation, {freeze(value) for value in operation.value})
+        for operation in operations
+        if operation.f == "read" and operation.outcome is Outcome.OK and isinstance(operation.value, list | tuple | set)
     ]
     frame = frame_of([*adds, *(read for read, _ in reads)], zero_ns)
     if frame is None or not adds:
         return ""
+
     known = sorted(add.return_ns for add in adds if add.outcome is Outcome.OK and add.return_ns is not None)
     y = frame.plot("elements", 0, max([len(known), *(len(seen) for _, seen in reads), 1]))
     if known:
@@ -226,82 +258,100 @@ def _sets(operations: Sequence[Operation], examples: _Examples, zero_ns: int | N
     if len({freeze(read.key) for read, _ in reads}) == 1:  # reads of single sets cannot be compared with the sum
         for read, seen in reads[:: max(1, len(reads) // _MOST_POINTS)]:
             frame.mark(y(len(seen)), read.return_ns or read.call_ns, "yes", f"a read saw {len(seen):,}")
-    odd = _odd(operations, examples)
+
+    odd = _anomalous_adds(operations, examples)
     for add, names in odd:
         row = frame.row(f"{add.value}: {', '.join(dict.fromkeys(names))}")
         end_ns = add.return_ns if add.return_ns is not None else frame.axis.end_ns
-        frame.bar(row, add.call_ns, end_ns, "held", f"add of {add.value!r} by {_who(add)}")
+        frame.bar(row, add.call_ns, end_ns, "held", f"add of {add.value!r} by {_name_client(add)}")
         later = [
             (read, freeze(add.value) in seen)
             for read, seen in reads
             if read.key == add.key and (read.return_ns or read.call_ns) >= add.call_ns
         ]
-        step, before = max(1, len(later) // 100), None
+        step = max(1, len(later) // 100)
+        before = None
         for number, (read, sees) in enumerate(later):
             if number % step == 0 or number + 1 == len(later) or sees != before:  # where it changes, and every k-th
-                shape = "yes" if sees else "bad" if add.return_ns and read.call_ns > add.return_ns else "no"
-                title = f"{_who(read)} {'saw it' if sees else 'did not see it'}"
+                miss = "bad" if add.return_ns and read.call_ns > add.return_ns else "no"
+                shape = "yes" if sees else miss
+                title = f"{_name_client(read)} {'saw it' if sees else 'did not see it'}"
                 frame.mark(row, read.return_ns or read.call_ns, shape, title)
             before = sees
+
     kinds = f": the first {len(odd)} odd elements below" if odd else ""
     below = "; below: filled the read saw it, cross it did not" if odd else ""
     legend = f"line: acknowledged elements; dots: how many a read saw{below}"
     return frame.svg(f"{len(adds):,} adds and {len(reads):,} reads{kinds}", legend)
 
 
-def _odd(operations: Sequence[Operation], examples: _Examples) -> list[tuple[Operation, list[str]]]:
+def _anomalous_adds(operations: Sequence[Operation], examples: _Examples) -> list[tuple[Operation, list[str]]]:
     """Return the elements that findings concern, worst first, each with the findings' names."""
-    by_index = {one.index: one for one in operations}
+    by_index = {operation.index: operation for operation in operations}
     order = {"lost": 0, "stale": 2, "never-read": 3}
-    found: dict[int, tuple[Operation, list[str]]] = {}
-    for example in sorted(examples, key=lambda one: order.get(str(one.get("name")), 1)):
+    adds: dict[int, tuple[Operation, list[str]]] = {}
+    for example in sorted(examples, key=lambda example: order.get(str(example.get("name")), 1)):
         for index in example.get("operations") or ():
             add = by_index.get(index)
             if add is not None and add.f == "add":
-                found.setdefault(index, (add, []))[1].append(str(example.get("name")))
-    return list(found.values())[:_MOST_ODD]
+                adds.setdefault(index, (add, []))[1].append(str(example.get("name")))
+    return list(adds.values())[:_MOST_ODD]
 
 
-_MOST_SESSIONS, _MOST_WRITES = 40, 3000
+_MOST_SESSIONS = 40
+_MOST_WRITES = 3000
 _REVISION = re.compile(r"\brevision (\d+)")
 
 
-def _watches(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
+def _draw_watches(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
     """Return a picture: sessions are lines of the revisions that they delivered, writes dots, findings crosses."""
     bad = _indexes(examples)
-    told = {one.index: found for one in operations if one.f in ("watch", "observe") and (found := list(_told(one)))}
-    sessions = sorted((one for one in operations if one.index in told), key=lambda one: one.index not in bad)
+    deliveries = {
+        operation.index: delivered
+        for operation in operations
+        if operation.f in ("watch", "observe") and (delivered := list(_delivered_revisions(operation)))
+    }
+    sessions = sorted(
+        (operation for operation in operations if operation.index in deliveries),
+        key=lambda operation: operation.index not in bad,
+    )
     drawn = sessions[:_MOST_SESSIONS]
     frame = frame_of(drawn, zero_ns)
     if frame is None:
         return ""
-    revisions = [revision for one in drawn for _, revision in told[one.index]]
-    first, last = min(revisions), max(revisions)
+
+    revisions = [revision for operation in drawn for _, revision in deliveries[operation.index]]
+    first = min(revisions)
+    last = max(revisions)
     y = frame.plot("revision", first, last)
+
     writes = [
-        (one.return_ns or one.call_ns, (one.extra or {}).get("revision"))
-        for one in operations
-        if one.f in ("write", "delete", "cas", "put", "create", "update") and one.outcome is Outcome.OK
+        (operation.return_ns or operation.call_ns, (operation.extra or {}).get("revision"))
+        for operation in operations
+        if operation.f in ("write", "delete", "cas", "put", "create", "update") and operation.outcome is Outcome.OK
     ]
-    made = [(at, revision) for at, revision in writes if isinstance(revision, int) and first <= revision <= last]
-    for at, revision in made[:: max(1, len(made) // _MOST_WRITES)]:
-        place = f'x="{frame.axis.x(at) - 1.5:.1f}" y="{y(revision) - 1.5:.1f}"'
-        frame.parts.append(f'<rect {place} width="3" height="3" class="dot"/>')
-    for number, one in enumerate(drawn):
-        points = told[one.index]
+    visible = [(at, revision) for at, revision in writes if isinstance(revision, int) and first <= revision <= last]
+    for at, revision in visible[:: max(1, len(visible) // _MOST_WRITES)]:
+        position = f'x="{frame.axis.x(at) - 1.5:.1f}" y="{y(revision) - 1.5:.1f}"'
+        frame.parts.append(f'<rect {position} width="3" height="3" class="dot"/>')
+
+    for number, operation in enumerate(drawn):
+        points = deliveries[operation.index]
         points = [*points[:: max(1, len(points) // 200)], points[-1]]
-        kind = "wrong" if one.index in bad else ("median", "p99", "maximum")[number % 3]
-        asked = (one.extra or {}).get("start_revision")
-        title = f"watch of {_who(one)}{f' from revision {asked}' if asked else ''}"
+        kind = "wrong" if operation.index in bad else ("median", "p99", "maximum")[number % 3]
+        start_revision = (operation.extra or {}).get("start_revision")
+        title = f"watch of {_name_client(operation)}{f' from revision {start_revision}' if start_revision else ''}"
         frame.line(((at, y(revision)) for at, revision in points), kind, title)
-    shown = {one.index for one in drawn}
-    for example in examples:  # a cross where the first revision in the sentence meets its watch
-        named = _REVISION.findall(str(example.get("sentence")))
-        mine = [index for index in example.get("operations") or () if index in shown]
-        if mine and named:
-            facts, about = told[mine[-1]], int(named[0])
-            at_ns = next((at for at, seen in facts if seen >= about), facts[-1][0])
-            frame.mark(y(about), at_ns, "bad", f"{example.get('name')}: {example.get('sentence')}")
+    shown = {operation.index for operation in drawn}
+
+    for example in examples:  # a cross where the finding's revision meets its watch
+        concerned = _revision_of(example)
+        watches = [index for index in example.get("operations") or () if index in shown]
+        if watches and concerned is not None:
+            points = deliveries[watches[-1]]
+            at_ns = next((at for at, seen in points if seen >= concerned), points[-1][0])
+            frame.mark(y(concerned), at_ns, "bad", f"{example.get('name')}: {example.get('sentence')}")
+
     more = "" if len(drawn) == len(sessions) else f", {len(drawn)} drawn, odd ones first"
     trouble = "; red crosses: findings, at the revision they are about" if examples else ""
     return frame.svg(
@@ -310,16 +360,25 @@ def _watches(operations: Sequence[Operation], examples: _Examples, zero_ns: int 
     )
 
 
-def _told(session: Operation) -> Iterator[tuple[int, int]]:
+def _revision_of(example: Mapping[str, Any]) -> int | None:
+    """Return the revision that a finding is about, or None. Older runs have it only in the sentence."""
+    if "revision" in example:
+        revision: int | None = example["revision"]
+        return revision
+    match = _REVISION.search(str(example.get("sentence")))
+    return int(match[1]) if match else None
+
+
+def _delivered_revisions(session: Operation) -> Iterator[tuple[int, int]]:
     """Yield (time, revision) for each event. If arrivals are not recorded, they are spread over the session."""
     responses = session.value if isinstance(session.value, list | tuple) else ()
     end_ns = session.call_ns if session.return_ns is None else session.return_ns
-    for place, response in enumerate(responses):
+    for position, response in enumerate(responses):
         if not isinstance(response, Mapping):
             continue
         arrived = response.get("time_ns")
         if not isinstance(arrived, int):
-            arrived = session.call_ns + (end_ns - session.call_ns) * (place + 1) // (len(responses) + 1)
+            arrived = session.call_ns + (end_ns - session.call_ns) * (position + 1) // (len(responses) + 1)
         for event in response.get("events") or ():
             revision = event.get("revision", event.get("mod")) if isinstance(event, Mapping) else None
             if isinstance(revision, int):
@@ -327,13 +386,13 @@ def _told(session: Operation) -> Iterator[tuple[int, int]]:
 
 
 MAX_OPERATIONS = 200_000  # of a longer history, the operations are not drawn
-_DRAWN: Mapping[str, Callable[[Sequence[Operation], _Examples, int | None], str]] = {
-    "set-full": _sets,
-    "g-set": _sets,
-    "watch": _watches,
-    "kubernetes": _watches,
-    "lock": _locks,
-    "lease": _leases,
+_DRAW_BY_CHECKER: Mapping[str, Callable[[Sequence[Operation], _Examples, int | None], str]] = {
+    "set-full": _draw_sets,
+    "g-set": _draw_sets,
+    "watch": _draw_watches,
+    "kubernetes": _draw_watches,
+    "lock": _draw_locks,
+    "lease": _draw_leases,
 }
 _OF_TRANSACTIONS = ("list-append", "rw-register")
 
@@ -347,11 +406,11 @@ def picture(result: Mapping[str, Any], history: History | None, zero_ns: int | N
     name = str(result.get("checker"))
     try:
         details = result.get("details")
-        found = details.get("examples") if isinstance(details, Mapping) else None
-        examples = [one for one in found or () if isinstance(one, Mapping)]
+        stored = details.get("examples") if isinstance(details, Mapping) else None
+        examples = [example for example in stored or () if isinstance(example, Mapping)]
         if name in _OF_TRANSACTIONS:
-            return _cycles(examples)
-        draw = _DRAWN.get(name)
+            return _draw_cycles(examples)
+        draw = _DRAW_BY_CHECKER.get(name)
         if draw is None or history is None:
             return ""
         if len(history) > MAX_OPERATIONS:
