@@ -32,13 +32,13 @@ from raftmon.setup.errors import nearest
 _LEAST_TRIAL_S = 2.0
 _PLAIN = frozenset(("fifo-queue", "unordered-queue", "lock", "set-full"))
 """Checkers of objects whose operations have no further fields, besides those with initial values."""
-_LIKE = 0.7  # minimal similarity to a known name for a likely typing error
+_TYPO_SIMILARITY = 0.7  # minimal similarity to a known name for a likely typing error
 
 READ_ONLY = frozenset(("range-read",))
 """Functions that no checker examines, and that certainly write nothing."""
 
 
-def _named(counts: Counter[str]) -> str:
+def _format_counts(counts: Counter[str]) -> str:
     return ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
 
 
@@ -50,8 +50,8 @@ def _counts(history: History, functions: Iterable[str]) -> Counter[str]:
 
 def explaining(checker: Checker, explain_s: float) -> Checker:
     """Return a copy of ``checker`` that spends at most ``explain_s`` on explanations, if it supports that."""
-    made = getattr(checker, "explaining", None)
-    return checker if made is None else made(explain_s)
+    method = getattr(checker, "explaining", None)
+    return checker if method is None else method(explain_s)
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,56 +96,62 @@ class Understanding:
         if not self.takes_initial:
             sentence = f"unknown: {self.name} has no initial value to choose: leave --initial out"
             return Result(Valid.UNKNOWN, self.name, sentence)
-        found, functions = history.functions(), self.kind.functions
+
+        present = history.functions()
+        functions = self.kind.functions
         if functions is None:
-            return with_extent(self.checker.check(history), extent_of(history, found))
-        mine = found & (functions | self.kind.aliases.keys())
-        extent = extent_of(history, mine)
-        if found and not mine:
+            return with_extent(self.checker.check(history), extent_of(history, present))
+        supported = present & (functions | self.kind.aliases.keys())
+        extent = extent_of(history, supported)
+        if present and not supported:
             sentence = (
-                f"unknown: {self.name} understands none of these operations ({_named(_counts(history, found))}); it "
+                f"unknown: {self.name} understands none of these operations "
+                f"({_format_counts(_counts(history, present))}); it "
                 f"understands {', '.join(sorted(functions))}"
             )
             return with_extent(Result(Valid.UNKNOWN, self.name, sentence), extent)
-        shown, strange, only_reads = self._shown(history, mine)
+
+        restricted, strange, only_reads = self._restrict(history, supported)
         started = time.perf_counter()
-        result = checked(self.checker, shown, self.kind.beginnings)
+        result = checked(self.checker, restricted, self.kind.beginnings)
         skipped = result.details.get("skipped")  # transactions that Elle's own parser skipped
         extent = extent.less(strange.total() + (skipped if isinstance(skipped, int) else 0))
-        self._pass_over(result, _counts(history, found & self.foreign), strange, only_reads)
+        self._report_skipped(result, _counts(history, present & self.foreign), strange, only_reads)
         if result.valid is Valid.NO:
-            self._doubt(result, shown, self._trial(started))
+            self._qualify_invalid(result, restricted, self._make_trial(started))
         return with_extent(result, extent)
 
-    def _doubt(self, result: Result, shown: History, check: Callable[[History], Result]) -> None:
+    def _qualify_invalid(self, result: Result, history: History, check: Callable[[History], Result]) -> None:
         """Retract an invalid verdict that depends on how the history is read, or add under which condition it holds."""
-        fields = shown.meta.folder is None and (self.kind.beginnings is not None or self.name in _PLAIN)
-        for one in other_readings(shown, result.counterexample, fields=fields):
-            valid = check(shown.with_operations(one.operations)).valid
-            if valid is Valid.YES or (valid is Valid.UNKNOWN and not one.needs_proof):
+        fields = history.meta.folder is None and (self.kind.beginnings is not None or self.name in _PLAIN)
+        for reading in other_readings(history, result.counterexample, fields=fields):
+            valid = check(history.with_operations(reading.operations)).valid
+            if valid is Valid.YES or (valid is Valid.UNKNOWN and not reading.needs_proof):
                 result.valid = Valid.UNKNOWN
                 result.sentence = (
-                    f"unknown: {one.doubt}, nothing is wrong. {SAID}{one.advice}. Otherwise: {result.sentence}"
+                    f"unknown: {reading.doubt}, nothing is wrong. {SAID}{reading.advice}. Otherwise: {result.sentence}"
                 )
                 return
-        doubt = self.kind.beginnings and self.kind.beginnings.doubt(check, shown)
+        doubt = self.kind.beginnings and self.kind.beginnings.doubt(check, history)
         if doubt:
             result.details[ONLY_IF] = doubt
             result.sentence += "" if self.guessed else f". But {doubt}"
         if not self.guessed:
             return
-        if self.lenient is not None and len(shown) >= self.kind.lenient_from:
-            less = self.lenient.check(shown)
-            if less.valid is Valid.YES and not less.details[UNDERSTOOD]["passed_over"]:
+
+        if self.lenient is not None and len(history) >= self.kind.lenient_from:
+            lenient_result = self.lenient.check(history)
+            if lenient_result.valid is Valid.YES and not lenient_result.details[UNDERSTOOD]["passed_over"]:
                 result.details[ONLY_IF] = (
-                    f"{self.lenient.name} finds it in order ({judged_words(less.sentence)}); if more is promised name "
+                    f"{self.lenient.name} finds it in order ({judged_words(lenient_result.sentence)}); "
+                    "if more is promised name "
                     f"the checker (--checker {self.name})"
                 )
         if ONLY_IF in result.details:
             result.valid = Valid.UNKNOWN
             result.sentence = f"unknown: {result.details[ONLY_IF]}. Otherwise: {result.sentence}"
 
-    def _trial(self, started: float) -> Callable[[History], Result]:
+    def _make_trial(self, started: float) -> Callable[[History], Result]:
         """Return a function that checks another interpretation, in about twice the time of the first check."""
         plain = explaining(self.checker, 0.0)
         timeout_s, memory_mb = self.limits
@@ -160,43 +166,46 @@ class Understanding:
 
         return check
 
-    def _pass_over(self, result: Result, foreign: Counter[str], strange: Counter[str], only_reads: bool) -> None:
+    def _report_skipped(self, result: Result, foreign: Counter[str], strange: Counter[str], only_reads: bool) -> None:
         """Report what was skipped, and retract a verdict that it may change."""
         if not foreign and not strange:
             return
         result.details["passed_over"] = dict(foreign + strange)
-        words = [_named(strange)] if strange else []
+        clauses = [_format_counts(strange)] if strange else []
         if foreign:
-            meant = {one: nearest(one, self.kind.functions or (), _LIKE) for one in foreign}
-            typed = [f"did you mean {found[0]} by {one}?" for one, found in meant.items() if found]
-            words.append(" ".join([f"{_named(foreign)}, which no checker here understands", *typed]))
-        message = f"passed over: {'; '.join(words)}"
+            meant = {name: nearest(name, self.kind.functions or (), _TYPO_SIMILARITY) for name in foreign}
+            typed = [f"did you mean {similar[0]} by {name}?" for name, similar in meant.items() if similar]
+            clauses.append(" ".join([f"{_format_counts(foreign)}, which no checker here understands", *typed]))
+        message = f"passed over: {'; '.join(clauses)}"
         if result.valid is Valid.NO and foreign.keys() <= READ_ONLY and only_reads:
             result.sentence += f" ({message})"
             return
         rest = f"; of the rest: {result.sentence}" if result.sentence else ""
         if result.valid is Valid.NO:
             rest = f"; they may have written what was read. Without them it would be: {result.sentence}"
-        result.valid, result.sentence = Valid.UNKNOWN, f"unknown: {message}{rest}"
+        result.valid = Valid.UNKNOWN
+        result.sentence = f"unknown: {message}{rest}"
 
-    def _shown(self, history: History, mine: set[str]) -> tuple[History, Counter[str], bool]:
+    def _restrict(self, history: History, supported: set[str]) -> tuple[History, Counter[str], bool]:
         """Return the history that the checker gets: its operations, under its own names, with values that it can read.
 
         Also return how many of its operations were skipped, by their description, and whether these only read.
         """
-        aliases, shape = self.kind.aliases, self.kind.shape
-        if mine != history.functions() or aliases.keys() & mine:
-            own = (one for one in history.operations if one.f in mine)
+        aliases = self.kind.aliases
+        shape = self.kind.shape
+        if supported != history.functions() or aliases.keys() & supported:
+            own = (operation for operation in history.operations if operation.f in supported)
             history = history.with_operations(
-                replace(one, f=aliases[one.f]) if one.f in aliases else one for one in own
+                replace(operation, f=aliases[operation.f]) if operation.f in aliases else operation for operation in own
             )
         history = history if self.kind.plainly is None else self.kind.plainly(history)
+
         strange = shape.strange(history) if shape is not None else {}
         if shape is None or not strange:
             return history, Counter(), True
         names = [history.columns.f_names[code] for code in history.columns.f[list(strange)].tolist()]
         counts = Counter(f"{f} that {why}" for f, why in zip(names, strange.values(), strict=True))
-        kept = [one for row, one in enumerate(history.operations) if row not in strange]
+        kept = [operation for row, operation in enumerate(history.operations) if row not in strange]
         return history.with_operations(kept), counts, shape.reads.issuperset(names)
 
 
@@ -212,7 +221,7 @@ class NobodyUnderstands:
         """Return *unknown*, with the functions in the message."""
         counts = _counts(history, history.functions())
         sentence = (
-            f"unknown: no checker understands any operation of this history ({_named(counts)}); name one with "
+            f"unknown: no checker understands any operation of this history ({_format_counts(counts)}); name one with "
             "--checker (raftmon check --list has them all), or bring your own: --checker FILE.py:Name"
         )
         details = {"passed_over": dict(counts), "checkers": self._available}
@@ -223,22 +232,27 @@ def understood(
     checkers: Sequence[Understanding], history: History | None, *, guessed: bool = False
 ) -> Sequence[Checker]:
     """Return the checkers, each restricted to what it understands. Without initial values, they reject --initial."""
-    kinds = [one.kind for one in checkers]
+    kinds = [checker.kind for checker in checkers]
     if any(kind.functions is None for kind in kinds):  # a user's checker decides itself what it understands
-        return [replace(one, guessed=guessed) for one in checkers]
+        return [replace(checker, guessed=guessed) for checker in checkers]
+
     known = {f for kind in kinds for f in (*(kind.functions or ()), *kind.aliases)}
     foreign = frozenset(() if history is None else history.functions() - known)
     initial = None if history is None or any(kind.beginnings for kind in kinds) else history.meta.initial
-    return [replace(one, guessed=guessed, foreign=foreign, takes_initial=initial is None) for one in checkers]
+    return [replace(checker, guessed=guessed, foreign=foreign, takes_initial=initial is None) for checker in checkers]
 
 
 def take_apart(history: History) -> History:
     """Return ``history`` with keys, if no operation has one and all values are pairs ``[key, value]``."""
-    listed = history.operations
-    if any(one.key is not None or not (one.value is None or is_pair(one.value)) for one in listed):
+    operations = history.operations
+    if any(
+        operation.key is not None or not (operation.value is None or is_pair(operation.value))
+        for operation in operations
+    ):
         return history
     return history.with_operations(
-        one if one.value is None else replace(one, key=one.value[0], value=one.value[1]) for one in listed
+        operation if operation.value is None else replace(operation, key=operation.value[0], value=operation.value[1])
+        for operation in operations
     )
 
 
@@ -256,16 +270,19 @@ class PerKey:
     def check(self, history: History) -> Result:
         """Check every key. The message is that of the first key with the worst verdict."""
         groups = take_apart(history).by_key()
-        judged = {key: self._checker.check(history.with_operations(some)) for key, some in groups.items()}
-        if not judged:
+        results = {key: self._checker.check(history.with_operations(operations)) for key, operations in groups.items()}
+        if not results:
             return self._checker.check(history)
-        key, worst = min(judged.items(), key=lambda item: BY_GRAVITY.index(item[1].valid))
-        alike = sum(result.valid is worst.valid for result in judged.values())
-        extents = [Extent(**found) for one in judged.values() if (found := one.details.get(UNDERSTOOD)) is not None]
+
+        key, worst = min(results.items(), key=lambda item: BY_GRAVITY.index(item[1].valid))
+        alike = sum(result.valid is worst.valid for result in results.values())
+        extents = [
+            Extent(**extent) for result in results.values() if (extent := result.details.get(UNDERSTOOD)) is not None
+        ]
         sentence = worst.sentence
         if UNDERSTOOD in worst.details:
             sentence = sentence.removesuffix(f" ({Extent(**worst.details[UNDERSTOOD]).clause()})")
-        sentence = f"{alike} of {len(judged)} keys {worst.valid.value}; key {value_text(key)}: {sentence}"
-        details = {**worst.details, "keys": {value_text(key): result.valid.value for key, result in judged.items()}}
+        sentence = f"{alike} of {len(results)} keys {worst.valid.value}; key {value_text(key)}: {sentence}"
+        details = {**worst.details, "keys": {value_text(key): result.valid.value for key, result in results.items()}}
         result = Result(worst.valid, self.name, sentence, details, worst.counterexample)
         return with_extent(result, Extent(*map(sum, zip(*extents, strict=True)))) if extents else result
