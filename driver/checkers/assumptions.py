@@ -16,7 +16,7 @@ from typing import Any, ClassVar, NamedTuple
 import numpy as np
 import orjson
 
-from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, FINDINGS_STAND, SAID, Result, Valid
+from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, FINDINGS_STAND, Result, Valid
 from raftmon.driver.checkers.peers import APART_ADVICE, apart, apart_sentence
 from raftmon.driver.checkers.zones.observations import CAS, FUNCTIONS, READ, WRITE, Observations, observe
 from raftmon.driver.histories.history import (
@@ -90,8 +90,8 @@ class Assumptions:
             f"({violation.assumption}): {violation.sentence}" for violation in broken
         )
         advice = "; ".join(dict.fromkeys(violation.advice or _ADVICE[violation.assumption] for violation in broken))
-        sentence = f"unknown: an assumption is broken {descriptions}. {SAID}{advice}"
-        return Result(Valid.UNKNOWN, self.name, sentence, details)
+        sentence = f"unknown: an assumption is broken {descriptions}"
+        return Result(Valid.UNKNOWN, self.name, sentence, details).with_advice(advice)
 
 
 def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:

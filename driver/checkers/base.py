@@ -1,17 +1,17 @@
 """Interface of checkers: a verdict of three values, a result with its reasons, and a counterexample.
 
 A checker is any object with a ``name`` and ``check(history) -> Result``. It does no I/O except what its documentation
-says, and does not change the history. ``safe.py`` turns its exceptions into *unknown*.
+says, and does not change the history. ``runner.py`` turns its exceptions into *unknown*.
 """
 
 from __future__ import annotations
 
 import enum
-import re
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
+from raftmon.driver.checkers.advice import SAID, Advice
 from raftmon.driver.histories.operation import NamedProcess, Operation
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID
 
@@ -33,7 +33,7 @@ FINDINGS_STAND = "findings_stand"
 ONLY_IF = "only_if"
 """Key in the details of an invalid result: the condition under which it is invalid, and how to confirm it.
 
-If the user did not choose the checker, such a result is unknown (see ``understanding.py``).
+If the user did not choose the checker, such a result is unknown (see ``supported_operations.py``).
 """
 
 
@@ -61,7 +61,8 @@ class Counterexample:
     ``operations`` are those of the history, in order of call. ``sentence`` says why they contradict each other. ``key``
     is their key, or None if keys do not matter. ``at_ns`` is when the contradiction first appeared (CLOCK_MONOTONIC),
     or None if times are not meaningful. ``timeline`` is plain text of several lines, or empty. ``minimal`` is true only
-    if each operation was proved necessary, and the set was proved wrong on its own.
+    if each operation was proved necessary, and the set was proved wrong on its own. ``anomaly`` names the kind of
+    contradiction, such as ``stale-read``, or is empty.
     """
 
     operations: tuple[Operation, ...]
@@ -70,13 +71,15 @@ class Counterexample:
     at_ns: int | None = None
     timeline: str = ""
     minimal: bool = False
+    anomaly: str = ""
 
 
 @dataclass(slots=True)
 class Result:
     """A checker's verdict. ``sentence`` is a complete description, and ``details`` are plain JSON values.
 
-    ``valid`` may also be given as True, False or its text. Raises TypeError for anything else.
+    ``valid`` may also be given as True, False or its text. Raises TypeError for anything else. ``advice`` says what may
+    resolve an unknown verdict.
     """
 
     valid: Valid
@@ -85,26 +88,38 @@ class Result:
     details: dict[str, Any] = field(default_factory=dict)
     counterexample: Counterexample | None = None
     seconds: float = 0.0
+    advice: list[Advice] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         """See the class."""
-        words = {"true": Valid.YES, "false": Valid.NO, **{str(one): one for one in Valid}}
-        if str(self.valid).lower() not in words:
+        verdicts = {"true": Valid.YES, "false": Valid.NO, **{str(verdict): verdict for verdict in Valid}}
+        if str(self.valid).lower() not in verdicts:
             raise TypeError(f"Result: valid is {self.valid!r}: give Valid.YES, Valid.NO or Valid.UNKNOWN")
-        self.valid = words[str(self.valid).lower()]
+        self.valid = verdicts[str(self.valid).lower()]
+
+    def with_advice(self, text: str) -> Result:
+        """Return a copy whose sentence ends with what to do. Commands then add no advice of their own."""
+        return replace(self, sentence=f"{self.sentence}. {SAID}{text}", advice=[Advice.IN_SENTENCE])
 
     def as_json(self) -> dict[str, Any]:
         """Return a dict of JSON values for results.json and ``--json``. Operations are dicts with their indexes."""
-        found = self.counterexample
-        example = {name: getattr(found, name, None) for name in ("sentence", "key", "at_ns", "minimal", "timeline")}
-        operations = [operation_as_json(operation) for operation in found.operations] if found is not None else []
+        counterexample = self.counterexample
+        example = {
+            name: getattr(counterexample, name, None) for name in ("sentence", "key", "at_ns", "minimal", "timeline")
+        }
+        operations = (
+            [operation_as_json(operation) for operation in counterexample.operations]
+            if counterexample is not None
+            else []
+        )
         return {
             "valid": self.valid.value,
             "checker": self.checker,
             "sentence": self.sentence,
             "seconds": round(self.seconds, 6),
             "details": self.details,
-            "counterexample": None if found is None else {**example, "operations": operations},
+            "advice": [kind.value for kind in self.advice],
+            "counterexample": None if counterexample is None else {**example, "operations": operations},
         }
 
 
@@ -134,7 +149,7 @@ class Checker(Protocol):
         """The name under which its results are listed."""
 
     def check(self, history: History) -> Result:
-        """Return the verdict on ``history``. May raise any exception, so callers use ``safe.check_safely``."""
+        """Return the verdict on ``history``. May raise any exception, so callers use ``runner.check_safely``."""
 
 
 def combine(results: Iterable[Result]) -> Valid:
@@ -147,42 +162,8 @@ def combine(results: Iterable[Result]) -> Valid:
     if any(result.checker in ABOUT_APPLICATIONS and result.valid is Valid.NO for result in listed):
         return Valid.NO
 
-    broken = [one for one in listed if one.checker == ASSUMPTIONS_NAME and one.valid is not Valid.YES]
-    if any(not one.details.get(FINDINGS_STAND) for one in broken):
+    broken = [result for result in listed if result.checker == ASSUMPTIONS_NAME and result.valid is not Valid.YES]
+    if any(not result.details.get(FINDINGS_STAND) for result in broken):
         return Valid.UNKNOWN
-    words = [one.valid for one in listed if one.checker != ASSUMPTIONS_NAME] or [Valid.UNKNOWN]
-    return min(words + [Valid.UNKNOWN] * bool(broken), key=BY_GRAVITY.index)
-
-
-SAID = "What to do: "
-"""Begins the advice in messages that contain their own."""
-
-_ADVICE = (
-    (r"say so with --initial", "say what was there at first, as the sentence has it: raftmon check {} --initial VALUE"),
-    (
-        r"was not done after|ran out of|time-out|undecided|had to be searched|limit",
-        "give the checkers more time or memory: raftmon check {} --timeout 600 --memory 16000",
-    ),
-    (r"did you mean \S+ by \S+\?", "write the operation's name as it is meant, in the file, and check it again"),
-    (
-        r"passed over: |understands none|no checker understands|knows none of",
-        "name a checker that understands these operations: raftmon check {} --checker NAME (--list has them)",
-    ),
-    (
-        r"only if|if more is promised",
-        "name the checker that fits what the system promises: raftmon check {} --checker NAME",
-    ),
-    (r"the checker \S+ failed: .*, line \d+, in ", "mend the checker at that line, and check again: raftmon check {}"),
-    (r"the checker \S+ (failed|was interrupted|died|was killed)", "see why: raftmon check {}"),
-)
-
-
-def what_to_do(sentences: Iterable[str], what: str) -> str:
-    """Return the advice for these reasons, or "". ``what`` is the run or file, as on a command line."""
-    listed = list(sentences)
-    if any(SAID in sentence for sentence in listed):
-        return ""
-    for pattern, advice in _ADVICE:
-        if any(re.search(pattern, sentence) for sentence in listed):
-            return advice.format(what)
-    return ""
+    verdicts = [result.valid for result in listed if result.checker != ASSUMPTIONS_NAME] or [Valid.UNKNOWN]
+    return min(verdicts + [Valid.UNKNOWN] * bool(broken), key=BY_GRAVITY.index)

@@ -28,6 +28,7 @@ from functools import reduce
 from operator import or_
 from typing import Any, ClassVar, cast
 
+from raftmon.driver.checkers.advice import Advice
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.checkers.formatting import timeline
 from raftmon.driver.checkers.linearizability.explain import EXPLAIN_S, Budgeted
@@ -292,6 +293,7 @@ class _LevelVerdict:
     reason: str = ""
     needed: Sequence[Operation] = ()  # the operations without a view, and those on which they depend
     process: int | None = None
+    reached_limits: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -321,7 +323,9 @@ class AtLevel(Budgeted):
         sessions = len({operation.process for operation in operations})
         details: dict[str, Any] = {"level": self.level, "model": model.name, "sessions": sessions}
         if operations and model.functions and not history.functions() & model.functions:
-            return Result(Valid.UNKNOWN, self.name, nothing_known(model, history), details)
+            return Result(
+                Valid.UNKNOWN, self.name, nothing_known(model, history), details, advice=[Advice.CHOOSE_CHECKER]
+            )
 
         timeout_s = 5.0 if self.timeout_s is None else self.timeout_s / 4
         quick: Linearizable | RegisterChecker = Linearizable(model, timeout_s=timeout_s, explain_s=0.0)
@@ -336,7 +340,9 @@ class AtLevel(Budgeted):
             counterexample = self._explain(history, model, operations, verdict, self.explanation_s(limits))
             return Result(Valid.NO, self.name, f"not {self.level}: {counterexample.sentence}", details, counterexample)
         if verdict.valid is Valid.UNKNOWN:
-            return Result(Valid.UNKNOWN, self.name, f"unknown whether {self.level}: {verdict.reason}", details)
+            sentence = f"unknown whether {self.level}: {verdict.reason}"
+            advice = [Advice.RAISE_LIMITS] if verdict.reached_limits else []
+            return Result(Valid.UNKNOWN, self.name, sentence, details, advice=advice)
         sentence = f"valid: {len(operations)} operations of {sessions} sessions are {self.level} as {model.name}"
         return Result(Valid.YES, self.name, sentence, details)
 
@@ -384,7 +390,7 @@ def _check_level(operations: Sequence[Operation], model: Model, level: str, limi
     if level == "sequential":
         has_view, reason = views.find(everything, certain, -1)
         if reason:
-            return _LevelVerdict(Valid.UNKNOWN, reason, kept)
+            return _LevelVerdict(Valid.UNKNOWN, reason, kept, reached_limits=True)
         return _LevelVerdict(Valid.YES if has_view else Valid.NO, "", kept)
 
     prune = views.reads_from_is_complete and only_sources_matter(model, views.prepared)
@@ -398,7 +404,7 @@ def _check_level(operations: Sequence[Operation], model: Model, level: str, limi
             views.refused = False
             has_view, reason = views.find(usable, needed, mine if has_one_view(level) else 1 << needed[0])
             if reason:
-                return _LevelVerdict(Valid.UNKNOWN, reason)
+                return _LevelVerdict(Valid.UNKNOWN, reason, reached_limits=True)
             if not has_view and not views.refused:
                 return _LevelVerdict(Valid.NO, "", [kept[n] for n in usable], process)
             if not has_view:

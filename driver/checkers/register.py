@@ -18,7 +18,13 @@ import numpy as np
 
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.checkers.formatting import timeline, value_text
-from raftmon.driver.checkers.linearizability.explain import EXPLAIN_S, Budgeted, describe_violation, shrink
+from raftmon.driver.checkers.linearizability.explain import (
+    EXPLAIN_S,
+    Budgeted,
+    describe_violation,
+    name_violation,
+    shrink,
+)
 from raftmon.driver.checkers.linearizability.linearizable import AroundSearch, Linearizable, scale_of
 from raftmon.driver.checkers.linearizability.register_models import CasRegister
 from raftmon.driver.checkers.unique_values import originals
@@ -234,7 +240,9 @@ def _explain_zones(
         operations, minimal = shrink(operations, CasRegister(history.meta.initial), explain_s)
     operations.sort(key=lambda operation: operation.call_ns)
     sentence = describe_violation(violation, columns, scale, key)
-    return Counterexample(tuple(operations), sentence, key, violation.at_ns, timeline(operations[:60], scale), minimal)
+    picture = timeline(operations[:60], scale)
+    anomaly = name_violation(violation, columns)
+    return Counterexample(tuple(operations), sentence, key, violation.at_ns, picture, minimal, anomaly)
 
 
 def _supporting_rows(seen: Observations, violation: ZoneConflict) -> list[int]:

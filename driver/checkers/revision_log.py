@@ -45,7 +45,10 @@ SENTENCES = {
 
 def broken(findings: Findings, guarantee: str, operations: Iterable[Operation], key: Any, **facts: Any) -> None:
     """Report a broken guarantee. ``facts`` are the fields of its message."""
-    findings.add(guarantee.partition(":")[0], SENTENCES[guarantee].format(**facts), operations, key=key)
+    change = facts.get("change") or facts.get("one")
+    revision = facts.get("revision") if change is None else change.revision
+    sentence = SENTENCES[guarantee].format(**facts)
+    findings.add(guarantee.partition(":")[0], sentence, operations, key=key, revision=revision)
 
 
 def revision_of(operation: Operation, name: str = "revision") -> int | None:

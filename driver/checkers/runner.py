@@ -20,10 +20,11 @@ import traceback
 from dataclasses import replace
 from typing import Protocol, runtime_checkable
 
+from raftmon.driver.checkers.advice import Advice
 from raftmon.driver.checkers.base import Checker, Result, Valid, stops_by_itself
 from raftmon.driver.checkers.coverage import UNDERSTOOD, extent_of, with_extent
 from raftmon.driver.histories.history import History
-from raftmon.setup.plugins.user_code import with_place
+from raftmon.setup.plugins.user_code import place_in_user_code, with_place
 from raftmon.setup.process.limits import limit_memory
 from raftmon.setup.process.python_child import how_it_ended
 
@@ -51,7 +52,7 @@ def check_safely(
     None means no limit. The result's ``seconds`` is the total time.
     """
     start = time.perf_counter()
-    result = _checked(checker, history, timeout_s, memory_mb)
+    result = _check_within_limits(checker, history, timeout_s, memory_mb)
     if UNDERSTOOD not in result.details:  # it did not finish
         with_extent(result, extent_of(history, ()))
     word = result.valid.value
@@ -60,29 +61,31 @@ def check_safely(
     return replace(result, seconds=time.perf_counter() - start)
 
 
-def _checked(checker: Checker, history: History, timeout_s: float | None, memory_mb: float | None) -> Result:
+def _check_within_limits(
+    checker: Checker, history: History, timeout_s: float | None, memory_mb: float | None
+) -> Result:
     if isinstance(checker, Limited):
         checker = checker.limited(
             None if timeout_s is None else timeout_s * _SOFT, None if memory_mb is None else memory_mb * _SOFT
         )
     if getattr(checker, "linear", False):  # one of raftmon's that takes less time than a process
-        return _guarded(checker, history)
+        return _check_catching_errors(checker, history)
     try:
         if len(history) <= _SMALL and stops_by_itself(checker):
-            return _guarded(checker, history)  # a process costs more than the check
+            return _check_catching_errors(checker, history)  # a process costs more than the check
         return _in_child(checker, history, timeout_s, memory_mb)
     except OSError as error:  # no process can be created, and a verdict without limits is better than none
-        result = _guarded(checker, history)
+        result = _check_catching_errors(checker, history)
         result.details["limits"] = f"not enforced: {error.strerror}"
         return result
 
 
-def unknown(checker: Checker, sentence: str) -> Result:
+def unknown(checker: Checker, sentence: str, *advice: Advice) -> Result:
     """Return an unknown result with this message."""
-    return Result(Valid.UNKNOWN, checker.name, sentence)
+    return Result(Valid.UNKNOWN, checker.name, sentence, advice=list(advice))
 
 
-def _guarded(checker: Checker, history: History) -> Result:
+def _check_catching_errors(checker: Checker, history: History) -> Result:
     try:
         result = checker.check(history)
         if not isinstance(result, Result) or UNDERSTOOD not in result.details:
@@ -92,9 +95,10 @@ def _guarded(checker: Checker, history: History) -> Result:
     except KeyboardInterrupt:
         raise
     except MemoryError:
-        return unknown(checker, f"unknown: the checker {checker.name} ran out of memory")
+        return unknown(checker, f"unknown: the checker {checker.name} ran out of memory", Advice.RAISE_LIMITS)
     except BaseException as error:  # SystemExit from a user's model must not end the others
-        result = unknown(checker, f"unknown: the checker {checker.name} failed: {with_place(error)}")
+        advice = Advice.CHECK_AGAIN if place_in_user_code(error) is None else Advice.FIX_CHECKER
+        result = unknown(checker, f"unknown: the checker {checker.name} failed: {with_place(error)}", advice)
         result.details["traceback"] = traceback.format_exc()
         return result
 
@@ -114,8 +118,10 @@ def _in_child(checker: Checker, history: History, timeout_s: float | None, memor
             status = 0
         finally:
             os._exit(status)  # no atexit, and no flushing of the parent's buffers
+
     writer.close()
-    data, finished = b"", False
+    data = b""
+    finished = False
     try:
         finished = reader.poll(None if timeout_s is None else timeout_s * _HARD)
         with contextlib.suppress(EOFError):  # the child ended without a result
@@ -129,12 +135,15 @@ def _in_child(checker: Checker, history: History, timeout_s: float | None, memor
     if data:
         result: Result = pickle.loads(data)
         return result
-    how = "ended without a result" if memory_mb is None else f"ended without a result (limit {memory_mb:g} MB)"
+
+    subject = f"unknown: the checker {checker.name}"
+    if not finished:
+        return unknown(checker, f"{subject} was not done after {timeout_s:g} s", Advice.RAISE_LIMITS)
     if os.WIFSIGNALED(status):
-        how = how_it_ended(-os.WTERMSIG(status))
-    return unknown(
-        checker, f"unknown: the checker {checker.name} {how if finished else f'was not done after {timeout_s:g} s'}"
-    )
+        return unknown(checker, f"{subject} {how_it_ended(-os.WTERMSIG(status))}", Advice.CHECK_AGAIN)
+    if memory_mb is None:
+        return unknown(checker, f"{subject} ended without a result")
+    return unknown(checker, f"{subject} ended without a result (limit {memory_mb:g} MB)", Advice.RAISE_LIMITS)
 
 
 def _work(checker: Checker, history: History, memory_mb: float | None) -> bytes:
@@ -148,9 +157,9 @@ def _work(checker: Checker, history: History, memory_mb: float | None) -> bytes:
     if memory_mb is not None:
         limit_memory(int(memory_mb * 1e6))
     try:
-        result = _guarded(checker, history)
+        result = _check_catching_errors(checker, history)
     except KeyboardInterrupt:
-        result = unknown(checker, f"unknown: the checker {checker.name} was interrupted")
+        result = unknown(checker, f"unknown: the checker {checker.name} was interrupted", Advice.CHECK_AGAIN)
     try:
         return pickle.dumps(result)
     except Exception as error:  # a user's own objects in the details

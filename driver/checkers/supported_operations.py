@@ -19,7 +19,8 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from raftmon.driver.checkers.base import BY_GRAVITY, ONLY_IF, SAID, Checker, Result, Valid, stops_by_itself
+from raftmon.driver.checkers.advice import SAID, Advice
+from raftmon.driver.checkers.base import BY_GRAVITY, ONLY_IF, Checker, Result, Valid, stops_by_itself
 from raftmon.driver.checkers.coverage import UNDERSTOOD, Extent, extent_of, judged_words, with_extent
 from raftmon.driver.checkers.formatting import value_text
 from raftmon.driver.checkers.initial_values import checked
@@ -109,7 +110,7 @@ class Understanding:
                 f"({_format_counts(_counts(history, present))}); it "
                 f"understands {', '.join(sorted(functions))}"
             )
-            return with_extent(Result(Valid.UNKNOWN, self.name, sentence), extent)
+            return with_extent(Result(Valid.UNKNOWN, self.name, sentence, advice=[Advice.CHOOSE_CHECKER]), extent)
 
         restricted, strange, only_reads = self._restrict(history, supported)
         started = time.perf_counter()
@@ -131,10 +132,13 @@ class Understanding:
                 result.sentence = (
                     f"unknown: {reading.doubt}, nothing is wrong. {SAID}{reading.advice}. Otherwise: {result.sentence}"
                 )
+                result.advice = [Advice.IN_SENTENCE]
                 return
+
         doubt = self.kind.beginnings and self.kind.beginnings.doubt(check, history)
         if doubt:
             result.details[ONLY_IF] = doubt
+            result.advice.append(Advice.GIVE_INITIAL)
             result.sentence += "" if self.guessed else f". But {doubt}"
         if not self.guessed:
             return
@@ -142,6 +146,7 @@ class Understanding:
         if self.lenient is not None and len(history) >= self.kind.lenient_from:
             lenient_result = self.lenient.check(history)
             if lenient_result.valid is Valid.YES and not lenient_result.details[UNDERSTOOD]["passed_over"]:
+                result.advice = [Advice.STATE_PROMISE]
                 result.details[ONLY_IF] = (
                     f"{self.lenient.name} finds it in order ({judged_words(lenient_result.sentence)}); "
                     "if more is promised name "
@@ -171,11 +176,15 @@ class Understanding:
         if not foreign and not strange:
             return
         result.details["passed_over"] = dict(foreign + strange)
+        result.advice.append(Advice.CHOOSE_CHECKER)
         clauses = [_format_counts(strange)] if strange else []
         if foreign:
             meant = {name: nearest(name, self.kind.functions or (), _TYPO_SIMILARITY) for name in foreign}
             typed = [f"did you mean {similar[0]} by {name}?" for name, similar in meant.items() if similar]
             clauses.append(" ".join([f"{_format_counts(foreign)}, which no checker here understands", *typed]))
+            if typed:
+                result.advice.append(Advice.FIX_FUNCTION_NAME)
+
         message = f"passed over: {'; '.join(clauses)}"
         if result.valid is Valid.NO and foreign.keys() <= READ_ONLY and only_reads:
             result.sentence += f" ({message})"
@@ -225,7 +234,8 @@ class NobodyUnderstands:
             "--checker (raftmon check --list has them all), or bring your own: --checker FILE.py:Name"
         )
         details = {"passed_over": dict(counts), "checkers": self._available}
-        return with_extent(Result(Valid.UNKNOWN, self.name, sentence, details), extent_of(history, ()))
+        result = Result(Valid.UNKNOWN, self.name, sentence, details, advice=[Advice.CHOOSE_CHECKER])
+        return with_extent(result, extent_of(history, ()))
 
 
 def understood(
@@ -284,5 +294,5 @@ class PerKey:
             sentence = sentence.removesuffix(f" ({Extent(**worst.details[UNDERSTOOD]).clause()})")
         sentence = f"{alike} of {len(results)} keys {worst.valid.value}; key {value_text(key)}: {sentence}"
         details = {**worst.details, "keys": {value_text(key): result.valid.value for key, result in results.items()}}
-        result = Result(worst.valid, self.name, sentence, details, worst.counterexample)
+        result = Result(worst.valid, self.name, sentence, details, worst.counterexample, advice=worst.advice)
         return with_extent(result, Extent(*map(sum, zip(*extents, strict=True)))) if extents else result

@@ -372,14 +372,16 @@ def _check_list(listing: Operation, log: RevisionLog, may_vanish_ns: Mapping[str
         if item["mod"] > revision or (newest is not None and newest.revision > item["mod"]):
             reason = f"though it was changed at {newest.revision}" if newest else ""
             sentence = f"a list at revision {revision} has {key} of revision {item['mod']} {reason}"
-            findings.add("list", sentence.rstrip(), [listing, *([newest.source] if newest else [])], key=key)
+            findings.add(
+                "list", sentence.rstrip(), [listing, *([newest.source] if newest else [])], key=key, revision=revision
+            )
 
     for key in log.changed_keys():
         newest = log.newest(key, revision)
         if newest is None or newest.type == "delete" or key in items or may_vanish_ns.get(key, NEVER) < listing.end_ns:
             continue
         sentence = f"a list at revision {revision} lacks {key}, which was put at {newest.revision}"
-        findings.add("list", sentence, [listing, newest.source], key=key)
+        findings.add("list", sentence, [listing, newest.source], key=key, revision=revision)
 
 
 def _check_revisions(changes: list[Operation], lists: list[Operation], findings: Findings) -> None:

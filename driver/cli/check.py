@@ -28,7 +28,8 @@ from raftmon.driver.analysis.exports.archive import is_packed_run, unpack
 from raftmon.driver.analysis.results.attached import is_attached_recording, judge_recording
 from raftmon.driver.analysis.results.history_check import CheckConfig, check_history
 from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
-from raftmon.driver.checkers.base import Result, Valid, combine, what_to_do
+from raftmon.driver.checkers.advice import what_to_do
+from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.checkers.linearizability.models import MODELS
 from raftmon.driver.checkers.registry import checker
 from raftmon.driver.checkers.runner import MEMORY_MB, TIMEOUT_S, check_safely
@@ -322,6 +323,6 @@ def _print(name: str, history: History, results: Sequence[Result], seconds: floa
 
     verdict = combine(results)
     print(f"verdict: {verdict.value} ({seconds:.2f} s)")
-    unsure = [result.sentence for result in results if result.valid is Valid.UNKNOWN]
-    if verdict is Valid.UNKNOWN and (advice := what_to_do(unsure, shlex.quote(name))):
+    kinds = [kind for result in results if result.valid is Valid.UNKNOWN for kind in result.advice]
+    if verdict is Valid.UNKNOWN and (advice := what_to_do(kinds, shlex.quote(name))):
         print(f"what to do: {advice}")

@@ -273,7 +273,13 @@ class TestCluster:
             record.effect = effect
             record.in_force_ns = time.monotonic_ns()
             self.activity.faults.append(record)
-            self.inner.log.info("fault started", fault=name, sentence=effect.sentence, effect=effect.sentence)
+            self.inner.log.info(
+                "fault started",
+                fault=name,
+                sentence=effect.sentence,
+                effect=effect.sentence,
+                lost_data=dict(effect.lost_data),
+            )
             yield effect
         finally:
             self._faults_in_force.remove((fault, record))

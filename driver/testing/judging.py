@@ -13,15 +13,16 @@ from typing import Any
 
 from raftmon.adapters.hooks import CRASH
 from raftmon.driver.analysis.diagnosis.evidence import RECOVERY
-from raftmon.driver.analysis.diagnosis.explain import repeats_rule
+from raftmon.driver.analysis.diagnosis.explain import blames_rule_only
 from raftmon.driver.analysis.results.experiment import check_experiment
 from raftmon.driver.analysis.results.recovery import LAST_READS_NAME
 from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
 from raftmon.driver.analysis.results.verdict import add_application_verdict, judge_cluster
 from raftmon.driver.analysis.results.wire import Invariants
+from raftmon.driver.checkers.advice import SAID
 from raftmon.driver.checkers.availability.checker import Availability
-from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, BY_GRAVITY, HOLDERS_NAME, SAID, Valid
+from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, BY_GRAVITY, HOLDERS_NAME, Valid
 from raftmon.driver.checkers.coverage import judged_words
 from raftmon.driver.checkers.selection import checkers_for
 from raftmon.driver.checkers.stores_agree import StoresAgree
@@ -180,6 +181,7 @@ def describe_verdict(results: Results) -> str:
     if results.valid is Valid.UNKNOWN:
         lines += [f"unknown: {reason}" for reason in results.reasons]
 
-    causes = [explanation["blame"] for explanation in results.explanations] + results.facts.deaths
-    lines += [f"cause: {cause}" for cause in dict.fromkeys(causes) if not repeats_rule(cause)]
+    causes = [explanation["blame"] for explanation in results.explanations if not blames_rule_only(explanation)]
+    causes += results.facts.deaths
+    lines += [f"cause: {cause}" for cause in dict.fromkeys(causes)]
     return "\n".join(lines)

@@ -47,6 +47,8 @@ class Witness(NamedTuple):
     first_packet: int
     last_packet: int
     sentence: str
+    source: str | None = None
+    term: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +68,9 @@ class Violation:
 
 def witness_of(message: RaftMessage) -> Witness:
     """Return the message as a witness."""
-    return Witness(message.time_ns, message.first_packet, message.last_packet, message.sentence())
+    return Witness(
+        message.time_ns, message.first_packet, message.last_packet, message.sentence(), message.source, message.term
+    )
 
 
 # A Fact is stored instead of a Witness, because formatting each message's description would take most of the time.
@@ -113,4 +117,4 @@ def sent_together(fact: Fact, answer: RaftMessage) -> bool:
 def fact_witness(fact: Fact, more: str = "") -> Witness:
     """Return the message of a fact as a Witness. ``more`` is appended to its description."""
     time_ns, first, last, kind, source, target, term, _ = fact
-    return Witness(time_ns, first, last, f"{kind} {source}->{target} term {term}{more}")
+    return Witness(time_ns, first, last, f"{kind} {source}->{target} term {term}{more}", source, term)

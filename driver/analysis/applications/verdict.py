@@ -7,7 +7,7 @@ from pathlib import Path
 
 from raftmon.driver.analysis.applications.events import ApplicationEvent, EventKind, read_application_events
 from raftmon.driver.analysis.applications.holders import HolderConflict, Tenure, collect_tenures, find_conflicts
-from raftmon.driver.checkers.base import APPLICATION_NAME, HOLDERS_NAME, SAID, Result, Valid
+from raftmon.driver.checkers.base import APPLICATION_NAME, HOLDERS_NAME, Result, Valid
 from raftmon.driver.quantities import counted
 
 _SHOWN = 3
@@ -38,8 +38,8 @@ def check_exits(events: Sequence[ApplicationEvent]) -> Result:
         return Result(Valid.NO, APPLICATION_NAME, f"invalid: the application failed: {failures}", details)
     if timeouts := _describe(events, EventKind.TIMED_OUT):
         advice = "raise --client-timeout; for a service that never ends, give --instances N without --client-timeout"
-        sentence = f"unknown: the application did not finish: {timeouts}. {SAID}{advice}"
-        return Result(Valid.UNKNOWN, APPLICATION_NAME, sentence, details)
+        sentence = f"unknown: the application did not finish: {timeouts}"
+        return Result(Valid.UNKNOWN, APPLICATION_NAME, sentence, details).with_advice(advice)
     if len(ends) < len(starts):
         return Result(Valid.UNKNOWN, APPLICATION_NAME, "unknown: the end of the application was not recorded", details)
 
@@ -66,8 +66,8 @@ def check_holders(events: Sequence[ApplicationEvent]) -> Result:
         return Result(Valid.UNKNOWN, HOLDERS_NAME, f"unknown: not all holders are known: {unread}", details)
     if all(len(tenure.actions) == 1 and tenure.token is None for tenure in tenures):
         reason = "no holder reported a second action, so two holders could not be seen"
-        sentence = f"unknown: {reason}. {SAID}print `raftmon: holder NAME` at every action"
-        return Result(Valid.UNKNOWN, HOLDERS_NAME, sentence, details)
+        advice = "print `raftmon: holder NAME` at every action"
+        return Result(Valid.UNKNOWN, HOLDERS_NAME, f"unknown: {reason}", details).with_advice(advice)
 
     sentence = f"the application never had two holders at once in {counted(action_count, 'action')}"
     sentence += f" and {counted(handovers, 'handover')}" if handovers else ", but no lock ever changed its holder"

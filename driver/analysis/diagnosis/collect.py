@@ -22,6 +22,7 @@ from raftmon.driver.analysis.diagnosis.evidence import (
     ViolatingMessage,
     Witnessed,
     entry_name,
+    find_offender,
     successions,
 )
 from raftmon.driver.analysis.diagnosis.origins import find_origin
@@ -85,11 +86,7 @@ def collect(
     group = None if best is None else groups[best]
 
     of_key = history.by_key().get(key, []) if key is not None else []
-    unsent = () if wire is None else wire.execute("SELECT sentence FROM violations WHERE invariant = ?", (SENT_ALL,))
-    witnesses = tuple(
-        ViolatingMessage(witness["time_ns"], witness["first_packet"], witness["sentence"])
-        for witness in violation.get("witnesses", ())
-    )
+    witnesses = _read_witnesses(violation.get("witnesses", ()))
     changes = [event for event in events if event.get("event") == OTHER_DATA]
 
     return Evidence(
@@ -111,13 +108,39 @@ def collect(
         together=tuple(together),
         ruled=tuple(ruled),
         successions=tuple(successions(events)),
-        unsent={str(sentence).partition(" ")[0]: str(sentence) for (sentence,) in unsent},
+        unsent={} if wire is None else _find_unsent(wire),
         ignored=None if group is None else _find_ignored_condition(group, key, of_key, involved),
         origin="" if wire is None else find_origin(wire, rule, witnesses),
         first_violation=None if wire is None else _find_first_violation(wire),
         changed_data=tuple((int(event["time_ns"]), str(event["node"])) for event in changes),
         logged_values=frozenset() if group is None else group.list_values(key),
+        anomalies=_name_anomalies(result),
     )
+
+
+def _name_anomalies(result: Result) -> frozenset[str]:
+    counts = result.details.get("anomalies")
+    names = set(counts) if isinstance(counts, Mapping) else set()
+    if result.counterexample is not None and result.counterexample.anomaly:
+        names.add(result.counterexample.anomaly)
+    return frozenset(names)
+
+
+def _read_witnesses(rows: Iterable[Mapping[str, Any]]) -> tuple[ViolatingMessage, ...]:
+    return tuple(
+        ViolatingMessage(row["time_ns"], row["first_packet"], row["sentence"], row.get("source"), row.get("term", 0))
+        for row in rows
+    )
+
+
+def _find_unsent(wire: sqlite3.Connection) -> dict[str, str]:
+    """Return a sentence for each node that was never sent some committed entries."""
+    unsent = {}
+    query = "SELECT sentence, witnesses FROM violations WHERE invariant = ?"
+    for sentence, witnesses in wire.execute(query, (SENT_ALL,)):
+        node = find_offender(_read_witnesses(orjson.loads(witnesses)), sentence)
+        unsent[node] = sentence
+    return unsent
 
 
 def _find_first_violation(wire: sqlite3.Connection) -> tuple[int, str] | None:
@@ -402,12 +425,21 @@ def _restarts(events: Iterable[Mapping[str, Any]], group: RecordedGroup | None) 
         node = str(event.get("node", ""))
         if name in NODE_ENDS:
             down.setdefault(node, int(event["time_ns"]))
-        elif name == "fault started" and "power cut" in str(event.get("effect", "")):
-            lost.update(_POWER_CUT.findall(str(event["effect"])))
+        elif name == "fault started":
+            lost.update(_read_lost_data(event))
         elif name == "node started" and node in down:
             span = down.pop(node), int(event["time_ns"])
             log_and_term = {} if group is None else group.around(node, *span)
             yield NodeRestart(node, *span, lost=lost.pop(node, None), **log_and_term)
+
+
+def _read_lost_data(event: Mapping[str, Any]) -> dict[str, str]:
+    """Return what the fault of an event ``fault started`` removed from each node's disk."""
+    if "lost_data" in event:
+        return dict(event["lost_data"])
+    # Older runs have only the fault's sentence.
+    effect = str(event.get("effect", ""))
+    return dict(_POWER_CUT.findall(effect)) if "power cut" in effect else {}
 
 
 def _last_reads(of_key: Iterable[Operation]) -> dict[str, str]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -248,11 +248,21 @@ class IgnoredCondition(NamedTuple):
 
 
 class ViolatingMessage(NamedTuple):
-    """A recorded message of a counterexample."""
+    """A recorded message of a counterexample. Older recordings have ``source`` and ``term`` only in the sentence."""
 
     time_ns: int
     packet: int
     sentence: str
+    source: str | None = None
+    term: int = 0
+
+
+def find_offender(messages: Sequence[ViolatingMessage], sentence: str) -> str:
+    """Return the node that a violation is about. It sent the last of the violation's messages."""
+    if messages and messages[-1].source is not None:
+        return messages[-1].source
+    # Older recordings lack the source. Their sentence about the violation begins with the node.
+    return sentence.partition(" ")[0].removesuffix("'s")
 
 
 @dataclass(frozen=True, slots=True)
@@ -268,7 +278,7 @@ class Evidence:
 
     ``origin`` describes the mistake behind ``rule``. ``first_violation`` is the time and the rule of the run's first
     violation. ``changed_data`` has when a fault changed the data of which node. ``logged_values`` are the values that
-    the log has for the key, as JSON without quotes.
+    the log has for the key, as JSON without quotes. ``anomalies`` are the names of what the checker found.
     """
 
     checker: str
@@ -295,6 +305,12 @@ class Evidence:
     first_violation: tuple[int, str] | None = None
     changed_data: tuple[tuple[int, str], ...] = ()
     logged_values: frozenset[bytes] = frozenset()
+    anomalies: frozenset[str] = frozenset()
+
+    @property
+    def offender(self) -> str:
+        """The node that broke ``rule``, if that is a rule about a single node."""
+        return find_offender(self.messages, self.broken)
 
     @property
     def complete_ns(self) -> int:

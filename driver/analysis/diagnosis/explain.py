@@ -7,7 +7,6 @@ are checked in order, the more certain ones first. If none applies, the cause is
 from __future__ import annotations
 
 import contextlib
-import re
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass
@@ -31,7 +30,7 @@ from raftmon.driver.analysis.diagnosis.evidence import (
 from raftmon.driver.analysis.diagnosis.known_bugs import Symptoms, looks_like, symptoms_of
 from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS, format_rule_count
 from raftmon.driver.checkers.base import Result, Valid
-from raftmon.driver.checkers.wire.checker import written_value
+from raftmon.driver.checkers.wire.checker import Wire, written_value
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation
 from raftmon.driver.storage.run_folder import json_lines, json_object
@@ -41,7 +40,6 @@ from raftmon.setup.errors import InputError
 _POLL_DELAY_NS = 600_000_000
 """The longest delay until a new leader is known, because each node is asked every half second."""
 UNKNOWN = "cause unknown: nothing on the wire or in the nodes' stores singles one out"
-_RULE_ITSELF = "a server broke a rule of Raft"
 _ELECTION_RULES = (
     "election_safety",
     "one_vote",
@@ -74,9 +72,18 @@ def blame(evidence: Evidence) -> str:
     return f"cause unknown: {why}{_meanwhile(evidence)}"
 
 
-def repeats_rule(cause: str) -> bool:
-    """Whether a result of ``blame`` says no more than the sentence about the broken rule."""
-    return cause.startswith(_RULE_ITSELF)
+def blames_rule_only(explanation: Mapping[str, Any]) -> bool:
+    """Return ``Explanation.rule_only`` of a stored explanation. Older runs have only the sentence."""
+    if "rule_only" in explanation:
+        return bool(explanation["rule_only"])
+    return str(explanation["blame"]).startswith("a server broke a rule of Raft")
+
+
+def read_violating_messages(explanation: Mapping[str, Any]) -> list[str]:
+    """Return ``Explanation.messages`` of a stored explanation. Older runs have them only among other lines."""
+    if "messages" in explanation:
+        return list(explanation["messages"])
+    return [line for line in explanation["wire"] if line.startswith("Msg")]
 
 
 def _earlier_rule(evidence: Evidence) -> str:
@@ -102,8 +109,8 @@ def _relevant_restarts(evidence: Evidence) -> list[NodeRestart]:
     named = [witnessed.operation for witnessed in evidence.operations]
     first_ns = min((operation.return_ns for operation in named if operation.return_ns is not None), default=NEVER)
     restarts = [restart for restart in evidence.restarts if restart.up_ns < evidence.complete_ns]
-    if evidence.rule in _SINGLE_NODE_RULES:  # the sentences of these rules begin with the node
-        return [restart for restart in restarts if re.match(rf"{re.escape(restart.node)}\b", evidence.broken)]
+    if evidence.rule in _SINGLE_NODE_RULES:
+        return [restart for restart in restarts if restart.node == evidence.offender]
     return [restart for restart in restarts if not named or first_ns < restart.down_ns]
 
 
@@ -196,7 +203,7 @@ def _forgot_vote(evidence: Evidence) -> str | None:
     between = [restart for restart in evidence.restarts if times and min(times) < restart.down_ns < max(times)]
     between = [restart for restart in between if restart.up_ns < evidence.complete_ns]
     if evidence.rule != "election_safety":  # the node that voted is the one that forgot
-        between = [restart for restart in between if re.match(rf"{re.escape(restart.node)}\b", evidence.broken)]
+        between = [restart for restart in between if restart.node == evidence.offender]
     if not between:
         return None
 
@@ -366,7 +373,8 @@ def _lacks_entry(evidence: Evidence) -> str | None:
 
         last, write = max(before, key=lambda pair: pair[0].place)
         older = any(written_value(other) == read.value and entry.place < last.place for entry, other in written)
-        if read.value is None or older or "stale-read" in evidence.sentence:
+        found_stale = evidence.checker == Wire.name and "stale-read" in evidence.anomalies
+        if read.value is None or older or found_stale:
             return (
                 f"the read lacks an entry of the log: {read.node} answered {read.value!r} at "
                 f"{evidence.at(read.return_ns)} without entry {last.named(f'{write.f} {written_value(write)!r}')}, "
@@ -422,8 +430,11 @@ def _replaced_entry(evidence: Evidence) -> str | None:
 
 
 def _broke_rule(evidence: Evidence) -> str | None:
-    broken = f"{_RULE_ITSELF}, {evidence.rule} ({evidence.means}): {evidence.broken}"
-    return None if evidence.rule is None else evidence.origin or broken
+    return None if evidence.rule is None else evidence.origin or _describe_rule(evidence)
+
+
+def _describe_rule(evidence: Evidence) -> str:
+    return f"a server broke a rule of Raft, {evidence.rule} ({evidence.means}): {evidence.broken}"
 
 
 def _stores_differ(evidence: Evidence) -> str | None:
@@ -464,6 +475,8 @@ class Explanation:
     The evidence consists of lists of lines. ``clients`` has the results that clients got. ``wire`` has what was
     proposed and committed, and which messages arrived twice. ``nodes`` has what each node stores, and what its disk
     kept over a restart. ``known`` names a known bug that has the ``symptoms``.
+
+    ``rule_only`` is whether ``blame`` only repeats the broken rule of Raft. ``messages`` are those that broke it.
     """
 
     checker: str
@@ -473,6 +486,8 @@ class Explanation:
     wire: tuple[str, ...]
     nodes: tuple[str, ...]
     known: str = ""
+    rule_only: bool = False
+    messages: tuple[str, ...] = ()
     symptoms: Symptoms | None = None
 
     def to_json(self) -> dict[str, Any]:
@@ -483,22 +498,26 @@ class Explanation:
 def explain(evidence: Evidence, config: Mapping[str, Any] | None = None) -> Explanation:
     """Return the explanation of an anomaly. Pure. ``config`` is the run's configuration."""
     wire = [line for witnessed in evidence.operations for line in _wire_lines(evidence, witnessed)]
+    messages = [
+        f"{message.sentence} at {evidence.at(message.time_ns)} [packet {message.packet}]"
+        for message in evidence.messages
+    ]
     if evidence.rule is not None:
         wire.append(f"{evidence.rule}: {evidence.broken}")
-        wire += [
-            f"{message.sentence} at {evidence.at(message.time_ns)} [packet {message.packet}]"
-            for message in evidence.messages
-        ]
+        wire += messages
     wire += evidence.copies
     wire += [overlap.sentence(evidence.zero_ns) for overlap in evidence.together[:_MOST_PAIRS]]
 
     nodes = [f"{node} holds {words}" for node, words in evidence.stores.items()]
     nodes += [_restart_line(evidence, restart) for restart in evidence.restarts]
     decoded = evidence.read or evidence.wire
+    cause = blame(evidence)
     return Explanation(
         checker=evidence.checker,
         anomaly=evidence.sentence,
-        blame=blame(evidence),
+        blame=cause,
+        rule_only=cause == _describe_rule(evidence),
+        messages=tuple(messages),
         clients=tuple(_client_line(evidence, witnessed.operation) for witnessed in evidence.operations)
         or ("the anomaly names no operation of a client",),
         wire=tuple(wire) or ("nothing about these operations" if decoded else "no Raft message was decoded",),

@@ -25,14 +25,14 @@ _Version = tuple[int, ...]
 class Symptoms:
     """What is known about one anomaly. ``versions`` are those of the servers, or empty if they are unknown.
 
-    ``checker`` found the anomaly. ``rule`` is the violated rule of Raft, if any. ``events`` are the values of
+    ``checker`` found the ``anomalies``. ``rule`` is the violated rule of Raft, if any. ``events`` are the values of
     ``Signature.after`` that happened. ``case`` is what a search executed, such as the steps of a schedule.
     """
 
     system: str
     versions: Sequence[str] = ()
     checker: str = ""
-    sentence: str = ""
+    anomalies: frozenset[str] = frozenset()
     rule: str = ""
     events: frozenset[str] = frozenset()
     case: Any = None
@@ -43,7 +43,7 @@ class Signature:
     """The symptoms of a known bug.
 
     ``versions`` are ranges from the first affected to the first fixed one. An empty end is open. ``checkers`` find the
-    bug, and ``anomalies`` are words of their message, or the violated rule of Raft (empty: any). ``after`` is an event
+    bug, and ``anomalies`` name what they find, or the violated rule of Raft (empty: any). ``after`` is an event
     that must have happened: the "restart" or "power cut" of a node, or a "crash", which is a restart or a change of the
     leader. ``mended`` describes the fix if there is no fixed version. ``needs`` returns whether a search's case has
     what triggers the bug. An empty field matches everything.
@@ -76,7 +76,7 @@ class Signature:
     def _has_anomaly(self, symptoms: Symptoms) -> bool:
         if symptoms.rule:
             return symptoms.rule in self.anomalies
-        return any(anomaly in symptoms.sentence for anomaly in self.anomalies)
+        return not symptoms.anomalies.isdisjoint(self.anomalies)
 
     def describe_fix(self) -> str:
         """Return what a user can do about the bug."""
@@ -101,7 +101,14 @@ SIGNATURES = (
     Signature("etcd-13766", "etcd", (("3.5", "3.5.3"),), ("stores-agree",), after="restart"),
     Signature("etcd-14685", "etcd", (("3.5", "3.5.6"),), ("stores-agree",), after="restart"),
     Signature("etcd-17780", "etcd", (("3.4", "3.4.32"), ("3.5", "3.5.14")), ("stores-agree",), after="restart"),
-    Signature("etcd-lock", "etcd", (("3", ""),), ("lock",), ("overlap",), mended="use the lock's token in each write"),
+    Signature(
+        "etcd-lock",
+        "etcd",
+        (("3", ""),),
+        ("lock",),
+        ("overlap", "overlap-by-revision"),
+        mended="use the lock's token in each write",
+    ),
     Signature("nats-figure8", "nats", (("2.2", "2.12.6"),), _WIRE, ("commit_own_term",)),
     Signature(
         "nats-two-votes",
@@ -120,7 +127,7 @@ SIGNATURES = (
         after="power cut",
         mended="configure sync_interval: always",
     ),
-    Signature("nats-cas", "nats", (("2.2", "2.9.21"),), ("register",), ("both replaced", IGNORED_CONDITION)),
+    Signature("nats-cas", "nats", (("2.2", "2.9.21"),), ("register",), ("double-cas", IGNORED_CONDITION)),
     Signature("pysyncobj-figure8", "pysyncobj", (("0.3", "0.3.12"),), _WIRE, ("commit_own_term",)),
     Signature("pysyncobj-term", "pysyncobj", (("0.3", "0.3.16"),), _WIRE, ("term_remembered",)),
     Signature("pysyncobj-vote", "pysyncobj", (("0.3", "0.3.16"),), _WIRE, ("election_safety", "one_vote")),
@@ -139,7 +146,7 @@ SIGNATURES = (
         "galera",
         (("10.1", ""),),
         ("register",),
-        ("stale",),
+        ("stale-read",),
         mended="configure wsrep_sync_wait=7",
     ),
     Signature(
@@ -182,7 +189,7 @@ def symptoms_of(evidence: Evidence, config: Mapping[str, Any]) -> Symptoms:
         system=str(config.get("system") or ""),
         versions=versions_of(config),
         checker=evidence.checker,
-        sentence=f"{evidence.sentence}, {IGNORED_CONDITION}" if evidence.ignored else evidence.sentence,
+        anomalies=evidence.anomalies | {IGNORED_CONDITION} if evidence.ignored else evidence.anomalies,
         rule=evidence.rule or "",
         events=frozenset(events),
     )

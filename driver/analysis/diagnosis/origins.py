@@ -8,27 +8,34 @@ from collections.abc import Sequence
 
 from raftmon.driver.analysis.diagnosis.evidence import ViolatingMessage
 
-_WITNESS = re.compile(r"(Msg\w+) (\S+)->\S+ term (\d+)")
+_WITNESS = re.compile(r"Msg\w+ (\S+)->\S+ term (\d+)")
 _LEADS = "kind IN ('MsgApp', 'MsgHeartbeat')"
 
 
 def find_origin(wire: sqlite3.Connection, rule: str | None, witnesses: Sequence[ViolatingMessage]) -> str:
     """Return a sentence about what led to a violation. Empty if the messages do not show that."""
-    senders = [match.groups() for witness in witnesses if (match := _WITNESS.match(witness.sentence))]
+    senders = list(filter(None, map(_sender_and_term, witnesses)))
     if not senders or _ask(wire, "count(DISTINCT grp)", "1") > 1:
         return ""
 
     first_ns = min(witness.time_ns for witness in witnesses)
     last_ns = max(witness.time_ns for witness in witnesses)
-    _, node, term = senders[-1]
+    node, term = senders[-1]
     if rule in ("one_vote", "vote_own"):
-        return _describe_cleared_vote(wire, node, int(term), first_ns, last_ns)
+        return _describe_cleared_vote(wire, node, term, first_ns, last_ns)
     if rule == "leader_majority":
-        return _describe_old_vote(wire, node, int(term), first_ns, last_ns)
+        return _describe_old_vote(wire, node, term, first_ns, last_ns)
     if rule in ("election_safety", "one_role"):
-        sentences = (_describe_deposed_leader(wire, sender, int(term), last_ns) for _, sender, _ in senders)
+        sentences = (_describe_deposed_leader(wire, sender, term, last_ns) for sender, _ in senders)
         return next(filter(None, sentences), "")
     return ""
+
+
+def _sender_and_term(witness: ViolatingMessage) -> tuple[str, int] | None:
+    if witness.source is not None:
+        return witness.source, witness.term
+    match = _WITNESS.match(witness.sentence)  # an older recording
+    return (match[1], int(match[2])) if match else None
 
 
 def _ask(wire: sqlite3.Connection, column: str, condition: str, *values: object) -> int:

@@ -21,7 +21,7 @@ from raftmon.driver.analysis.results.rule_outcomes import (
     list_node_acts,
 )
 from raftmon.driver.checkers.availability.checker import answered, only_reads
-from raftmon.driver.checkers.base import SAID, Result, Valid
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.functions import MUTATING, TAKING, words
 from raftmon.driver.histories.history import NEVER, OUTCOMES, History
 from raftmon.driver.histories.operation import Outcome
@@ -53,8 +53,8 @@ def check_experiment(history: History, faults: Sequence[FaultRow], counters: Cou
 
     causes = [shortfall.sentence for shortfall in shortfalls]
     advice = "; ".join(dict.fromkeys(shortfall.advice for shortfall in shortfalls))
-    sentence = f"unknown: the experiment did not take place as requested: {'; '.join(causes)}. {SAID}{advice}"
-    return [Result(Valid.UNKNOWN, EXPERIMENT, sentence, {"causes": causes})]
+    sentence = f"unknown: the experiment did not take place as requested: {'; '.join(causes)}"
+    return [Result(Valid.UNKNOWN, EXPERIMENT, sentence, {"causes": causes}).with_advice(advice)]
 
 
 def collect_warnings(faults: Sequence[FaultRow], counters: Counters | None) -> list[str]:

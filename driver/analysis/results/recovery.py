@@ -18,8 +18,9 @@ from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, SURVIVES, UNCLEAR
 from raftmon.driver.analysis.diagnosis.evidence import MAJORITY, RECOVERY
 from raftmon.driver.analysis.results.results import FinalReads, RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data, list_node_acts
+from raftmon.driver.checkers.advice import read_advice
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
-from raftmon.driver.checkers.base import SAID, Result, Valid
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import OUTCOMES, History
 from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
@@ -79,9 +80,9 @@ def recovery_result(
     details = {"stayed_down": list(facts.stayed_down), "running": list(facts.running)}
     if failures:
         advice = f"see the nodes' own words (nodes/NAME in the run's folder); {_ACCEPT}"
-        return [Result(Valid.NO, RECOVERY, f"invalid: {'; '.join(failures)}. {SAID}{advice}", details)]
+        return [Result(Valid.NO, RECOVERY, f"invalid: {'; '.join(failures)}", details).with_advice(advice)]
     if doubts:
-        return [Result(Valid.UNKNOWN, RECOVERY, f"unknown: {'; '.join(doubts)}. {SAID}{_ACCEPT}", details)]
+        return [Result(Valid.UNKNOWN, RECOVERY, f"unknown: {'; '.join(doubts)}", details).with_advice(_ACCEPT)]
     return []
 
 
@@ -95,7 +96,10 @@ def read_kept_results(folder: RunFolder, names: Sequence[str]) -> list[Result]:
     with contextlib.suppress(KeyError, TypeError, AttributeError):  # a damaged file says nothing
         kept = folder.read(RESULTS).get("checkers") or {}
         rows = [kept[name] for name in names if name in kept]
-        return [Result(row["valid"], row["checker"], row["sentence"], row.get("details") or {}) for row in rows]
+        return [
+            Result(row["valid"], row["checker"], row["sentence"], row.get("details") or {}, advice=read_advice(row))
+            for row in rows
+        ]
     return []
 
 
@@ -229,7 +233,7 @@ def last_reads_result(
         advice = "run it again with fewer --keys"
 
     details = {"wanted": final.wanted, "unread": unread}
-    return [Result(Valid.UNKNOWN, LAST_READS_NAME, f"unknown: {why}. {SAID}{advice}", details)]
+    return [Result(Valid.UNKNOWN, LAST_READS_NAME, f"unknown: {why}", details).with_advice(advice)]
 
 
 def kept_last_reads(folder: RunFolder, history: History) -> list[Result]:

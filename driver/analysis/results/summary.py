@@ -12,12 +12,13 @@ from rich.panel import Panel
 from rich.table import Table
 from rich.text import Text
 
-from raftmon.driver.analysis.diagnosis.explain import repeats_rule
+from raftmon.driver.analysis.diagnosis.explain import blames_rule_only, read_violating_messages
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
 from raftmon.driver.analysis.results.statistics import work_ended_ns
+from raftmon.driver.checkers.advice import read_advice, what_to_do
 from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS, format_rule_count, in_force_ns
-from raftmon.driver.checkers.base import Valid, what_to_do
+from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.coverage import UNDERSTOOD, judged_words
 from raftmon.monitor.message_rules.stage import what_rules_missed
 from raftmon.setup.binaries.servers import spec_of
@@ -231,8 +232,8 @@ def _verdict_lines(results: Results) -> Iterator[Text]:
             style=COLOURS[verdict] * (verdict != "valid"),
         )
         if (explained := explanations.get(sentence)) is not None:
-            if repeats_rule(explained["blame"]):
-                yield from (Text(f"  {line}") for line in explained["wire"] if line.startswith("Msg"))
+            if blames_rule_only(explained):
+                yield from (Text(f"  {line}") for line in read_violating_messages(explained))
             else:
                 yield Text(f"  blame: {explained['blame']}")
             if explained.get("known"):
@@ -281,8 +282,8 @@ def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str
         yield "seed", [Text(str(config["seed"]))]
 
     yield "report", [Text(str(Path(folder) / "report.html"))]
-    unsure = [row["sentence"] for row in results.checkers.values() if row["valid"] == "unknown"]
-    advice = what_to_do(unsure, where) if results.valid is Valid.UNKNOWN else ""
+    kinds = [kind for row in results.checkers.values() if row["valid"] == "unknown" for kind in read_advice(row)]
+    advice = what_to_do(kinds, where) if results.valid is Valid.UNKNOWN else ""
     if results.valid is Valid.UNKNOWN and config.get("programs"):
         advice = advice or f"raftmon timeline {where}"
     yield "next", [Text(advice or _NEXT_COMMAND[results.valid.value].format(where))]

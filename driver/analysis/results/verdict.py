@@ -41,7 +41,7 @@ from raftmon.driver.analysis.results.wire import Invariants, unread_wire, wire_r
 from raftmon.driver.checkers.assumptions import Assumptions, disturbances_of
 from raftmon.driver.checkers.availability.checker import Availability, FaultWindow
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns, rule_windows
-from raftmon.driver.checkers.base import BY_GRAVITY, SAID, Counterexample, Result, Valid, combine
+from raftmon.driver.checkers.base import BY_GRAVITY, Counterexample, Result, Valid, combine
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.selection import checkers_for
 from raftmon.driver.checkers.stores_agree import StoresAgree
@@ -118,7 +118,7 @@ def majority_result(
             tuple(acknowledged[:_SHOWN]), reason, acknowledged[0].key, acknowledged[0].return_ns
         )
         details = {**isolation._asdict(), "writes": len(acknowledged)}
-        return [Result(valid, MAJORITY, f"{valid.value}: {reason}; {why}. {SAID}{advice}", details, counterexample)]
+        return [Result(valid, MAJORITY, f"{valid.value}: {reason}; {why}", details, counterexample).with_advice(advice)]
     return []
 
 
@@ -394,4 +394,4 @@ def explained(
         f"{'; '.join(changes)}. Consensus assumes that messages arrive unchanged, so this shows no bug of the server "
         "unless it also happens without the rule"
     )
-    return [replace(explanation, blame=blame, known="") for explanation in explanations]
+    return [replace(explanation, blame=blame, known="", rule_only=False) for explanation in explanations]

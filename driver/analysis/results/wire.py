@@ -17,7 +17,8 @@ from rich.filesize import decimal
 from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.results.final_log import find_final_terms
 from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
-from raftmon.driver.checkers.base import SAID, Checker, Result, Valid
+from raftmon.driver.checkers.advice import SAID, Advice
+from raftmon.driver.checkers.base import Checker, Result, Valid
 from raftmon.driver.checkers.coverage import Extent, with_extent
 from raftmon.driver.checkers.revision_reads import RevisionReads
 from raftmon.driver.checkers.runner import check_safely
@@ -320,6 +321,7 @@ class Invariants:
 
         unchecked = f"; {not_asked}" if not_asked else ""
         valid = Valid.UNKNOWN
+        advice = []
         if rows:
             valid = Valid.NO
             name = rows[0]["invariant"]
@@ -330,8 +332,10 @@ class Invariants:
         elif not messages:
             sentence = "no Raft message was seen on the wire"
         elif corrections:
+            advice = [Advice.IN_SENTENCE]
             sentence = f"{'; '.join(describe_doubts(meta))}. {SAID}{'; '.join(corrections)} (docs/raft-by-names.md)"
         elif self._raised:  # an exception of the codec ends the checks
+            advice = [Advice.IN_SENTENCE]
             why = "" if self._raised in unchecked else f"; the codec raised {self._raised}"
             sentence = (
                 f"no Raft invariant violated in the {messages:,} messages that were understood{unchecked}{why}. "
@@ -342,7 +346,7 @@ class Invariants:
             sentence = "; ".join(
                 [f"no Raft invariant violated in {messages:,} messages{unchecked}", *describe_coverage(meta)]
             )
-        result = Result(valid, self.name, f"{valid.value}: {sentence}", details)
+        result = Result(valid, self.name, f"{valid.value}: {sentence}", details, advice=advice)
         return with_extent(result, Extent(messages, 0, self._unread_bytes), "messages", "bytes")
 
 

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
+from raftmon.driver.checkers.advice import Advice
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.checkers.elle.cycles import Cycle, CycleSearch, find_cycles
 from raftmon.driver.checkers.elle.graph import Edges, Frozen, Kind, Reason, process_edges, realtime_edges
@@ -310,6 +311,8 @@ def _decide_by_search(result: Result, history: History, level: str, search_s: fl
             f"unknown: {result.sentence or 'no anomaly was found'}; but of blind writes the order cannot be inferred, "
             f"and no order of all transactions was found: {reason}"
         )
+        if len(transactions) <= MOST and level in SHOWN_BY_SEARCH:
+            result.advice.append(Advice.RAISE_LIMITS)
     return result
 
 

@@ -32,10 +32,10 @@ def on_key(key: Any) -> str:
     return "" if key is None else f"on key {value_text(key)}, "
 
 
-def describe(
-    operations: Sequence[Operation], model: Model, scale: Scale, key: Any, beside: Sequence[Operation] = ()
-) -> str:
-    """Return a sentence on operations that are invalid under ``model``. ``beside`` may have happened too."""
+def _describe(
+    operations: Sequence[Operation], model: Model, scale: Scale, key: Any, beside: Sequence[Operation]
+) -> tuple[str, str]:
+    """Return a sentence on invalid operations, and the anomaly's name or "". ``beside`` may have happened too."""
     if isinstance(model, CasRegister):
         columns = Columns.of(sorted((*operations, *beside), key=lambda operation: operation.call_ns))
         seen = observe(columns, model.initial_value)
@@ -43,14 +43,38 @@ def describe(
         unique = len({*wrote, seen.initial}) == len(wrote) + 1
         violations = find_violations(seen) if unique else []
         if violations:
-            return describe_violation(violations[0], columns, scale, key)
+            return describe_violation(violations[0], columns, scale, key), name_violation(violations[0], columns)
+    return _list_operations(operations, scale, key), ""
 
+
+def _list_operations(operations: Sequence[Operation], scale: Scale, key: Any) -> str:
+    """Return a sentence that names the last of the operations that no order explains."""
     *others, last = sorted(operations, key=lambda operation: operation.call_ns)
     if not others:
         return f"{on_key(key)}{scale.words(last)} is impossible whatever else happened"
     more = f"{len(others) - 5} earlier operations, " if len(others) > 5 else ""
     named = "; ".join(map(scale.words, others[-5:]))
     return f"{on_key(key)}no order explains {scale.words(last)} together with {more}{named}"
+
+
+def name_violation(violation: ZoneConflict, columns: Columns) -> str:
+    """Return ``double-cas`` or ``stale-read`` if a violation is such an anomaly, otherwise ""."""
+    operations = [columns.operation(row) for row in violation.rows]
+    if violation.conflict is Conflict.DOUBLE_CAS:
+        return "double-cas"
+    if violation.conflict is Conflict.CHAIN_ORDER and _replaced_value_of(*operations):
+        return "stale-read"
+    if violation.conflict is Conflict.ZONES:
+        a1, b2, b1, a2 = operations  # see ZoneConflict
+        return "stale-read" if b1 == b2 and a1 != a2 else ""
+    return ""
+
+
+def _replaced_value_of(cas: Operation, observer: Operation) -> bool:
+    """Whether ``cas`` is a compare-and-set that replaced the value of a read or write."""
+    if cas.f not in SWAPPING or cas.failed or observer.f in SWAPPING:
+        return False
+    return bool(freeze(cas.value[0]) == freeze(_seen_by(observer)))
 
 
 def describe_violation(violation: ZoneConflict, columns: Columns, scale: Scale, key: Any) -> str:
@@ -103,8 +127,7 @@ def _describe_unwritten_value(observer: Operation, scale: Scale, columns: Column
 
 def _describe_chain_order(operations: list[Operation], labels: list[str]) -> str:
     later, earlier = operations
-    replaces = later.f in SWAPPING and not later.failed and earlier.f not in SWAPPING
-    if replaces and freeze(later.value[0]) == freeze(_seen_by(earlier)):
+    if _replaced_value_of(later, earlier):
         return f"{labels[1]} was stale: {labels[0]}, which replaced that value, had ended before it began"
     order = f"put {value_text(_seen_by(later, 1))} after {value_text(_seen_by(earlier, 1))}"
     return f"{labels[0]} ended before {labels[1]} began, though the cas between them {order}"
@@ -321,6 +344,5 @@ def explain(
     picture = timeline(witnesses[-_MAX_DRAWN:], scale)
     if len(witnesses) > _MAX_DRAWN:
         picture = f"(the last {_MAX_DRAWN} of {len(witnesses)})\n{picture}"
-    return Counterexample(
-        tuple(witnesses), describe(witnesses, model, scale, key, beside), key, at_ns, picture, minimal
-    )
+    sentence, anomaly = _describe(witnesses, model, scale, key, beside)
+    return Counterexample(tuple(witnesses), sentence, key, at_ns, picture, minimal, anomaly)

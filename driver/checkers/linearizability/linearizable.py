@@ -7,6 +7,7 @@ from collections.abc import Hashable
 from dataclasses import dataclass, replace
 from typing import Any, Self
 
+from raftmon.driver.checkers.advice import Advice
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.formatting import Scale
 from raftmon.driver.checkers.linearizability.explain import EXPLAIN_S, Budgeted, explain
@@ -102,7 +103,10 @@ class Linearizable(Budgeted):
         if history.meta.initial is not None:
             model = model.starting_at(history.meta.initial)
         if len(history) and model.functions and not history.functions() & model.functions:
-            return Result(Valid.UNKNOWN, self.name, nothing_known(model, history), {"operations": len(history)})
+            sentence = nothing_known(model, history)
+            return Result(
+                Valid.UNKNOWN, self.name, sentence, {"operations": len(history)}, advice=[Advice.CHOOSE_CHECKER]
+            )
 
         groups: dict[Hashable, list[Operation]] = {}
         for operation in history.operations:
@@ -133,7 +137,7 @@ class Linearizable(Budgeted):
                 "and of the first of "
                 f"them {len(longest.order)} operations could be put in order"
             )
-            return Result(Valid.UNKNOWN, self.name, sentence, details)
+            return Result(Valid.UNKNOWN, self.name, sentence, details, advice=[Advice.RAISE_LIMITS])
         sentence = f"valid: {len(history)} operations on {len(results)} keys are linearizable as {model.name}"
         return Result(Valid.YES, self.name, sentence, details)
 

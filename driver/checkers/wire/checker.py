@@ -21,7 +21,7 @@ from itertools import accumulate
 from typing import Any
 
 from raftmon.adapters.hooks import LOCAL_READS
-from raftmon.driver.checkers.base import SAID, Result
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.findings import Findings
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
@@ -208,7 +208,7 @@ class Wire:
         self._advice = ""
         if not_understood:
             self._gap_reason += f" (a codec did not understand a message: {not_understood})"
-            self._advice = f". {SAID}mend the codec, with raftmon decode and raftmon test codec"
+            self._advice = "mend the codec, with raftmon decode and raftmon test codec"
 
     def check(self, history: History) -> Result:
         """Compare every read and write of the history with the log."""
@@ -238,17 +238,20 @@ class Wire:
             unknown = "no committed entry was seen on the wire"
             doubtful = list(missing)
         elif doubtful:
-            unknown = f"{self._gap_reason}, and {findings.examples[doubtful[0]][0].sentence}{self._advice}"
+            unknown = f"{self._gap_reason}, and {findings.examples[doubtful[0]][0].sentence}"
         elif not self._complete:
-            unknown = f"{self._gap_reason}; what was seen agrees with the clients{self._advice}"
+            unknown = f"{self._gap_reason}; what was seen agrees with the clients"
         sizes = {"entries": entries, "writes": len(writes), "reads": len(reads), "repeated": repeated}
-        return findings.result(
+        result = findings.result(
             self.name,
             good=_describe_agreement(entries, writes, len(reads), self._unsaid),
             details={**sizes, "unsaid": self._unsaid},
             harmless=doubtful,
             unknown=unknown,
         )
+        if result.valid is Valid.UNKNOWN and entries and self._advice:
+            return result.with_advice(self._advice)
+        return result
 
     def _compare(
         self, log: Log, writes: list[Operation], reads: list[Operation], findings: Findings, *, local_reads: bool

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, as_completed
 
-from raftmon.driver.checkers.base import SAID
+from raftmon.driver.checkers.advice import SAID
 from raftmon.driver.checkers.peers import APART_ADVICE
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.lifecycle import describe_split

@@ -73,11 +73,15 @@ class Unavailable(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """The effect of a fault: a description, and the affected nodes and links."""
+    """The effect of a fault: a description, and the affected nodes and links.
+
+    ``lost_data`` has pairs of a node and a description of what its disk lost.
+    """
 
     sentence: str
     nodes: tuple[str, ...] = ()
     links: frozenset[Link] = frozenset()
+    lost_data: tuple[tuple[str, str], ...] = ()
 
 
 Target = Cluster

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from random import Random
 from typing import Any, NamedTuple
@@ -323,8 +324,11 @@ class PowerCut(_OnDisks, Kill):
         for node in nodes:
             self._affected.append(node)
             target.kill(node)
-        losses = [f"{node} {_describe_loss(target.disk(node).cut(self._how))}" for node in nodes]
-        return self._effect(nodes, "power cut of ", f": {'; '.join(losses)}")
+
+        losses = {node: _describe_loss(target.disk(node).cut(self._how)) for node in nodes}
+        clauses = [f"{node} lost {loss or 'nothing: all it had written was synced'}" for node, loss in losses.items()]
+        effect = self._effect(nodes, "power cut of ", f": {'; '.join(clauses)}")
+        return replace(effect, lost_data=tuple((node, loss) for node, loss in losses.items() if loss))
 
 
 class BriefPowerCut(Restart, PowerCut):
@@ -332,7 +336,7 @@ class BriefPowerCut(Restart, PowerCut):
 
 
 def _describe_loss(receipt: dict[str, Any]) -> str:
-    """Describe the data that a disk reports as lost in a power cut."""
+    """Describe the data that a disk reports as lost in a power cut. Empty if it lost nothing."""
     files = [file for file in receipt["files"] if file["lost_bytes"]]
     largest = sorted(files, key=lambda file: -file["lost_bytes"])[:_FILES_NAMED]
 
@@ -343,10 +347,7 @@ def _describe_loss(receipt: dict[str, Any]) -> str:
         losses.append(f"{len(files) - len(largest)} more files")
     if receipt["entries"]:
         losses.append(f"{len(receipt['entries'])} changes of directory entries")
-
-    if not losses:
-        return "lost nothing: all it had written was synced"
-    return "lost " + " and ".join(losses)
+    return " and ".join(losses)
 
 
 class DiskFault(_OnDisks):

@@ -249,7 +249,7 @@ class FaultWorkers:
         record.effect = started(fault, cast(Target, target), random)
         record.in_force_ns = time.monotonic_ns()
 
-        fields: dict[str, Any] = {"effect": record.effect.sentence}
+        fields: dict[str, Any] = {"effect": record.effect.sentence, "lost_data": dict(record.effect.lost_data)}
         record.leader_witness = target.witness
         if record.leader_witness is not None:
             fields["leader_witness"] = record.leader_witness

@@ -274,7 +274,10 @@ def _violation(connection: sqlite3.Connection, group: str, missed: MissedEntries
     entries = "a committed entry" if missed.entries == 1 else f"{missed.entries:,} committed entries"
     acknowledged = _format_index(ack["log_index"])
     sentence = f"{missed.node} was never sent {entries} ({span}), nor a snapshot, and acknowledged {acknowledged}"
-    return Violation(SENT_ALL, sentence, tuple(_witness(row) for row in (first, ack) if row is not None), group)
+
+    witnesses = [] if first is None else [_witness(first)]
+    witnesses.append(_witness(ack)._replace(source=missed.node))  # the row may have an earlier name of the node
+    return Violation(SENT_ALL, sentence, tuple(witnesses), group)
 
 
 def _format_index(index: int) -> str:
@@ -286,4 +289,4 @@ def _witness(row: sqlite3.Row) -> Witness:
     span = f", {row['entries']} entries {_format_index(row['first_index'])}.." if row["first_index"] else ""
     index = f", index {_format_index(row['log_index'])}" if row["log_index"] else ""
     sentence = f"{row['kind']} {row['source']}->{row['target']} term {row['term']}{index}{span}"
-    return Witness(row["time_ns"], row["first_packet"], row["last_packet"], sentence)
+    return Witness(row["time_ns"], row["first_packet"], row["last_packet"], sentence, row["source"], row["term"])

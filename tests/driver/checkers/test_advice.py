@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.driver.checkers.base import SAID, what_to_do
+from raftmon.checkers import History, Operation, Outcome, Result, Valid, check_safely, checkers_for_history
+from raftmon.driver.checkers.advice import SAID, Advice, read_advice, what_to_do
 
 
 @pytest.mark.parametrize(
@@ -20,6 +21,31 @@ from raftmon.driver.checkers.base import SAID, what_to_do
     ],
 )
 def test_a_reason_leads_to_a_command_unless_it_says_so_itself(sentence, words):
-    found = what_to_do([sentence], "run")
+    found = what_to_do(read_advice({"sentence": sentence}), "run")
     assert words in found
     assert bool(found) == bool(words)
+
+
+@pytest.mark.parametrize(
+    ("calls", "advice"),
+    [
+        ([("read", 0), ("write", 1)], Advice.GIVE_INITIAL),
+        ([("wirte", 1), ("read", 1)], Advice.FIX_FUNCTION_NAME),
+        ([("frob", 1)], Advice.CHOOSE_CHECKER),
+        ([("rate-limit", 1)], Advice.CHOOSE_CHECKER),
+        ([("add", 1), ("read", []), ("read", [1])], Advice.STATE_PROMISE),
+    ],
+)
+def test_checkers_name_their_advice(calls, advice):
+    history = History(
+        Operation(0, f, "k", value, 2 * number, 2 * number + 1, Outcome.OK) for number, (f, value) in enumerate(calls)
+    )
+    result = check_safely(checkers_for_history(history)[-1], history)
+    assert result.valid is Valid.UNKNOWN
+    assert read_advice(result.as_json())[0] is advice
+
+
+def test_the_words_of_a_new_result_choose_no_advice():
+    result = Result(Valid.UNKNOWN, "mine", "unknown: the server ran out of disk space")
+    assert read_advice(result.as_json()) == []
+    assert read_advice(result.with_advice("free some").as_json()) == [Advice.IN_SENTENCE]

@@ -8,7 +8,7 @@ import pytest
 
 from raftmon.driver.analysis.diagnosis.collect import collect
 from raftmon.driver.analysis.diagnosis.evidence import NodeRestart, ViolatingMessage
-from raftmon.driver.analysis.diagnosis.explain import UNKNOWN, blame, repeats_rule
+from raftmon.driver.analysis.diagnosis.explain import UNKNOWN, blame, blames_rule_only, explain
 from raftmon.driver.analysis.diagnosis.origins import find_origin
 from raftmon.driver.histories.history import History
 from raftmon.driver.testing.outcomes import Ending
@@ -38,7 +38,9 @@ def test_a_node_that_was_still_down_is_not_blamed(anomaly, up_s, is_blamed):
 
 def test_entries_that_a_fault_removed_are_blamed_on_the_fault():
     assert "a fault changed the stored data of n2" in blame(replace(LOST, changed_data=((3 * S, "n2"),)))
-    assert repeats_rule(blame(replace(LOST, changed_data=((7 * S, "n2"),))))
+    explanation = explain(replace(LOST, changed_data=((7 * S, "n2"),)))
+    assert blames_rule_only(explanation.to_json())
+    assert blames_rule_only({"blame": explanation.blame})  # as older runs stored it
 
 
 def test_the_first_violation_is_the_one_that_was_complete_first(wire):

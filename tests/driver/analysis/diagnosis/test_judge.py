@@ -204,7 +204,7 @@ def test_a_read_that_lacks_what_a_quorum_had_before_it_began():
     )
     assert blame(evidence(WRITTEN, later, new)) == UNKNOWN
     assert blame(evidence(later, old)) == UNKNOWN, "nobody knows where that value came from"
-    assert LACKS in blame(replace(evidence(later, old), sentence="found stale-read (1)"))
+    assert LACKS in blame(replace(evidence(later, old), checker="wire", anomalies=frozenset({"stale-read"})))
     early = Witnessed(operation("read", 1, 3.2, 3.4))
     assert blame(evidence(WRITTEN, later, early)) == UNKNOWN
 

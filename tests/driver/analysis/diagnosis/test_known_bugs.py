@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from raftmon.checkers import History, RegisterChecker
+from raftmon.driver.analysis.diagnosis.collect import collect
 from raftmon.driver.analysis.diagnosis.evidence import Evidence, IgnoredCondition, NodeRestart
 from raftmon.driver.analysis.diagnosis.known_bugs import SIGNATURES, looks_like, versions_of
 from raftmon.driver.histories.operation import Operation, Outcome
@@ -72,3 +74,22 @@ def test_every_version_of_a_mixed_cluster_counts():
     mixed = {"system": "etcd", "server": None, "servers": {"n1": "/c/etcd@3.5.30/etcd", "n2": "/c/etcd@3.4.23/etcd"}}
     assert versions_of(mixed) == ["3.5.30", "3.4.23"]
     assert looks_like(READ_INDEX, mixed).startswith("looks like etcd-21399")
+
+
+@pytest.mark.parametrize(
+    ("system", "calls", "is_known"),
+    [
+        ("galera", [("write", 1), ("write", 2), ("read", 1)], True),
+        ("galera", [("write", 1), ("cas", [1, 2]), ("read", 1)], True),
+        ("galera", [("write", 1), ("read", 7)], False),
+        ("nats", [("write", 1), ("cas", [1, 2]), ("cas", [1, 3])], True),
+        ("nats", [("write", 1), ("write", 2), ("read", 1)], False),
+    ],
+)
+def test_the_kind_of_anomaly_decides_and_not_its_words(system, calls, is_known):
+    history = History(
+        Operation(0, f, "stale, both replaced", value, 2 * number, 2 * number + 1, Outcome.OK)
+        for number, (f, value) in enumerate(calls)
+    )
+    evidence = collect(RegisterChecker().check(history), history, None, [], {}, 0)
+    assert bool(looks_like(evidence, {"system": system})) is is_known
