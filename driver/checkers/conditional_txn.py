@@ -18,7 +18,14 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.checkers.revision_log import Change, RevisionLog, never_back, never_twice, not_written, revision_of
+from raftmon.driver.checkers.revision_log import (
+    Change,
+    RevisionLog,
+    check_revision_order,
+    check_unique_revisions,
+    report_unwritten,
+    revision_of,
+)
 from raftmon.driver.histories.history import History, freeze
 from raftmon.driver.histories.operation import Operation
 
@@ -178,11 +185,11 @@ class Branches:
             operation for operation in history.operations if operation.f == "transact" and operation.indefinite
         ]
         _check_values_were_written(history, transactions, findings)
-        never_back(
+        check_revision_order(
             ((transaction.operation, transaction.revision, transaction.changes) for transaction in transactions),
             findings,
         )
-        never_twice(
+        check_unique_revisions(
             ((transaction.operation, transaction.revision) for transaction in transactions if transaction.changes),
             findings,
         )
@@ -263,6 +270,6 @@ def _check_values_were_written(history: History, rows: list[_Transaction], findi
             for item in items:
                 writer = writers.get((item["key"], freeze(item["value"])))
                 if writer is None or writer.failed:
-                    not_written(
+                    report_unwritten(
                         Change(row.revision, item["key"], "put", item["value"], row.operation), writer, findings
                     )

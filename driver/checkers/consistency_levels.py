@@ -31,9 +31,9 @@ from typing import Any, ClassVar, cast
 from raftmon.driver.checkers.advice import Advice
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.checkers.formatting import timeline
-from raftmon.driver.checkers.linearizability.explain import EXPLAIN_S, Budgeted
+from raftmon.driver.checkers.linearizability.explain import EXPLAIN_S, SearchingChecker
 from raftmon.driver.checkers.linearizability.limits import Limits
-from raftmon.driver.checkers.linearizability.linearizable import Linearizable, nothing_known, scale_of
+from raftmon.driver.checkers.linearizability.linearizable import Linearizable, describe_unsupported, scale_of
 from raftmon.driver.checkers.linearizability.model import ILLEGAL, Model
 from raftmon.driver.checkers.linearizability.models import FifoQueue, KeyValue, SetModel, Stack
 from raftmon.driver.checkers.linearizability.register_models import CasRegister, MultiRegister, Register
@@ -297,7 +297,7 @@ class _LevelVerdict:
 
 
 @dataclass(frozen=True, slots=True)
-class AtLevel(Budgeted):
+class AtLevel(SearchingChecker):
     """Checks whether the history satisfies ``level`` under ``model``, by searching a view for each session.
 
     ``details``: ``level``, ``model``, ``sessions``. The verdict is unknown if the search reaches its limits, if it
@@ -324,7 +324,7 @@ class AtLevel(Budgeted):
         details: dict[str, Any] = {"level": self.level, "model": model.name, "sessions": sessions}
         if operations and model.functions and not history.functions() & model.functions:
             return Result(
-                Valid.UNKNOWN, self.name, nothing_known(model, history), details, advice=[Advice.CHOOSE_CHECKER]
+                Valid.UNKNOWN, self.name, describe_unsupported(model, history), details, advice=[Advice.CHOOSE_CHECKER]
             )
 
         timeout_s = 5.0 if self.timeout_s is None else self.timeout_s / 4

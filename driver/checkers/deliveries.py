@@ -21,7 +21,7 @@ from typing import Any
 
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.checkers.queues import by_value, expand_drains, left_values
+from raftmon.driver.checkers.queues import by_value, expand_drains, is_partial_drain
 from raftmon.driver.checkers.sweep_line import with_highest_before
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation
@@ -102,7 +102,7 @@ def _check_missing(
     drains = [
         operation for operation in takes if operation.f == "drain" and operation.ok and operation.call_ns >= last_ns
     ]
-    complete_drains = [operation for operation in drains if not left_values(operation)]
+    complete_drains = [operation for operation in drains if not is_partial_drain(operation)]
     if not complete_drains:
         return f"{len(missing)} acknowledged values of {key} were not delivered, and no whole drain came after them"
 
@@ -172,7 +172,7 @@ def _find_unexplained_overtakes(rows: list[_Row], operations: list[Operation]) -
 
 def _lost_response(operation: Operation) -> bool:
     """Whether the broker may have sent a value that the client did not get. An error may have ended a drain."""
-    return operation.f in ("dequeue", "drain") and (operation.indefinite or left_values(operation))
+    return operation.f in ("dequeue", "drain") and (operation.indefinite or is_partial_drain(operation))
 
 
 def _find_overtakes(rows: list[_Row], suspects: list[_Row]) -> list[tuple[_Row, _Row]]:

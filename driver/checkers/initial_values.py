@@ -65,7 +65,7 @@ def starting_at(history: History, initial: Any) -> History:
     return History(columns=history.columns, problems=history.problems, notes=history.notes, meta=meta)
 
 
-def checked(checker: Checker, history: History, beginnings: Beginnings | None) -> Result:
+def check_with_initial_values(checker: Checker, history: History, beginnings: Beginnings | None) -> Result:
     """Return the checker's result. If registers have different initial values, they are checked in groups."""
     initial = history.meta.initial
     if beginnings is None or not beginnings.by_key or not isinstance(initial, dict) or not initial:

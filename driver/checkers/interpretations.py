@@ -3,7 +3,7 @@
 An unknown field may name the keys, or mean that an operation failed, that a read may be stale, that a value expires, or
 that a write has a condition. The value of a write may be missing. Values may also be written in two ways: ``1,234`` and
 1234, ``'a'`` and ``a``, 007 and 7, "5" and 5. A checker treats these as two values, and a read then seems to return a
-value that was never written. ``other_readings`` yields the history for each case. If one of them is correct, the
+value that was never written. ``other_interpretations`` yields the history for each case. If one of them is correct, the
 verdict is unknown, and the message names the cause.
 """
 
@@ -19,10 +19,10 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.checkers.base import Counterexample
 from raftmon.driver.checkers.formatting import short, value_text
-from raftmon.driver.histories.functions import READS, WRITES, doing, words
+from raftmon.driver.histories.functions import READS, WRITES, functions_with_effect, words
 from raftmon.driver.histories.history import History, freeze
 from raftmon.driver.histories.operation import FOUND, MAY_HAVE_FOUND, Operation, Outcome
-from raftmon.driver.histories.readers.field_names import role_of, spelled
+from raftmon.driver.histories.readers.field_names import parse_field_name, role_of
 from raftmon.driver.histories.readers.timestamps import plain_digits
 
 _PLAIN = re.compile(r"[A-Za-z][\w.:/-]*", re.ASCII)
@@ -35,7 +35,7 @@ _NO_PLAIN_SIGN = {code: None for code in range(128) if not chr(code).isalnum()}
 _LONGEST = 30  # characters of a number
 
 
-def in_one_spelling(history: History) -> tuple[Iterable[Operation], list[tuple[Any, Any]]] | None:
+def unify_spellings(history: History) -> tuple[Iterable[Operation], list[tuple[Any, Any]]] | None:
     """Return the operations with one spelling for values that may be equal, and these pairs. None if there are none."""
     columns = history.columns
     keys = [columns.keys.objects[code] for code in set(columns.key.tolist())]
@@ -143,7 +143,7 @@ _NO_KEYS = frozenset(
 )
 
 
-class OtherReading(NamedTuple):
+class Interpretation(NamedTuple):
     """Another interpretation: the doubt, advice, the operations under it, and whether it must be proved valid."""
 
     doubt: str
@@ -152,16 +152,18 @@ class OtherReading(NamedTuple):
     needs_proof: bool = True
 
 
-def other_readings(history: History, counterexample: Counterexample | None, *, fields: bool) -> Iterator[OtherReading]:
+def other_interpretations(
+    history: History, counterexample: Counterexample | None, *, fields: bool
+) -> Iterator[Interpretation]:
     """Yield other interpretations of a wrong history. ``fields``: further fields may matter to its checker."""
-    spelled_once = in_one_spelling(history)
+    spelled_once = unify_spellings(history)
     if spelled_once is not None:
         respelled, spellings = spelled_once
         # Prefer to name a pair that occurs in the counterexample.
         involved = {freeze(operation.value) for operation in (counterexample.operations if counterexample else ())}
         usual, other = min(spellings, key=lambda pair: involved.isdisjoint(map(freeze, pair)))
         doubt = f"{value_text(other)} and {value_text(usual)} may be one value in two spellings, and if they are"
-        yield OtherReading(doubt, "spell each value in one way", respelled, needs_proof=False)
+        yield Interpretation(doubt, "spell each value in one way", respelled, needs_proof=False)
 
     yield from _with_results_as_acknowledgements(history)
     if not fields:
@@ -173,9 +175,10 @@ def other_readings(history: History, counterexample: Counterexample | None, *, f
     operations = history.operations
     names = sorted({name for operation in operations for name in operation.extra or ()})
     for matters, change, possibility, advice in _FIELDS:
-        for name in [name for name in names if matters(spelled(name).words[1])][:_MAX_FIELDS]:
+        for name in [name for name in names if matters(parse_field_name(name).words[1])][:_MAX_FIELDS]:
             replaced = [
-                change(operation, (operation.extra or {}).get(name), spelled(name).words[1]) for operation in operations
+                change(operation, (operation.extra or {}).get(name), parse_field_name(name).words[1])
+                for operation in operations
             ]
             if any(
                 len(replacements) != 1 or replacements[0] is not operation
@@ -183,12 +186,12 @@ def other_readings(history: History, counterexample: Counterexample | None, *, f
             ):
                 changed = (operation for replacements in replaced for operation in replacements)
                 advised = advice.format(ignore=_read_option("ignore", name))
-                yield OtherReading(f"the field {name!r} {possibility}, and if it does", advised, changed)
+                yield Interpretation(f"the field {name!r} {possibility}, and if it does", advised, changed)
     yield from _with_failures(operations, names)
     yield from _with_field_as_key(operations, names)
 
 
-def _with_results_as_acknowledgements(history: History) -> Iterator[OtherReading]:
+def _with_results_as_acknowledgements(history: History) -> Iterator[Interpretation]:
     """Yield the history if a response of yes only acknowledges an operation. This requires that all are yes."""
     rows = [row for row, fields in history.columns.rare.items() if MAY_HAVE_FOUND in (fields.get("extra") or ())]
     if rows:
@@ -201,10 +204,10 @@ def _with_results_as_acknowledgements(history: History) -> Iterator[OtherReading
         )
         names = " and every ".join(sorted({history.columns.operation(row).f for row in rows}))
         doubt = f"every {names} answers yes, and if that only says that it was done"
-        yield OtherReading(doubt, f"if it says what was there, write that into a field {FOUND}", changed)
+        yield Interpretation(doubt, f"if it says what was there, write that into a field {FOUND}", changed)
 
 
-def _with_missing_values(history: History) -> Iterator[OtherReading]:
+def _with_missing_values(history: History) -> Iterator[Interpretation]:
     """Yield histories in which a write without a value wrote one that was read and is unexplained."""
     columns = history.columns
     writing = [name in WRITES for name in columns.f_names]
@@ -225,7 +228,7 @@ def _with_missing_values(history: History) -> Iterator[OtherReading]:
             ]
             write = f"{short(operations[row])} of process {operations[row].process}"
             doubt = f"{write} does not say what it wrote, and if that was {value_text(value)}"
-            yield OtherReading(doubt, "write down what it wrote", changed)
+            yield Interpretation(doubt, "write down what it wrote", changed)
 
 
 def _read_option(role: str, name: str) -> str:
@@ -253,16 +256,16 @@ def _allow_expiry(operation: Operation, field: Any, _: str) -> list[Operation]:
     begin = operation.last_ns
     if not field or operation.failed:
         return [operation]
-    if operation.f in doing("write", "swap"):
+    if operation.f in functions_with_effect("write", "swap"):
         value = (
             operation.value[1]
-            if operation.f in doing("swap") and isinstance(operation.value, list)
+            if operation.f in functions_with_effect("swap") and isinstance(operation.value, list)
             else operation.value
         )
         return [operation, replace(_as_indefinite(operation), f="cas", value=[value, None], call_ns=begin, extra=None)]
     return (
         [operation, replace(_as_indefinite(operation), f="release", call_ns=begin, extra=None)]
-        if operation.f in doing("lock")
+        if operation.f in functions_with_effect("lock")
         else [operation]
     )
 
@@ -287,7 +290,7 @@ _FIELDS: tuple[tuple[Callable[[str], Any], Callable[[Operation, Any, str], list[
 """Which fields matter by their names, how they change an operation, what they may say, and what to do about it."""
 
 
-def _with_failures(operations: list[Operation], names: list[str]) -> Iterator[OtherReading]:
+def _with_failures(operations: list[Operation], names: list[str]) -> Iterator[Interpretation]:
     """Yield histories in which operations without a field's most common value have an unknown outcome."""
     for name in list(filter(_OUTCOMES.search, names))[:_MAX_FIELDS]:
         rows = [(operation, freeze((operation.extra or {}).get(name))) for operation in operations]
@@ -297,10 +300,10 @@ def _with_failures(operations: list[Operation], names: list[str]) -> Iterator[Ot
             changed = [operation if value == usual else _as_indefinite(operation) for operation, value in rows]
             doubt = f"the field {name!r} may say that some operations did not succeed, and if it does"
             advice = f"if it does, add {_read_option('outcome', name)}; if not, {_read_option('ignore', name)}"
-            yield OtherReading(doubt, advice, changed)
+            yield Interpretation(doubt, advice, changed)
 
 
-def _with_field_as_key(operations: list[Operation], names: list[str]) -> Iterator[OtherReading]:
+def _with_field_as_key(operations: list[Operation], names: list[str]) -> Iterator[Interpretation]:
     """Yield histories in which a field that every operation has names the keys, alone or with the known ones."""
     candidates = []
     for name in names:
@@ -318,4 +321,4 @@ def _with_field_as_key(operations: list[Operation], names: list[str]) -> Iterato
         ]
         key = name if all(operation.key is None for operation in operations) else f"{name}+key"
         advice = f"if it does, add {_read_option('key', key)}; if not, {_read_option('ignore', name)}"
-        yield OtherReading(f"the field {name!r} may name the keys, and if it does", advice, changed)
+        yield Interpretation(f"the field {name!r} may name the keys, and if it does", advice, changed)

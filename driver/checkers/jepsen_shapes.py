@@ -1,7 +1,7 @@
 """Recognises the histories of Jepsen's tests, and defines the shapes of their values.
 
 Many of these tests have the functions ``read`` and ``write``, but do not test a register. The values that the reads
-return distinguish them. ``shapes.py`` describes shapes.
+return distinguish them. ``value_shapes.py`` describes shapes.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from raftmon.driver.checkers.value_shapes import ANY, LISTS, OK, Shape, fitting, rows_of, unfit
+from raftmon.driver.checkers.value_shapes import ANY, LISTS, OK, Shape, find_unfit_rows, make_shape, rows_of
 from raftmon.driver.histories.history import History, is_number, is_pair
 from raftmon.driver.histories.operation import Operation
 
@@ -39,8 +39,8 @@ def _shape_of_reads(why: str, fits: Callable[[Any], bool]) -> Shape:
     """Return the shape of histories whose reads fit, or ``why`` not, and whose writes are plain values."""
 
     def shape(history: History) -> dict[int, str]:
-        writes = unfit(history, ("write",), "has no plain value", _is_plain, ANY)
-        return writes | unfit(history, ("read",), why, lambda value: value is None or fits(value))
+        writes = find_unfit_rows(history, ("write",), "has no plain value", _is_plain, ANY)
+        return writes | find_unfit_rows(history, ("read",), why, lambda value: value is None or fits(value))
 
     return Shape(shape)
 
@@ -98,7 +98,7 @@ def are_transfers(history: History) -> bool:
     )
 
 
-def moved(value: Any) -> tuple[Any, dict[Any, Any]] | None:
+def parse_numbers(value: Any) -> tuple[Any, dict[Any, Any]] | None:
     """Return (timestamp or None, {register: number}) from the result of a ``monotonic`` test, or None for other forms.
 
     Forms: a number; ``[timestamp, number]``; ``{register: number}``, with null or -1 for a missing register; and
@@ -127,8 +127,12 @@ def is_row(value: Any) -> bool:
 
 
 def seen(operation: Operation) -> tuple[Any, dict[Any, Any]] | None:
-    """Return what an operation of a ``monotonic`` test saw, as ``moved`` does. None if it only requested a value."""
-    return None if operation.f in ("inc", "write", "add") and _is_plain(operation.value) else moved(operation.value)
+    """Return what an operation of a ``monotonic`` test saw (see ``parse_numbers``). None if it only sent a value."""
+    return (
+        None
+        if operation.f in ("inc", "write", "add") and _is_plain(operation.value)
+        else parse_numbers(operation.value)
+    )
 
 
 def _is_table(value: Any) -> bool:
@@ -147,7 +151,9 @@ def are_monotonic(history: History) -> bool:
     if functions == {"write", "read"}:
         return bool(results) and all(isinstance(value, Mapping) and "registers" in value for value in results)
     grows = "inc" in functions and functions <= {"inc", "read", "read-at"}
-    return grows and bool(results) and all(not is_number(value) and moved(value) is not None for value in results)
+    return (
+        grows and bool(results) and all(not is_number(value) and parse_numbers(value) is not None for value in results)
+    )
 
 
 def leader_and_term(value: Any, node: str | None) -> tuple[Any, int] | None:
@@ -175,7 +181,7 @@ def _unfit_leader_reports(history: History) -> dict[int, str]:
 
 
 def _unfit_rows(history: History) -> dict[int, str]:
-    strong = unfit(history, ("strong-read",), "gave no set of values", _is_set)
+    strong = find_unfit_rows(history, ("strong-read",), "gave no set of values", _is_set)
     return strong | _shape_of_reads("gave no value and no list of them", _is_value_or_values).strange(history)
 
 
@@ -183,11 +189,11 @@ def _is_value_or_values(value: Any) -> bool:
     return _is_plain(value) or (isinstance(value, LISTS) and all(map(_is_plain, value)))
 
 
-INSERTS = fitting("has no [a, null] or [null, b]", _is_insert, "insert", outcomes=ANY)
+INSERTS = make_shape("has no [a, null] or [null, b]", _is_insert, "insert", outcomes=ANY)
 LEADERS = Shape(_unfit_leader_reports, frozenset(("inspect", "leader", "lead")))
-MONOTONIC = fitting(
+MONOTONIC = make_shape(
     "gave no numbers of registers",
-    lambda value: value is None or _is_table(value) or moved(value) is not None,
+    lambda value: value is None or _is_table(value) or parse_numbers(value) is not None,
     *("read", "read-at"),
     reads=frozenset(("read", "read-at")),
 )

@@ -395,7 +395,7 @@ class UniqueIds:
         )
 
 
-Look = tuple[Operation, Any, dict[Any, Any]]
+MonotonicRead = tuple[Operation, Any, dict[Any, Any]]
 """An operation, its timestamp, and the numbers of the registers that it saw."""
 
 
@@ -403,7 +403,7 @@ class Monotonic:
     """Checks registers that only grow, and must not be seen to shrink (Jepsen's ``monotonic`` tests).
 
     Operations: ``inc``, ``read`` and ``read-at``, whose values contain the numbers of registers (Dgraph, TiDB, Fauna:
-    the forms are in ``shapes_of_tests.moved``); or ``add``, ``value`` a row ``{"val": …, "sts": timestamp, …}`` whose
+    see ``jepsen_shapes.parse_numbers``); or ``add``, ``value`` a row ``{"val": …, "sts": timestamp, …}`` whose
     ``val`` is higher than all that its transaction saw, and ``read``, ``value`` all rows in the order of their
     timestamps (CockroachDB).
 
@@ -441,7 +441,7 @@ class Monotonic:
         )
 
 
-def _check_process_order(observations: Iterable[Look], findings: Findings) -> None:
+def _check_process_order(observations: Iterable[MonotonicRead], findings: Findings) -> None:
     """Check that the numbers and timestamps seen by a process never decrease."""
     last: dict[Any, tuple[Any, Operation]] = {}
     for operation, time, numbers in observations:
@@ -455,7 +455,7 @@ def _check_process_order(observations: Iterable[Look], findings: Findings) -> No
             last[operation.process, register] = (number, operation)
 
 
-def _check_timestamp_order(observations: Sequence[Look], findings: Findings) -> None:
+def _check_timestamp_order(observations: Sequence[MonotonicRead], findings: Findings) -> None:
     """Check that the numbers of each register grow with the timestamps at which they were read."""
     timestamped = [
         observation
@@ -481,7 +481,7 @@ def _check_timestamp_order(observations: Sequence[Look], findings: Findings) -> 
                 highest[register] = (number, time, operation)
 
 
-def _check_joint_order(observations: Sequence[Look], findings: Findings) -> None:
+def _check_joint_order(observations: Sequence[MonotonicRead], findings: Findings) -> None:
     """Check that reads of several registers have an order in which each register grows.
 
     Their graph then has no cycle. It has a vertex between each number of a register and the next higher one, with edges

@@ -44,7 +44,7 @@ _MOST_RECORDS = 500
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class LogPoll:
     """One poll that should have returned the next records of a log.
 
     ``offsets`` are those that it returned from this log, and ``records`` the number of records from all logs.
@@ -56,7 +56,7 @@ class Look:
     poll: Operation
     offsets: tuple[int, ...]
     records: int
-    before: Look | None
+    before: LogPoll | None
     sought: Operation | None
     subscribed: bool
 
@@ -108,10 +108,10 @@ def _polled_records(operation: Operation) -> dict[Any, list[tuple[int, Any]]] | 
     return by_log if polls else None
 
 
-def looks_of(operations: Iterable[Operation]) -> dict[Any, list[Look]]:
+def polls_by_log(operations: Iterable[Operation]) -> dict[Any, list[LogPoll]]:
     """Return the looks at each log, by its name. ``operations`` are in order of call."""
-    by_log: dict[Any, list[Look]] = {}
-    latest: dict[Any, dict[Any, Look | None]] = {}  # process -> log -> its last look
+    by_log: dict[Any, list[LogPoll]] = {}
+    latest: dict[Any, dict[Any, LogPoll | None]] = {}  # process -> log -> its last look
     sought: dict[Any, Operation | None] = {}
     subscribed: set[Any] = set()
     for operation in operations:
@@ -132,14 +132,14 @@ def looks_of(operations: Iterable[Operation]) -> dict[Any, list[Look]]:
         records = sum(map(len, polled.values()))
         for log in (*previous, *(polled.keys() - previous.keys())):
             offsets = tuple(offset for offset, _ in polled.get(log, ()))
-            previous[log] = look = Look(
+            previous[log] = look = LogPoll(
                 operation, offsets, records, previous.get(log), sought.get(process), is_subscribed
             )
             by_log.setdefault(log, []).append(look)
     return by_log
 
 
-def shorter(looks: Iterable[Look], acknowledged_ns: int) -> list[Operation]:
+def find_proof_of_loss(looks: Iterable[LogPoll], acknowledged_ns: int) -> list[Operation]:
     """Return the polls that prove that an acknowledged record is lost. Empty if no client read to the log's end."""
     looks = [look for look in looks if not look.subscribed]
     for look in looks:
@@ -209,7 +209,7 @@ class Kafka:
         findings = Findings()
         operations = sorted(history.operations, key=lambda operation: operation.call_ns)
         logs = _build_logs(operations, findings)
-        looks = looks_of(operations)
+        looks = polls_by_log(operations)
         unread_tails: list[str] = []
         for key, log in logs.items():
             _check_records(key, log, findings, twice=self._allows_duplicates)
@@ -304,7 +304,7 @@ def _check_records(key: Any, log: _Log, findings: Findings, *, twice: bool) -> N
                 findings.add("garbage-read", f"{sentence}which no client sent", [reader], key=key)
 
 
-def _check_polls(key: Any, log: _Log, looks: Iterable[Look], findings: Findings) -> None:
+def _check_polls(key: Any, log: _Log, looks: Iterable[LogPoll], findings: Findings) -> None:
     """Check that each process polls in order and skips no known record, since it was assigned the log."""
     known_offsets = sorted(log.at)
     name = value_text(key)
@@ -332,7 +332,7 @@ def _check_polls(key: Any, log: _Log, looks: Iterable[Look], findings: Findings)
                 findings.add("poll-skip" if seen else "lost-write", sentence, involved, key=key)
 
 
-def _check_end(key: Any, log: _Log, looks: Iterable[Look], findings: Findings) -> Iterator[str]:
+def _check_end(key: Any, log: _Log, looks: Iterable[LogPoll], findings: Findings) -> Iterator[str]:
     """Report lost records after the last polled one. Yield a description of those that were perhaps only not polled."""
     tail = log.tail
     name = value_text(key)
@@ -340,7 +340,7 @@ def _check_end(key: Any, log: _Log, looks: Iterable[Look], findings: Findings) -
         return
 
     send = min((log.acknowledged[offset] for offset in tail), key=lambda operation: operation.end_ns)
-    proof = shorter(looks, send.end_ns)
+    proof = find_proof_of_loss(looks, send.end_ns)
     if proof:
         end = f"ended at offset {max(log.polled)}" if log.polled else "was empty"
         sentence = (
@@ -352,7 +352,7 @@ def _check_end(key: Any, log: _Log, looks: Iterable[Look], findings: Findings) -
 
 
 def _check_transactions(
-    operations: Iterable[Operation], logs: dict[Any, _Log], looks: dict[Any, list[Look]], findings: Findings
+    operations: Iterable[Operation], logs: dict[Any, _Log], looks: dict[Any, list[LogPoll]], findings: Findings
 ) -> None:
     """Check that transactions are complete: if a record of one was polled, its other sends must be in their logs."""
     for operation in operations:

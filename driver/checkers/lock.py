@@ -26,7 +26,7 @@ from raftmon.driver.histories.history import NEVER, History, freeze
 from raftmon.driver.histories.operation import Operation
 from raftmon.setup.errors import InputError
 
-Granted = tuple[int, Operation, int]
+Grant = tuple[int, Operation, int]
 """A token, the operation that got it, and a time at which the operation certainly did not have it yet."""
 
 _TOKEN_FIELDS = ("fence", "token", "fencing_token", "fencing-token", "fencingToken")
@@ -41,7 +41,7 @@ def token_of(value: Any) -> int | None:
     return value if isinstance(value, int) and not isinstance(value, bool) else None
 
 
-def falling(granted: Sequence[Granted]) -> list[tuple[Operation, Operation]]:
+def find_token_inversions(granted: Sequence[Grant]) -> list[tuple[Operation, Operation]]:
     """Return pairs of operations of which the later one got a lower token, after the earlier one had returned."""
     swept = with_highest_before(
         granted, granted, lambda grant: grant[2], lambda grant: grant[1].last_ns, lambda grant: grant[0]
@@ -127,7 +127,7 @@ class Lock:
                 for operation in operations
                 if operation.f == "guarded" and operation.ok
             ]
-            for earlier, later in falling(
+            for earlier, later in find_token_inversions(
                 [(token, operation, operation.call_ns) for token, operation in guarded if token is not None]
             ):
                 sentence = f"the resource accepted token {token_of(later.value)} after token {token_of(earlier.value)}"
@@ -257,8 +257,8 @@ def _check_tokens(holds: Sequence[LockHold], findings: Findings, *, expires: boo
     # Of two holds that certainly had a length, the acquires' returns show which was first, however early the second was
     # called. A hold of no length may have expired before that.
     certain = [hold for hold in with_token if apart and (not expires or hold.stop_ns > hold.start_ns)]
-    called = falling([(hold.token, hold.acquire, hold.acquire.call_ns) for hold in with_token])
-    waited = falling([(hold.token, hold.acquire, hold.start_ns) for hold in certain])
+    called = find_token_inversions([(hold.token, hold.acquire, hold.acquire.call_ns) for hold in with_token])
+    waited = find_token_inversions([(hold.token, hold.acquire, hold.start_ns) for hold in certain])
     for earlier, later in {id(later): (earlier, later) for earlier, later in (*waited, *called)}.values():
         sentence = f"token {token_of(later.value)} was handed out after token {token_of(earlier.value)}"
         findings.add("token-order", sentence, [earlier, later], key=later.key)

@@ -1,6 +1,6 @@
 """Checks queues: ``enqueue``, ``dequeue`` and ``drain``, in FIFO order or in any.
 
-``Queue(order="fifo")`` is exact in O(n log n) if values are unique and every dequeue ended (``overtaken``). Otherwise
+``Queue(order="fifo")`` is exact in O(n log n) if values are unique and every dequeue ended (``find_overtaken``). Else
 it searches for a linearization. ``Queue(order="any")`` checks an unordered queue (a bag) with unique values exactly, in
 O(n log n): every dequeue needs its enqueue before it, no value comes twice, and an empty answer needs a moment in its
 interval at which no value was certainly inside. (The intervals are those of Abdulla, Atig, Godbole, Krishna and
@@ -21,7 +21,7 @@ from typing import Any
 
 from raftmon.driver.checkers.base import ONLY_IF, Result, Valid
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.checkers.linearizability.linearizable import AroundSearch, Linearizable
+from raftmon.driver.checkers.linearizability.linearizable import Linearizable, SearchWrapper
 from raftmon.driver.checkers.linearizability.models import FifoQueue
 from raftmon.driver.checkers.sweep_line import with_highest_before
 from raftmon.driver.histories.history import NEVER, History, freeze
@@ -51,12 +51,12 @@ def expand_drains(operations: Iterable[Operation]) -> list[Operation]:
     return expanded
 
 
-def left_values(drain: Operation) -> bool:
+def is_partial_drain(drain: Operation) -> bool:
     """Whether a drain says that it ended before the queue was empty. Jepsen's drains are always complete."""
     return not (drain.extra or {}).get("whole", True)
 
 
-def fetched_in_parts(history: History) -> History:
+def convert_fetches(history: History) -> History:
     """Return publishes and fetches as enqueues and drains (Jepsen's test of nats). Only an empty fetch is complete."""
     if "fetch" not in history.functions():
         return history
@@ -103,7 +103,7 @@ class TotalQueue:
 
             lost = _remaining_values(puts, takes)
             missing += [operation.value for operation in lost]
-            why = drained(operations) if lost else None
+            why = why_not_drained(operations) if lost else None
             doubt = why or doubt
             for operation in () if why else lost:
                 findings.add(
@@ -155,7 +155,7 @@ def _format_sample(values: list[Any]) -> str:
     return ", ".join(map(repr, values[:5])) + (", …" if len(values) > 5 else "")
 
 
-def drained(operations: Iterable[Operation]) -> str | None:
+def why_not_drained(operations: Iterable[Operation]) -> str | None:
     """Return why missing values may still be inside the queue. None if the queue was completely drained."""
     history = list(operations)
     last_put = max((operation.end_ns for operation in history if operation.f == "enqueue" and operation.ok), default=0)
@@ -166,7 +166,7 @@ def drained(operations: Iterable[Operation]) -> str | None:
 
     for operation in takes:
         if operation.f == "drain":
-            emptied = operation.ok and not left_values(operation)
+            emptied = operation.ok and not is_partial_drain(operation)
         else:
             emptied = operation.value is None if operation.ok else _says_empty(operation.error)
         if emptied and operation.call_ns > last_put:
@@ -180,7 +180,7 @@ Pair = tuple[Operation, Operation | None]
 FUNCTIONS = frozenset(("enqueue", "dequeue", "drain"))
 
 
-class Queue(AroundSearch):
+class Queue(SearchWrapper):
     """Checks queues in the given ``order``: ``fifo`` or ``any``. Raises InputError for other values."""
 
     def __init__(self, order: str = "fifo") -> None:
@@ -202,7 +202,7 @@ class Queue(AroundSearch):
         without_failures = [
             operation for operation in history.operations if operation.f != "dequeue" or not operation.failed
         ]
-        anomalies = judged_as_bag(self.name, expanded).details["anomalies"].keys()
+        anomalies = check_as_bag(self.name, expanded).details["anomalies"].keys()
         lenient_history = history.with_operations(expand_drains(without_failures))
         if len(without_failures) < len(history) and self._check_order(lenient_history).valid is Valid.YES:
             result.details[ONLY_IF] = (
@@ -233,7 +233,7 @@ class Queue(AroundSearch):
         if self.order == "fifo" and any(map(needs_search, history.by_key().values())):
             return replace(self.search, name=self.name).check(history)
 
-        result = judged_as_bag(self.name, history)
+        result = check_as_bag(self.name, history)
         if self.order != "fifo":
             return result
         result.details["model"] = "fifo-queue"
@@ -242,7 +242,7 @@ class Queue(AroundSearch):
 
         findings = Findings()
         for operations in history.by_key().values():
-            pair = overtaken(pairs_of(operations))
+            pair = find_overtaken(pairs_of(operations))
             if pair is not None:
                 overtaken_value, overtaker = (
                     [operation for operation in part if operation is not None] for part in pair
@@ -271,14 +271,14 @@ class DrainedQueue(Queue):
         missing = result.details["unaccounted"]
         if result.valid is not Valid.YES or not missing:
             return result
-        doubt = drained(history.operations)
+        doubt = why_not_drained(history.operations)
         result.valid = Valid.NO if doubt is None else Valid.UNKNOWN
         lost = f"lost {len(missing)} acknowledged values that no dequeue or drain brought: {_format_sample(missing)}"
         result.sentence = lost if doubt is None else _inside_or_lost(doubt, missing)
         return result
 
 
-def overtaken(pairs: Sequence[Pair]) -> tuple[Pair, Pair] | None:
+def find_overtaken(pairs: Sequence[Pair]) -> tuple[Pair, Pair] | None:
     """Return the first pair (in order of enqueue) that overtook another, as (overtaken, overtaking), or None.
 
     A complete history of unique values is valid for a FIFO queue exactly if it is valid for a bag and no value was
@@ -322,7 +322,7 @@ def pairs_of(operations: Iterable[Operation]) -> list[Pair]:
     return [pair for pair in pairs if not pair[0].failed]
 
 
-def judged_as_bag(name: str, history: History) -> Result:
+def check_as_bag(name: str, history: History) -> Result:
     """Return the verdict regardless of order: each value comes once, after its enqueue, and not from an empty queue."""
     findings = Findings()
     enqueued = dequeued = 0
@@ -375,7 +375,7 @@ def _match_dequeues(dequeues: list[Operation], enqueues: list[Operation], findin
     return False
 
 
-class Blocked:
+class IntervalSet:
     """Disjoint open intervals of time, in order."""
 
     def __init__(self) -> None:
@@ -403,7 +403,7 @@ class Blocked:
 def _check_empty_responses(empties: list[Operation], pairs: Iterable[Pair], findings: Findings) -> None:
     """Check that each empty response had a moment without a value certainly inside. Values must be unique."""
     inside = [(put.end_ns, NEVER if take is None else take.call_ns, put) for put, take in pairs]
-    blocked = Blocked()
+    blocked = IntervalSet()
     for begin, end, _ in inside:
         if begin < end:
             blocked.add(begin, end)

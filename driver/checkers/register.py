@@ -20,12 +20,12 @@ from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.checkers.formatting import timeline, value_text
 from raftmon.driver.checkers.linearizability.explain import (
     EXPLAIN_S,
-    Budgeted,
+    SearchingChecker,
     describe_violation,
     name_violation,
     shrink,
 )
-from raftmon.driver.checkers.linearizability.linearizable import AroundSearch, Linearizable, scale_of
+from raftmon.driver.checkers.linearizability.linearizable import Linearizable, SearchWrapper, scale_of
 from raftmon.driver.checkers.linearizability.register_models import CasRegister
 from raftmon.driver.checkers.unique_values import originals
 from raftmon.driver.checkers.zones.observations import (
@@ -93,7 +93,7 @@ _MOST_SUPPORT = 300  # operations in the proof of a violation; a longer chain of
 
 
 @dataclass(frozen=True, slots=True)
-class RegisterChecker(Budgeted):
+class RegisterChecker(SearchingChecker):
     """Checks that the registers of a history, one per key, are linearizable.
 
     ``observations.py`` describes the operations, and the meaning of failures. The initial value is
@@ -270,7 +270,7 @@ def _supporting_rows(seen: Observations, violation: ZoneConflict) -> list[int]:
 _SINGLE_REGISTER_S = 1.0  # maximum, and at most a quarter of the search's limit
 
 
-class RegistersAlone(AroundSearch):
+class RegistersAlone(SearchWrapper):
     """Checks transactions on registers: first each register separately, then all together by ``search``.
 
     If no order explains the operations on one register, no order explains all of them (linearizability is local:

@@ -43,7 +43,7 @@ SENTENCES = {
 """Messages by the name of the guarantee. The text after a colon distinguishes how it was broken."""
 
 
-def broken(findings: Findings, guarantee: str, operations: Iterable[Operation], key: Any, **facts: Any) -> None:
+def report_broken(findings: Findings, guarantee: str, operations: Iterable[Operation], key: Any, **facts: Any) -> None:
     """Report a broken guarantee. ``facts`` are the fields of its message."""
     change = facts.get("change") or facts.get("one")
     revision = facts.get("revision") if change is None else change.revision
@@ -93,13 +93,13 @@ class RevisionLog:
         """Add a report, or compare it with an existing one of the same change (*disagree*)."""
         other = self._changes.setdefault((change.revision, freeze(change.key)), change)
         if (other.type, freeze(other.value)) != (change.type, freeze(change.value)):
-            broken(findings, "disagree", [other.source, change.source], change.key, one=other, other=change)
+            report_broken(findings, "disagree", [other.source, change.source], change.key, one=other, other=change)
 
     def note_seen(self, change: Change, findings: Findings) -> None:
         """Add a change seen by a watch or list. It must have been written (*phantom*, *failed-took-effect*)."""
         pair = freeze(change.key), freeze(change.value)
         if change.type == "put" and self.writers and pair not in self.writers:
-            not_written(change, self.refused.get(pair), findings)
+            report_unwritten(change, self.refused.get(pair), findings)
         self.note(change, findings)
 
     def sort(self) -> None:
@@ -128,13 +128,13 @@ class RevisionLog:
         return changes[position - 1] if position else None
 
 
-def not_written(change: Change, refused: Operation | None, findings: Findings) -> None:
+def report_unwritten(change: Change, refused: Operation | None, findings: Findings) -> None:
     """Report a value that was never written (*phantom*), or whose write was refused (*failed-took-effect*)."""
     guarantee, involved = ("phantom", []) if refused is None else ("failed-took-effect", [refused])
-    broken(findings, guarantee, [*involved, change.source], change.key, change=change)
+    report_broken(findings, guarantee, [*involved, change.source], change.key, change=change)
 
 
-def never_back(answers: Iterable[tuple[Operation, int, bool]], findings: Findings) -> None:
+def check_revision_order(answers: Iterable[tuple[Operation, int, bool]], findings: Findings) -> None:
     """Check that linearizable responses follow real time, and report *revision-back* otherwise.
 
     ``answers`` are (operation, its revision, whether it created that revision). A revision may not be lower than one
@@ -146,16 +146,16 @@ def never_back(answers: Iterable[tuple[Operation, int, bool]], findings: Finding
     )
     for (operation, revision, created), highest in swept:
         if highest is not None and revision < highest[1] + created:
-            broken(
+            report_broken(
                 findings, "revision-back", [highest[0], operation], operation.key, revision=revision, before=highest[1]
             )
 
 
-def never_twice(changes: Iterable[tuple[Operation, int]], findings: Findings) -> dict[int, Operation]:
+def check_unique_revisions(changes: Iterable[tuple[Operation, int]], findings: Findings) -> dict[int, Operation]:
     """Return the operation that created each revision of ``changes``, and report *revision-twice*."""
     creators: dict[int, Operation] = {}
     for operation, revision in changes:
         other = creators.setdefault(revision, operation)
         if other is not operation:
-            broken(findings, "revision-twice", [other, operation], operation.key, revision=revision)
+            report_broken(findings, "revision-twice", [other, operation], operation.key, revision=revision)
     return creators

@@ -10,7 +10,14 @@ from typing import Any
 
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.checkers.revision_log import Change, RevisionLog, never_back, never_twice, not_written, revision_of
+from raftmon.driver.checkers.revision_log import (
+    Change,
+    RevisionLog,
+    check_revision_order,
+    check_unique_revisions,
+    report_unwritten,
+    revision_of,
+)
 from raftmon.driver.checkers.wire.checker import Committed, same_text
 from raftmon.driver.histories.history import History, freeze
 from raftmon.driver.histories.operation import Operation
@@ -61,7 +68,7 @@ class EtcdLog:
             if "expected" in extra and "revision" in extra:
                 _check_conditions(operation, extra, log, findings)
 
-        never_back(
+        check_revision_order(
             (
                 (operation, revision, bool((operation.extra or {}).get("changes")))
                 for operation in answered
@@ -84,7 +91,7 @@ class EtcdLog:
 def _build_log(answered: list[Operation], findings: Findings) -> _Log:
     log = _Log()
     changing = ((operation, revision_of(operation)) for operation in answered if (operation.extra or {}).get("changes"))
-    creators = never_twice(
+    creators = check_unique_revisions(
         ((operation, revision) for operation, revision in changing if revision is not None), findings
     )
     log.whole |= creators.keys()
@@ -202,7 +209,7 @@ class RevisionReads:
             for operation in history.operations
             if operation.ok and (revision := revision_of(operation)) is not None
         ]
-        creators = never_twice(
+        creators = check_unique_revisions(
             ((operation, revision) for operation, revision in answered if operation.f == "write"), findings
         )
         log = (
@@ -212,7 +219,7 @@ class RevisionReads:
         )
         writers = {(freeze(operation.key), freeze(operation.value)): operation for operation in writes}
         linearizable = ("write", "read", "read-at")
-        never_back(
+        check_revision_order(
             ((operation, revision, False) for operation, revision in answered if operation.f in linearizable), findings
         )
 
@@ -311,7 +318,7 @@ def _check_read(
     value = freeze(read.value)
     write = writers.get((key, value))
     if value is not None and (write is None or write.failed):
-        not_written(Change(revision, read.key, "put", read.value, read), write, findings)
+        report_unwritten(Change(revision, read.key, "put", read.value, read), write, findings)
         return
 
     description = f"{_READ_NAMES[read.f]} of {read.key} at revision {revision} gave {read.value!r}"

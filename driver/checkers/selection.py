@@ -7,7 +7,12 @@ from collections.abc import Sequence
 from raftmon.driver.checkers.assumptions import Assumptions
 from raftmon.driver.checkers.base import Checker
 from raftmon.driver.checkers.registry import CHECKERS, checker, checker_kind, checker_kinds
-from raftmon.driver.checkers.supported_operations import READ_ONLY, NobodyUnderstands, Understanding, understood
+from raftmon.driver.checkers.supported_operations import (
+    READ_ONLY,
+    Understanding,
+    UnsupportedFunctions,
+    restrict_checkers,
+)
 from raftmon.driver.checkers.zones.observations import FUNCTIONS
 from raftmon.driver.histories.functions import READS
 from raftmon.driver.histories.history import History
@@ -26,7 +31,7 @@ def chosen_checkers(names: Sequence[str], history: History, *, level: str | None
     """Return the named checkers, restricted to what they understand. Raises InputError if none has a ``level``."""
     if level is not None and not any("level" in checker_kind(name).options for name in names):
         raise InputError(f"--level {level}: {', '.join(names)} has no levels; leave it out")
-    return list(understood([_restricted_checker(name, level) for name in names], history))
+    return list(restrict_checkers([_restricted_checker(name, level) for name in names], history))
 
 
 def _restricted_checker(name: str, level: str | None = None) -> Understanding:
@@ -51,15 +56,21 @@ def checkers_for(
         check_code([name for name in names if is_file(name)], history.meta.source, trusted=trusted)
     if not names and history is not None:
         return checkers_for_history(history, level=level)
-    return [Assumptions(), *understood([_restricted_checker(name, level) for name in names or ("register",)], history)]
+    return [
+        Assumptions(),
+        *restrict_checkers([_restricted_checker(name, level) for name in names or ("register",)], history),
+    ]
 
 
 def checkers_for_history(history: History, *, level: str | None = None) -> list[Checker]:
     """Return the checkers for the functions in ``history``, or one that reports their lack, after the assumptions'."""
     names = _guess_checker_names(history)
     if not names:
-        return [Assumptions(), NobodyUnderstands(tuple(CHECKERS))]
-    return [Assumptions(), *understood([_restricted_checker(name, level) for name in names], history, guessed=True)]
+        return [Assumptions(), UnsupportedFunctions(tuple(CHECKERS))]
+    return [
+        Assumptions(),
+        *restrict_checkers([_restricted_checker(name, level) for name in names], history, guessed=True),
+    ]
 
 
 def _guess_checker_names(history: History) -> list[str]:

@@ -2,9 +2,9 @@
 
 ``understood(checkers)`` returns each checker so that it gets only the operations that it understands. Operations are
 skipped if none of the checkers understands their function, or if their value does not have the checker's shape
-(``shapes.py``). They are reported. Their effect is not known, so the verdict is unknown. An *invalid* verdict remains
+(``value_shapes.py``). They are reported. Their effect is unknown, and so is the verdict. An *invalid* verdict remains
 only if the skipped operations certainly wrote nothing, because otherwise they may have written any value that was read.
-Every message ends with how much was understood (``extent.py``).
+Every message ends with how much was understood (``coverage.py``).
 
 If the type of the history was not specified, its functions decide. That is a guess: a semaphore has acquire and release
 like a lock. If a finding depends on this interpretation (``ONLY_IF`` in its details), the verdict is then unknown.
@@ -23,8 +23,8 @@ from raftmon.driver.checkers.advice import SAID, Advice
 from raftmon.driver.checkers.base import BY_GRAVITY, ONLY_IF, Checker, Result, Valid, stops_by_itself
 from raftmon.driver.checkers.coverage import UNDERSTOOD, Extent, extent_of, judged_words, with_extent
 from raftmon.driver.checkers.formatting import value_text
-from raftmon.driver.checkers.initial_values import checked
-from raftmon.driver.checkers.interpretations import other_readings
+from raftmon.driver.checkers.initial_values import check_with_initial_values
+from raftmon.driver.checkers.interpretations import other_interpretations
 from raftmon.driver.checkers.registry import CheckerKind
 from raftmon.driver.checkers.runner import Limited
 from raftmon.driver.histories.history import History, is_pair
@@ -79,7 +79,7 @@ class Understanding:
 
     @property
     def stops_by_itself(self) -> bool:
-        """Whether the checker always respects its limits (see ``safe.py``)."""
+        """Whether the checker always respects its limits (see ``runner.py``)."""
         return stops_by_itself(self.checker)
 
     def limited(self, timeout_s: float | None, memory_mb: float | None) -> Understanding:
@@ -114,7 +114,7 @@ class Understanding:
 
         restricted, strange, only_reads = self._restrict(history, supported)
         started = time.perf_counter()
-        result = checked(self.checker, restricted, self.kind.beginnings)
+        result = check_with_initial_values(self.checker, restricted, self.kind.beginnings)
         skipped = result.details.get("skipped")  # transactions that Elle's own parser skipped
         extent = extent.less(strange.total() + (skipped if isinstance(skipped, int) else 0))
         self._report_skipped(result, _counts(history, present & self.foreign), strange, only_reads)
@@ -125,7 +125,7 @@ class Understanding:
     def _qualify_invalid(self, result: Result, history: History, check: Callable[[History], Result]) -> None:
         """Retract an invalid verdict that depends on how the history is read, or add under which condition it holds."""
         fields = history.meta.folder is None and (self.kind.beginnings is not None or self.name in _PLAIN)
-        for reading in other_readings(history, result.counterexample, fields=fields):
+        for reading in other_interpretations(history, result.counterexample, fields=fields):
             valid = check(history.with_operations(reading.operations)).valid
             if valid is Valid.YES or (valid is Valid.UNKNOWN and not reading.needs_proof):
                 result.valid = Valid.UNKNOWN
@@ -167,7 +167,7 @@ class Understanding:
             if left_s <= 0:
                 return Result(Valid.UNKNOWN, self.name, "")
             limited = plain.limited(min(left_s, most_s), memory_mb) if isinstance(plain, Limited) else plain
-            return checked(limited, history, self.kind.beginnings)
+            return check_with_initial_values(limited, history, self.kind.beginnings)
 
         return check
 
@@ -218,7 +218,7 @@ class Understanding:
         return history.with_operations(kept), counts, shape.reads.issuperset(names)
 
 
-class NobodyUnderstands:
+class UnsupportedFunctions:
     """The verdict on a history if no checker understands any of its functions."""
 
     name = "functions"
@@ -238,7 +238,7 @@ class NobodyUnderstands:
         return with_extent(result, extent_of(history, ()))
 
 
-def understood(
+def restrict_checkers(
     checkers: Sequence[Understanding], history: History | None, *, guessed: bool = False
 ) -> Sequence[Checker]:
     """Return the checkers, each restricted to what it understands. Without initial values, they reject --initial."""

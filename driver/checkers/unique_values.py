@@ -36,14 +36,21 @@ import numpy as np
 
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.checkers.linearizability.explain import explain
-from raftmon.driver.checkers.linearizability.linearizable import AroundSearch, scale_of
+from raftmon.driver.checkers.linearizability.linearizable import SearchWrapper, scale_of
 from raftmon.driver.checkers.linearizability.models import FifoQueue, PriorityQueue, Stack
-from raftmon.driver.checkers.queues import Blocked, Pair, has_repeated_values, judged_as_bag, overtaken, pairs_of
+from raftmon.driver.checkers.queues import (
+    IntervalSet,
+    Pair,
+    check_as_bag,
+    find_overtaken,
+    has_repeated_values,
+    pairs_of,
+)
 from raftmon.driver.histories.history import NEVER, History
 from raftmon.driver.histories.operation import Operation, Outcome
 
 
-class Inside(NamedTuple):
+class Lifetime(NamedTuple):
     """The intervals in which a value can be pushed and popped (NEVER: it stays), and its operations."""
 
     put_call: int
@@ -53,16 +60,18 @@ class Inside(NamedTuple):
     pair: Pair
 
 
-def spans(pairs: Sequence[Pair]) -> list[Inside]:
+def lifetimes(pairs: Sequence[Pair]) -> list[Lifetime]:
     """Return the intervals of each value that was certainly pushed, or that was popped."""
     return [
-        Inside(put.call_ns, put.end_ns, *((NEVER, NEVER) if take is None else (take.call_ns, take.end_ns)), (put, take))
+        Lifetime(
+            put.call_ns, put.end_ns, *((NEVER, NEVER) if take is None else (take.call_ns, take.end_ns)), (put, take)
+        )
         for put, take in pairs
         if put.end_ns < NEVER or take is not None  # otherwise it may never have been pushed
     ]
 
 
-def gone_by(values: Sequence[Inside], empties: Sequence[Operation], *, ranked: bool = False) -> list[int]:
+def gone_by(values: Sequence[Lifetime], empties: Sequence[Operation], *, ranked: bool = False) -> list[int]:
     """Return a deadline for each value that no take returned: by then, a take without a response must have removed it.
 
     Such a value blocks the values below it, so it was gone when one of them was taken, or when the container was found
@@ -88,7 +97,7 @@ def gone_by(values: Sequence[Inside], empties: Sequence[Operation], *, ranked: b
     return deadlines
 
 
-def entangled(values: Sequence[Inside], spare: Sequence[int] = ()) -> list[Inside]:
+def find_stack_conflict(values: Sequence[Lifetime], spare: Sequence[int] = ()) -> list[Lifetime]:
     """Return values of which one must lie under the others, but none can. Empty if the history is valid.
 
     ``spare`` are the calls of pops that never returned. Each may have removed a value that was not seen again, or none.
@@ -123,7 +132,9 @@ def entangled(values: Sequence[Inside], spare: Sequence[int] = ()) -> list[Insid
     return []
 
 
-def misplaced(values: Sequence[tuple[Any, Inside]], empties: Sequence[Operation]) -> list[Inside] | Operation | None:
+def find_priority_conflict(
+    values: Sequence[tuple[Any, Lifetime]], empties: Sequence[Operation]
+) -> list[Lifetime] | Operation | None:
     """Return why the values cannot have been extracted in descending order, or None if they can.
 
     The reason is a list of the value that was extracted out of order and all larger ones, or it is the operation that
@@ -137,7 +148,7 @@ def misplaced(values: Sequence[tuple[Any, Inside]], empties: Sequence[Operation]
 
     ``values`` has each value with its sort key. Raises TypeError if values cannot be compared.
     """
-    blocked = Blocked()
+    blocked = IntervalSet()
     ordered = sorted(values, key=lambda pair: pair[0], reverse=True)
     for position, (_, value) in enumerate(ordered):
         extracted_at = NEVER if value.take_call == NEVER else blocked.after(max(value.take_call, value.put_call))
@@ -152,12 +163,12 @@ def misplaced(values: Sequence[tuple[Any, Inside]], empties: Sequence[Operation]
     return None
 
 
-GoneBy = Callable[[Sequence[Inside], Sequence[Operation]], list[int]]
+GoneBy = Callable[[Sequence[Lifetime], Sequence[Operation]], list[int]]
 """(all values, empty responses) -> the time by which each value never taken must be gone, or NEVER."""
 
 
 @dataclass(frozen=True, slots=True)
-class Shared:
+class TakeAssignment:
     """A key's operations with values assigned to the takes that never returned.
 
     ``likely`` has one distribution of the takes, and ``most`` a separate take for every value. If there are too few
@@ -170,7 +181,7 @@ class Shared:
     spare: tuple[int, ...] = ()
 
 
-def share_out(operations: Sequence[Operation], gone_by: GoneBy, *, sparing: bool = False) -> Shared:
+def assign_takes(operations: Sequence[Operation], gone_by: GoneBy, *, sparing: bool = False) -> TakeAssignment:
     """Assign values to the takes of one key that never returned. No value may have been put in twice.
 
     ``operations`` are enqueues and dequeues. With ``sparing`` only values that must have been taken get a take.
@@ -179,9 +190,9 @@ def share_out(operations: Sequence[Operation], gone_by: GoneBy, *, sparing: bool
     takes.sort(key=lambda operation: operation.call_ns)
     definite = [operation for operation in operations if operation.f != "dequeue" or not operation.indefinite]
     if not takes:
-        return Shared(definite, definite, [])
+        return TakeAssignment(definite, definite, [])
 
-    values = spans(pairs_of(definite))
+    values = lifetimes(pairs_of(definite))
     untaken = [value for value in values if value.take_call == NEVER]
     empties = [
         operation for operation in definite if operation.f == "dequeue" and operation.ok and operation.value is None
@@ -198,11 +209,11 @@ def share_out(operations: Sequence[Operation], gone_by: GoneBy, *, sparing: bool
             break
         chosen = _choose_take(free, value.put_return, deadline)
         if chosen is None and deadline < NEVER:
-            return Shared(definite, best_case, _proof(values, waiting[: position + 1], empties, takes))
+            return TakeAssignment(definite, best_case, _proof(values, waiting[: position + 1], empties, takes))
         if chosen is None:
             break
         assigned.append(_assign_value(free.pop(chosen), value))
-    return Shared(definite + assigned, best_case, [], tuple(take.call_ns for take in free))
+    return TakeAssignment(definite + assigned, best_case, [], tuple(take.call_ns for take in free))
 
 
 def _choose_take(free: Sequence[Operation], put_return: int, deadline: int) -> int | None:
@@ -211,13 +222,13 @@ def _choose_take(free: Sequence[Operation], put_return: int, deadline: int) -> i
     return position if position < len(free) and free[position].call_ns <= deadline else None
 
 
-def _assign_value(take: Operation, value: Inside) -> Operation:
+def _assign_value(take: Operation, value: Lifetime) -> Operation:
     return replace(take, value=value.pair[0].value, outcome=Outcome.OK, return_ns=None)
 
 
 def _proof(
-    values: Sequence[Inside],
-    late: Sequence[tuple[int, Inside]],
+    values: Sequence[Lifetime],
+    late: Sequence[tuple[int, Lifetime]],
     empties: Sequence[Operation],
     takes: Sequence[Operation],
 ) -> list[Operation]:
@@ -236,7 +247,7 @@ def has_polynomial_time(model: type) -> bool:
     return model in _ORDERS
 
 
-class UniqueValues(AroundSearch):
+class UniqueValues(SearchWrapper):
     """Checks that every key is linearizable as ``search.model``: a stack, a priority queue or a FIFO queue.
 
     ``details``: ``model``, ``operations``, ``keys``, ``decided_by`` (*order*: in polynomial time; *search*: some key
@@ -288,18 +299,18 @@ class UniqueValues(AroundSearch):
         )
         return Result(Valid.YES, self.name, sentence, details)
 
-    def _is_valid(self, shared: Shared, order: _Order) -> bool:
+    def _is_valid(self, shared: TakeAssignment, order: _Order) -> bool:
         """Whether the history is right if the takes that never returned got the likely values."""
         if shared.likely is shared.most:
             return True  # there are none, and it is not wrong
-        bag = judged_as_bag(self.name, History(shared.likely))
+        bag = check_as_bag(self.name, History(shared.likely))
         return bag.valid is Valid.YES and not order.wrong(shared.likely, shared.spare)
 
     def _find_violation(
-        self, history: History, decidable: Sequence[tuple[list[Operation], Shared]], order: _Order
+        self, history: History, decidable: Sequence[tuple[list[Operation], TakeAssignment]], order: _Order
     ) -> tuple[dict[str, Any], Counterexample] | None:
         """Return details and a counterexample if it is wrong whatever the takes that never returned got."""
-        bag = judged_as_bag(
+        bag = check_as_bag(
             self.name, History(operation for _, assignment in decidable for operation in assignment.most)
         )
         if bag.valid is Valid.NO and bag.counterexample is not None:
@@ -330,20 +341,22 @@ def originals(copies: Sequence[Operation], operations: Sequence[Operation]) -> l
     return [operation for operation in operations if (operation.process, operation.call_ns, operation.index) in wanted]
 
 
-def _operations_of(values: Sequence[Inside]) -> list[Operation]:
+def _operations_of(values: Sequence[Lifetime]) -> list[Operation]:
     return [operation for value in values for operation in value.pair if operation is not None]
 
 
 def _find_fifo_violation(operations: Sequence[Operation], _spare: Sequence[int]) -> list[Operation]:
-    return [operation for part in overtaken(pairs_of(operations)) or () for operation in part if operation is not None]
+    return [
+        operation for part in find_overtaken(pairs_of(operations)) or () for operation in part if operation is not None
+    ]
 
 
 def _find_priority_violation(operations: Sequence[Operation], _spare: Sequence[int]) -> list[Operation]:
-    values = spans(pairs_of(operations))
+    values = lifetimes(pairs_of(operations))
     empties = [
         operation for operation in operations if operation.f == "dequeue" and operation.ok and operation.value is None
     ]
-    wrong = misplaced([(value.pair[0].value, value) for value in values], empties)
+    wrong = find_priority_conflict([(value.pair[0].value, value) for value in values], empties)
     if wrong is None:
         return []
     return [wrong, *_operations_of(values)] if isinstance(wrong, Operation) else _operations_of(wrong)
@@ -354,7 +367,7 @@ class _Order(NamedTuple):
 
     ``put`` and ``take`` are the names of its functions. ``wrong`` returns enqueues and dequeues that no order explains;
     its second argument are the calls of takes that never returned and may have taken any value.
-    ``gone_by`` is None if takes that never returned are left to the search; ``sparing``: see ``share_out``.
+    ``gone_by`` is None if takes that never returned are left to the search; ``sparing``: see ``assign_takes``.
     """
 
     put: str
@@ -363,7 +376,7 @@ class _Order(NamedTuple):
     gone_by: GoneBy | None = None
     sparing: bool = False
 
-    def shared(self, operations: Sequence[Operation]) -> Shared | None:
+    def shared(self, operations: Sequence[Operation]) -> TakeAssignment | None:
         """Return one key's operations in the form for ``wrong``. None if only the search can check them."""
         if has_repeated_values(operations, self.put):
             return None
@@ -375,8 +388,8 @@ class _Order(NamedTuple):
             if operation.f in names
         ]
         if all(operation.f == "enqueue" or not operation.indefinite for operation in renamed):
-            return Shared(renamed, renamed, [])
-        return None if self.gone_by is None else share_out(renamed, self.gone_by, sparing=self.sparing)
+            return TakeAssignment(renamed, renamed, [])
+        return None if self.gone_by is None else assign_takes(renamed, self.gone_by, sparing=self.sparing)
 
 
 _ORDERS: dict[type, _Order] = {
@@ -384,7 +397,7 @@ _ORDERS: dict[type, _Order] = {
     Stack: _Order(
         "push",
         "pop",
-        lambda operations, spare: _operations_of(entangled(spans(pairs_of(operations)), spare)),
+        lambda operations, spare: _operations_of(find_stack_conflict(lifetimes(pairs_of(operations)), spare)),
         gone_by,
         sparing=True,
     ),

@@ -161,7 +161,7 @@ def rows_of(history: History, *functions: str) -> Iterable[tuple[int, int, Any]]
         yield row, outcome, columns.value[row]
 
 
-def unfit(
+def find_unfit_rows(
     history: History, functions: Iterable[str], why: str, fits: Callable[[Any], bool], outcomes: Sequence[int] = (OK,)
 ) -> dict[int, str]:
     """Return ``why`` for each operation of these functions and outcomes whose value does not fit."""
@@ -169,7 +169,7 @@ def unfit(
     return {row: why for row, outcome, value in rows if outcome in outcomes and not fits(value)}
 
 
-def fitting(
+def make_shape(
     why: str,
     fits: Callable[[Any], bool],
     *functions: str,
@@ -177,7 +177,7 @@ def fitting(
     reads: frozenset[str] = READS,
 ) -> Shape:
     """Return the shape that accepts values of ``functions`` if ``fits`` is true. ``why`` describes the others."""
-    return Shape(lambda history: unfit(history, functions, why, fits, outcomes), reads)
+    return Shape(lambda history: find_unfit_rows(history, functions, why, fits, outcomes), reads)
 
 
 def _unfit_register_values(history: History) -> dict[int, str]:
@@ -252,15 +252,15 @@ def _unfit_counter_values(history: History) -> dict[int, str]:
     amounts = ("add", "inc", "dec", "increment", "decrement", "incr", "decr")
     add_and_gets = [name for name in history.columns.f_names if name.endswith(AND_GET)]
     return {
-        **unfit(history, amounts, "adds no number", lambda value: value is None or is_number(value), _TRIED),
-        **unfit(history, ("write",), "writes no number", is_number, _TRIED),
-        **unfit(
+        **find_unfit_rows(history, amounts, "adds no number", lambda value: value is None or is_number(value), _TRIED),
+        **find_unfit_rows(history, ("write",), "writes no number", is_number, _TRIED),
+        **find_unfit_rows(
             history,
             add_and_gets,
             "gave no [number added, new value]",
             lambda value: is_pair(value) and _are_numbers(value),
         ),
-        **unfit(history, ("read",), "gave no number", is_number),
+        **find_unfit_rows(history, ("read",), "gave no number", is_number),
     }
 
 
@@ -277,7 +277,7 @@ def containers(put: str, *takes: str) -> Shape:
         reasons = {
             row: f"gave {why}" for row, value in taken if (why := _describe_foreign_kind(value, put_in, "put in"))
         }
-        drains = unfit(
+        drains = find_unfit_rows(
             history, ("drain",), "gave no list of values", lambda value: isinstance(value, (*LISTS, type(None)))
         )
         return reasons | drains
@@ -356,7 +356,7 @@ def _are_items(value: Any) -> bool:
 def _unfit_watches(
     history: History, f: str, fits: Callable[[Any], bool], outcomes: Sequence[int] = (OK,)
 ) -> dict[int, str]:
-    return unfit(history, (f,), "gave no responses of a watch", fits, outcomes)
+    return find_unfit_rows(history, (f,), "gave no responses of a watch", fits, outcomes)
 
 
 _PRIORITIES = containers("insert", "extract-max")
@@ -364,16 +364,16 @@ COMPARABLE = Shape(_incomparable_values)
 REGISTERS = Shape(_unfit_register_values)
 SETS = Shape(_unfit_set_reads, frozenset())  # a skipped read may have shown an element that seems lost
 COUNTERS = Shape(_unfit_counter_values)
-LOCKS = fitting(
+LOCKS = make_shape(
     "has a list as its value",
     lambda value: not isinstance(value, LISTS),
     *("acquire", "release", "guarded"),
     outcomes=ANY,
 )
-IDENTIFIERS = fitting("gave no identifier", lambda value: value is not None, "generate")
-BALANCES = fitting("gave no balances", _are_balances, "read")
+IDENTIFIERS = make_shape("gave no identifier", lambda value: value is not None, "generate")
+BALANCES = make_shape("gave no balances", _are_balances, "read")
 QUEUES = containers("enqueue", "dequeue")
-LEASES = fitting(
+LEASES = make_shape(
     "has no time to live in seconds",
     lambda value: value is None or is_number(value),
     *("grant", "keepalive", "left"),
@@ -382,11 +382,11 @@ LEASES = fitting(
 KUBERNETES = Shape(
     lambda history: (
         _unfit_watches(history, "observe", _responses("key", "value", "mod", "type"))
-        | unfit(history, ("list",), "gave no items", _are_items)
+        | find_unfit_rows(history, ("list",), "gave no items", _are_items)
     ),
     frozenset(("list", "observe")),
 )
-STORES = fitting("gave no revision and hash", is_store, "store", reads=frozenset(("store",)))
+STORES = make_shape("gave no revision and hash", is_store, "store", reads=frozenset(("store",)))
 WATCHES = Shape(  # an event without a type is a put
     lambda history: (
         _unfit_register_values(history) | _unfit_watches(history, "watch", _responses("key", "revision"), _TRIED)

@@ -21,7 +21,14 @@ from typing import Any, Final
 
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
-from raftmon.driver.checkers.revision_log import Change, RevisionLog, broken, never_back, never_twice, revision_of
+from raftmon.driver.checkers.revision_log import (
+    Change,
+    RevisionLog,
+    check_revision_order,
+    check_unique_revisions,
+    report_broken,
+    revision_of,
+)
 from raftmon.driver.histories.history import NEVER, History, freeze, is_pair
 from raftmon.driver.histories.operation import Operation
 
@@ -89,7 +96,9 @@ class WatchSession:
 
     def _report(self, guarantee: str, change: Change | None = None, *sources: Operation, **facts: Any) -> None:
         key = self.operation.key if change is None else change.key
-        broken(self.findings, guarantee, [self.operation, *sources], key, change=change, start=self.start, **facts)
+        report_broken(
+            self.findings, guarantee, [self.operation, *sources], key, change=change, start=self.start, **facts
+        )
 
     def _check_event(self, event: WatchEvent, response_number: int) -> None:
         """Check that an event is ordered, unique and atomic, not before the start, and not late for a bookmark."""
@@ -388,8 +397,8 @@ def _check_revisions(changes: list[Operation], lists: list[Operation], findings:
     """Check that revisions follow real time, and that each change has its own and replaced the expected one."""
     created = [(operation, revision) for operation in changes if (revision := revision_of(operation)) is not None]
     listed = [(operation, revision) for operation in lists if (revision := revision_of(operation)) is not None]
-    never_back(((operation, revision, False) for operation, revision in (*created, *listed)), findings)
-    never_twice(created, findings)
+    check_revision_order(((operation, revision, False) for operation, revision in (*created, *listed)), findings)
+    check_unique_revisions(created, findings)
 
     for operation, _ in created:
         expected = (operation.extra or {}).get("expected")

@@ -79,26 +79,26 @@ def words(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
 
-def doing(*deeds: str) -> frozenset[str]:
+def functions_with_effect(*deeds: str) -> frozenset[str]:
     """Return the names of the functions with one of these effects."""
     return frozenset(name for name, function in VOCABULARY.items() if function.does in deeds)
 
 
-READS = doing("read")
+READS = functions_with_effect("read")
 """Functions that return a register's value."""
 READING = READS | {"dequeue"}
 """Functions that are called without a value and return one."""
-TAKING = READS | doing("dequeue", "pop")
+TAKING = READS | functions_with_effect("dequeue", "pop")
 """Functions that may return that there is nothing."""
-WRITES = doing("write")
-SWAPPING = doing("swap")
+WRITES = functions_with_effect("write")
+SWAPPING = functions_with_effect("swap")
 AND_GET = "-and-get"
 """Suffix of functions that change a counter and return ``[difference, value]``."""
-COUNTING = dict.fromkeys(doing("raise"), 1) | dict.fromkeys(doing("lower"), -1)
+COUNTING = dict.fromkeys(functions_with_effect("raise"), 1) | dict.fromkeys(functions_with_effect("lower"), -1)
 """Functions that change a counter, with the sign of the change. They return its old or new value."""
 FILLED_IN = WRITES | SWAPPING | {"append", "add", "remove", "enqueue"}
 """Functions whose value is in the invocation, or else in the completion."""
-MUTATING = FILLED_IN | doing("delete") | COUNTING.keys()
+MUTATING = FILLED_IN | functions_with_effect("delete") | COUNTING.keys()
 """Functions whose value is in the invocation. For all others the value of the completion counts.
 
 (A delete may return the deleted value, and a counter its new one.)
@@ -122,7 +122,7 @@ def function_named(name: str, *, loosely: bool = True) -> str:
     return _OTHER_NAMES.get(plain) or (_LOOSE_NAMES.get(plain, name) if loosely else name)
 
 
-def in_usual_words(names: Sequence[str]) -> list[str]:
+def normalize_functions(names: Sequence[str]) -> list[str]:
     """Return the usual names of a history's functions, without a common prefix (``:register/read``)."""
     prefixes = {_NAMESPACE.match(name) for name in names}
     if len({prefix and prefix[0] for prefix in prefixes}) == 1 and None not in prefixes:

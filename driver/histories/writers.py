@@ -20,7 +20,7 @@ from raftmon.driver.histories.functions import READING
 from raftmon.driver.histories.history import NEVER, OUTCOMES, Columns, History
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.histories.readers.events import INHERITED
-from raftmon.driver.histories.readers.irregular_events import one_at_a_time
+from raftmon.driver.histories.readers.irregular_events import assign_processes
 from raftmon.setup.errors import InputError
 
 Event = dict[str, Any]
@@ -67,7 +67,7 @@ def _assign_processes(columns: Columns) -> list[int]:
     """Return the process of each operation for writing. None is negative, and each has one operation at a time."""
     ended = (columns.outcome != OUTCOMES.index(Outcome.INFO)) & (columns.return_ns != NEVER)
     end = np.where(ended, columns.return_ns, columns.call_ns) + 1  # at equal times, invocations are written first
-    process, _ = one_at_a_time(columns.process, columns.call_ns, end, ~ended)
+    process, _ = assign_processes(columns.process, columns.call_ns, end, ~ended)
     written: list[int] = np.where(process < 0, process.max(initial=-1) - process, process).tolist()
     return written
 

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.histories.history import NEVER, History, Meta
 from raftmon.driver.histories.operation import NamedProcess, Operation, Outcome
-from raftmon.driver.histories.readers.memory_limit import LOOKS, check_memory
+from raftmon.driver.histories.readers.memory_limit import MEMORY_CHECK_INTERVAL, check_memory
 
 TOPIC_ID = "id:"
 """Begins the name of a log whose topic is given by its id. No topic's name has a colon."""
@@ -137,7 +137,7 @@ class ObservedLogs:
         def add(request: _Poll | _Send, f: str, value: Any, end_ns: int | None, *, apart: bool = False) -> None:
             """Add an operation. With ``apart``, it has its own process, as the order of its client's is unknown."""
             index = len(operations)
-            if not index % LOOKS:
+            if not index % MEMORY_CHECK_INTERVAL:
                 check_memory()
             process_key = (-1 - index if apart else request.client, request.log, f == "send")
             process = processes.setdefault(process_key, NamedProcess(len(processes), clients[request.client].name))

@@ -15,12 +15,12 @@ import orjson
 from raftmon.driver.analysis.diagnosis.evidence import (
     Evidence,
     IgnoredCondition,
-    LedTogether,
+    LeaderOverlap,
     LogEntry,
     NodeRestart,
+    OperationEvidence,
     Succession,
     ViolatingMessage,
-    Witnessed,
     entry_name,
     find_offender,
     successions,
@@ -66,7 +66,7 @@ def collect(
     events: Sequence[Mapping[str, Any]],
     stores: Mapping[str, str],
     zero_ns: int,
-    together: Iterable[LedTogether] = (),
+    together: Iterable[LeaderOverlap] = (),
     ruled: Iterable[str] = (),
 ) -> Evidence:
     """Return the evidence about one *invalid* result. ``together`` and ``ruled`` are those of the complete run."""
@@ -93,7 +93,7 @@ def collect(
         checker=result.checker,
         sentence=result.sentence,
         key=key,
-        operations=tuple(map(Witnessed, involved[:MOST_OPERATIONS]) if best is None else by_group[best]),
+        operations=tuple(map(OperationEvidence, involved[:MOST_OPERATIONS]) if best is None else by_group[best]),
         rule=rule,
         broken=violation.get("sentence", ""),
         messages=witnesses,
@@ -258,13 +258,13 @@ class RecordedGroup(NamedTuple):
                     yield IgnoredCondition(swapped, names[0], before[1].decode("utf-8", "replace"), names[1])
             before = (row, text) if written or swapped is not None else None
 
-    def witnessed(self, operation: Operation) -> Witnessed:
+    def witnessed(self, operation: Operation) -> OperationEvidence:
         """Return what the messages contain about an operation."""
         if operation.f == "read":
             return replace(self._witness_read(operation), deposed=self._find_deposal(operation))
         entries = tuple(self._entries(operation, written_value(operation)))
         grows = operation.f in ("add", "append")  # later writes of a set or list may contain the value, too
-        return Witnessed(operation, entries[:1] if grows else entries, deposed=self._find_deposal(operation))
+        return OperationEvidence(operation, entries[:1] if grows else entries, deposed=self._find_deposal(operation))
 
     def list_values(self, key: object) -> frozenset[bytes]:
         """Return the values that decoded entries write to a key."""
@@ -343,7 +343,7 @@ class RecordedGroup(NamedTuple):
                 number=self.number(row),
             )
 
-    def _witness_read(self, operation: Operation) -> Witnessed:
+    def _witness_read(self, operation: Operation) -> OperationEvidence:
         """Return which node led when it served a read, and when it last heard from a quorum of its term."""
         at_ns = operation.last_ns
         node = operation.node
@@ -351,14 +351,16 @@ class RecordedGroup(NamedTuple):
         own_term = self.value(f"{led} AND source = ?3", at_ns, node)
         newest_term = self.value(led, at_ns)
         if own_term is None or own_term == newest_term:
-            return Witnessed(operation, leader=None if own_term is None else node)
+            return OperationEvidence(operation, leader=None if own_term is None else node)
 
         moved_on = """
             SELECT 1 FROM messages WHERE grp = ?1 AND source = ?2 AND term > ?3 AND time_ns <= ?4
                 AND kind IN ('MsgAppResp', 'MsgHeartbeatResp', 'MsgVote') LIMIT 1
         """
         if self.value(moved_on, node, own_term, at_ns):
-            return Witnessed(operation)  # it is a follower or candidate again, so another leader served the read
+            return OperationEvidence(
+                operation
+            )  # it is a follower or candidate again, so another leader served the read
 
         heard = """
             SELECT max(time_ns) FROM messages WHERE grp = ?1 AND target = ?2 AND time_ns <= ?3 AND delivered IS NOT 0
@@ -366,7 +368,7 @@ class RecordedGroup(NamedTuple):
             GROUP BY source ORDER BY 1 DESC
         """
         since_ns = self.quorum_ns(time for (time,) in self.rows(heard, node, at_ns, own_term))
-        return Witnessed(operation, leader=node, served_without_quorum_ns=since_ns)
+        return OperationEvidence(operation, leader=node, served_without_quorum_ns=since_ns)
 
     def around(self, node: str, down_ns: int, up_ns: int) -> dict[str, Any]:
         """Return the end of a node's log and its term before and after a restart, from its own messages.

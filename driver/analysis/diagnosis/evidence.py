@@ -24,7 +24,7 @@ A new leader begins before the old one has learned about it, and nodes are queri
 _MAX_OVERLAPS = 20
 
 
-class LedTogether(NamedTuple):
+class LeaderOverlap(NamedTuple):
     """Two nodes that were leaders at the same time, with the start and the end of the overlap (CLOCK_MONOTONIC).
 
     ``terms`` are their terms, or 0 if the system has none. ``group`` is the Raft group, or empty if there is only one.
@@ -73,7 +73,7 @@ class _Reign(NamedTuple):
     stop_ns: int
 
 
-def led_together(wire: sqlite3.Connection | None, events: Iterable[Mapping[str, Any]]) -> list[LedTogether]:
+def find_leader_overlaps(wire: sqlite3.Connection | None, events: Iterable[Mapping[str, Any]]) -> list[LeaderOverlap]:
     """Return up to 20 pairs of nodes that led at the same time for 0.5 s (in messages) or 1 s (by their reports)."""
     all_events = list(events)
     ends: dict[str, list[int]] = defaultdict(list)  # after that, the kernel may still send a node's data
@@ -102,7 +102,7 @@ def successions(events: Iterable[Mapping[str, Any]]) -> Iterator[Succession]:
         leader = node
 
 
-def _overlaps_in_messages(wire: sqlite3.Connection, ends: Mapping[str, list[int]]) -> Iterator[LedTogether]:
+def _overlaps_in_messages(wire: sqlite3.Connection, ends: Mapping[str, list[int]]) -> Iterator[LeaderOverlap]:
     """Yield the overlaps according to messages that only leaders send. Messages from rules are ignored."""
     query = """
         SELECT grp, source, term, min(time_ns), max(time_ns) FROM messages
@@ -129,7 +129,7 @@ def _overlaps_in_messages(wire: sqlite3.Connection, ends: Mapping[str, list[int]
         yield from _find_overlaps(reigns, group, "wire")
 
 
-def _overlaps_in_reports(events: Iterable[Mapping[str, Any]]) -> Iterator[LedTogether]:
+def _overlaps_in_reports(events: Iterable[Mapping[str, Any]]) -> Iterator[LeaderOverlap]:
     """Yield the overlaps according to the events ``status``, each of which is valid until the node's next one."""
     leading: dict[str, tuple[int, int]] = {}
     reigns: list[_Reign] = []
@@ -145,7 +145,7 @@ def _overlaps_in_reports(events: Iterable[Mapping[str, Any]]) -> Iterator[LedTog
     yield from _find_overlaps(reigns, "", "status")
 
 
-def _find_overlaps(reigns: Iterable[_Reign], group: str, witness: str) -> Iterator[LedTogether]:
+def _find_overlaps(reigns: Iterable[_Reign], group: str, witness: str) -> Iterator[LeaderOverlap]:
     by_start = sorted(reigns, key=lambda reign: reign.start_ns)
     for position, reign in enumerate(by_start, 1):
         for other in by_start[position:]:
@@ -154,7 +154,7 @@ def _find_overlaps(reigns: Iterable[_Reign], group: str, witness: str) -> Iterat
             stop_ns = min(reign.stop_ns, other.stop_ns)
             if reign.node != other.node and (stop_ns - other.start_ns) / 1e6 >= _LEAST_MS[witness]:
                 terms = reign.term, other.term
-                yield LedTogether((reign.node, other.node), terms, group, other.start_ns, stop_ns, witness)
+                yield LeaderOverlap((reign.node, other.node), terms, group, other.start_ns, stop_ns, witness)
 
 
 RECOVERY = "recovery"
@@ -202,7 +202,7 @@ class LogEntry:
 
 
 @dataclass(frozen=True, slots=True)
-class Witnessed:
+class OperationEvidence:
     """An operation of the anomaly, and what the recorded messages contain about it.
 
     ``entries`` are those of a write, in the order of the log. ``leader`` is the node that served a read as the leader.
@@ -284,7 +284,7 @@ class Evidence:
     checker: str
     sentence: str
     key: object = None
-    operations: tuple[Witnessed, ...] = ()
+    operations: tuple[OperationEvidence, ...] = ()
     rule: str | None = None
     broken: str = ""
     means: str = ""
@@ -296,7 +296,7 @@ class Evidence:
     wire: bool = True
     zero_ns: int = 0
     read: int = 0
-    together: tuple[LedTogether, ...] = ()
+    together: tuple[LeaderOverlap, ...] = ()
     ruled: tuple[str, ...] = ()
     successions: tuple[Succession, ...] = ()
     unsent: Mapping[str, str] = field(default_factory=dict)

@@ -21,11 +21,11 @@ from raftmon.driver.analysis.diagnosis.evidence import (
     MAJORITY,
     RECOVERY,
     Evidence,
-    LedTogether,
+    LeaderOverlap,
     LogEntry,
     NodeRestart,
-    Witnessed,
-    led_together,
+    OperationEvidence,
+    find_leader_overlaps,
 )
 from raftmon.driver.analysis.diagnosis.known_bugs import Symptoms, looks_like, symptoms_of
 from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS, format_rule_count
@@ -255,7 +255,7 @@ def _power_cut(evidence: Evidence) -> str | None:
     )
 
 
-def _succeeded(evidence: Evidence, *functions: str) -> list[Witnessed]:
+def _succeeded(evidence: Evidence, *functions: str) -> list[OperationEvidence]:
     """Return the acknowledged operations of these functions. Default: all except reads."""
     done = [
         witnessed
@@ -269,7 +269,7 @@ def _succeeded(evidence: Evidence, *functions: str) -> list[Witnessed]:
     ]
 
 
-def _describe_acknowledgement(witnessed: Witnessed) -> str:
+def _describe_acknowledgement(witnessed: OperationEvidence) -> str:
     return f"{witnessed.operation.f} {witnessed.operation.value!r} through {witnessed.operation.node} was acknowledged"
 
 
@@ -295,7 +295,7 @@ def _both_won(evidence: Evidence, *, applied: bool) -> str | None:
 
     If the entries of some are missing (not ``applied``), one may have been lost, though conditions are checked.
     """
-    winners: dict[str, list[Witnessed]] = {}
+    winners: dict[str, list[OperationEvidence]] = {}
     for swap in _succeeded(evidence, "cas"):
         if isinstance(swap.operation.value, tuple | list):
             winners.setdefault(repr(swap.operation.value[0]), []).append(swap)
@@ -535,7 +535,7 @@ def _client_line(evidence: Evidence, operation: Operation) -> str:
     return f"{text}: called at {evidence.at(operation.call_ns)}, {ended}"
 
 
-def _wire_lines(evidence: Evidence, witnessed: Witnessed) -> Iterator[str]:
+def _wire_lines(evidence: Evidence, witnessed: OperationEvidence) -> Iterator[str]:
     what = f"{witnessed.operation.f} {witnessed.operation.value!r}"
     if witnessed.operation.f == "read":
         if witnessed.served_without_quorum_ns is not None:
@@ -579,7 +579,7 @@ def explain_results(
     with _open_messages(folder) as wire:
         for result in invalid:
             try:
-                together = led_together(wire, events)
+                together = find_leader_overlaps(wire, events)
                 ruled = _describe_rule_hits(json_object(folder / "monitor.json"))
                 evidence = collect(result, history, wire, events, stores, zero_ns, together, ruled)
                 explanations.append(explain(evidence, config if isinstance(config, dict) else {}))
@@ -589,10 +589,10 @@ def explain_results(
     return explanations
 
 
-def leaders_together(folder: Path) -> list[LedTogether]:
+def leaders_together(folder: Path) -> list[LeaderOverlap]:
     """Return the pairs of nodes that were leaders at the same time in this run. Empty if that is unknown."""
     with contextlib.suppress(sqlite3.Error), _open_messages(folder) as wire:
-        return led_together(wire, json_lines(folder / "events.jsonl"))
+        return find_leader_overlaps(wire, json_lines(folder / "events.jsonl"))
     return []
 
 

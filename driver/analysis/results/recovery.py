@@ -248,7 +248,7 @@ def kept_last_reads(folder: RunFolder, history: History) -> list[Result]:
         return []
 
 
-def partly_read(final: FinalReads) -> str | None:
+def describe_partial_reads(final: FinalReads) -> str | None:
     """Return a message if some node did not answer all last reads, or None if each did."""
     if final.made >= final.wanted:
         return None

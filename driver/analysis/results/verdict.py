@@ -24,9 +24,9 @@ from raftmon.driver.analysis.diagnosis.explain import Explanation, explain_resul
 from raftmon.driver.analysis.results.experiment import check_experiment, collect_warnings, describe_failure
 from raftmon.driver.analysis.results.recovery import (
     ABOUT_NODES,
+    describe_partial_reads,
     kept_of_nodes,
     last_reads_result,
-    partly_read,
     recovery_result,
 )
 from raftmon.driver.analysis.results.results import Results, RunFacts
@@ -59,7 +59,7 @@ _REPORT_DELAY_NS = 1_500_000_000
 _SHOWN = 5
 
 
-class Alone(NamedTuple):
+class Isolation(NamedTuple):
     """A time in which every packet between a node and each other one was lost (CLOCK_MONOTONIC)."""
 
     node: str
@@ -93,7 +93,7 @@ def majority_result(
     if any("member-" in str(event.get("fault", "")) for event in by_time if event.get("event") == "fault started"):
         return []  # a node may be the only member left, and so a majority
 
-    for isolation in alone_times(nodes, (monitor or {}).get("rule_windows") or ()):
+    for isolation in find_isolations(nodes, (monitor or {}).get("rule_windows") or ()):
         until_ns = _led_until(by_time, isolation)
         acknowledged = [
             write
@@ -122,7 +122,7 @@ def majority_result(
     return []
 
 
-def alone_times(nodes: Sequence[str], windows: Iterable[Mapping[str, Any]]) -> Iterator[Alone]:
+def find_isolations(nodes: Sequence[str], windows: Iterable[Mapping[str, Any]]) -> Iterator[Isolation]:
     """Yield the times in which a node was cut off from all others, from ``rule_windows`` of monitor.json.
 
     One direction is enough, because TCP needs acknowledgements.
@@ -139,7 +139,7 @@ def alone_times(nodes: Sequence[str], windows: Iterable[Mapping[str, Any]]) -> I
                 pairs = itertools.product(spans, _merge_spans(cuts.get(frozenset((node, other)), ())))
                 shared = [(max(span[0], cut[0]), min(span[1], cut[1])) for span, cut in pairs]
                 spans = [span for span in shared if span[0] < span[1]]
-        yield from (Alone(node, *span) for span in spans)
+        yield from (Isolation(node, *span) for span in spans)
 
 
 def _merge_spans(spans: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
@@ -153,7 +153,7 @@ def _merge_spans(spans: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
     return merged
 
 
-def _led_until(events: Iterable[Mapping[str, Any]], isolation: Alone) -> int:
+def _led_until(events: Iterable[Mapping[str, Any]], isolation: Isolation) -> int:
     """Return until when a node that was the leader when it was cut off reported that it is. 0 if it was not."""
     was_leader = False
     for event in events:
@@ -167,7 +167,7 @@ def _led_until(events: Iterable[Mapping[str, Any]], isolation: Alone) -> int:
     return NEVER if was_leader else 0
 
 
-def _acknowledged_writes(history: History, isolation: Alone) -> Iterator[Operation]:
+def _acknowledged_writes(history: History, isolation: Isolation) -> Iterator[Operation]:
     """Yield the writes through a node that were called and acknowledged while it was cut off."""
     columns = history.columns
     inside = (columns.call_ns >= isolation.start_ns) & (columns.return_ns <= isolation.stop_ns)
@@ -310,7 +310,7 @@ def judge_cluster(folder: RunFolder, facts: RunFacts) -> Results:
     )
     sentences = [result.sentence for result in kept]
     sentences += unread_words(monitor, config)
-    if not missing_reads and (partly := partly_read(facts.final_reads)):
+    if not missing_reads and (partly := describe_partial_reads(facts.final_reads)):
         sentences.append(partly)
     if raised := facts.clients.get("raised"):
         sentences.append(f"operations have no known outcome where the adapter's client fails: {raised}")
@@ -319,7 +319,9 @@ def judge_cluster(folder: RunFolder, facts: RunFacts) -> Results:
     if valid is Valid.YES and reasons:
         valid = Valid.UNKNOWN
     explainable = [result for result in results if result.checker not in ABOUT_NODES]  # their sentences say all of it
-    explanations = [explanation.to_json() for explanation in explained(folder, explainable, history, facts.began_ns)]
+    explanations = [
+        explanation.to_json() for explanation in explain_anomalies(folder, explainable, history, facts.began_ns)
+    ]
     return Results(
         valid=valid,
         facts=facts,
@@ -375,10 +377,10 @@ def explain_run(folder: RunFolder, *, trusted: bool = False) -> list[Explanation
     nodes = list(folder.read(CONFIG).get("nodes") or ())
     results = judged(folder, history, folder.config.get("workload", "register"), nodes, trusted=trusted)
     of_applications = explain_applications(folder.path, check_applications(folder.path), folder.zero_ns())
-    return explained(folder, results + kept_of_nodes(folder), history, folder.began_ns()) + of_applications
+    return explain_anomalies(folder, results + kept_of_nodes(folder), history, folder.began_ns()) + of_applications
 
 
-def explained(
+def explain_anomalies(
     folder: RunFolder, results: Sequence[Result], history: History, began_ns: int | None
 ) -> list[Explanation]:
     """Return an explanation for each *invalid* result. Times count from ``began_ns``, or from the first call."""

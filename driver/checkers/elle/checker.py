@@ -16,7 +16,7 @@ from typing import Any
 from raftmon.driver.checkers.advice import Advice
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.checkers.elle.cycles import Cycle, CycleSearch, find_cycles
-from raftmon.driver.checkers.elle.graph import Edges, Frozen, Kind, Reason, process_edges, realtime_edges
+from raftmon.driver.checkers.elle.graph import DependencyGraph, Edges, Kind, Reason, process_edges, realtime_edges
 from raftmon.driver.checkers.elle.list_append import analyse_list_append
 from raftmon.driver.checkers.elle.rw_register import analyse_rw_register
 from raftmon.driver.checkers.elle.transactions import (
@@ -52,7 +52,7 @@ def name_transaction(transaction: Transaction) -> str:
 
 
 def add_cycle(
-    cycle: Cycle, graph: Frozen, reasons: Sequence[Reason], live: Sequence[Transaction], anomalies: Anomalies
+    cycle: Cycle, graph: DependencyGraph, reasons: Sequence[Reason], live: Sequence[Transaction], anomalies: Anomalies
 ) -> None:
     """Add the anomaly for a cycle, with its steps as sentences. Equal steps of process or time are joined."""
     links: list[tuple[int, int, Kind, int]] = []

@@ -18,7 +18,7 @@ from graphlib import TopologicalSorter
 
 import numpy as np
 
-from raftmon.driver.checkers.elle.graph import Frozen, Kind, components, strong_labels
+from raftmon.driver.checkers.elle.graph import DependencyGraph, Kind, components, strong_labels
 from raftmon.driver.histories.history import Integers
 
 _WW = 1 << Kind.WW
@@ -67,7 +67,7 @@ class _Component:
         return np.flatnonzero(self.bit & mask)
 
 
-def find_cycles(graph: Frozen) -> CycleSearch:
+def find_cycles(graph: DependencyGraph) -> CycleSearch:
     """Return one short cycle of each kind, for each strongly connected component of each tier.
 
     In a component, a kind is searched only if nothing worse (by kind and tier) was found there. G0, G1c and G-single
@@ -99,7 +99,7 @@ def find_cycles(graph: Frozen) -> CycleSearch:
     return search
 
 
-def _extract_components(graph: Frozen, mask: int, parts: list[Integers]) -> Iterator[_Component]:
+def _extract_components(graph: DependencyGraph, mask: int, parts: list[Integers]) -> Iterator[_Component]:
     """Yield each component with its inner edges. All edges are split in one pass."""
     if not parts:
         return

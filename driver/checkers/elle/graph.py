@@ -82,7 +82,7 @@ class Kind(enum.IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Frozen:
+class DependencyGraph:
     """A finished graph. ``source``, ``target`` and ``kind`` are arrays of equal length."""
 
     vertices: int
@@ -112,11 +112,11 @@ class Edges:
             self.kind.append(int(kind))
             self.reasons.append((key, earlier, later))
 
-    def freeze(self, vertices: int, ordering: list[tuple[Integers, Integers, Kind]]) -> Frozen:
+    def freeze(self, vertices: int, ordering: list[tuple[Integers, Integers, Kind]]) -> DependencyGraph:
         """Return the graph of these edges and, after them, those in ``ordering``."""
         dependencies = [np.array(column, dtype=np.int64) for column in (self.source, self.target, self.kind)]
         order_edges = ([source, target, np.full(len(source), int(kind), np.int64)] for source, target, kind in ordering)
-        return Frozen(vertices, *map(np.concatenate, zip(dependencies, *order_edges, strict=True)))
+        return DependencyGraph(vertices, *map(np.concatenate, zip(dependencies, *order_edges, strict=True)))
 
 
 def strong_labels(vertices: int, source: Integers, target: Integers) -> Integers:
@@ -127,7 +127,7 @@ def strong_labels(vertices: int, source: Integers, target: Integers) -> Integers
     return np.asarray(labels, dtype=np.int64)
 
 
-def components(graph: Frozen, mask: int) -> list[Integers]:
+def components(graph: DependencyGraph, mask: int) -> list[Integers]:
     """Return the strongly connected components of more than one vertex, over edges in ``mask``, smallest first."""
     chosen = graph.only(mask)
     labels = strong_labels(graph.vertices, graph.source[chosen], graph.target[chosen])

@@ -151,7 +151,7 @@ EXPLAIN_S = 2.0
 _MAX_DRAWN = 40  # the number of operations in a picture
 
 
-class Budgeted:
+class SearchingChecker:
     """Base class of checkers that search, within limits on time and memory, and then shrink a counterexample.
 
     Subclasses are dataclasses with these fields. None means no limit.

@@ -25,7 +25,7 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.checkers.linearizability.limits import Limits
 from raftmon.driver.checkers.linearizability.problem import SearchProblem
-from raftmon.driver.checkers.linearizability.walk import Walked, from_missing, open_operations
+from raftmon.driver.checkers.linearizability.walk import WalkResult, from_missing, open_operations
 from raftmon.driver.histories.history import NEVER
 
 _NO_ENQUEUE = -1
@@ -47,7 +47,7 @@ class _Configuration(NamedTuple):
     path: Path
 
 
-def fifo_walk(problem: SearchProblem, limits: Limits) -> Walked:
+def fifo_walk(problem: SearchProblem, limits: Limits) -> WalkResult:
     """See ``walk``. The prepared operations are (put, taken, take or empty; value)."""
     return _Pairing(problem, limits).run()
 
@@ -113,7 +113,7 @@ class _Pairing:
         self.alone = {value for value, count in dequeue_counts.items() if count == 1 and enqueue_counts[value] == 1}
         self.memo: set[tuple[Done, Done, Done, int, int]] = set()
 
-    def run(self) -> Walked:
+    def run(self) -> WalkResult:
         start = _Configuration((0, 0), (0, 0), (0, 0), 0, 0, -NEVER, None)
         entered = 0
         stack = [start]

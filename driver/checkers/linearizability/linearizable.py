@@ -10,7 +10,7 @@ from typing import Any, Self
 from raftmon.driver.checkers.advice import Advice
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.formatting import Scale
-from raftmon.driver.checkers.linearizability.explain import EXPLAIN_S, Budgeted, explain
+from raftmon.driver.checkers.linearizability.explain import EXPLAIN_S, SearchingChecker, explain
 from raftmon.driver.checkers.linearizability.model import Model
 from raftmon.driver.checkers.linearizability.search import Limits, Search, search
 from raftmon.driver.histories.history import History
@@ -24,7 +24,7 @@ def scale_of(history: History) -> Scale:
     return Scale(origin, ordered_only=history.meta.ordered_only)
 
 
-def nothing_known(model: Model, history: History) -> str:
+def describe_unsupported(model: Model, history: History) -> str:
     """Return the message for a history with none of the model's functions."""
     present, known = (", ".join(sorted(names)) for names in (history.functions(), model.functions))
     return f"unknown: a {model.name} knows none of this history's functions ({present}), only {known}"
@@ -82,7 +82,7 @@ def first_failure(results: dict[Hashable, Search]) -> Hashable:
 
 
 @dataclass(frozen=True, slots=True)
-class Linearizable(Budgeted):
+class Linearizable(SearchingChecker):
     """Checks linearizability under any model. If the search is given up, ``details`` has the longest prefix."""
 
     model: Model
@@ -93,7 +93,7 @@ class Linearizable(Budgeted):
 
     @property
     def stops_by_itself(self) -> bool:
-        """Whether the model is built in. Its steps then end, so the limits are respected (see ``safe.py``)."""
+        """Whether the model is built in. Its steps then end, so the limits are respected (see ``runner.py``)."""
         return type(self.model).__module__.startswith("raftmon.")
 
     def check(self, history: History) -> Result:
@@ -103,7 +103,7 @@ class Linearizable(Budgeted):
         if history.meta.initial is not None:
             model = model.starting_at(history.meta.initial)
         if len(history) and model.functions and not history.functions() & model.functions:
-            sentence = nothing_known(model, history)
+            sentence = describe_unsupported(model, history)
             return Result(
                 Valid.UNKNOWN, self.name, sentence, {"operations": len(history)}, advice=[Advice.CHOOSE_CHECKER]
             )
@@ -142,7 +142,7 @@ class Linearizable(Budgeted):
         return Result(Valid.YES, self.name, sentence, details)
 
 
-class AroundSearch:
+class SearchWrapper:
     """Base class of checkers that decide some histories themselves, and leave the rest to ``search``."""
 
     def __init__(self, search: Linearizable) -> None:

@@ -47,7 +47,7 @@ SAME: Final[Any] = _Word("SAME")
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Effect:
-    """The effect of an operation on an object that holds one value. The guided search (``guided.py``) uses effects.
+    """The effect of an operation on an object that holds one value. ``single_value.py`` uses effects.
 
     ``changes`` maps the value before the operation to that after it. ``otherwise`` applies to all other values. Values
     are anything hashable. ``read 1`` is ``Effect({1: 1}, NOT)``, ``write 1`` is ``Effect({}, 1)``, ``cas 1 -> 2`` is

@@ -2,7 +2,7 @@
 
 A key to which clients append texts is checked as a register, by the results of gets. ``"x1 x2 "`` was ``"x1 "`` before
 ``"x2 "`` was appended, so that append is a compare-and-set from one to the other. Texts that are not a prefix of any
-result are equivalent until the next put: they count as one value, *gone*. So the guided search (``guided.py``) applies.
+result are equivalent until the next put: they count as one value, *gone*. So ``single_value.py`` applies.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ verdict:
 
 - A configuration is (first missing operation, bits of the later ones that are placed, state). Its size depends on the
   concurrency, not on the length of the history.
-- States and operations are small integers, and the model is called once for each pair of them (``layout.py``).
+- States and operations are small integers, and the model is called once for each pair of them (``problem.py``).
 - A legal observation is placed immediately, without alternatives, because moving it forward affects no other operation.
   (A write of the current value is not an observation: it may be needed later.)
 - A state from which no remaining observation can become legal (``Model.barren``) is not entered while there is one.
@@ -45,7 +45,7 @@ from raftmon.driver.checkers.linearizability.model import Model
 from raftmon.driver.checkers.linearizability.models import FifoQueue, Stack
 from raftmon.driver.checkers.linearizability.problem import SearchProblem, lay_out
 from raftmon.driver.checkers.linearizability.single_value import guided_walk
-from raftmon.driver.checkers.linearizability.walk import LOST, Walked, Walker, walk
+from raftmon.driver.checkers.linearizability.walk import LOST, Walker, WalkResult, walk
 from raftmon.driver.histories.history import NEVER
 from raftmon.driver.histories.operation import Operation
 from raftmon.setup.speedups.loader import fastest
@@ -57,7 +57,7 @@ _POP, _WAITED, _PUSH = range(3)
 _REASON = 3  # the position, in a walk's result, of the reason why it was given up
 
 
-def stack_walk(problem: SearchProblem, limits: Limits) -> Walked:
+def stack_walk(problem: SearchProblem, limits: Limits) -> WalkResult:
     """See ``walk``. The prepared operations are (put, taken, take or empty; value)."""
     random = Random(1)
     guesses = (
@@ -126,7 +126,7 @@ class _StackWalker(Walker):
 
 __all__ = ["Limits", "Search", "search", "suited_walk"]
 
-SuitedWalk = Callable[[SearchProblem, Limits], Walked | None]
+SuitedWalk = Callable[[SearchProblem, Limits], WalkResult | None]
 
 _walk = fastest(walk)
 
@@ -159,7 +159,7 @@ def suited_walk(model: Model) -> SuitedWalk | None:
     if base is Model or not _inherits_unchanged(model, base):
         return None
 
-    def guided(problem: SearchProblem, limits: Limits) -> Walked | None:
+    def guided(problem: SearchProblem, limits: Limits) -> WalkResult | None:
         prepared = [problem.steps.operations[kind] for kind in problem.steps.kinds]
         effects = model.effects(prepared[: problem.definite], prepared[problem.definite :])
         return None if effects is None else guided_walk(problem, effects, model.initial(), limits)
@@ -172,7 +172,7 @@ def _inherits_unchanged(model: Model, base: type, *more: str) -> bool:
     return all(getattr(type(model), name) is getattr(base, name) for name in ("step", "prepare", *more))
 
 
-def _run_best_walk(problem: SearchProblem, model: Model, limits: Limits) -> Walked:
+def _run_best_walk(problem: SearchProblem, model: Model, limits: Limits) -> WalkResult:
     """Run the plain walk, which costs the least. If it gets lost, run the one that suits the model."""
     suited = suited_walk(model)
     if suited is None:

@@ -33,7 +33,7 @@ import numpy as np
 from raftmon.driver.checkers.linearizability.limits import Limits
 from raftmon.driver.checkers.linearizability.model import NOT, SAME, Effect
 from raftmon.driver.checkers.linearizability.problem import SearchProblem
-from raftmon.driver.checkers.linearizability.walk import Entered, Walked, from_missing
+from raftmon.driver.checkers.linearizability.walk import VisitedSet, WalkResult, from_missing
 from raftmon.driver.histories.history import NEVER, Integers
 
 _ROUNDS = 3
@@ -88,7 +88,7 @@ Path = tuple[int, bool, Any] | None  # (operation, whether it was overwritten at
 Configuration = tuple[int, int, int, int, int, Path]  # low, window, used, value, since, path
 
 
-def guided_walk(problem: SearchProblem, effects: Sequence[Effect], initial: Hashable, limits: Limits) -> Walked:
+def guided_walk(problem: SearchProblem, effects: Sequence[Effect], initial: Hashable, limits: Limits) -> WalkResult:
     """See ``walk``. ``effects`` are those of the problem's operations, ``initial`` is the initial value."""
     return _GuidedWalker(problem, effects, initial, limits).run()
 
@@ -236,9 +236,9 @@ class _GuidedWalker:
 
         last_need = {value: needers[-1] for value, needers in once.items()}
         self.optional = _IndefiniteOperations(self.kinds, self.definite, self.earliest, last_need)
-        self.seen = Entered()
+        self.seen = VisitedSet()
 
-    def run(self) -> Walked:
+    def run(self) -> WalkResult:
         if self.impossible is not None:
             return False, [], [self.impossible], "", 0
 

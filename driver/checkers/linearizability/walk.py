@@ -24,7 +24,7 @@ from raftmon.driver.histories.history import NEVER
 LOST = "the search got lost"
 """The reason of a walk that was given up because it exceeded its patience."""
 
-Walked = tuple[bool, list[int], list[int], str, int]
+WalkResult = tuple[bool, list[int], list[int], str, int]
 Path = tuple[int, Any] | None  # (operation, path before it): shared between branches, so never copied
 
 
@@ -50,7 +50,7 @@ def open_operations(calls: Sequence[int], returns: Sequence[int], low: int, wind
     return candidates, earliest
 
 
-class Entered:
+class VisitedSet:
     """The configurations that were entered.
 
     Each is stored with the optional operations used by then, and with the time until which other writes can have been
@@ -72,7 +72,7 @@ class Entered:
         return False
 
 
-def walk(problem: SearchProblem, limits: Limits, patience: int = 0) -> Walked:
+def walk(problem: SearchProblem, limits: Limits, patience: int = 0) -> WalkResult:
     """Search the configurations depth-first, and return the result that the module's docstring describes."""
     return Walker(problem, limits, patience).run()
 
@@ -88,13 +88,13 @@ class Walker:
         self.problem = problem
         self.limits = limits
         self.patience = patience
-        self.seen = Entered()
+        self.seen = VisitedSet()
         self.entered = 0
         self.best: tuple[int, Path] = (-1, None)
         self.best_next: list[int] = []
         self.missing, self.end = open_operations(problem.calls, problem.returns, 0, 0)  # of the configuration at hand
 
-    def run(self) -> Walked:
+    def run(self) -> WalkResult:
         """Return the result of the search."""
         problem = self.problem
         stack: list[tuple[int, int, int, int, Path, int]] = [(0, 0, 0, 0, None, sum(problem.observes))]

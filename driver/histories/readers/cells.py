@@ -16,8 +16,8 @@ from typing import Any
 import orjson
 
 from raftmon.driver.histories.history import too_deep
-from raftmon.driver.histories.readers.edn import EdnError, first_form, whole_text
-from raftmon.driver.histories.readers.porcupine_labels import says_nothing
+from raftmon.driver.histories.readers.edn import EdnError, first_form, repair_surrogates
+from raftmon.driver.histories.readers.porcupine_labels import means_absent
 from raftmon.driver.histories.readers.timestamps import plain_digits
 
 _CURLY = str.maketrans(dict.fromkeys("\u201c\u201d\u201e\u201f\u2033\uff02", '"'))
@@ -35,12 +35,12 @@ def plain_quotes(text: str) -> str:
     return text if text.isascii() else text.translate(_CURLY)
 
 
-def is_remark(text: str) -> bool:
+def is_comment(text: str) -> bool:
     """Whether a line is a comment, or the fence around pasted text."""
     return text.startswith(("//", "#", "```", ";"))
 
 
-def plainly_json(text: str) -> str:
+def json5_to_json(text: str) -> str:
     """Convert JSON5, and objects as JavaScript prints them, to JSON."""
 
     def convert_token(match: re.Match[str]) -> str:
@@ -89,7 +89,7 @@ def mended_json(text: str) -> Any:
         (str, _DECODER.decode),
         (plain_quotes, _DECODER.decode),
         (str, python_value),
-        (plainly_json, _DECODER.decode),
+        (json5_to_json, _DECODER.decode),
     ):
         try:
             value = _normalize(parse(repair(text)))
@@ -115,9 +115,9 @@ def python_value(text: str) -> Any:
 def _normalize(value: Any) -> Any:
     """Return a value without lone surrogates, and with lists instead of tuples and sets."""
     if isinstance(value, str):
-        return whole_text(value)
+        return repair_surrogates(value)
     if isinstance(value, dict):
-        return {whole_text(str(name)): _normalize(item) for name, item in value.items()}
+        return {repair_surrogates(str(name)): _normalize(item) for name, item in value.items()}
     if isinstance(value, set | frozenset):
         return sorted(map(_normalize, value), key=repr)
     return [_normalize(item) for item in value] if isinstance(value, list | tuple) else value
@@ -150,7 +150,7 @@ GUARD = "\ue000"
 """Marks a quoted cell whose outer spaces belong to its value. Other cells are stripped."""
 
 
-def value_in(text: str) -> Any:
+def parse_cell(text: str) -> Any:
     """Return the value in a cell of a table."""
     return text.strip(GUARD) if text[:1] == GUARD else value_of(text)
 
@@ -184,7 +184,7 @@ def value_of(text: str) -> Any:
 
 def _parse_container(stripped: str, text: str) -> Any:
     """Return the list or map that Python or Clojure printed, or ``text`` if it is neither."""
-    if stripped[0] == "(" and says_nothing(stripped):
+    if stripped[0] == "(" and means_absent(stripped):
         return text  # (empty)
 
     try:

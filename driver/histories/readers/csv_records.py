@@ -14,12 +14,12 @@ from typing import Any
 from raftmon.driver.histories.history import READABLE
 from raftmon.driver.histories.readers.cells import GUARD
 from raftmon.driver.histories.readers.events import Events
-from raftmon.driver.histories.readers.field_names import TIMES, by_role, lacking, role_of
+from raftmon.driver.histories.readers.field_names import TIMES, by_role, explain_missing_fields, role_of
 from raftmon.driver.histories.readers.field_overrides import are_fields
-from raftmon.driver.histories.readers.jepsen import check_last, take_keys_apart
-from raftmon.driver.histories.readers.memory_limit import LOOKS, check_memory
+from raftmon.driver.histories.readers.jepsen import check_last_line, extract_keys
+from raftmon.driver.histories.readers.memory_limit import MEMORY_CHECK_INTERVAL, check_memory
 from raftmon.driver.histories.readers.records import Records, read_records
-from raftmon.driver.histories.readers.timestamps import ROUNDED, UNITS, moment_of
+from raftmon.driver.histories.readers.timestamps import ROUNDED, UNITS, parse_time
 
 _DELIMITERS = ",;\t|"
 _MAX_ROWS_ABOVE_HEADER = 100  # rows above the header
@@ -112,7 +112,7 @@ def read_csv(text: str) -> Events:
     for line, cells in _read_rows(_guard_outer_spaces(text, header.delimiter), header, events):
         lines.append(line)
         rows.append(cells)
-        if not len(rows) % LOOKS:
+        if not len(rows) % MEMORY_CHECK_INTERVAL:
             check_memory()
 
     columns = dict(zip(header.names, map(list, zip(*rows, strict=True)), strict=True)) if rows else {}
@@ -120,8 +120,8 @@ def read_csv(text: str) -> Events:
     read_records(Records(lines, columns, texts=True), events)
 
     if not events.calls and text[-1:] not in "\r\n":
-        check_last(events)
-    take_keys_apart(events)
+        check_last_line(events)
+    extract_keys(events)
     return events
 
 
@@ -131,7 +131,7 @@ def _explain_missing_header(text: str) -> str:
 
     rows = [re.split(r"\s*[,;\t|]\s*", line) for line in text[:_HEADER_CHARACTERS].splitlines() if line.strip("|-: ")]
     names, first = [*rows, [], []][:2]
-    return lacking(dict(zip_longest(names, first[: len(names)], fillvalue=""))) or (
+    return explain_missing_fields(dict(zip_longest(names, first[: len(names)], fillvalue=""))) or (
         "no row names the columns of a table: process, type, f, value for events, or process, f, value, start, end for "
         "operations"
     )
@@ -202,7 +202,7 @@ def _check_cells(events: Events, lines: list[int], columns: dict[str, list[str]]
             continue
 
         for text in set(column):
-            damage = moment_of(text) if "E+" in text else None
+            damage = parse_time(text) if "E+" in text else None
             if text[:1] == "#" and _SPREADSHEET_ERROR.fullmatch(text):
                 damage = (
                     "is what a spreadsheet shows where it has none: widen the column or mend the formula, and save it"

@@ -78,10 +78,10 @@ def _unescape_string(text: str) -> str:
         code = match.group(1)
         return chr(int(code[1:], 16)) if len(code) > 1 else _ESCAPES.get(code, code)
 
-    return whole_text(re.sub(r"\\(u[0-9a-fA-F]{4}|.)", unescape, text, flags=re.DOTALL))
+    return repair_surrogates(re.sub(r"\\(u[0-9a-fA-F]{4}|.)", unescape, text, flags=re.DOTALL))
 
 
-def whole_text(text: str) -> str:
+def repair_surrogates(text: str) -> str:
     """Return ``text`` with surrogate pairs joined. A lone surrogate, which cannot be encoded, becomes U+FFFD."""
     if text.isascii() or not any("\ud800" <= character <= "\udfff" for character in text):
         return text
@@ -95,7 +95,9 @@ def _parse_scalar(match: re.Match[str]) -> Any:
         return _parse_atom(match["atom"])
     # A character is written as \a, \newline or \u0041.
     name = match["character"]
-    return whole_text(chr(int(name[1:], 16))) if len(name) == 5 and name[0] == "u" else _CHARACTERS.get(name, name)
+    return (
+        repair_surrogates(chr(int(name[1:], 16))) if len(name) == 5 and name[0] == "u" else _CHARACTERS.get(name, name)
+    )
 
 
 def _build_collection(opener: str, items: list[Any]) -> Any:

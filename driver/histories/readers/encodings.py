@@ -34,7 +34,7 @@ def _detect_wide_encoding(head: bytes) -> str | None:
 
 
 def as_utf8(blocks: Iterator[bytes]) -> Iterator[bytes]:
-    """Yield a file as UTF-8, without a byte order mark, with newlines as line ends. ``decoded`` handles the rest."""
+    """Yield a file as UTF-8, without a byte order mark, with newlines as line ends. Invalid bytes stay as they are."""
     block = next(blocks, b"")
     encoding = _detect_wide_encoding(block)
     decoder = None if encoding is None else codecs.getincrementaldecoder(encoding)(errors="replace")
@@ -54,7 +54,7 @@ def utf8_of(data: bytes) -> bytes:
     return b"".join(as_utf8(iter((data,))))
 
 
-def decoded(data: bytes) -> tuple[str, int | None]:
+def decode_leniently(data: bytes) -> tuple[str, int | None]:
     """Return ``data`` as text, and the offset of the first byte that is not UTF-8 but windows-1252, or None."""
     try:
         return data.decode(), None
@@ -64,7 +64,7 @@ def decoded(data: bytes) -> tuple[str, int | None]:
 
 def text_of(data: bytes) -> str:
     """Return ``data`` as text, whatever its encoding."""
-    return decoded(utf8_of(data))[0]
+    return decode_leniently(utf8_of(data))[0]
 
 
 def _decode_as_windows(error: UnicodeError) -> tuple[str, int]:

@@ -29,8 +29,8 @@ from raftmon.driver.histories.history import READABLE
 from raftmon.driver.histories.readers.encodings import text_of
 from raftmon.driver.histories.readers.events import FAIL, INFO, OK, Events
 from raftmon.driver.histories.readers.json_records import json_values
-from raftmon.driver.histories.readers.porcupine_labels import call_in
-from raftmon.driver.histories.readers.timestamps import MOST
+from raftmon.driver.histories.readers.porcupine_labels import parse_call
+from raftmon.driver.histories.readers.timestamps import INTEGER_LIMIT
 
 _OWN = re.compile(
     r"(?:list|range|if|guaranteed\w+|lease(?:Grant|Revoke)|defragment|compact)\b[^)]*\(?.* -> ", re.DOTALL
@@ -49,7 +49,7 @@ def is_described_by_etcd(text: str) -> bool:
     return _OWN.match(text) is not None
 
 
-def reported(text: str) -> dict[str, Any]:
+def parse_etcd_description(text: str) -> dict[str, Any]:
     """Return ``Input`` and ``Output`` of a description. Raises ValueError if it is not one of etcd's."""
     arrow = _ARROW.match(text)
     assert arrow is not None
@@ -83,7 +83,7 @@ def reported(text: str) -> dict[str, Any]:
 
 def _parse_described_request(text: str) -> tuple[str, list[Any], list[Any], list[Any]] | None:
     """Return the type, the conditions, and the operations for the case that these hold or do not hold."""
-    call = call_in(text, 0)
+    call = parse_call(text, 0)
     if call is None:
         return None
     name, arguments, named, _ = call
@@ -119,7 +119,7 @@ def _parse_steps(text: str) -> list[dict[str, Any]]:
     """Return the steps in a description such as ``get("a"), put("b", "1")``. Empty if one is unknown."""
     steps: list[dict[str, Any]] = []
     offset = 0
-    while (call := call_in(text, offset)) is not None:
+    while (call := parse_call(text, offset)) is not None:
         name, arguments, named, offset = call
         if name.split("[")[0] in _RANGES and arguments:
             steps.append({"Type": "range-operation", "Range": _range_request(name, arguments, named)})
@@ -182,7 +182,7 @@ def _parse_results(text: str, steps: list[dict[str, Any]]) -> list[dict[str, Any
 
 
 def _parse_literal(text: str) -> dict[str, Any]:
-    call = call_in(f"value({text})", 0)
+    call = parse_call(f"value({text})", 0)
     return _value(call[1][0] if call and call[1] else None)
 
 
@@ -197,7 +197,7 @@ def _hash(text: str) -> int:
     return digest
 
 
-def value_told(value: Any) -> Any:
+def reported_value(value: Any) -> Any:
     """Return a reported value. A long one is represented by its hash, whether the report has the hash or the value."""
     if not isinstance(value, Mapping):
         return value
@@ -238,7 +238,7 @@ def _parse_request(reported_input: Mapping[str, Any], output: Mapping[str, Any])
         return EtcdRequest(
             f,
             body.get("Start") or body.get("Key"),
-            value_told(key_values[0].get("Value")) if key_values and f == "read" else None,
+            reported_value(key_values[0].get("Value")) if key_values and f == "read" else None,
             reads=True,
             steps=[{"Type": "range-operation", "Range": body}],
             results=[result],
@@ -268,7 +268,7 @@ def _parse_request(reported_input: Mapping[str, Any], output: Mapping[str, Any])
         put = step.get("Put") or {}
         request.f = "write"
         request.key = put.get("Key")
-        request.value = value_told(put.get("Value"))
+        request.value = reported_value(put.get("Value"))
     elif step.get("Type") == "delete-operation" and not request.conditions:
         request.f = "delete"
         request.key = (step.get("Delete") or {}).get("Key")
@@ -287,7 +287,7 @@ def _log_fields(request: EtcdRequest, revision: Any) -> dict[str, Any]:
             key_range = step.get("Range") or {}
             key_values = result.get("KVs") or ()
             keys_only = {"keys": True} if key_range.get("KeysOnly") else {}
-            values = [None if keys_only else value_told(item.get("Value")) for item in key_values]
+            values = [None if keys_only else reported_value(item.get("Value")) for item in key_values]
             items = [
                 [item.get("Key"), value, item.get("ModRevision")]
                 for item, value in zip(key_values, values, strict=True)
@@ -316,7 +316,7 @@ def _changes_of(steps: Sequence[Mapping[str, Any]]) -> list[list[Any]]:
     for step in steps:
         if step.get("Type") == "put-operation":
             put = step.get("Put") or {}
-            changes.append([put.get("Key"), value_told(put.get("Value"))])
+            changes.append([put.get("Key"), reported_value(put.get("Value"))])
         elif step.get("Type") == "delete-operation":
             changes.append([(step.get("Delete") or {}).get("Key"), None])
     return changes
@@ -371,7 +371,7 @@ def _read_objects(text: str, where: str, events: Events) -> Iterator[tuple[int, 
         events.complain(None, f"{where}: no JSON behind object {number}: {error}", READABLE)
 
 
-def is_reported(head: str) -> bool:
+def is_client_report(head: str) -> bool:
     """Whether a file that begins with ``head`` is the report of a client."""
     return _CLIENT_REPORT.match(head) is not None
 
@@ -437,7 +437,7 @@ def _operation_row(events: Events, item: Mapping[str, Any], client: Any) -> _Row
         None if request.f == "read" else request.value,
         request.value if request.f != "read" or outcome == OK else None,
         call_ns,
-        return_ns if type(return_ns) is int and return_ns < MOST else None,
+        return_ns if type(return_ns) is int and return_ns < INTEGER_LIMIT else None,
         outcome,
     )
     return row, {**extra, **({"error": error} if error else {})}
@@ -477,8 +477,11 @@ def _watch_row(events: Events, item: Mapping[str, Any], client: Any) -> _Row:
 def _convert_watch_event(event: Mapping[str, Any], with_previous: bool) -> dict[str, Any]:
     kind = _TYPES.get(str(event.get("Type")), str(event.get("Type")))
     converted = {"type": kind, "key": event.get("Key"), "revision": event.get("Revision")}
-    converted["value"] = None if kind == "delete" else value_told(event.get("Value"))
+    converted["value"] = None if kind == "delete" else reported_value(event.get("Value"))
     if with_previous:
         before = event.get("PrevValue")
-        converted["prev"] = before and {"value": value_told(before.get("Value")), "revision": before.get("ModRevision")}
+        converted["prev"] = before and {
+            "value": reported_value(before.get("Value")),
+            "revision": before.get("ModRevision"),
+        }
     return converted

@@ -20,10 +20,10 @@ from numpy.typing import NDArray
 
 from raftmon.driver.histories.history import MAX_DEPTH, MONOTONIC, READABLE, Problem, Values, too_deep
 from raftmon.driver.histories.operation import NamedProcess
-from raftmon.driver.histories.readers.encodings import decoded
+from raftmon.driver.histories.readers.encodings import decode_leniently
 from raftmon.driver.histories.readers.field_names import role_of
-from raftmon.driver.histories.readers.memory_limit import LOOKS, check_memory
-from raftmon.driver.histories.readers.timestamps import MOST, Fraction, moment_of, plain_digits
+from raftmon.driver.histories.readers.memory_limit import MEMORY_CHECK_INTERVAL, check_memory
+from raftmon.driver.histories.readers.timestamps import INTEGER_LIMIT, Fraction, parse_time, plain_digits
 
 INVOKE, OK, FAIL, INFO = range(4)
 TYPES = {"invoke": INVOKE, "ok": OK, "fail": FAIL, "info": INFO}
@@ -138,11 +138,11 @@ class Events:
 
     def text(self, data: bytes, line: int = 1) -> str:
         """Return ``data`` as text. Add a note if it is the first that is not UTF-8. ``line`` is its line number."""
-        text, offset = decoded(data)
+        text, offset = decode_leniently(data)
         if offset is not None and not self._noted_code_page:
             self._noted_code_page = True
             line_start = data.rfind(b"\n", 0, offset) + 1
-            sample = decoded(data[max(line_start, offset - 20) : offset + 20].partition(b"\n")[0])[0].strip()
+            sample = decode_leniently(data[max(line_start, offset - 20) : offset + 20].partition(b"\n")[0])[0].strip()
             note = (
                 f"{sample!r} is not written in UTF-8, and read as windows-1252. If letters look wrong, save the file "
                 "as UTF-8; the verdict is the same"
@@ -159,9 +159,9 @@ class Events:
 
     def process_code(self, process: Any) -> int:
         """Return the number of a process. Names get negative numbers."""
-        if type(process) is int and -MOST < process < MOST:
+        if type(process) is int and -INTEGER_LIMIT < process < INTEGER_LIMIT:
             return process
-        if isinstance(process, float) and process.is_integer() and abs(process) < MOST:
+        if isinstance(process, float) and process.is_integer() and abs(process) < INTEGER_LIMIT:
             return int(process)
 
         name = str(process)
@@ -213,8 +213,8 @@ class Events:
             return
 
         time = event.get("time_ns", event.get("time"))
-        if time is not None and not (type(time) is int and abs(time) < MOST):
-            parsed_time = moment_of(time)
+        if time is not None and not (type(time) is int and abs(time) < INTEGER_LIMIT):
+            parsed_time = parse_time(time)
             if isinstance(parsed_time, str):
                 self.complain(line, f"the time {time!r:.60} {parsed_time}", MONOTONIC)
             time = None if isinstance(parsed_time, str) else parsed_time
@@ -228,7 +228,7 @@ class Events:
             self.f_names.code(f),
             self.keys.code(event.get("key")),
             event.get("value"),
-            index if type(index) is int and abs(index) < MOST else MISSING,
+            index if type(index) is int and abs(index) < INTEGER_LIMIT else MISSING,
             self.places.code((_text(event.get("node")), _text(event.get("host")))),
         )
         rare = {name: value for name, value in event.items() if name not in _COMMON}
@@ -249,7 +249,7 @@ class Events:
     ) -> int:
         """Append a row of codes, and return its number."""
         row = len(self.type)
-        if not row % LOOKS:
+        if not row % MEMORY_CHECK_INTERVAL:
             check_memory()
         if isinstance(time, Fraction):
             self.fractions[row] = time

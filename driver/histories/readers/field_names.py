@@ -74,7 +74,7 @@ _TIME_PREFIXES = frozenset(("t", "ts"))
 """Words for a time at the beginning of a name: ``t_invoke``."""
 
 
-class Spelled(NamedTuple):
+class FieldName(NamedTuple):
     """A field's name: the original, one word in lower case with and without its unit, and the unit in ns or None."""
 
     name: str
@@ -83,7 +83,7 @@ class Spelled(NamedTuple):
 
 
 @functools.lru_cache(4096)  # the names of fields come again with every object
-def spelled(name: str) -> Spelled:
+def parse_field_name(name: str) -> FieldName:
     """Parse the name of a field: ``Call (ms)`` is ``call``, in milliseconds."""
     plain = unicodedata.normalize("NFKC", name).strip().strip("\"'“”").strip()
     # Split at punctuation, at underscores, and between the parts of camelCase.
@@ -98,7 +98,7 @@ def spelled(name: str) -> Spelled:
         elif bare[-1] in _TIME_SUFFIXES:
             bare = [*bare[:-1], "at"]
         words = [*bare, words[-1]] if unit else bare
-    return Spelled(plain, ("".join(words), "".join(words[:-1] if unit else words)), unit)
+    return FieldName(plain, ("".join(words), "".join(words[:-1] if unit else words)), unit)
 
 
 def _index_by_name(names: dict[str, str]) -> dict[str, dict[str, int]]:
@@ -117,7 +117,7 @@ _WEAK = _index_by_name(_WEAK_NAMES)
 @functools.lru_cache(4096)
 def _ranks(name: str, weak: bool) -> dict[str, int]:
     table = _WEAK if weak else _USUAL
-    return next((table[word] for word in spelled(name).words if word in table), {})
+    return next((table[word] for word in parse_field_name(name).words if word in table), {})
 
 
 def role_of(name: str) -> str:
@@ -146,7 +146,7 @@ def by_role(names: Iterable[str]) -> dict[str, list[str]]:
     return roles
 
 
-def describe_operations(names: Sequence[str]) -> bool:
+def are_operation_fields(names: Sequence[str]) -> bool:
     """Whether records with these fields are events or operations."""
     roles = by_role(names)
     has_function = (
@@ -156,7 +156,7 @@ def describe_operations(names: Sequence[str]) -> bool:
     return has_function and (has_times or {"type", "process"} <= roles.keys())
 
 
-def lacking(row: Mapping[str, Any]) -> str:
+def explain_missing_fields(row: Mapping[str, Any]) -> str:
     """Return what records such as this one lack to be a history, and what to do. Empty if that is unclear."""
     roles = by_role(row)
     if {"f", "time", "latency"} <= roles.keys():
@@ -165,7 +165,7 @@ def lacking(row: Mapping[str, Any]) -> str:
 
     guessed = _guess_roles(row, roles.keys())
     looks_like_history = len({likely[0] for likely in roles.values()}) > 1 or "function" in guessed
-    if not looks_like_history or describe_operations(list(row)):
+    if not looks_like_history or are_operation_fields(list(row)):
         return ""
 
     needed = {"f": "function", "call": "begin"} | ({} if "return" in roles else {"latency": "end"})

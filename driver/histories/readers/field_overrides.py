@@ -15,9 +15,9 @@ from typing import Any
 
 import orjson
 
-from raftmon.driver.histories.readers.cells import value_in
+from raftmon.driver.histories.readers.cells import parse_cell
 from raftmon.driver.histories.readers.encodings import text_of
-from raftmon.driver.histories.readers.field_names import by_role, describe_operations, role_of
+from raftmon.driver.histories.readers.field_names import are_operation_fields, by_role, role_of
 from raftmon.setup.errors import InputError
 
 BESIDE = ".read"
@@ -32,7 +32,7 @@ _JOINED = re.compile(r"\s*\+\s*")
 _UNIT = re.compile(r"\s*\(\w+\)$")
 
 
-class Correction:
+class FieldOverrides:
     """The roles that the user gave to fields, such as ``payload.val`` or ``ts (ms)``. Raises InputError if invalid."""
 
     def __init__(self, text: str, source: str = "--read") -> None:
@@ -126,28 +126,28 @@ class Correction:
                 raise InputError(f"{self.source}: {path} has no field {name!r} (available: {available})")
 
 
-_current: ContextVar[Correction | None] = ContextVar("correction", default=None)
+_current: ContextVar[FieldOverrides | None] = ContextVar("correction", default=None)
 
 
-def correction() -> Correction | None:
+def current_overrides() -> FieldOverrides | None:
     """Return the correction for the history that is being read, or None."""
     return _current.get()
 
 
 def are_fields(names: Sequence[str]) -> bool:
     """Whether records with these fields are events or operations, by their names or the user's roles for them."""
-    given = correction()
-    return describe_operations(names) or (given is not None and given.is_about(names))
+    given = current_overrides()
+    return are_operation_fields(names) or (given is not None and given.is_about(names))
 
 
 @contextmanager
-def corrected(text: str | None, path: Path) -> Iterator[None]:
+def apply_overrides(text: str | None, path: Path) -> Iterator[None]:
     """Apply ``text``, or the file next to ``path``, to what is read inside. Raises InputError if a field is missing."""
     companion_file, overrides = path.parent / (path.name + BESIDE), None  # the path "." has no name
     if text is not None:
-        overrides = Correction(text)
+        overrides = FieldOverrides(text)
     elif path.is_file() and companion_file.is_file():
-        overrides = Correction(text_of(companion_file.read_bytes()), str(companion_file))
+        overrides = FieldOverrides(text_of(companion_file.read_bytes()), str(companion_file))
 
     token = _current.set(overrides)
     try:
@@ -169,7 +169,7 @@ def _is_inside(name: str, outer: str) -> bool:
 
 def _split_column(outer: str, column: list[Any], *, texts: bool) -> dict[str, list[Any]]:
     """Return the fields of the objects, or the items of the lists, in a column."""
-    values = [value_in(cell) if texts and isinstance(cell, str) else cell for cell in column]
+    values = [parse_cell(cell) if texts and isinstance(cell, str) else cell for cell in column]
     rows = [_inner_fields(outer, value) for value in values]
     names = dict.fromkeys(name for row in rows for name in row)
     if texts:
@@ -188,4 +188,4 @@ def _inner_fields(outer: str, value: Any) -> dict[str, Any]:
 def _as_cell(value: Any) -> str:
     if value is None:
         return ""
-    return value if isinstance(value, str) and value_in(value) == value else orjson.dumps(value).decode()
+    return value if isinstance(value, str) and parse_cell(value) == value else orjson.dumps(value).decode()

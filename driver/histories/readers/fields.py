@@ -11,15 +11,22 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftmon.driver.histories.functions import COUNTING, SWAPPING, VOCABULARY, doing, function_named, in_usual_words
+from raftmon.driver.histories.functions import (
+    COUNTING,
+    SWAPPING,
+    VOCABULARY,
+    function_named,
+    functions_with_effect,
+    normalize_functions,
+)
 from raftmon.driver.histories.history import READABLE, is_pair
-from raftmon.driver.histories.readers.cells import Memo, value_in
+from raftmon.driver.histories.readers.cells import Memo, parse_cell
 from raftmon.driver.histories.readers.events import INVOKE, Events, type_code
-from raftmon.driver.histories.readers.field_names import LISTED, RESPONSES, TIMES, by_role, role_of, spelled
+from raftmon.driver.histories.readers.field_names import LISTED, RESPONSES, TIMES, by_role, parse_field_name, role_of
 
 _MICRO = {"read": "r", "get": "r", "write": "w", "put": "w", "set": "w"}
 
-_REMOVING = doing("delete", "remove", "withdraw")
+_REMOVING = functions_with_effect("delete", "remove", "withdraw")
 
 
 @dataclass(slots=True)
@@ -54,7 +61,7 @@ class Fields:
         self.lines = records.lines
         self.raw = records.columns
         self.texts = records.texts
-        values = Memo(value_in)
+        values = Memo(parse_cell)
         self.columns = {
             name: [values[cell] for cell in column] if records.texts and role_of(name) not in TIMES else column
             for name, column in self.raw.items()
@@ -163,16 +170,18 @@ class Fields:
         """Use the time of the response as the end, because textbooks call the two times invocation and response."""
         call = self.roles["call"][0]
         answers = self.roles.get("answer", [])
-        if not spelled(call).words[1].startswith(("inv", "call", "req")) or not ("value" in self.roles or answers[1:]):
+        if not parse_field_name(call).words[1].startswith(("inv", "call", "req")) or not (
+            "value" in self.roles or answers[1:]
+        ):
             return
 
         for name in self.columns:
-            call_times = [value_in(cell) if isinstance(cell, str) else cell for cell in self.columns[call]]
+            call_times = [parse_cell(cell) if isinstance(cell, str) else cell for cell in self.columns[call]]
             pairs = [pair for pair in zip(call_times, self.columns[name], strict=True) if pair[1] is not None]
             follows_calls = all(
                 type(end) in (int, float) and type(begin) in (int, float) and end >= begin for begin, end in pairs
             )
-            if spelled(name).words[1] in RESPONSES and pairs and follows_calls:
+            if parse_field_name(name).words[1] in RESPONSES and pairs and follows_calls:
                 self.roles["return"] = [name]
                 self.roles["answer"] = [other for other in answers if other != name]
                 return
@@ -216,7 +225,7 @@ class Fields:
         names = Memo(function_named)
         words = [None if cell in (None, "") else names[str(cell)] for cell in self.columns[name]]
         distinct = list(dict.fromkeys(filter(None, words)))
-        usual: dict[str | None, str] = dict(zip(distinct, in_usual_words(distinct), strict=True))
+        usual: dict[str | None, str] = dict(zip(distinct, normalize_functions(distinct), strict=True))
         functions = [usual.get(word) for word in words]
 
         kinds = self.kinds
@@ -254,7 +263,7 @@ class Fields:
         """Return the keys, from one field, several fields, or the first argument of each function."""
         names = self.roles.get("key", [])[:1]
         namespaces = self.roles.get("space", [])
-        if names and spelled(names[0]).words[1] == "id" and not self._are_shared(names[0]):
+        if names and parse_field_name(names[0]).words[1] == "id" and not self._are_shared(names[0]):
             names = []  # it is the operation's
         names = [*(name for name in namespaces if self._varies(name) and self._are_shared(name)), *names]
         if "key" in self._given:
@@ -263,7 +272,7 @@ class Fields:
         self.key_names = self.use(names)
 
         columns = [self.columns[name] for name in names]
-        if not names and any(spelled(name).words[0] in LISTED for name in self.roles.get("value", ())):
+        if not names and any(parse_field_name(name).words[0] in LISTED for name in self.roles.get("value", ())):
             return self._take_keys_from_arguments()
         if len(columns) < 2:
             return columns[0] if columns else [None] * len(self.lines)
@@ -304,7 +313,7 @@ def _parse_command(value: Any) -> tuple[str, Any, Any] | None:
     """Return the function, key and value of ``SET x 1``, or None if the value is not such a command."""
     words = value if isinstance(value, list) else str(value).split()
     f = function_named(str(words[0])) if words else ""
-    arguments = words[2:] if isinstance(value, list) else list(map(value_in, words[2:]))
+    arguments = words[2:] if isinstance(value, list) else list(map(parse_cell, words[2:]))
     if len(words) < 2 or f not in VOCABULARY:
         return None
 

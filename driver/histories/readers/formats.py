@@ -23,23 +23,23 @@ import zstandard
 from raftmon.driver.histories.history import READABLE, History, Meta, Problem
 from raftmon.driver.histories.readers.cells import mended_json
 from raftmon.driver.histories.readers.csv_records import is_spaced, is_table, read_csv
-from raftmon.driver.histories.readers.encodings import as_utf8, decoded, text_of, utf8_of
+from raftmon.driver.histories.readers.encodings import as_utf8, decode_leniently, text_of, utf8_of
 from raftmon.driver.histories.readers.etcd_robustness import (
-    is_reported,
+    is_client_report,
     is_robustness_report,
     read_report,
     read_robustness,
 )
 from raftmon.driver.histories.readers.events import Events
-from raftmon.driver.histories.readers.field_overrides import corrected, correction
+from raftmon.driver.histories.readers.field_overrides import apply_overrides, current_overrides
 from raftmon.driver.histories.readers.jepsen import read_edn, read_text_log
 from raftmon.driver.histories.readers.json_records import (
     are_records,
-    in_line,
+    explain_no_history,
+    parse_log_line,
     read_frame,
     read_logged,
     read_objects,
-    why_none,
 )
 from raftmon.driver.histories.readers.jsonl import read_json_array, read_jsonl
 from raftmon.driver.histories.readers.memory_limit import bounded_memory, check_memory
@@ -231,7 +231,7 @@ def _first_operation(head: str) -> dict[str, object] | None:
         return None
 
     try:
-        row = in_line(line[0]) if flat_object is None else mended_json(flat_object[0])
+        row = parse_log_line(line[0]) if flat_object is None else mended_json(flat_object[0])
     except ValueError:
         return None
     return row if isinstance(row, dict) and are_records(orjson.dumps(row, default=str).decode()) else None
@@ -304,7 +304,7 @@ def _from_text(read: Callable[[str], Events]) -> Callable[[BinaryIO], Events]:
 
     def read_file(file: BinaryIO) -> Events:
         data = utf8_of(file.read())
-        text, non_utf8_offset = decoded(data)
+        text, non_utf8_offset = decode_leniently(data)
         events = read(text)
         if non_utf8_offset is not None:
             events.text(data)  # adds a note about the encoding
@@ -336,7 +336,7 @@ _CELLS = re.compile(r"[^{}\[\]():,;|\t]*([,;|\t][^{}\[\]():,;|\t]*){2,}$|\w+[,;\
 def detect(head: bytes) -> str:
     """Return the name of the format of a file that begins with ``head``, or ``jsonl`` if that is unclear."""
     text = _REMARKS.sub("", text_of(head)).lstrip("\ufeff \t\r\n,")
-    if is_reported(text):
+    if is_client_report(text):
         return "etcd-robustness"
     if is_porcupine(text):
         return "porcupine"
@@ -398,7 +398,7 @@ def read_history(
     """Return the history in a file or folder (a run's, one of Jepsen's store, a report of etcd's robustness tests).
 
     Compressed files are decompressed. ``reading`` receives the progress. ``memory_mb`` limits the memory, by default to
-    what is free. ``read`` assigns roles to fields (``correction``).
+    what is free. ``read`` assigns roles to fields, as ``--read`` does.
 
     Raises InputError if the file is missing, unreadable or too large, or if none of its lines is an event. All other
     problems, such as an empty file, are in ``problems`` of the history.
@@ -407,7 +407,7 @@ def read_history(
     if format != "auto" and format not in FORMATS:
         raise InputError(f"unknown format {format!r} (available: auto, {', '.join(FORMATS)})")
     try:
-        with uncollected(), bounded_memory(memory_mb, path), corrected(read, path):
+        with uncollected(), bounded_memory(memory_mb, path), apply_overrides(read, path):
             return _read(path, format, reading)
     except OSError as error:
         raise InputError(f"{path} cannot be read: {error.strerror or error}") from error
@@ -431,7 +431,7 @@ def _read(path: Path, format: str, reading: Reading | None) -> History:
             format = detect(source.head[:_HEAD_BYTES])
 
         read = FORMATS[format].read
-        if (overrides := correction()) is not None and format not in _FORMATS_WITH_FIELDS:
+        if (overrides := current_overrides()) is not None and format not in _FORMATS_WITH_FIELDS:
             raise InputError(f"{overrides.source} names fields, and {path}, read as {format}, has none")
         if format in ("jsonl", "json") and (overrides or are_records(text_of(source.head[:_HEAD_BYTES]))):
             read = _from_text(read_objects)
@@ -448,7 +448,7 @@ def _read(path: Path, format: str, reading: Reading | None) -> History:
         events.own = overrides is None and _RAFTMON_LINE.match(source.head) is not None
         if not events.calls and not events.by_roles and format in _FORMATS_WITH_FIELDS and not events.own:
             events = read_events_again(events)
-        if not len(events) and format in _OBJECTS and (why := why_none(text_of(source.head[:_HEAD_BYTES]))):
+        if not len(events) and format in _OBJECTS and (why := explain_no_history(text_of(source.head[:_HEAD_BYTES]))):
             events.problems.insert(0, Problem(1, why, READABLE))
         return _build_history(events, path, folder, format, source.wrong)
 

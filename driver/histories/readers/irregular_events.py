@@ -14,7 +14,7 @@ NO_ROW = -1
 _TYPE_WORDS = ("invoke", "ok", "fail", "info")
 
 
-def pair_odd(events: Events, strange: Integers, rows: Integers) -> tuple[Integers, Integers]:
+def pair_irregular(events: Events, strange: Integers, rows: Integers) -> tuple[Integers, Integers]:
     """Return the rows of calls, and of completions or NO_ROW, in the processes ``strange``. Report irregular events."""
     open_rows: dict[int, list[int]] = {int(process): [] for process in strange}
     last_completion: dict[int, int] = {}
@@ -29,7 +29,8 @@ def pair_odd(events: Events, strange: Integers, rows: Integers) -> tuple[Integer
             if open_calls:
                 events.complain(
                     events.line[row],
-                    f"process {client} begins {in_words(events, row)} while its {in_words(events, open_calls[-1])} "
+                    f"process {client} begins {describe_event(events, row)} while its "
+                    f"{describe_event(events, open_calls[-1])} "
                     f"(line {events.line[open_calls[-1]]}) has not ended",
                     ONE_IN_FLIGHT,
                 )
@@ -42,10 +43,10 @@ def pair_odd(events: Events, strange: Integers, rows: Integers) -> tuple[Integer
             calls.append(call)
             returns.append(row)
         elif process in last_completion and _are_duplicates(events, last_completion[process], row):
-            events.complain(events.line[row], f"process {client} ends {in_words(events, row)} a second time")
+            events.complain(events.line[row], f"process {client} ends {describe_event(events, row)} a second time")
         else:
             consequence = _adopt_orphan(events, row, calls, returns)
-            what = f"process {client} ends {in_words(events, row)} ({_TYPE_WORDS[events.type[row]]})"
+            what = f"process {client} ends {describe_event(events, row)} ({_TYPE_WORDS[events.type[row]]})"
             events.complain(events.line[row], f"{what} which it never began; {consequence}")
         last_completion[process] = row
 
@@ -87,7 +88,7 @@ def _are_duplicates(events: Events, row: int, other_row: int) -> bool:
     )
 
 
-def in_words(events: Events, row: int) -> str:
+def describe_event(events: Events, row: int) -> str:
     """Return the operation of an event as text for messages: ``write 3 on 'x'``."""
     value = events.value[row]
     text = events.f_names.objects[events.f[row]] + ("" if value is None else f" {value!r:.60}")
@@ -95,7 +96,7 @@ def in_words(events: Events, row: int) -> str:
     return text if key is None else f"{text} on {key!r:.40}"
 
 
-def one_at_a_time(
+def assign_processes(
     clients: Integers, begin: Integers, end: Integers, open_ended: NDArray[np.bool_]
 ) -> tuple[Integers, int | None]:
     """Assign processes so that each has one operation at a time. Return them, and the first row that overlapped.
@@ -135,17 +136,17 @@ def one_at_a_time(
     return process, first_overlap
 
 
-def one_in_flight(
+def assign_event_processes(
     events: Events, times: Integers, process: Integers, kind: NDArray[np.int8], calls: Integers, returns: Integers
 ) -> Integers:
-    """Return the process of each row, as ``one_at_a_time`` does.
+    """Return the process of each row, as ``assign_processes`` does.
 
     In formats of complete operations, a client may have several operations in flight.
     """
     clients = process[calls]
     ended = returns != NO_ROW
     end = times[np.where(ended, returns, calls)]
-    assigned, first_overlap = one_at_a_time(clients, times[calls], end, ~ended | (kind[returns] == INFO))
+    assigned, first_overlap = assign_processes(clients, times[calls], end, ~ended | (kind[returns] == INFO))
     if assigned is clients:
         return process
 

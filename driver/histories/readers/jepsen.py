@@ -19,12 +19,12 @@ from raftmon.driver.histories.functions import MUTATING, READING, SWAPPING
 from raftmon.driver.histories.history import READABLE, is_pair
 from raftmon.driver.histories.readers.cells import plain_quotes
 from raftmon.driver.histories.readers.edn import IN_EDN, EdnError, first_form, forms, value_end
-from raftmon.driver.histories.readers.encodings import decoded
+from raftmon.driver.histories.readers.encodings import decode_leniently
 from raftmon.driver.histories.readers.events import INFO, INHERITED, INVOKE, NESTED, OK, Events, items_of, shape_of
 from raftmon.driver.histories.readers.scanning import EDN, Scanner
 
 
-def check_last(events: Events) -> None:
+def check_last_line(events: Events) -> None:
     """Report the last event if its value may be truncated. Call this if the file does not end with a newline."""
     row = len(events) - 1
     if row < 0 or events.type[row] != OK or events.f_names.objects[events.f[row]] not in READING:
@@ -100,13 +100,13 @@ def read_edn(data: bytes) -> Events:
         end = end if is_read or opening is not None else max(end, line_end)
         line += data.count(b"\n", position, end)
         position = end
-    take_keys_apart(events)
+    extract_keys(events)
     return events
 
 
 def _error_in(data: bytes) -> EdnError | None:
     try:
-        first_form(decoded(data)[0])
+        first_form(decode_leniently(data)[0])
     except EdnError as error:
         return error
     return None
@@ -164,9 +164,9 @@ def read_text_log(text: str) -> Events:
         except EdnError as error:
             events.unreadable(number, f"no EDN: {error}", cut=is_last and error.cut)
 
-    take_keys_apart(events)
+    extract_keys(events)
     if lines[-1]:
-        check_last(events)
+        check_last_line(events)
     return events
 
 
@@ -201,7 +201,7 @@ def _add_logged(
     events.add(number, event)
 
 
-def take_keys_apart(events: Events) -> None:
+def extract_keys(events: Events) -> None:
     """Split the values ``[key value]`` of ``jepsen.independent`` into keys and values, for any function.
 
     This is decided for the complete history. Every invocation must have a pair with a plain key, and successful

@@ -14,16 +14,16 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from raftmon.driver.histories.functions import SWAPPING, doing, function_named, words
+from raftmon.driver.histories.functions import SWAPPING, function_named, functions_with_effect, words
 from raftmon.driver.histories.history import READABLE
 from raftmon.driver.histories.operation import FOUND
-from raftmon.driver.histories.readers.cells import mended_json, plainly_json, value_of
+from raftmon.driver.histories.readers.cells import json5_to_json, mended_json, value_of
 from raftmon.driver.histories.readers.edn import EdnError, first_form, forms
 from raftmon.driver.histories.readers.events import Events, type_code
-from raftmon.driver.histories.readers.field_names import by_role, lacking, role_of
-from raftmon.driver.histories.readers.field_overrides import are_fields, correction
-from raftmon.driver.histories.readers.jepsen import take_keys_apart
-from raftmon.driver.histories.readers.memory_limit import LOOKS, check_memory
+from raftmon.driver.histories.readers.field_names import by_role, explain_missing_fields, role_of
+from raftmon.driver.histories.readers.field_overrides import are_fields, current_overrides
+from raftmon.driver.histories.readers.jepsen import extract_keys
+from raftmon.driver.histories.readers.memory_limit import MEMORY_CHECK_INTERVAL, check_memory
 from raftmon.driver.histories.readers.records import Records, read_records
 
 _SEPARATORS = re.compile(r"[\s,\[\]\ufeff]*")
@@ -43,7 +43,7 @@ _NO_VALUE = re.compile(r"[\s{}&,]*")
 _TIMELESS = "one list per client, without times: the order of their operations is unknown; add begin and end to each"
 
 
-def on_one_level(row: dict[str, Any]) -> dict[str, Any]:
+def flatten_record(row: dict[str, Any]) -> dict[str, Any]:
     """Return the fields of an event or operation, including those in nested objects."""
     nested = [name for name, value in row.items() if isinstance(value, dict) and _holds_fields(name.lower(), value)]
     if not nested:
@@ -52,7 +52,7 @@ def on_one_level(row: dict[str, Any]) -> dict[str, Any]:
     flat = {name: value for name, value in row.items() if name not in nested}
     for name in nested:
         if name.lower() in _LOGGER_NAMES:
-            inner = on_one_level(row[name])
+            inner = flatten_record(row[name])
         else:
             inner = _request_fields(row[name]) if name.lower() in _REQUEST_NAMES else _response_fields(name, row[name])
         flat = inner | flat
@@ -60,16 +60,16 @@ def on_one_level(row: dict[str, Any]) -> dict[str, Any]:
     functions = {function_named(str(flat[name])) for name in flat if role_of(name) == "f"}
     if functions & SWAPPING and any(row[name] == {} and name.lower() in _RESPONSE_NAMES for name in nested):
         flat.setdefault("swapped", {})  # an empty response may mean false, which Go omits
-    if FOUND in flat and FOUND not in row and not functions & doing("delete", "remove"):
+    if FOUND in flat and FOUND not in row and not functions & functions_with_effect("delete", "remove"):
         flat.pop(FOUND)  # reads show it by their value, and for writes it means nothing
     return flat
 
 
 def _fields_of(row: dict[str, Any]) -> dict[str, Any]:
     """Return the fields on one level. An object stays whole if the user named a field inside of it."""
-    overrides = correction()
+    overrides = current_overrides()
     kept_whole = set() if overrides is None else overrides.opened(row)
-    flattened = on_one_level({name: value for name, value in row.items() if name not in kept_whole})
+    flattened = flatten_record({name: value for name, value in row.items() if name not in kept_whole})
     return flattened | {name: value for name, value in row.items() if name in kept_whole}
 
 
@@ -147,7 +147,7 @@ def are_records(head: str) -> bool:
     if not isinstance(first, dict):
         return False
 
-    names = by_role(flat := on_one_level(first))
+    names = by_role(flat := flatten_record(first))
     if any(isinstance(flat[name], list | dict) for role in ("call", "process", "type") for name in names.get(role, ())):
         return False  # a frame by columns
 
@@ -172,7 +172,7 @@ def read_rows(rows: list[Any]) -> Events:
     first_non_object = next((number for number, row in enumerate(rows, 1) if not isinstance(row, dict)), None)
     if first_non_object is not None:
         events.complain(first_non_object, "this is not an operation as a JSON object", READABLE)
-    take_keys_apart(events)
+    extract_keys(events)
     return events
 
 
@@ -185,7 +185,7 @@ def json_values(text: str) -> Iterator[Any]:
         if gap is None or gap.end() == len(text):
             return
         value, offset = decoder.raw_decode(text, gap.end())
-        if not number % LOOKS:
+        if not number % MEMORY_CHECK_INTERVAL:
             check_memory()
         yield value
 
@@ -198,16 +198,16 @@ def _values_in(text: str) -> Iterator[Any]:
         yield None
 
 
-def why_none(head: str) -> str:
+def explain_no_history(head: str) -> str:
     """Return why the records in a text are not a history, by the names of their fields. It is empty if unclear."""
     line = next((line for line in head.splitlines() if line.strip()), "")
     record = next(_values_in(head), None)
     with contextlib.suppress(EdnError):
         record = record or first_form(head.lstrip("[( \n"))[0]
-    record = record if isinstance(record, dict) else in_line(line)
+    record = record if isinstance(record, dict) else parse_log_line(line)
     if not record or len(record) < 2:
         return "" if not line or _STRUCTURED.match(line) else "its lines are free text, without names for their fields"
-    return lacking(on_one_level(record))
+    return explain_missing_fields(flatten_record(record))
 
 
 # One value that holds all objects.
@@ -238,7 +238,7 @@ def read_frame(text: str) -> Events:
 
 def _parse_document(text: str) -> Any:
     """Parse a text as JSON, JSON5 or EDN. Return None if it is none of these."""
-    for read in (json.loads, lambda text: json.loads(plainly_json(text))):
+    for read in (json.loads, lambda text: json.loads(json5_to_json(text))):
         try:
             return read(text)
         except (ValueError, RecursionError):
@@ -299,7 +299,7 @@ def _find_records(value: Any) -> list[Any] | None:
 
 def _is_record_list(value: Any) -> bool:
     """Whether a value is a list of events or operations."""
-    return _is_list_of(value, dict) and are_fields(list(on_one_level(value[0])))
+    return _is_list_of(value, dict) and are_fields(list(flatten_record(value[0])))
 
 
 def _is_list_of(value: Any, kind: type) -> bool:
@@ -319,8 +319,8 @@ def read_logged(text: str) -> Events:
     unparsed_lines: list[int] = []
     skipped = 0
     for number, line in enumerate(text.splitlines(), 1):
-        row = in_line(line)
-        row = None if row is None else on_one_level(row)
+        row = parse_log_line(line)
+        row = None if row is None else flatten_record(row)
         if row is not None and _is_record(tuple(row)):
             rows.append((number, row))
         elif row is None and "{" in line:
@@ -345,7 +345,7 @@ def _is_record(names: tuple[str, ...]) -> bool:
     return bool(timed and roles.keys() & {"f", "parts", "process"}) or are_fields(names)
 
 
-def in_line(line: str) -> dict[str, Any] | None:
+def parse_log_line(line: str) -> dict[str, Any] | None:
     """Return the fields in a line: those of an object, or pairs such as ``process=0``. None if there are none."""
     begin = line.find("{")
     end = line.rfind("}")

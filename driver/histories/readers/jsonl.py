@@ -11,11 +11,11 @@ from typing import Any, BinaryIO
 import orjson
 
 from raftmon.driver.histories.history import READABLE
-from raftmon.driver.histories.readers.cells import is_remark, mended_json
+from raftmon.driver.histories.readers.cells import is_comment, mended_json
 from raftmon.driver.histories.readers.edn import IN_JSON, value_end
-from raftmon.driver.histories.readers.encodings import as_utf8, decoded, utf8_of
+from raftmon.driver.histories.readers.encodings import as_utf8, decode_leniently, utf8_of
 from raftmon.driver.histories.readers.events import Events
-from raftmon.driver.histories.readers.jepsen import take_keys_apart
+from raftmon.driver.histories.readers.jepsen import extract_keys
 from raftmon.driver.histories.readers.scanning import JSON, Scanner
 
 _CHUNK_BYTES = 4 << 20
@@ -44,7 +44,7 @@ def read_jsonl(file: BinaryIO) -> Events:
 
     events.lines = line - 1
     if not has_keys:
-        take_keys_apart(events)
+        extract_keys(events)
     return events
 
 
@@ -69,13 +69,13 @@ def _add_line(events: Events, number: int, line: bytes, *, cut: bool) -> None:
     try:
         event = orjson.loads(line)
     except orjson.JSONDecodeError:
-        text, non_utf8_offset = decoded(line)
+        text, non_utf8_offset = decode_leniently(line)
         text = text.strip("\ufeff \t\r")
         if "\r" in text:  # lines of an old Mac's among others
             for part in text.encode().split(b"\r"):
                 _add_line(events, number, part, cut=False)
             return
-        if is_remark(text):
+        if is_comment(text):
             return
 
         try:
@@ -137,5 +137,5 @@ def read_json_array(file: BinaryIO) -> Events:
         position = end
 
     events.lines = number
-    take_keys_apart(events)
+    extract_keys(events)
     return events

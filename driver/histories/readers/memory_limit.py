@@ -10,7 +10,7 @@ from pathlib import Path
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import free_memory, taken_bytes
 
-LOOKS = 1 << 16
+MEMORY_CHECK_INTERVAL = 1 << 16
 """Number of events between two checks."""
 _MIN_BYTES = 20e6  # what the readers themselves take
 _RESERVED_SHARE = 0.05  # share of the free memory, for other processes

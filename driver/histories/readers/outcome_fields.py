@@ -10,10 +10,10 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from raftmon.driver.histories.functions import READS, VOCABULARY, WRITES, doing
+from raftmon.driver.histories.functions import READS, VOCABULARY, WRITES, functions_with_effect
 
 _CONDITIONAL = frozenset(name for name, function in VOCABULARY.items() if function.answers in ("changed", "found"))
-_REMOVALS = doing("delete", "remove")
+_REMOVALS = functions_with_effect("delete", "remove")
 _UNCONDITIONAL_WRITES = WRITES | {"append"}
 
 

@@ -17,7 +17,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from raftmon.driver.histories.functions import AND_GET, FILLED_IN, MUTATING, READING, in_usual_words
+from raftmon.driver.histories.functions import AND_GET, FILLED_IN, MUTATING, READING, normalize_functions
 from raftmon.driver.histories.history import (
     MONOTONIC,
     NEVER,
@@ -33,9 +33,14 @@ from raftmon.driver.histories.history import (
     Values,
 )
 from raftmon.driver.histories.readers.events import INVOKE, MISSING, NO_KEY, NOTHING, OF_LISTS, OK, Events
-from raftmon.driver.histories.readers.irregular_events import NO_ROW, in_words, one_in_flight, pair_odd
+from raftmon.driver.histories.readers.irregular_events import (
+    NO_ROW,
+    assign_event_processes,
+    describe_event,
+    pair_irregular,
+)
 from raftmon.driver.histories.readers.results import interpret_changes, interpret_reads, report_missing_values
-from raftmon.driver.histories.readers.timestamps import MOST
+from raftmon.driver.histories.readers.timestamps import INTEGER_LIMIT
 
 
 def _first_rows_of_texts(events: Events) -> dict[str, int]:
@@ -89,7 +94,8 @@ def arguments_in_completions(
         in_completion[row] = False
         events.complain(
             events.line[end],
-            f"the {in_words(events, int(calls[row]))} of process {events.client(end)} has no outcome, so no value: "
+            f"the {describe_event(events, int(calls[row]))} of process {events.client(end)} has no outcome, "
+            "so no value: "
             "the values of this history are in the completions, so what it may have written is unknown",
             TOLD,
         )
@@ -98,7 +104,7 @@ def arguments_in_completions(
 
 def pair(events: Events, meta: Meta) -> History:
     """Return the history of ``events``: invocations with their completions, in order of call."""
-    events.f_names.objects = in_usual_words(events.f_names.objects)
+    events.f_names.objects = normalize_functions(events.f_names.objects)
     texts = _first_rows_of_texts(events)
     fields = set(chain.from_iterable(events.rare.values()))
     interpret_reads(events, texts)
@@ -113,7 +119,7 @@ def pair(events: Events, meta: Meta) -> History:
     if events.calls:
         calls = np.frombuffer(events.calls, np.int64)
         returns = np.frombuffer(events.returns, np.int64)
-        process = one_in_flight(events, times, process, kind, calls, returns)
+        process = assign_event_processes(events, times, process, kind, calls, returns)
     else:
         calls, returns = _pair_rows(events, process, kind, f)
         _check_clocks(events, times, process)
@@ -183,7 +189,7 @@ def _pair_rows(events: Events, process: Integers, kind: NDArray[np.int8], f: Int
     is_call &= ~needs_slow_path
     calls = order[is_call]
     returns = np.where(paired, next_rows, NO_ROW)[is_call]
-    slow_calls, slow_returns = pair_odd(events, irregular_processes, order[needs_slow_path])
+    slow_calls, slow_returns = pair_irregular(events, irregular_processes, order[needs_slow_path])
     return np.concatenate((calls, slow_calls)), np.concatenate((returns, slow_returns))
 
 
@@ -269,7 +275,7 @@ def _convert_seconds(events: Events, times: Integers) -> Integers:
     is_integer = np.ones(len(times), np.bool_)
     is_integer[rows] = False
     is_integer &= times != MISSING
-    if (abs(times[is_integer]) >= MOST // 10**9).any():
+    if (abs(times[is_integer]) >= INTEGER_LIMIT // 10**9).any():
         events.complain(events.line[row], "times of different units, in seconds and in smaller ones", MONOTONIC)
         return times
     return np.where(is_integer, times * np.where(is_integer, 10**9, 1), times)
@@ -299,7 +305,7 @@ def _build_columns(
     for row in reversed_rows.tolist():
         events.complain(
             events.line[int(returns[row])],
-            f"process {events.client(int(calls[row]))} ends {in_words(events, int(calls[row]))} "
+            f"process {events.client(int(calls[row]))} ends {describe_event(events, int(calls[row]))} "
             f"{(call_ns[row] - return_ns[row]) / 1e6:g} ms before it began (line {events.line[int(calls[row])]})",
             MONOTONIC,
         )

@@ -23,13 +23,13 @@ from typing import Any
 
 from raftmon.driver.histories.functions import COUNTING, READS, SWAPPING, TAKING, VOCABULARY, WRITES
 from raftmon.driver.histories.history import READABLE
-from raftmon.driver.histories.readers.etcd_robustness import add_reported, is_described_by_etcd, reported
+from raftmon.driver.histories.readers.etcd_robustness import add_reported, is_described_by_etcd, parse_etcd_description
 from raftmon.driver.histories.readers.events import FAIL, INFO, OK, Events
 from raftmon.driver.histories.readers.field_names import role_of
 from raftmon.driver.histories.readers.json_records import read_rows
-from raftmon.driver.histories.readers.porcupine_labels import Described, Text, described
+from raftmon.driver.histories.readers.porcupine_labels import ParsedLabel, QuotedText, parse_description
 from raftmon.driver.histories.readers.records import Records, read_records
-from raftmon.driver.histories.readers.timestamps import MOST
+from raftmon.driver.histories.readers.timestamps import INTEGER_LIMIT
 
 _BEGIN = re.compile(r'\{\s*"Partitions"\s*:|\[\s*\{\s*"History"\s*:|\[?\s*\{\s*"ClientI[dD]"\s*:')
 _IN_A_PAGE = re.compile(r'"(?:Partitions"\s*:\s*\[|PartialLinearizations"\s*:)')
@@ -70,7 +70,7 @@ class PageOperation:
     def record(self) -> tuple[int, dict[str, Any]]:
         """Return (line, fields) of the operation."""
         is_read = self.f in TAKING
-        return_time = None if self.back is None or self.back >= MOST else self.back
+        return_time = None if self.back is None or self.back >= INTEGER_LIMIT else self.back
         return self.number, {
             "process": self.client,
             "f": self.f,
@@ -163,7 +163,7 @@ def _convert_etcd_rows(
     for number, (row, _) in enumerate(rows, 1):
         try:
             call_time, return_time = _times(row)
-            item = {**reported(str(row.get("Description"))), "Call": call_time, "Return": return_time}
+            item = {**parse_etcd_description(str(row.get("Description"))), "Call": call_time, "Return": return_time}
         except ValueError as error:
             events.complain(number, str(error), READABLE)
         else:
@@ -220,7 +220,7 @@ def _parse_operation(row: Any, partition: int | None, number: int) -> PageOperat
     client = row.get("ClientId", row.get("ClientID", 0))
     if "Description" in row:
         text = str(row["Description"])
-        description = described(text)
+        description = parse_description(text)
         if description is None:
             raise ValueError(
                 f"the description {text!r:.60} cannot be read: let the Go model's DescribeOperation give "
@@ -248,7 +248,7 @@ def _times(row: Mapping[str, Any]) -> tuple[int, int | None]:
     return start, end
 
 
-def _apply_description(operation: PageOperation, description: Described) -> None:
+def _apply_description(operation: PageOperation, description: ParsedLabel) -> None:
     """Set the key, value, outcome and result of an operation from its parsed description."""
     arguments = list(description.arguments)
     named = description.named
@@ -315,8 +315,8 @@ def _restore_types(operations: list[PageOperation]) -> None:
         for operation in operations
         for part in (operation.value if isinstance(operation.value, list) else [operation.value])
     ]
-    values_are_texts = any(isinstance(value, Text) for value in values)
-    keys_are_texts = any(isinstance(operation.key, Text) for operation in operations)
+    values_are_texts = any(isinstance(value, QuotedText) for value in values)
+    keys_are_texts = any(isinstance(operation.key, QuotedText) for operation in operations)
     empty_means_missing = not any(
         operation.f in READS and operation.kind == OK and operation.value is None for operation in operations
     )
@@ -356,7 +356,7 @@ def _names_function(row: Mapping[str, Any]) -> bool:
     return "Description" not in row and any(isinstance(function, str) for function in functions)
 
 
-def _parse_lab_operation(request: Any, output: Any) -> Described:
+def _parse_lab_operation(request: Any, output: Any) -> ParsedLabel:
     """Return an operation of the key/value labs of MIT's 6.5840 since 2025, in which 0 is a get and 1 a put."""
     fields, results = (
         {str(name).lower(): value for name, value in part.items()} if isinstance(part, Mapping) else {}
@@ -373,5 +373,5 @@ def _parse_lab_operation(request: Any, output: Any) -> Described:
     value = fields.get("value")
     error = results["err"]
     if f == 0:
-        return Described("get", [key], {}, [results.get("value"), results.get("version"), error], {})
-    return Described("put", [key, value, fields["version"]], {}, [error], {})
+        return ParsedLabel("get", [key], {}, [results.get("value"), results.get("version"), error], {})
+    return ParsedLabel("put", [key, value, fields["version"]], {}, [error], {})

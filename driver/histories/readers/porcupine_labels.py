@@ -43,14 +43,14 @@ _EMPTY = re.compile(r"<?(err)?((the )?(queue|stack|heap)( is|:)? ?)?empty( ?(que
 _FAILED = frozenset(("fail", "failed", "failure", "aborted", "rejected"))
 
 
-class Text(str):
+class QuotedText(str):
     """A text that was in quotes."""
 
     __slots__ = ()
 
 
 @dataclass(frozen=True, slots=True)
-class Described:
+class ParsedLabel:
     """A call and its result: positional and named arguments, positional and named parts of the result."""
 
     f: str
@@ -75,7 +75,7 @@ class Described:
         if False in [self.fields.get(name) for name in ("found", "present", "exists")] or self.error.lower() in _ABSENT:
             return True
         first = self.answers[0] if self.answers else ""
-        if isinstance(first, str) and not isinstance(first, Text) and first.lower() in _ABSENT:
+        if isinstance(first, str) and not isinstance(first, QuotedText) and first.lower() in _ABSENT:
             return True
         return first is None or (len(self.answers) == 2 and self.answers[1] is False)
 
@@ -83,14 +83,14 @@ class Described:
     def empty(self) -> bool:
         """Whether the result means that the queue or stack was empty: ``pop() -> empty``."""
         first = self.answers[0] if self.answers else self.error
-        return isinstance(first, str) and not isinstance(first, Text) and _EMPTY.fullmatch(first) is not None
+        return isinstance(first, str) and not isinstance(first, QuotedText) and _EMPTY.fullmatch(first) is not None
 
     @property
     def doubtful(self) -> bool:
         """Whether the result is an error, a timeout, or an unknown outcome."""
         if self.absent or self.error in ("ErrVersion", "ErrNoKey"):
             return False
-        words = [word for word in self.answers if isinstance(word, str) and not isinstance(word, Text)]
+        words = [word for word in self.answers if isinstance(word, str) and not isinstance(word, QuotedText)]
         return bool(self.error) or any(_DOUBT.match(word) for word in words)
 
     def kind(self) -> int:
@@ -101,18 +101,18 @@ class Described:
         return FAIL if word in _FAILED else OK
 
 
-def says_nothing(text: str) -> bool:
+def means_absent(text: str) -> bool:
     """Whether a text means that there was nothing to read or remove: ``not found``, ``(empty)``."""
     words = re.sub(r"[^a-z]+", " ", text.lower()).strip()
     return words.replace(" ", "") in _ABSENT or _EMPTY.fullmatch(words) is not None
 
 
-def says_error(text: str) -> bool:
+def means_error(text: str) -> bool:
     """Whether a text is an error that leaves the outcome unknown: ``connection refused``."""
     return _DOUBT.match(text) is not None
 
 
-def call_in(text: str, place: int) -> tuple[str, list[Any], dict[str, Any], int] | None:
+def parse_call(text: str, place: int) -> tuple[str, list[Any], dict[str, Any], int] | None:
     """Return name, arguments, named arguments and the end of the call at ``place``. Return None if there is no call."""
     call = _CALL.match(text, place)
     if call is None:
@@ -121,9 +121,9 @@ def call_in(text: str, place: int) -> tuple[str, list[Any], dict[str, Any], int]
     return None if end is None else (call[1], arguments, named, end)
 
 
-def described(text: str) -> Described | None:
+def parse_description(text: str) -> ParsedLabel | None:
     """Parse a description. Return None if it does not have the usual form."""
-    call = call_in(text, 0)
+    call = parse_call(text, 0)
     if call is None:
         return None
 
@@ -133,7 +133,7 @@ def described(text: str) -> Described | None:
     answers, fields, _ = _parse_parts(text, separator.end(), "")
     if len(answers) == 1 and isinstance(answers[0], tuple):
         answers = list(answers[0])
-    return Described(function_named(name), arguments, named, answers, fields)
+    return ParsedLabel(function_named(name), arguments, named, answers, fields)
 
 
 def _parse_parts(text: str, offset: int, close: str) -> tuple[list[Any], dict[str, Any], int | None]:
@@ -163,7 +163,7 @@ def _parse_part(text: str, offset: int, close: str) -> tuple[Any, int]:
     for pattern, unescape in ((_DOUBLE, True), (_SINGLE, False)):
         quoted = pattern.match(text, offset)
         if quoted is not None:
-            return Text(_ESCAPE.sub(_unescape, quoted[1]) if unescape else quoted[1]), quoted.end()
+            return QuotedText(_ESCAPE.sub(_unescape, quoted[1]) if unescape else quoted[1]), quoted.end()
 
     opener = text[offset : offset + 1]
     if opener in _CLOSES and opener:
@@ -189,7 +189,7 @@ def _parse_container(text: str, parts: list[Any], named: dict[str, Any]) -> Any:
         pass
     if named:
         return named
-    if len(parts) == 1 and isinstance(parts[0], str) and not isinstance(parts[0], Text):
+    if len(parts) == 1 and isinstance(parts[0], str) and not isinstance(parts[0], QuotedText):
         return [_parse_word(word) for word in parts[0].split()]
     return parts
 

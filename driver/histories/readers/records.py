@@ -1,7 +1,7 @@
 """Converts records to the events of a history. A record has named fields, in any kind of text.
 
 Records are rows of a table, JSON objects, or the fields in a line of a log. ``fields`` determines the role of each
-field, and ``Answers`` the outcomes of operations. If several fields may contain the results of reads, the one whose
+field, and ``ResultReader`` the outcomes of operations. If several fields may hold the results of reads, the one whose
 results were written by clients is used. ``answers`` then interprets the results, in the same way for every format.
 """
 
@@ -12,24 +12,32 @@ import re
 from collections import Counter, defaultdict
 from typing import Any
 
-from raftmon.driver.histories.functions import COUNTING, FILLED_IN, READING, SWAPPING, TAKING, VOCABULARY, doing
+from raftmon.driver.histories.functions import (
+    COUNTING,
+    FILLED_IN,
+    READING,
+    SWAPPING,
+    TAKING,
+    VOCABULARY,
+    functions_with_effect,
+)
 from raftmon.driver.histories.history import NEVER, READABLE, freeze
 from raftmon.driver.histories.operation import FOUND
 from raftmon.driver.histories.readers.cells import BLANK, Memo
 from raftmon.driver.histories.readers.events import FAIL, INFO, INVOKE, MISSING, OK, TYPES, Events, items_of
-from raftmon.driver.histories.readers.field_names import role_of, spelled
-from raftmon.driver.histories.readers.field_overrides import correction
+from raftmon.driver.histories.readers.field_names import parse_field_name, role_of
+from raftmon.driver.histories.readers.field_overrides import current_overrides
 from raftmon.driver.histories.readers.fields import Fields, Records
 from raftmon.driver.histories.readers.outcome_fields import find_doubtful_write, find_unreported_functions
-from raftmon.driver.histories.readers.porcupine_labels import says_error, says_nothing
+from raftmon.driver.histories.readers.porcupine_labels import means_absent, means_error
 from raftmon.driver.histories.readers.timestamps import (
-    MOST,
+    INTEGER_LIMIT,
     TOO_LARGE,
     Fraction,
-    Moments,
-    moment_of,
+    TimeNotation,
+    parse_duration,
+    parse_time,
     plain_digits,
-    span_of,
 )
 
 _WORDS = {
@@ -51,9 +59,9 @@ _FAILURE = re.compile(
     re.IGNORECASE,
 )
 _TRUTHS = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
-_REPORTING_PRESENCE = doing("delete", "remove", "add", "exists", "contains")
-_REMOVING = doing("delete", "remove")
-_RETURNING_PREVIOUS = doing("replace", "take-out")
+_REPORTING_PRESENCE = functions_with_effect("delete", "remove", "add", "exists", "contains")
+_REMOVING = functions_with_effect("delete", "remove")
+_RETURNING_PREVIOUS = functions_with_effect("replace", "take-out")
 REFUSED = -1
 """Outcome of an operation that certainly had no effect, because it found another value than the expected one."""
 _CERTAINTY = (REFUSED, FAIL, INFO, OK, None)
@@ -63,7 +71,7 @@ _UNREPORTED = object()
 
 _SAMPLED_READS = 2000
 """Number of reads that are examined to find the field with their results."""
-Ended = tuple[int | None, Any, dict[str, Any]]
+OperationResult = tuple[int | None, Any, dict[str, Any]]
 """The outcome of an operation (None if no field has it), its result, and further fields."""
 
 
@@ -74,17 +82,17 @@ def _outcome_in_text(text: str) -> int | None:
     return _OUTCOME_BY_WORD.get(re.sub(r"[\W_]+", "", plain_digits(text).lower()))
 
 
-def ending(value: Any) -> int | None:
+def parse_outcome(value: Any) -> int | None:
     """Return the outcome that a value names (OK, FAIL or INFO), or None."""
     return None if value is None or isinstance(value, list | dict) else _outcome_in_text(str(value).strip())
 
 
-def truth(value: Any) -> bool | None:
+def parse_boolean(value: Any) -> bool | None:
     """Return a value as a boolean, or None if it is not one."""
     return None if isinstance(value, list | dict) else _TRUTHS.get(str(value).strip().lower())
 
 
-class Answers:
+class ResultReader:
     """Determines outcomes and results by the fields ``named`` and ``errors``. If ``silent``, there are neither."""
 
     def __init__(self, fields: Fields) -> None:
@@ -107,11 +115,13 @@ class Answers:
 
         columns = [fields.columns[name] for name in fields.use(outcome_fields)]
         if "parts" in roles:  # only a transaction is said to be committed, or else was rolled back
-            names = fields.use(name for name in fields.columns if spelled(name).words[1] == "committed")
-            columns += [["fail" if truth(cell) is False else cell for cell in fields.columns[name]] for name in names]
+            names = fields.use(name for name in fields.columns if parse_field_name(name).words[1] == "committed")
+            columns += [
+                ["fail" if parse_boolean(cell) is False else cell for cell in fields.columns[name]] for name in names
+            ]
         self.errors = self._errors()
         columns = self._blank_unreported(columns)
-        self._outcomes = [(column, any(ending(value) == OK for value in column)) for column in columns]
+        self._outcomes = [(column, any(parse_outcome(value) == OK for value in column)) for column in columns]
         self._outcome_cache: dict[tuple[int, str, bool], int | None] = {}
 
         self._changed = self._changes() if "changed" in roles else None
@@ -166,7 +176,7 @@ class Answers:
         """Whether a result is more than the name of an outcome."""
         if not isinstance(value, str):
             return not isinstance(value, bool)
-        return value.isdecimal() or not (ending(value) or says_nothing(value) or says_error(value))
+        return value.isdecimal() or not (parse_outcome(value) or means_absent(value) or means_error(value))
 
     # What the other fields say.
 
@@ -181,7 +191,7 @@ class Answers:
         observed = self._find_observed_functions()
         blanked = []
         for column in columns:
-            unreported = find_unreported_functions(fields.f, column, lambda cell: ending(cell) == OK, observed)
+            unreported = find_unreported_functions(fields.f, column, lambda cell: parse_outcome(cell) == OK, observed)
             blanked.append([_UNREPORTED if f in unreported else cell for f, cell in zip(fields.f, column, strict=True)])
 
         for column in (*blanked, *results):
@@ -213,7 +223,7 @@ class Answers:
         """Return the errors. A ``message`` is an error unless successful operations have it, too."""
         names = self._fields.use(self._fields.roles.get("error", ()))
         columns = [
-            self._unusual_messages(name) if spelled(name).words[1] == "message" else self._fields.columns[name]
+            self._unusual_messages(name) if parse_field_name(name).words[1] == "message" else self._fields.columns[name]
             for name in names
         ]
         return [next(filter(None, row), None) for row in zip(*columns, strict=True)] if columns else None
@@ -235,7 +245,7 @@ class Answers:
             group: pattern
             for group, frequencies in by_group.items()
             if (pattern := frequencies.most_common(1)[0][0])
-            and not says_error(pattern)
+            and not means_error(pattern)
             and not _FAILURE.search(pattern)
         }
         if usual:
@@ -252,10 +262,10 @@ class Answers:
         for cell in self._fields.column("changed"):
             if cell in (None, {}):
                 values.append(cell)
-            elif truth(cell) is None:
-                values.append(ending(cell) == OK)
+            elif parse_boolean(cell) is None:
+                values.append(parse_outcome(cell) == OK)
             else:
-                values.append(truth(cell))
+                values.append(parse_boolean(cell))
         if {value for value in values if isinstance(value, bool)} != {True}:
             return values
 
@@ -279,7 +289,7 @@ class Answers:
         error = self.errors[row] if outcome is None and self.errors is not None else None
         if not error or error == "-":
             return outcome
-        return INFO if error is True else ending(error) or INFO
+        return INFO if error is True else parse_outcome(error) or INFO
 
     def _outcome(self, value: Any, row: int, f: str | None, *, all_say: bool) -> int | None:
         """Return the outcome in one field. If it is empty and others are marked ok, the outcome is unknown."""
@@ -289,23 +299,23 @@ class Answers:
         if _REFUSED.fullmatch(text):
             return REFUSED
 
-        outcome = ending(value) or _LETTERS.get(text)
+        outcome = parse_outcome(value) or _LETTERS.get(text)
         if outcome is not None or (text[0] == "-" and text[1:].isdecimal()):
             return outcome or INFO  # -1 is how a function of C says that it failed
 
         http_status = _STATUS.fullmatch(text)
         if http_status is not None and text[:3] == "404":
             return INFO if f in FILLED_IN else OK  # nothing was there to read or to delete
-        if says_nothing(text) or (http_status is not None and http_status[1] == "2"):
+        if means_absent(text) or (http_status is not None and http_status[1] == "2"):
             return OK
-        if http_status is None and not says_error(text):
+        if http_status is None and not means_error(text):
             problem = f"an outcome {value!r:.40} (available: ok, fail, info)"
             self._fields.events.complain(self._fields.lines[row], problem, READABLE)
         return INFO
 
     # An operation.
 
-    def of(self, row: int) -> Ended:
+    def of(self, row: int) -> OperationResult:
         """Return the outcome, the result and further fields of the operation in a record."""
         f = self._fields.f[row]
         outcome = self._most_certain_outcome(row, f)
@@ -317,7 +327,7 @@ class Answers:
         if f in TAKING:
             value = self._fields.sent[row] if self._read_field is None else self._fields.columns[self._read_field][row]
             if outcome is None and self._read_field is None and isinstance(result, str):
-                outcome = ending(result)
+                outcome = parse_outcome(result)
             if value is False and outcome == OK and self._written.isdisjoint(map(freeze, (False, True, 0))):
                 return INFO, None, {}  # Go's {"Ok": false}: the read failed, or found nothing
             return (FAIL if outcome == REFUSED else outcome), None if was_present is False else value, {}
@@ -329,7 +339,7 @@ class Answers:
             {FOUND: was_present, **extra} if f in _REPORTING_PRESENCE and isinstance(was_present, bool) else extra,
         )
 
-    def _interpret_change(self, row: int, f: str, outcome: int | None, value: Any) -> Ended:
+    def _interpret_change(self, row: int, f: str, outcome: int | None, value: Any) -> OperationResult:
         """Return the outcome and the result of an operation that may change data. ``value`` is its result, or None."""
         meaning = VOCABULARY[f].answers if f in VOCABULARY else ""
         changed = None if self._changed is None or outcome not in (None, OK) else self._changed[row]
@@ -353,16 +363,16 @@ class Answers:
             return OK, False, {}
         if f in _RETURNING_PREVIOUS and not isinstance(value, str):
             return outcome, value, {}
-        if meaning in ("changed", "found") and truth(value) is not None:
-            return outcome, value if type(value) is int else truth(value), {}
+        if meaning in ("changed", "found") and parse_boolean(value) is not None:
+            return outcome, value if type(value) is int else parse_boolean(value), {}
 
         is_number = type(value) is int and (meaning == "number" or not self._results_by_function[f] <= _TRUTHS.keys())
-        named_outcome = None if is_number else ending(value)
+        named_outcome = None if is_number else parse_outcome(value)
         if (
             named_outcome is None
             and isinstance(value, str)
             and freeze(value) not in self._written
-            and says_error(value)
+            and means_error(value)
         ):
             named_outcome = INFO
         if (
@@ -391,12 +401,12 @@ def read_records(records: Records, events: Events) -> Events:
     """Add the events or operations in ``records``, and return ``events``. Invalid records become problems."""
     if not records.lines:
         return events
-    if (overrides := correction()) is not None:
+    if (overrides := current_overrides()) is not None:
         columns, given = overrides.applied(records.columns, texts=records.texts)
         records = Records(records.lines, columns, records.texts, given)
 
     fields = Fields(records, events)
-    answers = Answers(fields)
+    answers = ResultReader(fields)
     events.by_roles = True
     events.answered = bool(answers.named)
     events.read_as = fields.read_as(answers.named)
@@ -421,7 +431,7 @@ def read_events_again(events: Events) -> Events:
     roles = {role_of(name) for name in names}
     keyless = "key" in roles and not any(events.key)
     timeless = "time" in roles and all(time == MISSING for time in events.time)
-    if not (roles & _SIGNIFICANT_ROLES or keyless or timeless or correction()):
+    if not (roles & _SIGNIFICANT_ROLES or keyless or timeless or current_overrides()):
         return events
 
     rows = []
@@ -449,7 +459,7 @@ def read_events_again(events: Events) -> Events:
     return read_records(Records.of(rows), reread)
 
 
-def _add_events(fields: Fields, answers: Answers, kinds: list[int | None]) -> None:
+def _add_events(fields: Fields, answers: ResultReader, kinds: list[int | None]) -> None:
     """Add an event for each record. One with neither a client nor a function marks a phase of the run."""
     events = fields.events
     open_calls = dict[str, int]()
@@ -486,7 +496,7 @@ def _add_events(fields: Fields, answers: Answers, kinds: list[int | None]) -> No
             open_calls[str(process)] = event_row
 
 
-def _add_operations(fields: Fields, answers: Answers) -> None:
+def _add_operations(fields: Fields, answers: ResultReader) -> None:
     """Add a complete operation for each record."""
     events = fields.events
     size = len(fields.lines)
@@ -581,13 +591,13 @@ def _read_times(fields: Fields, role: str) -> Times | None:
         return None
 
     fields.use([name])
-    unit = spelled(name).unit
+    unit = parse_field_name(name).unit
     cells = fields.raw.get(name, fields.columns[name])
     if fields.texts and all(map(str.isdecimal, cells)) and max(map(len, cells)) < 10:
         return [int(cell) * (unit or 1) for cell in cells]
 
-    clock = Moments.of(
-        cell for cell in cells if isinstance(cell, str) and not cell.isdecimal() and span_of(cell) is None
+    clock = TimeNotation.of(
+        cell for cell in cells if isinstance(cell, str) and not cell.isdecimal() and parse_duration(cell) is None
     )
     times: Times = []
     for row, cell in enumerate(cells):
@@ -608,21 +618,21 @@ def _says_never(cell: str) -> bool:
     return (cell if cell.isdecimal() else cell.strip().lower().removeprefix("+")) in _NEVER
 
 
-def _parse_time(cell: Any, clock: Moments, unit: int | None) -> int | str | None:
+def _parse_time(cell: Any, clock: TimeNotation, unit: int | None) -> int | str | None:
     """Return a time in ns, a Fraction if its unit is unknown, the reason if it is invalid, or None if it is missing."""
     if cell is None or (isinstance(cell, str) and cell.strip().lower() in BLANK):
         return None
-    if isinstance(cell, str) and (span := span_of(cell)) is not None:
+    if isinstance(cell, str) and (span := parse_duration(cell)) is not None:
         return span
 
-    time = clock.of_cell(cell) if isinstance(cell, str) else moment_of(cell)
+    time = clock.of_cell(cell) if isinstance(cell, str) else parse_time(cell)
     if isinstance(time, str):
         return time
     if not isinstance(time, Fraction):
         time *= unit or 1
     elif unit is not None:
         time = time * unit // 10**9
-    return time if abs(time) < MOST else TOO_LARGE
+    return time if abs(time) < INTEGER_LIMIT else TOO_LARGE
 
 
 def _shift_time(moment: int, duration: int, sign: int) -> int:

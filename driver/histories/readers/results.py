@@ -27,7 +27,7 @@ from raftmon.driver.histories.functions import (
     TAKING,
     VOCABULARY,
     WRITES,
-    doing,
+    functions_with_effect,
 )
 from raftmon.driver.histories.history import READABLE, Integers, freeze, is_pair
 from raftmon.driver.histories.operation import FOUND, MAY_HAVE_FOUND
@@ -46,7 +46,7 @@ from raftmon.driver.histories.readers.events import (
 )
 from raftmon.driver.histories.readers.field_names import role_of
 from raftmon.driver.histories.readers.irregular_events import NO_ROW
-from raftmon.driver.histories.readers.porcupine_labels import says_error, says_nothing
+from raftmon.driver.histories.readers.porcupine_labels import means_absent, means_error
 
 _ARROW = re.compile(r"\s*(?:->|=>|→|⇒)\s*")
 _INTEGER = re.compile(r"0|-?[1-9]\d{0,18}")
@@ -56,11 +56,11 @@ _METADATA = frozenset(
 """Fields that a result may have in addition to its value."""
 _NO_VALUES = frozenset(("error", "revision", "version", "term", "latency", "attempt", "retries", "due_ns"))
 """Fields of reads that do not contain the value read."""
-_FAILING_WITH_FALSE = doing("swap", "lock", "enqueue", "push", "insert")
+_FAILING_WITH_FALSE = functions_with_effect("swap", "lock", "enqueue", "push", "insert")
 """Functions that changed nothing if their result is false."""
-_DELETES = doing("delete")
-_MEMBERSHIP_TESTS = doing("exists", "contains")
-_TAKE_OUT = doing("remove", "delete")
+_DELETES = functions_with_effect("delete")
+_MEMBERSHIP_TESTS = functions_with_effect("exists", "contains")
+_TAKE_OUT = functions_with_effect("remove", "delete")
 
 Ends = Sequence[tuple[int, int]]
 """Rows of the invocations and completions of successful operations."""
@@ -135,10 +135,12 @@ def _value_in(answer: Any) -> tuple[Any] | None:
 
 def _interpret_texts(events: Events) -> None:
     """Treat ``not found`` as null and ``connection refused`` as an unknown outcome, unless a client wrote that."""
-    is_result = events.are_of(TAKING | doing("replace", "take-out")) & (np.frombuffer(events.type, np.int8) != INVOKE)
+    is_result = events.are_of(TAKING | functions_with_effect("replace", "take-out")) & (
+        np.frombuffer(events.type, np.int8) != INVOKE
+    )
     plain = np.frombuffer(events.shape, np.int8) == PLAIN
     read, sent = (set(compress(events.value, (mask & plain).tolist())) for mask in (is_result, ~is_result))
-    error_texts = {text for text in read - sent if type(text) is str and (says_nothing(text) or says_error(text))}
+    error_texts = {text for text in read - sent if type(text) is str and (means_absent(text) or means_error(text))}
     if not error_texts:
         return
     error_texts -= {part for value in events.value if type(value) is list for part in value if type(part) is str}
@@ -147,7 +149,7 @@ def _interpret_texts(events: Events) -> None:
     for row, value in enumerate(events.value):
         if type(value) is not str or value not in error_texts or events.type[row] != OK:
             continue
-        means_missing = says_nothing(value)
+        means_missing = means_absent(value)
         if value not in noted:
             meaning = "nothing" if means_missing else "an error"
             note = f"{value!r:.60} was returned, and no client wrote it: taken for {meaning}"
@@ -256,7 +258,7 @@ def _apply_errors(events: Events, is_read: NDArray[np.bool_], error_fields: set[
         if not error or end >= len(events) or events.type[end] != OK or (is_read[end] and events.shape[end] != NOTHING):
             continue
         parts = error.values() if isinstance(error, dict) else (error,)
-        if any(says_nothing(str(part)) for part in parts):
+        if any(means_absent(str(part)) for part in parts):
             continue
 
         events.type[end] = INFO
@@ -341,7 +343,7 @@ def _rename_set_deletes(events: Events, f: Integers, calls: Integers) -> None:
 def _are_conditional_removals(events: Events, ends: Ends) -> bool:
     """Whether removals of registers name a value, and return whether they removed anything."""
     names = set(events.f_names.objects)
-    if not names & (WRITES | SWAPPING | doing("create", "replace")) or names & {"add", "append"}:
+    if not names & (WRITES | SWAPPING | functions_with_effect("create", "replace")) or names & {"add", "append"}:
         return False
 
     arguments = [events.value[call] for call, _ in ends]

@@ -15,7 +15,7 @@ from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Any
 
-MOST = 1 << 62
+INTEGER_LIMIT = 1 << 62
 """Upper limit of times and indexes."""
 _UNITS = {
     1: "ns nanos nanoseconds",
@@ -34,7 +34,7 @@ _STAMP = re.compile(  # the year first; behind it may be what Go prints of a tim
 )
 _CLOCK = re.compile(r"([01]?\d|2[0-3]):[0-5]\d:[0-5]\d(?:[.,]\d{1,9})?")  # a time of day
 _SPREADSHEET_DIGITS = 11  # digits of a number that spreadsheets show as they are; longer ones they round (1.7E+12)
-_MAX_DIGITS = len(str(MOST))
+_MAX_DIGITS = len(str(INTEGER_LIMIT))
 TOO_LARGE = "is not a time: it is too large"
 ROUNDED = "was rounded by a spreadsheet: show the column as numbers without decimals, and save it again"
 _NOT_A_TIME = "is no whole number of nanoseconds, nor a date as in 2026-01-31 12:00:05"
@@ -52,14 +52,14 @@ def plain_digits(text: str) -> str:
     return unicodedata.normalize("NFKC", text).replace("\u2212", "-").strip()
 
 
-def moment_of(value: Any) -> int | Fraction | str:
+def parse_time(value: Any) -> int | Fraction | str:
     """Return a time as an integer or a Fraction, or the reason why it is neither."""
     if isinstance(value, Fraction):
         return value
     if type(value) is int:
-        return value if abs(value) < MOST else TOO_LARGE
+        return value if abs(value) < INTEGER_LIMIT else TOO_LARGE
     if isinstance(value, float) and value.is_integer():
-        return int(value) if abs(value) < MOST else TOO_LARGE
+        return int(value) if abs(value) < INTEGER_LIMIT else TOO_LARGE
     if not isinstance(value, float | str):
         return _NOT_A_TIME
 
@@ -71,7 +71,7 @@ def moment_of(value: Any) -> int | Fraction | str:
     return _NOT_A_TIME if stamp is None else _parse_date(stamp)
 
 
-def span_of(text: str) -> int | None:
+def parse_duration(text: str) -> int | None:
     """Return the nanoseconds of a number with a unit, as Go prints them (``1.2ms``), or None."""
     span = _SPAN.fullmatch(text)
     return None if span is None else int(Decimal(span[1]) * UNITS[span[2]])
@@ -92,7 +92,7 @@ def _parse_number(sign: str, whole: str, fraction: str | None, exponent: str | N
     value = int(f"{sign}{digits or 0}")
     if power >= 0:
         value *= 10**power
-        return value if abs(value) < MOST else TOO_LARGE
+        return value if abs(value) < INTEGER_LIMIT else TOO_LARGE
 
     billionths = value * 10 ** (9 + power) if power >= -9 else value // 10 ** (-9 - power)
     return Fraction(billionths) if billionths % 10**9 else billionths // 10**9
@@ -110,7 +110,7 @@ def _parse_date(stamp: re.Match[str]) -> int | str:
 
 
 @dataclass(slots=True)
-class Moments:
+class TimeNotation:
     """The notation of the times in one table, determined from all times that are not plain integers."""
 
     separator: str = ""  # between thousands
@@ -119,7 +119,7 @@ class Moments:
     midnight: bool = False  # whether times of day pass it, so that the later ones are smaller
 
     @classmethod
-    def of(cls, odd: Iterable[str]) -> Moments:
+    def of(cls, odd: Iterable[str]) -> TimeNotation:
         """Return the notation of a table's times. ``odd`` are those that are not plain integers."""
         separator = ""
         point = ""
@@ -154,12 +154,12 @@ class Moments:
         return cls(separator, point or ".", doubtful, {0, 23} <= hours)
 
     def of_cell(self, text: str) -> int | Fraction | str:
-        """Parse a time, with the same results as ``moment_of``."""
+        """Parse a time, with the same results as ``parse_time``."""
         text = plain_digits(text)
         if _CLOCK.fullmatch(text):
             if self.midnight:
                 return "is a time of day, and others are of the day before or after: write them with their dates"
-            return moment_of(f"1970-01-01 {text if text[2] == ':' else '0' + text}")
+            return parse_time(f"1970-01-01 {text if text[2] == ':' else '0' + text}")
 
         if _MARKED.fullmatch(text):
             if self.doubtful and self.doubtful in text:
@@ -167,4 +167,4 @@ class Moments:
             if self.separator:
                 text = text.replace(self.separator, "")
             text = text.replace(self.point, ".")
-        return moment_of(text)
+        return parse_time(text)

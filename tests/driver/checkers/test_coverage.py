@@ -18,7 +18,7 @@ from raftmon.driver.checkers.registry import CHECKERS
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.selection import chosen_checkers
 from raftmon.driver.checkers.stores_agree import StoresAgree
-from raftmon.driver.checkers.supported_operations import NobodyUnderstands, PerKey
+from raftmon.driver.checkers.supported_operations import PerKey, UnsupportedFunctions
 from raftmon.driver.checkers.wire.checker import Committed, Wire
 from tests.driver.checkers.making import FAIL, INFO, history, op
 
@@ -110,7 +110,7 @@ OTHERS = {
     "stores-agree": StoresAgree(["n1", "n2"]),
     "availability": Availability(),
     "assumptions": Assumptions(),
-    "nobody": NobodyUnderstands(("register",)),
+    "nobody": UnsupportedFunctions(("register",)),
     "crashed": Boom(),
     "own": Own(),
     **{f"model-{name}": Linearizable(model()) for name, model in MODELS.items()},

@@ -10,7 +10,7 @@ import pytest
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.linearizability.search import search
 from raftmon.driver.checkers.registry import checker
-from raftmon.driver.checkers.unique_values import Inside, entangled
+from raftmon.driver.checkers.unique_values import Lifetime, find_stack_conflict
 from raftmon.driver.histories.history import NEVER
 from raftmon.driver.histories.operation import Outcome
 from tests.driver.checkers.making import FAIL, INFO, history, op
@@ -220,5 +220,5 @@ def test_a_pop_that_never_ended_takes_no_value_that_lies_under_the_others_alread
     pops = [op(10 + n, "pop", n, *one[2:]) for n, one in enumerate(times) if one[2] < NEVER]
     endless = [op(20 + n, "pop", None, call, None, outcome=INFO) for n, call in enumerate((8, 32))]
     assert search([*pushes, *pops, *endless], checker("linearizable-stack").search.model).valid is Valid.NO
-    values = [Inside(*one, (push, None)) for one, push in zip(times, pushes, strict=True)]
-    assert entangled(values, [8, 32])
+    values = [Lifetime(*one, (push, None)) for one, push in zip(times, pushes, strict=True)]
+    assert find_stack_conflict(values, [8, 32])

@@ -9,7 +9,7 @@ import pytest
 from raftmon.driver.cli import main
 from raftmon.driver.histories.readers import memory_limit
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.histories.readers.timestamps import Fraction, Moments, moment_of
+from raftmon.driver.histories.readers.timestamps import Fraction, TimeNotation, parse_time
 
 ROWS = [
     {"process": 0, "type": "invoke", "f": "write", "value": "rot", "time": 1000},
@@ -141,8 +141,8 @@ def test_a_history_larger_than_the_memory_is_refused_in_a_sentence(tmp_path, mon
     ],
 )
 def test_times_are_exact_however_they_are_written(value, time):
-    assert moment_of(value) == time
-    assert type(moment_of(value)) is type(time)
+    assert parse_time(value) == time
+    assert type(parse_time(value)) is type(time)
 
 
 @pytest.mark.parametrize(
@@ -155,5 +155,5 @@ def test_times_are_exact_however_they_are_written(value, time):
     ],
 )
 def test_the_other_times_tell_what_a_separator_is(cells, times):
-    column = Moments.of(cells)
+    column = TimeNotation.of(cells)
     assert [column.of_cell(cell) for cell in cells] == times

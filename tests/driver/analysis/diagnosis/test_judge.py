@@ -9,12 +9,12 @@ import pytest
 from raftmon.driver.analysis.diagnosis.evidence import (
     Evidence,
     IgnoredCondition,
-    LedTogether,
+    LeaderOverlap,
     LogEntry,
     NodeRestart,
+    OperationEvidence,
     Succession,
     ViolatingMessage,
-    Witnessed,
 )
 from raftmon.driver.analysis.diagnosis.explain import UNKNOWN, blame, explain
 from raftmon.driver.histories.operation import Operation, Outcome
@@ -39,23 +39,23 @@ def restart(**more):
     return NodeRestart("n2", 3 * S, 4 * S, **more)
 
 
-READ_LATER = Witnessed(operation("read", None, 5, 6))
-WRITTEN = Witnessed(operation(), (entry(4),))
+READ_LATER = OperationEvidence(operation("read", None, 5, 6))
+WRITTEN = OperationEvidence(operation(), (entry(4),))
 LACKS = "the read lacks an entry of the log"
 
 
 def test_two_winners_of_one_compare_and_set_are_the_server_s_doing():
-    one = Witnessed(operation("cas", (1, 2), process=1), (entry(4),))
-    two = Witnessed(operation("cas", (1, 3), process=2), (entry(5),))
+    one = OperationEvidence(operation("cas", (1, 2), process=1), (entry(4),))
+    two = OperationEvidence(operation("cas", (1, 3), process=2), (entry(5),))
     found = blame(evidence(one, two))
     assert "several compare-and-sets of one value win" in found
     assert "entries 4 and 5 were both committed" in found
-    assert blame(evidence(one, Witnessed(operation("cas", (2, 3)), (entry(5),)))) == UNKNOWN
+    assert blame(evidence(one, OperationEvidence(operation("cas", (2, 3)), (entry(5),)))) == UNKNOWN
 
 
 def test_two_winners_in_one_entry_are_told_apart():
     two = [
-        Witnessed(operation("cas", (1, new), process=new), (replace(entry(57), number=number),))
+        OperationEvidence(operation("cas", (1, new), process=new), (replace(entry(57), number=number),))
         for new, number in ((2, 1), (3, 2))
     ]
     assert "entries 57 (operation 1) and 57 (operation 2) were both committed" in blame(evidence(*two))
@@ -63,15 +63,15 @@ def test_two_winners_in_one_entry_are_told_apart():
 
 def test_a_condition_that_did_not_hold_in_the_log():
     one = operation("cas", (61, 42))
-    found = blame(evidence(Witnessed(one, (entry(3),)), ignored=IgnoredCondition(one, "3", "50", "2")))
+    found = blame(evidence(OperationEvidence(one, (entry(3),)), ignored=IgnoredCondition(one, "3", "50", "2")))
     assert found.startswith("the server accepted a compare-and-set whose condition did not hold: cas (61, 42)")
     assert "is entry 3, but entry 2 had set k to 50" in found
 
 
 def test_two_winners_without_entries_are_a_lost_write_where_the_leader_changed_between_them():
     """Nothing shows that the server ignored the condition: the first one may not have reached the next leader."""
-    one = Witnessed(operation("cas", (1, 2), process=1))
-    two = Witnessed(operation("cas", (1, 3), call_s=5.0, return_s=6.0, process=2))
+    one = OperationEvidence(operation("cas", (1, 2), process=1))
+    two = OperationEvidence(operation("cas", (1, 3), call_s=5.0, return_s=6.0, process=2))
     changed = blame(evidence(one, two, wire=False, successions=(Succession("n1", "n2", 4 * S),)))
     assert changed.startswith("the leader changed: from +4.000 s on, or shortly before, n2 led instead of n1")
     for noticed_s, named in ((5.5, True), (5.7, False)):  # nodes are asked every half second
@@ -82,33 +82,33 @@ def test_two_winners_without_entries_are_a_lost_write_where_the_leader_changed_b
 
 
 def test_an_answer_before_the_quorum():
-    early = Witnessed(operation(return_s=1.2), (entry(4, quorum_s=1.5),))
+    early = OperationEvidence(operation(return_s=1.2), (entry(4, quorum_s=1.5),))
     assert "answered before a quorum had it" in blame(evidence(early))
-    never = Witnessed(operation(), (entry(4, quorum_s=None),))
+    never = OperationEvidence(operation(), (entry(4, quorum_s=None),))
     assert "no quorum ever had it" in blame(evidence(never))
-    untold = Witnessed(operation(), (replace(entry(4, quorum_s=None), quorum_known=False),))
+    untold = OperationEvidence(operation(), (replace(entry(4, quorum_s=None), quorum_known=False),))
     assert blame(evidence(untold)) == UNKNOWN
     assert blame(evidence(WRITTEN)) == UNKNOWN
 
 
 def test_an_entry_that_a_quorum_had_and_a_later_leader_replaced():
     lost = replace(entry(4), replaced=("n3", 2, 4 * S))
-    found = blame(evidence(Witnessed(operation(), (lost,)), READ_LATER))
+    found = blame(evidence(OperationEvidence(operation(), (lost,)), READ_LATER))
     assert found.startswith("a committed entry was lost: write 1 through n1 was acknowledged")
     assert "(entry 4 of term 1) at +1.500 s, and n3, leader of term 2, put another in its place at +4.000 s" in found
     never_committed = replace(lost, quorum_ns=None, quorum_known=False)
-    assert blame(evidence(Witnessed(operation(), (never_committed,)), READ_LATER)) == UNKNOWN
+    assert blame(evidence(OperationEvidence(operation(), (never_committed,)), READ_LATER)) == UNKNOWN
 
 
 def test_an_operation_that_is_in_the_log_twice():
-    found = blame(evidence(Witnessed(operation(), (entry(4), entry(9, term=2, leader="n3", quorum_s=1.8)))))
+    found = blame(evidence(OperationEvidence(operation(), (entry(4), entry(9, term=2, leader="n3", quorum_s=1.8)))))
     assert found.startswith("it was sent twice")
     assert "4 (term 1) and 9 (term 2)" in found
     assert "a server" in found
 
 
 def test_a_read_that_a_deposed_leader_served():
-    read = Witnessed(operation("read", 1, 5, 6), leader="n1", served_without_quorum_ns=3 * S)
+    read = OperationEvidence(operation("read", 1, 5, 6), leader="n1", served_without_quorum_ns=3 * S)
     assert "served without a quorum: n1 answered at +6.000 s, and had heard from no quorum since +3.000 s" in blame(
         evidence(read)
     )
@@ -166,18 +166,20 @@ def test_stores_that_differ():
 
 
 def test_nothing_decoded_is_said():
-    assert "no Raft message" in blame(evidence(Witnessed(operation()), wire=False))
+    assert "no Raft message" in blame(evidence(OperationEvidence(operation()), wire=False))
 
 
 def test_messages_without_entries_are_not_called_none():
-    found = blame(evidence(Witnessed(operation()), wire=False, read=6, ruled=("rule late acted on 165 packets",)))
+    found = blame(
+        evidence(OperationEvidence(operation()), wire=False, read=6, ruled=("rule late acted on 165 packets",))
+    )
     assert found == (
         "cause unknown: the 6 Raft messages of this run carry no entries; meanwhile rule late acted on 165 packets"
     )
 
 
 def test_two_nodes_that_led_at_once_are_to_blame_where_nothing_else_is():
-    pair = LedTogether(("n1", "n2"), (0, 0), "", round(1.5 * S), 20 * S, "status")
+    pair = LeaderOverlap(("n1", "n2"), (0, 0), "", round(1.5 * S), 20 * S, "status")
     found = blame(evidence(WRITTEN, READ_LATER, together=(pair,)))
     assert found.startswith("two nodes led at once: n1 and n2 both said that they led from 1.5 s to 20.0 s, for 18.5 s")
     later = pair._replace(start_ns=7 * S)
@@ -196,8 +198,8 @@ def test_the_three_witnesses_stand_side_by_side():
 
 def test_a_read_that_lacks_what_a_quorum_had_before_it_began():
     """As a follower answers that asks nobody."""
-    later = Witnessed(operation(value=2, call_s=3, return_s=4), (entry(5, proposed_s=3.1, quorum_s=3.5),))
-    old, new = (Witnessed(operation("read", value, 5, 6, "n3")) for value in (1, 2))
+    later = OperationEvidence(operation(value=2, call_s=3, return_s=4), (entry(5, proposed_s=3.1, quorum_s=3.5),))
+    old, new = (OperationEvidence(operation("read", value, 5, 6, "n3")) for value in (1, 2))
     found = blame(evidence(WRITTEN, later, old))
     assert found.startswith(
         f"{LACKS}: n3 answered 1 at +6.000 s without entry 5 (write 2), which a quorum had at +3.500"
@@ -205,7 +207,7 @@ def test_a_read_that_lacks_what_a_quorum_had_before_it_began():
     assert blame(evidence(WRITTEN, later, new)) == UNKNOWN
     assert blame(evidence(later, old)) == UNKNOWN, "nobody knows where that value came from"
     assert LACKS in blame(replace(evidence(later, old), checker="wire", anomalies=frozenset({"stale-read"})))
-    early = Witnessed(operation("read", 1, 3.2, 3.4))
+    early = OperationEvidence(operation("read", 1, 3.2, 3.4))
     assert blame(evidence(WRITTEN, later, early)) == UNKNOWN
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.driver.analysis.results.recovery import last_reads_result, partly_read
+from raftmon.driver.analysis.results.recovery import describe_partial_reads, last_reads_result
 from raftmon.driver.analysis.results.results import FinalReads, RunFacts
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
@@ -44,7 +44,7 @@ def test_a_rule_that_was_in_force_to_the_end_is_named_where_no_node_answered():
 def test_one_node_that_answers_everything_is_enough():
     final = FinalReads(5, 0, 0, {"n1": 5, "n2": 0}, "TimeoutError: timed out")
     assert judged(final) == []
-    assert partly_read(final) == "last reads: n2 answered 0 of 5 (TimeoutError: timed out)"
+    assert describe_partial_reads(final) == "last reads: n2 answered 0 of 5 (TimeoutError: timed out)"
 
 
 def test_a_key_that_no_node_read_after_the_heal_is_unknown():
@@ -58,7 +58,7 @@ def test_a_sample_says_enough_only_where_nothing_was_done_to_the_cluster():
     assert "of 100,000 keys only 27,000 could be read after the last heal, for want of time" in result.sentence
     assert "fewer --keys" in result.sentence
     assert judged(sample, faults=[]) == []
-    assert partly_read(sample).startswith("last reads: a sample, 9,000 of 100,000")
+    assert describe_partial_reads(sample).startswith("last reads: a sample, 9,000 of 100,000")
 
 
 @pytest.mark.parametrize(("answers", "unread"), [((True, True), 0), ((True, False), 1), ((False, False), 2)])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftmon.driver.analysis.results.verdict import alone_times, majority_result
+from raftmon.driver.analysis.results.verdict import find_isolations, majority_result
 from raftmon.driver.checkers.base import Valid
 from tests.driver.checkers.making import FAIL, INFO, history, op
 
@@ -37,9 +37,9 @@ def judged(*operations, windows=CUT, events=LEADS, needs=True, raft=False):
 
 
 def test_a_node_is_alone_where_every_link_is_cut_one_way_at_least():
-    assert list(alone_times(NODES, CUT)) == [("n1", 2 * S, 6 * S)]
+    assert list(find_isolations(NODES, CUT)) == [("n1", 2 * S, 6 * S)]
     apart = [cut(1, 2, "n1->n2", "n1->n3"), cut(2, 3, "n1->n2"), cut(4, 5, "n1->n3", "n3->n2")]
-    assert list(alone_times(NODES, apart)) == [("n1", 1 * S, 2 * S), ("n3", 4 * S, 5 * S)]
+    assert list(find_isolations(NODES, apart)) == [("n1", 1 * S, 2 * S), ("n3", 4 * S, 5 * S)]
 
 
 def test_a_leader_that_acknowledges_alone_is_invalid():

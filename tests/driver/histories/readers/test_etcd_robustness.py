@@ -5,7 +5,7 @@ import json
 import pytest
 
 from raftmon.checkers import check_safely, checkers_for_history, combine
-from raftmon.driver.histories.readers.etcd_robustness import add_reported, is_described_by_etcd, reported
+from raftmon.driver.histories.readers.etcd_robustness import add_reported, is_described_by_etcd, parse_etcd_description
 from raftmon.driver.histories.readers.events import Events
 from raftmon.driver.histories.readers.formats import read_history
 
@@ -110,7 +110,7 @@ def test_a_request_without_an_answer_may_have_made_a_missing_revision(tmp_path):
 
 def event_of(description):
     events = Events()
-    add_reported(events, [(1, {**reported(description), "Call": 1, "Return": 2}, 0, "")])
+    add_reported(events, [(1, {**parse_etcd_description(description), "Call": 1, "Return": 2}, 0, "")])
     return events.f_names.objects[events.f[0]], events.keys.objects[events.key[0]], events.value[-1], events.rare[0]
 
 
