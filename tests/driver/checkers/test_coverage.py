@@ -74,7 +74,7 @@ def _without_children(monkeypatch):
     """
 
     def here(checker, one, *_limits):
-        return pickle.loads(pickle.dumps(runner._guarded(checker, one)))
+        return pickle.loads(pickle.dumps(runner._check_catching_errors(checker, one)))
 
     monkeypatch.setattr(runner, "_in_child", here)
 

@@ -29,7 +29,7 @@ def test_one_that_is_too_large_is_refused_before_it_is_read(
 ) -> None:
     path, reading = tmp_path / "history", Reading()
     path.write_text(FORMS[form]())
-    monkeypatch.setattr("raftmon.driver.histories.readers.memory_limit._LEAST", 0)
+    monkeypatch.setattr("raftmon.driver.histories.readers.memory_limit._MIN_BYTES", 0)
     with pytest.raises(InputError, match=f"takes more than the {most} MB that --memory allows"):
         read_history(path, reading=reading, memory_mb=most)
     assert reading.done <= 1 << 20 < reading.size
