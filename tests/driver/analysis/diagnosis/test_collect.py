@@ -224,6 +224,9 @@ def test_a_restart_with_what_was_lost(wire):
     assert (found.log_before, found.log_after, found.term_before, found.term_after) == (9, 2, 3, 1)
     assert found.lost == "80 B of a and 2 changes of directory entries"
 
+    events[1] |= {"effect": "in other words", "lost_data": {"n2": "7 B of b"}}
+    assert [restart.lost for restart in restarts(events, wire)] == ["7 B of b"]
+
 
 def test_what_the_kernel_still_sends_for_a_killed_leader_is_not_the_restarted_one_speaking(wire):
     for channel in (1, 2):

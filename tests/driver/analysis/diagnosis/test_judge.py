@@ -216,3 +216,10 @@ def test_a_read_at_a_node_that_was_never_sent_entries_is_the_leaders_fault():
     found = blame(evidence(WRITTEN, READ_LATER, unsent=said))
     assert found == f"the leaders left entries out for the node that served the read: {said['n1']}"
     assert LACKS in blame(evidence(WRITTEN, READ_LATER, unsent={"n2": "n2 was never sent a committed entry"}))
+
+
+def test_the_sender_of_the_last_message_broke_the_rule_whatever_the_wording():
+    votes = tuple(ViolatingMessage(at_s * S, 7, "a vote", source="n2", term=2) for at_s in (2, 5))
+    broken = evidence(rule="one_vote", broken="n3 got a second vote", messages=votes)
+    assert "the disk forgot the vote of n2" in blame(replace(broken, restarts=(restart(),)))
+    assert "the disk forgot" not in blame(replace(broken, restarts=(replace(restart(), node="n3"),)))

@@ -28,6 +28,7 @@ def test_a_power_cut_kills_all_its_nodes_before_any_disk_is_cut(target):
     assert target.log == ["kill n1", "kill n2", "kill n3", *(f"cut {n} keep 0.25 torn 0.5" for n in NODES)]
     assert "n1 lost 1,234 B of wal and 1 changes of directory entries" in effect.sentence
     assert "n2 lost nothing: all it had written was synced" in effect.sentence
+    assert [node for node, _ in effect.lost_data] == ["n1"]
     fault.stop(target)
     assert sorted(target.log[6:]) == ["start n1", "start n2", "start n3"]
 
