@@ -249,7 +249,7 @@ class EtcdNetwork(ControlledNetwork):
             ]
             silent = [read.node for read in self._await_responses(reads, within_s) if read.outcome is not Outcome.OK]
             if silent and time.monotonic() > deadline:
-                raise RaftmonError(f"{', '.join(silent)} served no client {self.even_s:g} s after a schedule")
+                raise RaftmonError(f"{', '.join(silent)} served no client {self.converge_s:g} s after a schedule")
 
             for node in silent:
                 self.kill(node)
@@ -273,7 +273,9 @@ class EtcdNetwork(ControlledNetwork):
                 node = (self._first, *others)[turn % len(self.nodes)]
             else:
                 node = self._first
-        raise RaftmonError(f"no node of {', '.join(self.nodes)} leads all others {self.even_s:g} s after a schedule")
+        raise RaftmonError(
+            f"no node of {', '.join(self.nodes)} leads all others {self.converge_s:g} s after a schedule"
+        )
 
     def _are_listening(self, nodes: Iterable[str], within_s: float) -> bool:
         targets = (f"{self._addresses[node]}:{ETCD_PEER_PORT}" for node in nodes)
@@ -290,7 +292,7 @@ class EtcdNetwork(ControlledNetwork):
                 return
             for stranger in listing.strangers:
                 self._await_responses([EtcdOperation(address, REMOVE, self._first, stranger)])
-        raise RaftmonError(f"a member that a schedule added is still there {self.even_s:g} s after it")
+        raise RaftmonError(f"a member that a schedule added is still there {self.converge_s:g} s after it")
 
     def _try_election(self, node: str, within_s: float) -> Start | None:
         """Make a node the leader, and wait until all have its log. Return None if it does not win in time."""
