@@ -27,7 +27,8 @@ def _transaction(revision: str, *before: dict[str, Any]) -> dict[str, Any]:
     return {"finding": "nodes differ", "steps": [PUT, *before, transaction]}
 
 
-PROGRAM, CONTROL = _transaction("next"), _transaction("now")
+PROGRAM = _transaction("next")
+CONTROL = _transaction("now")
 """A future revision is refused like a compacted one."""
 _COMPACT = {"request": "compact", "arguments": {"revision": "last"}}
 _COMPACTED = _transaction("oldest", PUT, _COMPACT)

@@ -29,7 +29,15 @@ MAX_FRAME = 64 << 20
 _U64 = struct.Struct(">Q").unpack_from
 _LINK_HEARTBEAT = b"\x08\x08\x10\x00\x18\x00"  # without sender and receiver; 3.7 omits both fields
 _LEAN_LINK_HEARTBEAT = b"\x08\x08"
-_LEAST_ENTRY = 8 + 4  # its length, term and index; 3.7 omits a type of 0
+_MIN_ENTRY_BYTES = 8 + 4  # its length, term and index; 3.7 omits a type of 0
+_READ_INDEX_TYPES = (KINDS.index("MsgReadIndex"), KINDS.index("MsgReadIndexResp"))
+_U64_BYTES = 8
+
+# The types of frames in the msgapp stream
+_HEARTBEAT_FRAME = 0
+_APP_ENTRIES_FRAME = 1
+_FULL_MESSAGE_FRAME = 2
+_PREFIX_BYTES = 9  # a frame's type, then a size or the count of its entries
 
 
 class Frames:
@@ -45,26 +53,30 @@ class Frames:
         self._need = 0
 
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
-        first = mark
+        first_mark = mark
         if self._held:
             self._held += data[start:end]
             self._charge(end - start)
             if len(self._held) < self._need:
                 return
-            data, start, end = bytes(self._held), 0, len(self._held)
-            first = self._held_mark
+            data = bytes(self._held)
+            start = 0
+            end = len(self._held)
+            first_mark = self._held_mark
             self._release()
+
         while start < end:
-            stop = self.frame(data, start, end, first, mark)
-            if stop > end:
-                if stop - start > MAX_FRAME:
-                    raise Malformed(f"a frame of {stop - start} bytes")
+            frame_end = self.frame(data, start, end, first_mark, mark)
+            if frame_end > end:
+                if frame_end - start > MAX_FRAME:
+                    raise Malformed(f"a frame of {frame_end - start} bytes")
                 self._held += data[start:end]
-                self._held_mark = first
-                self._need = stop - start
+                self._held_mark = first_mark
+                self._need = frame_end - start
                 self._charge(end - start)
                 return
-            start, first = stop, mark
+            start = frame_end
+            first_mark = mark
 
     def frame(self, data: bytes, start: int, end: int, first: int, mark: int) -> int:
         """Decode the frame at ``start``, and return the offset after it. Beyond ``end``, more data is needed."""
@@ -89,13 +101,16 @@ class Frames:
 
     def emit(self, message: Message, data: bytes, start: int, stop: int, first: int, mark: int) -> None:
         """Report one complete raftpb message whose frame is ``data[start:stop]``."""
-        out, labels = self.out, self.out.directory.labels
-        source, target = labels[message.sender], labels[message.to]
+        out = self.out
+        labels = self.out.directory.labels
+        source = labels[message.sender]
+        target = labels[message.to]
         channel = self.channel
         if channel.source != source and source is not None:
-            source, target = self._introduce(message)
+            source, target = self._identify_ends(message)
         elif channel.target is None:
             channel.target = target
+
         result = RaftMessage(
             out.now_ns,
             KINDS[message.type] if message.type < len(KINDS) else f"Msg{message.type}",
@@ -115,35 +130,39 @@ class Frames:
             stop - start,
             data[start:stop],
         )
+
         if message.snapshot:
             result.snapshot_index, result.snapshot_term, voters = message.snapshot
             result.extra = {"voters": [labels[voter] for voter in voters]}
         if message.unknown_bytes:
             out.unknown_field_bytes += message.unknown_bytes
         if message.entries:
-            if message.type in (15, 16):  # the entry of a ReadIndex is the read's id, not a request
+            if message.type in _READ_INDEX_TYPES:  # their entry is the read's id, not a request
                 for entry in message.entries:
                     entry.reader = _read_id
             else:
-                _learn(out.directory, message.entries)
+                _learn_member_names(out.directory, message.entries)
         out.message(result)
 
-    def _introduce(self, message: Message) -> tuple[str | None, str | None]:
+    def _identify_ends(self, message: Message) -> tuple[str | None, str | None]:
         """Update a channel whose ends were unknown, or known under another label, from the ids in a message."""
-        out, channel = self.out, self.channel
+        out = self.out
+        channel = self.channel
         if channel.name in ("message", "msgapp"):  # only on these is the source the listening side
             host, _, port = channel.source_address.rpartition(":")
             out.directory.seen(message.sender, host, int(port))
             out.directory.seen(message.to, channel.target_address.rpartition(":")[0], None)
-        channel.source, channel.target = out.directory.labels[message.sender], out.directory.labels[message.to]
+        channel.source = out.directory.labels[message.sender]
+        channel.target = out.directory.labels[message.to]
         return channel.source, channel.target
 
 
-def _learn(directory: Directory, entries: tuple[Entry, ...]) -> None:
+def _learn_member_names(directory: Directory, entries: tuple[Entry, ...]) -> None:
     """Learn members' names from entries: members publish them, and configuration changes have a Member as JSON."""
     if entries is directory.learnt_from:
         return
     directory.learnt_from = entries
+
     for entry in entries:
         if entry.type or may_publish(entry.data):
             for operation in entry.operations:
@@ -151,11 +170,11 @@ def _learn(directory: Directory, entries: tuple[Entry, ...]) -> None:
                     directory.name(*named)
                 elif (member := conf_change_member(operation)) is not None and b'"name"' in member[1]:
                     try:
-                        found = orjson.loads(member[1])
+                        attributes = orjson.loads(member[1])
                     except orjson.JSONDecodeError:
                         continue
-                    if isinstance(found, dict) and isinstance(found.get("name"), str):
-                        directory.name(member[0], found["name"])
+                    if isinstance(attributes, dict) and isinstance(attributes.get("name"), str):
+                        directory.name(member[0], attributes["name"])
 
 
 def _read_id(_kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
@@ -169,15 +188,17 @@ class MessageStream(Frames):
     kind = "message"
 
     def frame(self, data: bytes, start: int, end: int, first: int, mark: int) -> int:
-        if end - start < 8:
-            return start + 8
-        stop: int = start + 8 + _U64(data, start)[0]
+        body_start = start + _U64_BYTES
+        if body_start > end:
+            return body_start
+        stop: int = body_start + _U64(data, start)[0]
         if stop > end:
             return stop
-        if data.startswith(_LINK_HEARTBEAT, start + 8) or data[start + 8 : stop] == _LEAN_LINK_HEARTBEAT:
+
+        if data.startswith(_LINK_HEARTBEAT, body_start) or data[body_start:stop] == _LEAN_LINK_HEARTBEAT:
             self.out.link_heartbeats["message"] += 1
         else:
-            self.emit(read_message(data, start + 8, stop), data, start, stop, first, mark)
+            self.emit(read_message(data, body_start, stop), data, start, stop, first, mark)
         return stop
 
 
@@ -194,61 +215,70 @@ class MsgAppStream(Frames):
 
     def frame(self, data: bytes, start: int, end: int, first: int, mark: int) -> int:
         kind = data[start]
-        if kind == 1:
-            return self._append(data, start, end, first, mark)
-        if kind == 0:
+        if kind == _APP_ENTRIES_FRAME:
+            return self._read_app_entries(data, start, end, first, mark)
+        if kind == _HEARTBEAT_FRAME:
             self.out.link_heartbeats["msgapp"] += 1
             return start + 1
-        if kind != 2:
+        if kind != _FULL_MESSAGE_FRAME:
             raise Malformed(f"msgappv2 has no frame type {kind}")
-        if end - start < 9:
-            return start + 9
-        stop: int = start + 9 + _U64(data, start + 1)[0]
+
+        body_start = start + _PREFIX_BYTES
+        if body_start > end:
+            return body_start
+        stop: int = body_start + _U64(data, start + 1)[0]
         if stop > end:
             return stop
-        message = read_message(data, start + 9, stop)
+
+        message = read_message(data, body_start, stop)
         self.term = message.term
         self.index = message.entries[-1].index if message.entries else message.index
         self.emit(message, data, start, stop, first, mark)
         return stop
 
-    def _append(self, data: bytes, start: int, end: int, first: int, mark: int) -> int:
-        if end - start < 17:
-            return start + 17
+    def _read_app_entries(self, data: bytes, start: int, end: int, first: int, mark: int) -> int:
+        """See ``frame``. This one has a count, the entries with their sizes, and the commit index."""
+        offset = start + _PREFIX_BYTES
+        if offset + _U64_BYTES > end:
+            return offset + _U64_BYTES
+
         (count,) = _U64(data, start + 1)
-        place = start + 9
         entries = []
-        for left in range(count, 0, -1):
-            need = place + left * _LEAST_ENTRY + 8
-            if need > end:
-                return int(need)
-            stop = place + 8 + _U64(data, place)[0]
-            if stop + 8 > end:
-                return int(stop) + 8
-            entries.append(read_entry(data, place + 8, stop))
-            place = stop
-        (commit,) = _U64(data, place)
-        stop = place + 8
+        for remaining in range(count, 0, -1):
+            earliest_end = offset + remaining * _MIN_ENTRY_BYTES + _U64_BYTES
+            if earliest_end > end:
+                return int(earliest_end)
+            entry_end = offset + _U64_BYTES + _U64(data, offset)[0]
+            if entry_end + _U64_BYTES > end:
+                return int(entry_end) + _U64_BYTES
+            entries.append(read_entry(data, offset + _U64_BYTES, entry_end))
+            offset = entry_end
+        (commit,) = _U64(data, offset)
+        stop = offset + _U64_BYTES
+
         if entries:
-            term, index = entries[0].term, entries[0].index - 1
+            term = entries[0].term
+            index = entries[0].index - 1
             if index < 0:
                 raise Malformed("an entry has index 0")
-            if (self.term is not None and (term, index) != (self.term, self.index)) or entries[
-                -1
-            ].index != index + count:
+            continues_stream = self.term is None or (term, index) == (self.term, self.index)
+            if not continues_stream or entries[-1].index != index + count:
                 raise Malformed("entries do not follow the stream's state")
-            self.term, self.index = term, index + count
+            self.term = term
+            self.index = index + count
         elif self.term is None:
             self.out.lost_at_join += 1  # its commit index alone does not make a message
             return stop
         else:
-            term, index = self.term, self.index
+            term = self.term
+            index = self.index
+
         channel = self.channel
         if channel.source is None or channel.target is None:
             self.out.directory.place(channel)
-        found = tuple(entries)
-        if found:
-            _learn(self.out.directory, found)
+        appended = tuple(entries)
+        if appended:
+            _learn_member_names(self.out.directory, appended)
         self.out.message(
             RaftMessage(
                 self.out.now_ns,
@@ -256,13 +286,13 @@ class MsgAppStream(Frames):
                 channel.source,
                 channel.target,
                 term,
-                term,
+                term,  # log_term
                 index,
                 commit,
-                found,
-                False,
-                0,
-                b"",
+                appended,
+                False,  # reject
+                0,  # reject_hint
+                b"",  # context
                 channel,
                 first,
                 mark,
