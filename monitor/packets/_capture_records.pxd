@@ -12,7 +12,7 @@ cdef uint64_t _MOST_TICKS
 cdef uint64_t _u32(Text data, int64_t at, bint little) noexcept
 @cython.locals(start=int64_t)
 cdef bint _is_plain(Text data, int64_t at, int64_t size, int64_t skipped) noexcept
-@cython.locals(found=list, raw=Text, end=int64_t, plain=int64_t, size=int64_t, whole=int64_t, time_ns=uint64_t, frame=int64_t, data=bytes)
-cpdef tuple pcap(bytes buffer, int64_t place, int64_t before, bint little, uint64_t tick_ns, int64_t number, int64_t skipped, other)
-@cython.locals(found=list, raw=Text, end=int64_t, length=int64_t, index=int64_t, size=int64_t, skipped=int64_t, tick_ns=uint64_t, ticks=uint64_t, data=bytes)
-cpdef tuple pcapng(bytes buffer, int64_t place, bint little, int64_t number, list interfaces)
+@cython.locals(packets=list, raw=Text, end=int64_t, plain=int64_t, size=int64_t, original_size=int64_t, time_ns=uint64_t, frame=int64_t, data=bytes)
+cpdef tuple pcap(bytes buffer, int64_t offset, int64_t before, bint little, uint64_t tick_ns, int64_t number, int64_t skipped, other)
+@cython.locals(packets=list, raw=Text, end=int64_t, length=int64_t, index=int64_t, size=int64_t, skipped=int64_t, tick_ns=uint64_t, ticks=uint64_t, data=bytes)
+cpdef tuple pcapng(bytes buffer, int64_t offset, bint little, int64_t number, list interfaces)

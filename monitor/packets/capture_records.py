@@ -36,7 +36,7 @@ def _is_plain(data: bytes, at: int, size: int, skipped: int) -> bool:
 
 def pcap(
     buffer: bytes,
-    place: int,
+    offset: int,
     before: int,
     little: bool,
     tick_ns: int,
@@ -44,53 +44,64 @@ def pcap(
     skipped: int,
     other: Callable[[bytes, bool], bytes],
 ) -> tuple[list[CapturedPacket], int, int]:
-    """Return the packets of all complete records from ``place`` on, where the rest begins, and how many were plain.
+    """Return the packets of all complete records from ``offset`` on, where the rest begins, and how many were plain.
 
     ``before`` is the size of a record's head, ``number`` that of the packet before. ``skipped`` is from ``LINK_BYTES``,
     or -1. ``other(frame, cut)`` returns the packet of a record that is not plain. Stops before a record that is larger
     than ``MAX_PACKET``.
     """
-    found: list[CapturedPacket] = []
-    end, plain, raw = len(buffer), 0, buffer  # compiled, raw is a pointer
-    while end - place >= before:
-        size, whole = _u32(raw, place + 8, little), _u32(raw, place + 12, little)
-        if size + before > MAX_PACKET or end - place < size + before:
+    packets: list[CapturedPacket] = []
+    end = len(buffer)
+    plain = 0
+    raw = buffer  # a pointer in the compiled version
+    while end - offset >= before:
+        # A record's header has four words: seconds, ticks, the captured size and the original size.
+        size = _u32(raw, offset + 8, little)
+        original_size = _u32(raw, offset + 12, little)
+        if size + before > MAX_PACKET or end - offset < size + before:
             break
-        time_ns = _u32(raw, place, little) * 1_000_000_000 + _u32(raw, place + 4, little) * tick_ns
-        frame = place + before
-        place = frame + size
+
+        time_ns = _u32(raw, offset, little) * 1_000_000_000 + _u32(raw, offset + 4, little) * tick_ns
+        frame = offset + before
+        offset = frame + size
         number += 1
-        if whole <= size and _is_plain(raw, frame, size, skipped):
+        if original_size <= size and _is_plain(raw, frame, size, skipped):
             plain += 1
-            data = raw[frame + skipped : place]
+            data = raw[frame + skipped : offset]
         else:
-            data = other(buffer[frame:place], whole > size)
-        found.append(_make(CapturedPacket, (number, time_ns, data, "", "")))
-    return found, place, plain
+            data = other(buffer[frame:offset], original_size > size)
+        packets.append(_make(CapturedPacket, (number, time_ns, data, "", "")))
+    return packets, offset, plain
 
 
 def pcapng(
-    buffer: bytes, place: int, little: bool, number: int, interfaces: list[tuple[int, int, str]]
+    buffer: bytes, offset: int, little: bool, number: int, interfaces: list[tuple[int, int, str]]
 ) -> tuple[list[CapturedPacket], int]:
-    """Return the packets of the plain enhanced blocks from ``place`` on, and where the first other block begins.
+    """Return the packets of the plain enhanced blocks from ``offset`` on, and where the first other block begins.
 
     ``interfaces`` has (bytes before the IP packet or -1, ns per tick, name) of each.
     """
-    found: list[CapturedPacket] = []
-    end, raw = len(buffer), buffer
-    while end - place >= 32:
-        length, index = _u32(raw, place + 4, little), _u32(raw, place + 8, little)
-        if _u32(raw, place, little) != 6 or not 32 <= length <= min(MAX_PACKET, end - place):
+    packets: list[CapturedPacket] = []
+    end = len(buffer)
+    raw = buffer
+    while end - offset >= 32:
+        # An enhanced packet block has seven words: type (6), length, interface, time (high and low), captured size
+        # and original size. The padded packet follows at byte 28, then the length again.
+        length = _u32(raw, offset + 4, little)
+        index = _u32(raw, offset + 8, little)
+        if _u32(raw, offset, little) != 6 or not 32 <= length <= min(MAX_PACKET, end - offset):
             break
-        size = _u32(raw, place + 20, little)
-        if index >= len(interfaces) or _u32(raw, place + 24, little) > size or length != 32 + (size + 3 & ~3):
+        size = _u32(raw, offset + 20, little)
+        if index >= len(interfaces) or _u32(raw, offset + 24, little) > size or length != 32 + (size + 3 & ~3):
             break
+
         skipped, tick_ns, name = interfaces[index]
-        ticks = _u32(raw, place + 12, little) << 32 | _u32(raw, place + 16, little)
-        if not _is_plain(raw, place + 28, size, skipped) or ticks > _MOST_TICKS // tick_ns:
+        ticks = _u32(raw, offset + 12, little) << 32 | _u32(raw, offset + 16, little)
+        if not _is_plain(raw, offset + 28, size, skipped) or ticks > _MOST_TICKS // tick_ns:
             break
+
         number += 1
-        data = raw[place + 28 + skipped : place + 28 + size]
-        found.append(_make(CapturedPacket, (number, ticks * tick_ns, data, name, "")))
-        place += length
-    return found, place
+        data = raw[offset + 28 + skipped : offset + 28 + size]
+        packets.append(_make(CapturedPacket, (number, ticks * tick_ns, data, name, "")))
+        offset += length
+    return packets, offset

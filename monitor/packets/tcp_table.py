@@ -15,6 +15,15 @@ from bisect import bisect_left
 from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol
 
+from raftmon.monitor.packets.headers import (
+    IPV4_ADDRESSES,
+    IPV4_HEADER_BYTES,
+    IPV6_ADDRESSES,
+    is_ipv4_fragment,
+    locate_transport,
+)
+from raftmon.monitor.packets.view import TCP
+
 _HALF = 0x80000000
 _MAX_PIECES = 4096
 _MANY_STRAYS = 8
@@ -50,23 +59,23 @@ def read_segment(packet: bytes) -> Segment | None:
         if version == 4:
             start = (packet[0] & 15) * 4
             total = packet[2] << 8 | packet[3]
-            if packet[9] != 6 or packet[6] & 0x3F or packet[7] or start < 20:
+            if packet[9] != TCP or is_ipv4_fragment(packet) or start < IPV4_HEADER_BYTES:
                 return None
-            addresses = packet[12:20]
+            addresses = packet[IPV4_ADDRESSES]
         elif version == 6:
-            start = 40
-            total = 40 + (packet[4] << 8 | packet[5])
-            if packet[6] != 6:
+            start, protocol = locate_transport(packet)
+            if protocol != TCP:
                 return None
-            addresses = packet[8:40]
-            if total == 40:
-                total = 0
+            payload_length = packet[4] << 8 | packet[5]
+            total = start + payload_length if payload_length else 0
+            addresses = packet[IPV6_ADDRESSES]
         else:
             return None
         seq, ack, bits = struct.unpack_from(">IIH", packet, start + 4)
     except (IndexError, struct.error):
         return None
-    header = bits >> 10 & 0x3C
+
+    header = bits >> 10 & 0x3C  # the top 4 bits are TCP's header length in words, the lowest 6 its flags
     if header < 20:
         return None
     # A capture shows the length 0 if the network card was still to split the packet.
@@ -117,14 +126,16 @@ class HalfStream:
             return []
         if self.next_seq is None:
             self.next_seq = seq
+
         ahead = self._ahead(seq)
         if ahead > 0:
-            return self._keep(ahead, seq, payload, mark)
+            return self._buffer_early(ahead, seq, payload, mark)
         if ahead < 0:
             self.duplicate_bytes += min(-ahead, len(payload))
             payload = payload[-ahead:]
             if not payload:
                 return []
+
         self.next_seq = (self.next_seq + len(payload)) & _MASK
         items: list[Item] = [(payload, mark)]
         if self.pending:
@@ -138,7 +149,7 @@ class HalfStream:
         self.acked_to = ack
         items: list[Item] = []
         while self.pending and self._ahead(self.pending[0][0]) <= self._ahead(ack):
-            self._skip(items)
+            self._skip_hole(items)
             if self._ahead(ack) <= 0:
                 break
         return items
@@ -147,7 +158,7 @@ class HalfStream:
         """Return all buffered items with the holes between them, because no more segments will come."""
         items: list[Item] = []
         while self.pending:
-            self._skip(items)
+            self._skip_hole(items)
         return items
 
     def forget(self) -> None:
@@ -161,7 +172,8 @@ class HalfStream:
         assert self.next_seq is not None
         return ((seq - self.next_seq + _HALF) & _MASK) - _HALF
 
-    def _keep(self, ahead: int, seq: int, payload: bytes, mark: int) -> list[Item]:
+    def _buffer_early(self, ahead: int, seq: int, payload: bytes, mark: int) -> list[Item]:
+        """Buffer a segment that lies ``ahead`` bytes after a hole. Return the items behind holes that are given up."""
         items: list[Item] = []
         if ahead > self.limit and not (self.acked_to is not None and self._ahead(self.acked_to) >= ahead):
             # This is beyond any buffered window: a stray segment, unless the receiver has acknowledged it, a second one
@@ -176,26 +188,29 @@ class HalfStream:
             if ahead <= 0:
                 return items + self.feed(seq, payload, mark)
             self.next_seq = (seq + len(payload)) & _MASK
-            self.stray_end, self.strays = None, 0
+            self.stray_end = None
+            self.strays = 0
             return [*items, (None, ahead), (payload, mark)]
-        place = bisect_left(self.pending, ahead, key=lambda piece: self._ahead(piece[0]))
-        if place < len(self.pending) and self.pending[place][0] == seq:
-            if len(self.pending[place][1]) >= len(payload):
+
+        index = bisect_left(self.pending, ahead, key=lambda piece: self._ahead(piece[0]))
+        if index < len(self.pending) and self.pending[index][0] == seq:
+            if len(self.pending[index][1]) >= len(payload):
                 self.duplicate_bytes += len(payload)
                 return []
-            place += 1
-        self.pending.insert(place, (seq, payload, mark))
+            index += 1
+        self.pending.insert(index, (seq, payload, mark))
         self.pending_bytes += len(payload)
         self.budget.used += len(payload)
+
         if self.acked_to is not None and self._ahead(self.acked_to) >= ahead:
-            self._skip(items)
+            self._skip_hole(items)
         while self.pending and (
             self.pending_bytes > self.limit or self.budget.used > self.budget.limit or len(self.pending) > _MAX_PIECES
         ):
-            self._skip(items)
+            self._skip_hole(items)
         return items
 
-    def _skip(self, items: list[Item]) -> None:
+    def _skip_hole(self, items: list[Item]) -> None:
         """Give up the hole before the first buffered piece."""
         assert self.next_seq is not None
         first = self.pending[0][0]
@@ -206,6 +221,7 @@ class HalfStream:
         self._drain(items)
 
     def _drain(self, items: list[Item]) -> None:
+        """Move the buffered pieces that continue the stream to ``items``, without the bytes that overlap."""
         assert self.next_seq is not None
         taken = 0
         for seq, payload, mark in self.pending:
@@ -224,7 +240,10 @@ class HalfStream:
 
 
 _MASK = 0xFFFFFFFF
-_FIN, _SYN, _RST, _ACK = 1, 2, 4, 16
+_FIN = 1
+_SYN = 2
+_RST = 4
+_ACK = 16
 _MAX_CLOSED = 500  # connections; late packets on them (an acknowledgement, a repeated FIN) do not open new ones
 _TCP = struct.Struct(">HHIIH")
 
@@ -288,7 +307,7 @@ def _reverse(key: bytes) -> bytes:
     return key[size : 2 * size] + key[:size] + key[-2:] + key[-4:-2]
 
 
-def _raised(error: Exception, _size: int) -> Consumer:
+def _reraise(error: Exception, _size: int) -> Consumer:
     raise error
 
 
@@ -321,7 +340,7 @@ class StreamTable:
         self,
         open: Callable[[Flow, Flow], tuple[Consumer, Consumer]],
         *,
-        failed: Callable[[Exception, int], Consumer] = _raised,
+        failed: Callable[[Exception, int], Consumer] = _reraise,
         max_connections: int = 20_000,
         max_bytes: int = 64 << 20,
     ) -> None:
@@ -340,7 +359,7 @@ class StreamTable:
     def packet(self, packet: bytes, number: Any) -> None:
         """Take an IP packet; ``number`` is the consumers' ``mark``. Without TCP it counts in ``other_packets``."""
         if len(packet) >= 40 and packet[0] == 0x45 and packet[9] == 6 and not (packet[6] & 0x3F or packet[7]):
-            # The common case, without an intermediate tuple.
+            # The common case, inlined from ``read_segment``: TCP in IPv4 without options or fragments.
             key = packet[12:24]
             _, _, seq, ack, bits = _TCP.unpack_from(packet, 20)
             total = packet[2] << 8 | packet[3]
@@ -355,6 +374,7 @@ class StreamTable:
                 self.other_packets += 1
                 return
             key, seq, ack, bits, payload = segment
+
         self.segments += 1
         half = self._halves.get(key)
         if half is None or bits & _SYN:
@@ -365,17 +385,19 @@ class StreamTable:
                 self._deliver(peer, peer.acknowledge(ack))
             elif peer.next_seq is not None and peer.next_seq != ack:
                 peer.acknowledge(ack)
+
         if payload and not half.closed:
             if seq == half.next_seq and not half.pending:
                 half.next_seq = (seq + len(payload)) & _MASK
                 try:
                     half.consumer.data(payload, number)
                 except Exception as error:
-                    self._replace(half, error, len(payload))
+                    self._replace_consumers(half, error, len(payload))
             else:
-                before = half.duplicate_bytes
+                duplicates_before = half.duplicate_bytes
                 self._deliver(half, half.feed(seq, payload, number))
-                self.duplicate_bytes += half.duplicate_bytes - before
+                self.duplicate_bytes += half.duplicate_bytes - duplicates_before
+
         if bits & (_FIN | _RST):
             self._close(key, half, (seq + len(payload)) & _MASK, bits)
 
@@ -395,20 +417,20 @@ class StreamTable:
                 else:
                     half.consumer.data(data, mark)
             except Exception as error:
-                self._replace(half, error, 0 if data is None else len(data))
+                self._replace_consumers(half, error, 0 if data is None else len(data))
 
     def _end(self, half: _Half) -> None:
         half.closed = True
         try:
             half.consumer.end()
         except Exception as error:
-            self._replace(half, error, 0)
+            self._replace_consumers(half, error, 0)
 
-    def _replace(self, half: _Half, error: Exception, size: int) -> None:
+    def _replace_consumers(self, half: _Half, error: Exception, size: int) -> None:
         """Replace the consumers of both directions, because each may depend on the state of the other."""
-        before = (half.consumer, half.peer.consumer)
+        old_consumers = (half.consumer, half.peer.consumer)
         half.consumer = half.peer.consumer = self._failed(error, size)
-        for consumer in before:
+        for consumer in old_consumers:
             with contextlib.suppress(Exception):
                 consumer.end()  # releases what it kept
 
@@ -421,6 +443,7 @@ class StreamTable:
         elif not half.closed and (half.next_seq is None or half.next_seq == end):
             half.forget()
             self._end(half)
+
         if half.closed and half.peer.closed:
             self._closed[key] = half
             if len(self._closed) > _MAX_CLOSED:
@@ -429,38 +452,44 @@ class StreamTable:
                         self._remove(old)
 
     def _find(self, key: bytes, seq: int, bits: int) -> _Half:
+        """Return the direction for a SYN or an unknown packet. A new SYN on known ports replaces the connection."""
         half = self._halves.get(key)
         syn = bool(bits & _SYN)
         if half is not None and syn:
             if half.first_seq == seq and not half.closed:  # the old connection may have been reset first
                 return half  # a repeated SYN
-            if half.next_seq is None and half.peer.first_seq is not None and bits & _ACK:
+            if half.next_seq is None and half.peer.first_seq is not None and bits & _ACK:  # the handshake's SYN+ACK
                 half.first_seq = seq
                 half.start(seq + 1)
                 return half
             self._remove(key)
             half = None
+
         if half is None:
-            half = self._new(key, opener=not (syn and bits & _ACK), from_start=syn)
+            half = self._open_connection(key, opener=not (syn and bits & _ACK), from_start=syn)
             if syn:
                 half.first_seq = seq
                 half.start(seq + 1)
         return half
 
-    def _new(self, key: bytes, *, opener: bool, from_start: bool) -> _Half:
+    def _open_connection(self, key: bytes, *, opener: bool, from_start: bool) -> _Half:
         if len(self._halves) >= self._max_halves:
             self._remove(next(iter(self._halves)))
-        here, there = _Half(self.budget), _Half(self.budget)
-        here.peer, there.peer = there, here
-        mine = _flow(key, opener, from_start)
-        theirs = mine.reverse
+
+        half = _Half(self.budget)
+        peer = _Half(self.budget)
+        half.peer = peer
+        peer.peer = half
+        flow = _flow(key, opener, from_start)
+        peer_flow = flow.reverse
         if opener:
-            here.consumer, there.consumer = self._open(mine, theirs)
+            half.consumer, peer.consumer = self._open(flow, peer_flow)
         else:
-            there.consumer, here.consumer = self._open(theirs, mine)
-        self._halves[key] = here
-        self._halves[_reverse(key)] = there
-        return here
+            peer.consumer, half.consumer = self._open(peer_flow, flow)
+
+        self._halves[key] = half
+        self._halves[_reverse(key)] = peer
+        return half
 
     def _remove(self, key: bytes) -> None:
         half = self._halves.pop(key)

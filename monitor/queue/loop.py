@@ -260,7 +260,11 @@ def _limit_blocking(descriptor: int) -> int:
 
 
 _TABLE = Path("/proc/net/netfilter/nfnetlink_queue")
-_QUEUE, _LENGTH, _KERNEL_DROPPED, _USER_DROPPED = 0, 2, 5, 6  # columns, see net/netfilter/nfnetlink_queue.c
+# The columns of that table (net/netfilter/nfnetlink_queue.c).
+_QUEUE = 0
+_LENGTH = 2
+_KERNEL_DROPPED = 5
+_USER_DROPPED = 6
 _SO_MEMINFO = 55  # asm-generic/socket.h; the socket module has no name for it
 _meminfo = struct.Struct("9I")  # linux/sock_diag.h, SK_MEMINFO_*
 _DROPS = 8

@@ -12,7 +12,7 @@ from raftmon.monitor.raft.conformance.rules import RULES, UNSEEN, WHOLE_RECORD, 
 from raftmon.monitor.raft.directory import Incarnations
 from raftmon.monitor.raft.inferences import describe_doubts, list_doubted
 from raftmon.monitor.raft.message import RaftMessage
-from raftmon.monitor.raft.steady import Steady
+from raftmon.monitor.raft.steady import SteadyTraffic
 from raftmon.monitor.raft.tracker import ClusterChange, Tracker
 from raftmon.monitor.raft.violations import LIMITS, Violation
 from raftmon.setup.speedups.loader import fastest
@@ -64,7 +64,7 @@ class MessageChecks:
         self.tracker = Tracker()
         self._replaced: list[str] = incarnations.replaced if incarnations is not None else []
         self.conformance = ConformanceChecker(renamed, incarnations, variants)
-        steady = fastest(Steady)(self.tracker, self.conformance)
+        steady = fastest(SteadyTraffic)(self.tracker, self.conformance)
         self.steady = steady.feed
         self._settle = steady.settle
 

@@ -17,7 +17,7 @@ from raftmon.monitor.packets.tcp_table import Consumer, Flow
 from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.decoder import Decoder
-from raftmon.monitor.raft.message import CONDITIONAL, EFFECTS, WRITE, RaftMessage, effect_of, noted
+from raftmon.monitor.raft.message import CONDITIONAL, EFFECTS, WRITE, RaftMessage, effect_of, merge_effect
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import with_place
 
@@ -131,7 +131,7 @@ def entry_effects(codec: Codec, capture: Path) -> dict[str, str]:
                 names[operation.name] = None
                 if operation.effect and operation.effect not in EFFECTS:
                     effects[operation.name] = operation.effect
-                noted(effects, operation.name, operation.effect)
+                merge_effect(effects, operation.name, operation.effect)
     return {name: effect_of(name, effects) for name in names}
 
 

@@ -20,11 +20,12 @@ from raftmon.setup.speedups.loader import twin
 __all__ = ["Decoder", "WireEvent"]
 
 
-class _Unread:
+class _ByteCounter:
     """Adds the bytes of a connection that no codec reads to this field of the counters."""
 
     def __init__(self, counters: TapCounters, field: str) -> None:
-        self._counters, self._field = counters, field
+        self._counters = counters
+        self._field = field
 
     def data(self, payload: bytes, mark: int) -> None:
         setattr(self._counters, self._field, getattr(self._counters, self._field) + len(payload))
@@ -36,7 +37,7 @@ class _Unread:
         pass
 
 
-class _Encrypted(_Unread):
+class _TlsCounter(_ByteCounter):
     """Counts the bytes of a TLS connection. They are foreign bytes, too."""
 
     def __init__(self, counters: TapCounters) -> None:
@@ -51,17 +52,18 @@ _Protocol = Codec | Literal["foreign", "tls"]
 
 _MAX_HELD_EVENTS = 10_000
 _MAX_FAILURE = 300
+_MIN_PREFIX_BYTES = 8  # that a codec needs to recognise a connection
 
 
-_AtOnce = Callable[[int, int, bytes], Sequence[RaftMessage] | None]
+_FastDecoder = Callable[[int, int, bytes], Sequence[RaftMessage] | None]
 
 
-def _packets_at_once(decoder: Decoder) -> _AtOnce | None:
+def _load_fast_decoder(decoder: Decoder) -> _FastDecoder | None:
     """Return the compiled decoder of a codec's common packets, if there is one and no codec has own entries in them."""
-    having = [codec for codec in decoder.codecs if codec.packets]
-    if not having or any(isinstance(codec.taps, OwnEntries) for codec in having):
+    candidates = [codec for codec in decoder.codecs if codec.packets]
+    if not candidates or any(isinstance(codec.taps, OwnEntries) for codec in candidates):
         return None
-    compiled = twin(having[0].packets)
+    compiled = twin(candidates[0].packets)
     return None if compiled is None else compiled.Packets(decoder).packet
 
 
@@ -95,8 +97,9 @@ class Decoder:
         codecs: Sequence[Codec] = BUILT_IN,
         forgiving: bool = False,
     ) -> None:
-        me = weakref.ref(self)  # what a codec shares over a capture holds the directory, not the decoder
-        self.directory = Directory(names, lambda: found.now_ns if (found := me()) is not None else 0)
+        # Codecs keep the directory, which must not keep the decoder alive.
+        weak_self = weakref.ref(self)
+        self.directory = Directory(names, lambda: decoder.now_ns if (decoder := weak_self()) is not None else 0)
         self.buffers = Budget(max_bytes)
         self.taps = TapCounters()
         self.left_out = TapCounters()
@@ -117,32 +120,35 @@ class Decoder:
         self._next_channel = 1
         self.codecs = tuple(codecs)
         self._clusters: dict[str, str] = {}  # system -> the first cluster of it
-        self._named = {codec.name: codec for codec in codecs}
+        self._codec_by_name = {codec.name: codec for codec in codecs}
         self._taps: dict[str, PairTaps] = {}
         self._ports = None if ports is None else frozenset(ports)
-        self._at_once = _packets_at_once(self)
+        self._at_once = _load_fast_decoder(self)
 
     def packet(self, number: int, time_ns: int, data: bytes) -> Sequence[RaftMessage]:
         """Add an IP packet, and return the messages that it completes."""
         self.now_ns = time_ns
         self.packets += 1
-        if self._at_once is not None and (found := self._at_once(number, time_ns, data)) is not None:
-            if found:
-                self.messages += len(found)
-            return found
+        if self._at_once is not None and (decoded := self._at_once(number, time_ns, data)) is not None:
+            if decoded:
+                self.messages += len(decoded)
+            return decoded
+
         self.streams.packet(data, number)
         if self._out:
-            out, self._out = self._out, []
-            self.messages += len(out)
-            return out
+            messages = self._out
+            self._out = []
+            self.messages += len(messages)
+            return messages
         return ()
 
     def finish(self) -> Sequence[RaftMessage]:
         """End the capture. Return the messages that were held back because of missing packets before them."""
         self.streams.finish()
-        out, self._out = self._out, []
-        self.messages += len(out)
-        return out
+        messages = self._out
+        self._out = []
+        self.messages += len(messages)
+        return messages
 
     def counters(self) -> dict[str, Any]:
         """Return what was read and what was not, in bytes and messages. docs/messages.md has the names."""
@@ -192,11 +198,13 @@ class Decoder:
 
     def _group_of(self, channel: Channel) -> str:
         """Return the group of a channel. Each cluster in a capture is a separate group."""
-        first = self._clusters.setdefault(channel.system, channel.cluster)
-        if not first and channel.cluster:
-            first = self._clusters[channel.system] = channel.cluster
-        if channel.cluster not in ("", first):
+        first_cluster = self._clusters.setdefault(channel.system, channel.cluster)
+        if not first_cluster and channel.cluster:
+            first_cluster = self._clusters[channel.system] = channel.cluster
+
+        if channel.cluster not in ("", first_cluster):
             return channel.cluster
+        # The first cluster of the first system has no name, so that a usual capture shows no groups.
         return "" if next(iter(self._clusters)) == channel.system else channel.system
 
     def event(self, kind: str, channel: Channel, text: str, packet: int) -> None:
@@ -214,11 +222,11 @@ class Decoder:
             codec,
             source_address=f"{flow.source}:{flow.source_port}",
             target_address=f"{flow.target}:{flow.target_port}",
-            ordered=name in self._named[codec].ordered,
-            answers_bear_own_term=self._named[codec].answers_bear_own_term,
+            ordered=name in self._codec_by_name[codec].ordered,
+            answers_bear_own_term=self._codec_by_name[codec].answers_bear_own_term,
             opened_ns=self.now_ns,
-            stale_senders=self._named[codec].stale_senders,
-            answers_last=self._named[codec].answers_last,
+            stale_senders=self._codec_by_name[codec].stale_senders,
+            answers_last=self._codec_by_name[codec].answers_last,
         )
         self._next_channel += 1
         if len(self.channels) >= _MAX_HELD_EVENTS:
@@ -230,17 +238,21 @@ class Decoder:
         if self._ports is not None:
             ends = {server.source_port} if client.from_start else {server.source_port, client.source_port}
             if self._ports.isdisjoint(ends):
-                return _Unread(self.left_out, "foreign"), _Unread(self.left_out, "foreign")
-        one, two = _Unsure(self, client), _Unsure(self, server)
-        one.peer, two.peer = two, one
-        return one, two
+                return _ByteCounter(self.left_out, "foreign"), _ByteCounter(self.left_out, "foreign")
+
+        client_tap = _Unsure(self, client)
+        server_tap = _Unsure(self, server)
+        client_tap.peer = server_tap
+        server_tap.peer = client_tap
+        return client_tap, server_tap
 
     def taps_for(self, codec: _Protocol, client: Flow, server: Flow) -> tuple[Consumer, Consumer]:
         """Return the consumers of both directions of a connection that uses this codec."""
         if codec == "tls":
-            return _Encrypted(self.taps), _Encrypted(self.taps)
+            return _TlsCounter(self.taps), _TlsCounter(self.taps)
         if codec == "foreign":
-            return _Unread(self.taps, "foreign"), _Unread(self.taps, "foreign")
+            return _ByteCounter(self.taps, "foreign"), _ByteCounter(self.taps, "foreign")
+
         make = self._taps.get(codec.name)
         if make is None:
             make = self._taps[codec.name] = codec.taps(self)
@@ -254,7 +266,7 @@ class Decoder:
         if not self.codec_failure:
             self.codec_failure = f"{type(error).__name__}: {error} ({short_place(error)})"[:_MAX_FAILURE]
         self.taps.unparsed += size
-        return _Unread(self.taps, "unparsed")
+        return _ByteCounter(self.taps, "unparsed")
 
 
 class _Unsure:
@@ -266,28 +278,38 @@ class _Unsure:
     end: Callable[[], None]
 
     def __init__(self, decoder: Decoder, flow: Flow) -> None:
-        self._decoder, self._flow, self._from_start = decoder, flow, flow.from_start
+        self._decoder = decoder
+        self._flow = flow
+        self._from_start = flow.from_start
         self._held: list[tuple[bytes, int]] = []
         self.peer = self
         self.tap: Consumer | None = None
-        self.data, self.hole, self.end = self._data, self._hole, self._end
+        self.data = self._data
+        self.hole = self._hole
+        self.end = self._end
 
     def _decide(self, codec: _Protocol) -> None:
         """Pass both directions to ``codec``, with the bytes kept so far."""
         sides = (self, self.peer) if self._flow.opener else (self.peer, self)
         taps = self._decoder.taps_for(codec, sides[0]._flow, sides[1]._flow)
         for side, tap in zip(sides, taps, strict=True):
-            side.tap, side.data, side.hole, side.end = tap, tap.data, tap.hole, tap.end
+            side.tap = tap
+            side.data = tap.data
+            side.hole = tap.hole
+            side.end = tap.end
+
         for side in sides:
-            held, side._held = side._held, []
+            held = side._held
+            side._held = []
             for payload, mark in held:
                 side.data(payload, mark)
 
     def _data(self, payload: bytes, mark: int) -> None:
         self._held.append((payload, mark))
         start = payload if len(self._held) == 1 else b"".join(part for part, _ in self._held)
-        if self._from_start and len(start) < 8:
+        if self._from_start and len(start) < _MIN_PREFIX_BYTES:
             return
+
         codec = guess(self._decoder.codecs, start, from_start=self._from_start)
         if codec == "foreign" and not self._flow.opener and self._from_start and len(start) < MAX_SNIFFED:
             return  # a server may send first, as over HTTP/2: wait for the client's bytes

@@ -5,19 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from raftmon.monitor.raft.message import LEADER_KINDS, Entry, RaftMessage
+from raftmon.monitor.raft.variant import Variant
 from raftmon.monitor.raft.violations import Fact
 from raftmon.monitor.raft.voters import Voters
 
-if TYPE_CHECKING:
-    from raftmon.monitor.raft.conformance.rules import Variant
-
-__all__ = ["AnsweredAppend", "Group", "Known"]
+__all__ = ["AnsweredAppend", "Group", "KnownEntry"]
 
 _MAX_ROWS = 20_000
 _MAX_NODES = 4096
+_MAX_PRE_VOTE_TERMS = 1000
+_KEPT_TERMS = 64
+FORGETS_EVERY = 1024
+"""The number of messages after which a group trims its tables."""
 
 
 @dataclass(slots=True)
@@ -30,7 +32,7 @@ class AnsweredAppend:
 
 
 @dataclass(slots=True)
-class Known:
+class KnownEntry:
     """An entry that a node has shown to be in its log. Only a leader of a term after ``term`` may replace it."""
 
     term: int
@@ -111,10 +113,10 @@ class Group:
         self.answered: dict[tuple[int, str, str], AnsweredAppend] = {}
         self.acks: dict[int, dict[str, int]] = {}  # leader's term -> follower -> highest index that it may know of
         self.dropped_acks: dict[int, dict[str, int]] = {}  # the same of acknowledgements that rules dropped
-        self.known: dict[str, Known] = {}  # the last entry that each node acknowledged
-        self.log_ends: dict[str, Known] = {}  # the last entry in each node's request for a vote or a pre-vote
+        self.known: dict[str, KnownEntry] = {}  # the last entry that each node acknowledged
+        self.log_ends: dict[str, KnownEntry] = {}  # the last entry in each node's request for a vote or a pre-vote
         self.overwritten: dict[str, int] = {}  # the newest term whose leader may have changed a node's log
-        self.conflicts: dict[str, tuple[RaftMessage, Known]] = {}  # the append that a node must refuse, and why
+        self.conflicts: dict[str, tuple[RaftMessage, KnownEntry]] = {}  # the append that a node must refuse, and why
         self.streams: dict[tuple[str, str, str], int] = {}  # (source, target, channel's name) -> the newest stream
         self.commit = 0
         self.reads: dict[bytes, tuple[int, Fact, int]] = {}  # context -> message's number, request, commit by then
@@ -168,19 +170,20 @@ class Group:
 
     def held(self, leader_term: int, index: int) -> int:
         """Return the term of the entry that a leader has at ``index``, or 0 if that was not sent."""
-        found = self.by_leader.get(leader_term, {}).get(index)
-        return 0 if found is None else found[0]
+        entry = self.by_leader.get(leader_term, {}).get(index)
+        return 0 if entry is None else entry[0]
 
     def learn(
         self, variant: Variant, message: RaftMessage, source: str, target: str, fact: Fact, *, lost: bool, own: bool
     ) -> None:
         """Update the group from a message. ``lost``: it was not received. ``own``: its term is its sender's."""
         self.number += 1
-        kind, term = message.kind, message.term
+        kind = message.kind
+        term = message.term
         if kind in LEADER_KINDS and term:
-            self._from_leader(variant, message, source, target)
+            self._learn_from_leader(variant, message, source, target)
         elif kind == "MsgAppResp":
-            self._answer(variant, message, source, target, fact, lost)
+            self._learn_acknowledgement(variant, message, source, target, fact, lost)
         elif kind == "MsgVote":
             self.voters.add_request(message, source, target, fact)
             self._add_log_end(message, source, fact, term - 1)
@@ -200,63 +203,75 @@ class Group:
             if number is not None:
                 answers = self.heartbeat_answers.setdefault(target, {})
                 answers[source] = max(number, answers.get(source, 0))
+
         if own:
             self.term = max(self.term, term)
             shown = self.terms.get(source)
             if shown is None or term > shown[0]:
                 self.terms[source] = (term, fact)
-        if self.number % 1024 == 0:
+        if self.number % FORGETS_EVERY == 0:
             self.forget()
 
     def _add_log_end(self, message: RaftMessage, source: str, fact: Fact, term: int) -> None:
         if message.index and message.log_term and message.channel.answers_bear_own_term:
-            self.log_ends[source] = Known(term, message.index, message.log_term, fact)
+            self.log_ends[source] = KnownEntry(term, message.index, message.log_term, fact)
 
-    def _from_leader(self, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
-        kind, term = message.kind, message.term
+    def _learn_from_leader(self, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
+        """Record how much of its log a leader has sent to a node, and what it has committed."""
+        kind = message.kind
+        term = message.term
         self.leading[source] = max(term, self.leading.get(source, 0))
         if kind == "MsgTimeoutNow":
             self.told_to_stand.add(target)
             return
         if kind == "MsgHeartbeat" and message.context:
             self.heartbeats.setdefault((source, term, message.context), self.number)
+
         entries = message.entries
-        up_to = max(message.snapshot_index, message.index if kind != "MsgHeartbeat" or message.log_term else 0)
+        sent_index = max(message.snapshot_index, message.index if kind != "MsgHeartbeat" or message.log_term else 0)
         if entries:
-            up_to = max(up_to, entries[-1].index)
+            sent_index = max(sent_index, entries[-1].index)
         key = (term, source, target)
         if key not in self.sent and self.voters.changes:
             last_sent = max(self.sent.get((term, source, node), 0) for node in self.nodes)
-            self.voters.add_follower(term, target, max(last_sent, up_to, message.commit))
-        self.sent[key] = max(up_to, self.sent.get(key, 0))
+            self.voters.add_follower(term, target, max(last_sent, sent_index, message.commit))
+        self.sent[key] = max(sent_index, self.sent.get(key, 0))
         if kind == "MsgSnap" or self.outlived(message, source):
             return
-        older = [message.index] if 0 < message.log_term < term else []
-        older += [entry.index for entry in entries if entry.term < term]
-        if older:
-            self.older_up_to[term] = max(*older, self.older_up_to.get(term, 0))
+
+        older_indexes = [message.index] if 0 < message.log_term < term else []
+        older_indexes += [entry.index for entry in entries if entry.term < term]
+        if older_indexes:
+            self.older_up_to[term] = max(*older_indexes, self.older_up_to.get(term, 0))
         if kind == "MsgApp" or variant.heartbeats_commit:
             self.commit = max(self.commit, message.commit)
 
-    def _answer(self, variant: Variant, message: RaftMessage, source: str, target: str, fact: Fact, lost: bool) -> None:
+    def _learn_acknowledgement(
+        self, variant: Variant, message: RaftMessage, source: str, target: str, fact: Fact, lost: bool
+    ) -> None:
+        """Record the index that a follower has acknowledged, and the entry that it therefore has."""
         if message.reject or not message.index:
             return
-        bears = message.channel.answers_bear_own_term and message.term > 0
-        term = message.term if bears else self.leading.get(target, 0)
+
+        has_own_term = message.channel.answers_bear_own_term and message.term > 0
+        term = message.term if has_own_term else self.leading.get(target, 0)
         acks = (self.dropped_acks if lost else self.acks).setdefault(term, {})
         acks[source] = max(message.index, acks.get(source, 0))
-        if not bears or not variant.acks_match:
+        if not has_own_term or not variant.acks_match:
             return
+
         self.overwritten[source] = max(term, self.overwritten.get(source, 0))
         key = (term, target, source)
-        known = self.answered.get(key)
-        if known is None or message.index > known.index:
+        last_ack = self.answered.get(key)
+        if last_ack is None or message.index > last_ack.index:
             self.answered[key] = AnsweredAppend(message.index, fact, message.channel.stream)
         if term < self.reached.get(source, 0):
             return  # it arrived late on an old connection, and a later leader may have replaced the entry since
-        held, before = self.held(term, message.index), self.known.get(source)
-        if held and (before is None or (before.term, before.index) < (term, message.index)):
-            self.known[source] = Known(term, message.index, held, fact)
+
+        entry_term = self.held(term, message.index)
+        last_entry = self.known.get(source)
+        if entry_term and (last_entry is None or (last_entry.term, last_entry.index) < (term, message.index)):
+            self.known[source] = KnownEntry(term, message.index, entry_term, fact)
 
     def forget(self) -> None:
         """Remove the older half of each table that is too large."""
@@ -274,11 +289,12 @@ class Group:
             if len(table) > _MAX_ROWS:
                 for key in list(islice(table, _MAX_ROWS // 2)):
                     del table[key]
+
         for terms in (*self.pre_asked.values(), *self.pre_voted.values()):
-            if len(terms) > 1000:
-                terms.difference_update(sorted(terms)[:500])
+            if len(terms) > _MAX_PRE_VOTE_TERMS:
+                terms.difference_update(sorted(terms)[: _MAX_PRE_VOTE_TERMS // 2])
         for rows in (self.followed, self.acks, self.dropped_acks, self.older_up_to):
-            for old in sorted(rows)[:-64]:
+            for old in sorted(rows)[:-_KEPT_TERMS]:
                 del rows[old]
         self.voters.forget()
 

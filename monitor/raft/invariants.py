@@ -185,7 +185,9 @@ class InvariantChecker:
             # Names of nodes have become known, so the checks that waited for them can be decided.
             for known_group in self._groups.values():
                 known_group.rename(self._name)
-            undecided, self._undecided, self._named = self._undecided, {}, len(self._renamed)
+            undecided = self._undecided
+            self._undecided = {}
+            self._named = len(self._renamed)
             for decide in undecided.values():
                 decide()
 

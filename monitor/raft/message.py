@@ -164,7 +164,8 @@ class RaftMessage:
         if self.kind in ("MsgApp", "MsgVote", "MsgPreVote"):
             parts.append(f"log term {self.log_term}")
         if self.entries:
-            first, last = self.entries[0].index, self.entries[-1].index
+            first = self.entries[0].index
+            last = self.entries[-1].index
             span = f" {first}..{last}" if first else ""
             parts.append(f"{len(self.entries)} entr{'y' if len(self.entries) == 1 else 'ies'}{span}")
         if self.kind in ("MsgApp", "MsgHeartbeat"):
@@ -254,7 +255,7 @@ An AppendEntries without entries is the paper's heartbeat, so AppendEntries incl
 ``Heartbeat`` distinguish them). All systems respond to a snapshot as they respond to an append.
 """
 
-_OTHER_WORDS = {"appendentry": "appendentries", "requestprevote": "prevote", "prerequestvote": "prevote"}
+_SYNONYMS = {"appendentry": "appendentries", "requestprevote": "prevote", "prerequestvote": "prevote"}
 _SHORT = {"append": "appendentries", "vote": "requestvote", "snapshot": "installsnapshot"}
 """Names of calls that say too little alone, but are clear with an ending: append_request, vote_reply."""
 
@@ -263,38 +264,41 @@ _ENDING = re.compile(
 )
 
 
-def _plain(name: str) -> str:
+def _normalise(name: str) -> str:
     return re.sub(r"[\s_-]+", "", name).lower()
 
 
-_KINDS = {_plain(kind): (kind,) for kind in ALL_KINDS}
-_PAPER = {_plain(name): kinds for name, kinds in PAPER_NAMES.items()}
+_KINDS = {_normalise(kind): (kind,) for kind in ALL_KINDS}
+_PAPER = {_normalise(name): kinds for name, kinds in PAPER_NAMES.items()}
 
 
 @cache
 def kinds_named(name: str) -> tuple[str, ...]:
     """Return the kinds of a name such as ``MsgApp`` or ``AppendEntries``, the main one first. Empty if unknown."""
-    plain = _plain(name)
-    if plain in _KINDS:
-        return _KINDS[plain]
-    match = _ENDING.fullmatch(plain)
+    normalised = _normalise(name)
+    if normalised in _KINDS:
+        return _KINDS[normalised]
+    match = _ENDING.fullmatch(normalised)
     if match is None:
         return ()
-    call, ending = match["call"], match["asks"] or match["answers"]
-    call = _OTHER_WORDS.get(call, _SHORT.get(call, call) if ending else call)
+
+    call = match["call"]
+    if match["asks"] or match["answers"]:
+        call = _SHORT.get(call, call)
+    call = _SYNONYMS.get(call, call)
     return _PAPER.get(call + ("response" if match["answers"] else ""), ())
 
 
 def kinds_asked(names: Iterable[str]) -> tuple[str, ...]:
     """Return the kinds for several names. Raises InputError for an unknown name, with a suggestion."""
-    found: list[str] = []
+    all_kinds: list[str] = []
     for name in names:
         kinds = kinds_named(name)
         if not kinds:
             known = (*KINDS, *PAPER_NAMES)
             raise InputError(f"unknown message {name!r}; {suggestion(name, known)}(available: {', '.join(known)})")
-        found += kinds
-    return tuple(found)
+        all_kinds += kinds
+    return tuple(all_kinds)
 
 
 @cache
@@ -303,15 +307,17 @@ def kinds_like(part: str) -> tuple[str, ...]:
 
     ``Vote`` thus means etcd's names, and ``RequestVote`` both the request and its response.
     """
-    own = tuple(kind for kind in ALL_KINDS if part in kind)
-    if own or not part:
-        return own
-    plain = _plain(part)
-    found = {kind for name, kinds in _PAPER.items() if plain in name for kind in kinds}
-    return tuple(kind for kind in ALL_KINDS if kind in found or kind in kinds_named(part))
+    by_own_name = tuple(kind for kind in ALL_KINDS if part in kind)
+    if by_own_name or not part:
+        return by_own_name
+    normalised = _normalise(part)
+    by_paper_name = {kind for name, kinds in _PAPER.items() if normalised in name for kind in kinds}
+    return tuple(kind for kind in ALL_KINDS if kind in by_paper_name or kind in kinds_named(part))
 
 
-WRITE, CONDITIONAL, NO_EFFECT = "write", "conditional", "none"
+WRITE = "write"
+CONDITIONAL = "conditional"
+NO_EFFECT = "none"
 EFFECTS: Mapping[str, str] = {
     WRITE: "the key holds the value from then on",
     CONDITIONAL: "the same if a condition holds, such as that of a compare-and-set",
@@ -327,7 +333,7 @@ def effect_of(name: str, told: Mapping[str, str]) -> str:
     return told.get(name) or _BY_NAME.get(name, "")
 
 
-def noted(effects: dict[str, str], name: str, effect: str) -> None:
+def merge_effect(effects: dict[str, str], name: str, effect: str) -> None:
     """Add the effect of an operation. Operations of one name with different effects are CONDITIONAL."""
     if effect in EFFECTS and effects.setdefault(name, effect) != effect:
         effects[name] = CONDITIONAL

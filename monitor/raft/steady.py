@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from raftmon.monitor.raft.conformance.checker import GENERIC
 from raftmon.monitor.raft.conformance.majorities import may_be_replicated
+from raftmon.monitor.raft.group import FORGETS_EVERY
 from raftmon.monitor.raft.invariants import MAX_INDEXES
 
 if TYPE_CHECKING:  # the compiled version has C types of these names
@@ -23,12 +24,11 @@ if TYPE_CHECKING:  # the compiled version has C types of these names
     from raftmon.monitor.raft.voters import Voters
 
 _KINDS = frozenset(("MsgProp", "MsgApp", "MsgAppResp", "MsgHeartbeat", "MsgHeartbeatResp"))
-_MOST_NEWLY_COMMITTED = 64
-_MOST_STREAMS = 99_000  # the invariants forget at 100,000
-_FORGETS_EVERY = 1024  # messages, Group.learn
+_MAX_NEWLY_COMMITTED = 64
+_MAX_STREAMS = 99_000  # the invariants forget at 100,000
 
 
-class Steady:
+class SteadyTraffic:
     """``feed`` returns whether it accepted a message. Call ``settle`` before reading what the checkers counted."""
 
     _message: RaftMessage  # and what was found for it
@@ -43,11 +43,17 @@ class Steady:
     _fact: Fact
 
     def __init__(self, tracker: Tracker, checker: ConformanceChecker) -> None:
-        self._states, self._heard = tracker.groups, tracker._leader_heard
-        self._checker, self._groups, self._renamed = checker, checker._groups, checker._renamed
-        self._terms, self._commits = checker._terms, checker._commits
-        self._system, self._variant, self._ordinary = "", GENERIC, False
-        self._delivered = self._later = False
+        self._states = tracker.groups
+        self._heard = tracker._leader_heard
+        self._checker = checker
+        self._groups = checker._groups
+        self._renamed = checker._renamed
+        self._terms = checker._terms
+        self._commits = checker._commits
+        self._system = ""
+        self._variant = GENERIC
+        self._is_plain_raft = False
+        self._delivered = self._is_newer_connection = False
         self._in_terms = self._remembered = self._leads = self._appends = self._entries = self._committed = 0
         self._answers = self._true_answers = 0
         self._majorities = 0
@@ -55,20 +61,20 @@ class Steady:
 
     def settle(self) -> None:
         """Add the counts since the last call to those of the checkers."""
-        seen = self._checker.checked
-        seen["terms_monotonic"] += self._in_terms
-        seen["commit_monotonic"] += self._appends
-        seen["election_safety"] += self._leads
-        seen["no_stale_append"] += self._answers
-        seen["log_matching"] += self._entries
-        seen["leader_append_only"] += self._appends + self._entries
-        seen["state_machine_safety"] += self._committed
-        seen["term_remembered"] += self._remembered
-        seen["one_role"] += self._leads
-        seen["ack_true"] += self._true_answers
-        seen["commit_majority"] += self._majorities
-        seen["commit_matched"] += self._heartbeats
-        seen["old_term"] += self._true_answers
+        checked = self._checker.checked
+        checked["terms_monotonic"] += self._in_terms
+        checked["commit_monotonic"] += self._appends
+        checked["election_safety"] += self._leads
+        checked["no_stale_append"] += self._answers
+        checked["log_matching"] += self._entries
+        checked["leader_append_only"] += self._appends + self._entries
+        checked["state_machine_safety"] += self._committed
+        checked["term_remembered"] += self._remembered
+        checked["one_role"] += self._leads
+        checked["ack_true"] += self._true_answers
+        checked["commit_majority"] += self._majorities
+        checked["commit_matched"] += self._heartbeats
+        checked["old_term"] += self._true_answers
         self._in_terms = self._remembered = self._leads = self._appends = self._entries = self._committed = 0
         self._answers = self._true_answers = 0
         self._majorities = 0
@@ -79,7 +85,9 @@ class Steady:
         kind = message.kind
         if comment or message.extra is not None or message.reject or kind not in _KINDS:
             return False
-        self._message, self._delivered = message, delivered is not False
+
+        self._message = message
+        self._delivered = delivered is not False
         if not self._knows_parties():
             return False
         if kind == "MsgProp":
@@ -87,13 +95,14 @@ class Steady:
         elif not self._knows_term():
             return False
         elif kind == "MsgApp":
-            accepted = self._is_from_leader() and self._append()
+            accepted = self._is_from_leader() and self._try_append()
         elif kind == "MsgHeartbeat":
-            accepted = self._is_from_leader() and self._heartbeat()
+            accepted = self._is_from_leader() and self._try_heartbeat()
         else:
-            accepted = self._is_from_follower() and (kind == "MsgHeartbeatResp" or self._answer())
+            accepted = self._is_from_follower() and (kind == "MsgHeartbeatResp" or self._try_acknowledgement())
             if accepted and kind == "MsgHeartbeatResp":
-                self._heartbeat_answer()
+                self._record_heartbeat_response()
+
         if accepted:
             self._node.seen_ns = message.time_ns
             self._group.number += 1
@@ -101,36 +110,51 @@ class Steady:
 
     def _knows_parties(self) -> bool:
         """Whether the group and both nodes are known everywhere, and the protocol is plain Raft."""
-        message, channel = self._message, self._message.channel
+        message = self._message
+        channel = self._message.channel
         if channel.system != self._system:
-            self._system, self._variant = channel.system, self._checker.variants.get(channel.system, GENERIC)
-            self._ordinary = self._variant.is_raft and not self._variant.not_asked
-        state, group = self._states.get(message.group), self._groups.get(message.group)
-        source, target = message.source, message.target
+            self._system = channel.system
+            self._variant = self._checker.variants.get(channel.system, GENERIC)
+            self._is_plain_raft = self._variant.is_raft and not self._variant.not_asked
+
+        state = self._states.get(message.group)
+        group = self._groups.get(message.group)
+        source = message.source
+        target = message.target
         if state is None or group is None or source is None or target is None:
             return False
         node = state.nodes.get(source)
-        if node is None or not (self._ordinary and channel.ordered and channel.answers_bear_own_term):
+        if node is None or not (self._is_plain_raft and channel.ordered and channel.answers_bear_own_term):
             return False
-        self._state, self._group, self._node = state, group, node
-        self._sender, self._receiver = self._renamed.get(source, source), self._renamed.get(target, target)
+
+        self._state = state
+        self._group = group
+        self._node = node
+        self._sender = self._renamed.get(source, source)
+        self._receiver = self._renamed.get(target, target)
         self._voters = group.voters
         if self._receiver not in self._voters.receivers.get(self._sender, ()):
             return False
-        return (group.number + 1) % _FORGETS_EVERY != 0  # the group's tables are searched then
+        return (group.number + 1) % FORGETS_EVERY != 0  # the slow path trims the group's tables then
 
     def _knows_term(self) -> bool:
         """Whether the message has the term that its sender is known to be in, everywhere."""
-        message, channel, group, term = self._message, self._message.channel, self._group, self._message.term
+        message = self._message
+        channel = self._message.channel
+        group = self._group
+        term = self._message.term
+        # The tables of terms have pairs of a term and the Fact that showed it.
         shown = group.terms.get(self._sender)
         if not term or self._node.term != term or group.term < term:
             return False
         if shown is None or shown[0] != term:
             return False
+
         connected = channel.name in self._variant.sends_connected
         if connected and channel.stream > group.streams.get((self._sender, self._receiver, channel.name), -1):
             return False  # a link's new connection puts rules at stake
-        self._later = connected and channel.opened_ns > shown[1][0]
+
+        self._is_newer_connection = connected and channel.opened_ns > shown[1][0]
         self._stream = (channel.stream, message.group)
         known = self._terms.get(self._stream)
         self._fact = (
@@ -143,19 +167,21 @@ class Steady:
             term,
             channel.opened_ns,
         )
-        return known is not None and known[0] <= term and len(self._terms) < _MOST_STREAMS
+        return known is not None and known[0] <= term and len(self._terms) < _MAX_STREAMS
 
-    def _in_term(self) -> None:
+    def _record_term(self) -> None:
         """Apply what every message in a known term changes."""
         self._terms[self._stream] = (self._message.term, self._fact)
         self._in_terms += 1
-        self._remembered += self._later
+        self._remembered += self._is_newer_connection
 
     def _is_from_leader(self) -> bool:
         """Whether the sender is the leader of the newest term everywhere, and the receiver is not a leader."""
-        source, term, newest = self._message.source, self._message.term, self._state.newest
+        source = self._message.source
+        term = self._message.term
+        newest = self._state.newest
         self._follower = follower = self._state.nodes.get(self._message.target or "")
-        leader = self._group.leaders.get(term)
+        leader = self._group.leaders.get(term)  # a Fact, whose source has index 4
         if newest.node != source or newest.term != term or self._node.role != "leader":
             return False
         if leader is None or leader[4] != source or self._group.leading.get(self._sender) != term:
@@ -181,11 +207,14 @@ class Steady:
                 copies += 1
         return 2 * copies > len(group.nodes)
 
-    def _led(self) -> None:
+    def _record_leader_message(self) -> None:
         """Apply what every message of a known leader changes."""
-        message, node, follower = self._message, self._node, self._follower
-        commit, time_ns = message.commit, message.time_ns
-        self._in_term()
+        message = self._message
+        node = self._node
+        follower = self._follower
+        commit = message.commit
+        time_ns = message.time_ns
+        self._record_term()
         self._leads += 1
         self._heard[message.group, message.source] = time_ns  # type: ignore[index]
         if self._delivered:
@@ -194,8 +223,12 @@ class Steady:
         if follower is not None:
             follower.commit = max(follower.commit, min(commit, follower.match))
 
-    def _heartbeat(self) -> bool:
-        message, group, term, commit = self._message, self._group, self._message.term, self._message.commit
+    def _try_heartbeat(self) -> bool:
+        """Apply a heartbeat that announces nothing new. Return False, with nothing changed, for any other."""
+        message = self._message
+        group = self._group
+        term = self._message.term
+        commit = self._message.commit
         if message.index or message.log_term or message.snapshot_index or message.entries:
             return False
         if commit and commit > group.committed_to.get(term, 0):
@@ -204,68 +237,91 @@ class Steady:
             return False
         if (term, self._sender, self._receiver) not in group.sent:
             return False
+
         if self._variant.heartbeats_match and self._is_counted():
             if commit > group.acks.get(term, {}).get(self._receiver, 0):
                 return False
             self._heartbeats += 1
+
         if message.context:
             group.heartbeats.setdefault((self._sender, term, message.context), group.number + 1)
-        self._led()
+        self._record_leader_message()
         return True
 
-    def _heartbeat_answer(self) -> None:
-        group, context = self._group, self._message.context
+    def _record_heartbeat_response(self) -> None:
+        """Record which heartbeat a follower has acknowledged, for the check of reads."""
+        group = self._group
+        context = self._message.context
         number = group.heartbeats.get((self._receiver, self._message.term, context)) if context else None
         if number is not None:
             answers = group.heartbeat_answers.setdefault(self._receiver, {})
             answers[self._sender] = max(number, answers.get(self._sender, 0))
-        self._in_term()
+        self._record_term()
 
-    def _append(self) -> bool:
-        message, group, fact = self._message, self._group, self._fact
-        term, index, commit, entries = message.term, message.index, message.commit, message.entries
-        done = group.committed_to.get(term, -1)
-        if not self._continues(done):
+    def _try_append(self) -> bool:
+        """Apply an append that continues its leader's log. Return False, with nothing changed, for any other."""
+        message = self._message
+        group = self._group
+        fact = self._fact
+        term = message.term
+        index = message.index
+        commit = message.commit
+        entries = message.entries
+        committed_to = group.committed_to.get(term, -1)
+        if not self._continues(committed_to):
             return False
+
         leader_log = group.by_leader[term]
-        digests = self._digests(entries, leader_log)
+        digests = self._compute_digests(entries, leader_log)
         if digests is None:
             return False
         if commit > group.commit and (self._variant.acks_match or self._variant.acks_indexed) and self._is_counted():
             if not self._has_majority():
                 return False
             self._majorities += len(self._voters.receivers[self._sender]) > 1
-        group.seen, group.seen_as = entries, (term, term, index, len(group.committed))
+
+        # All conditions hold, so the tables are written from here on.
+        group.seen = entries
+        group.seen_as = (term, term, index, len(group.committed))
         held = (term, fact)
         leader_log.setdefault(index, held)
         for number, entry in enumerate(entries):
-            index, digest = entry.index, digests[number]
+            index = entry.index
+            digest = digests[number]
             if digest is not None:
                 group.entries[index, term] = (digest, term, fact)
                 self._checker._entries += 1
             leader_log.setdefault(index, held)
-        if commit > done:
-            for place in range(done + 1, commit + 1):
-                if place in leader_log:
-                    group.committed[place] = (leader_log[place][0], term, fact)
+
+        if commit > committed_to:
+            for log_index in range(committed_to + 1, commit + 1):
+                if log_index in leader_log:
+                    group.committed[log_index] = (leader_log[log_index][0], term, fact)
                     self._committed += 1
             group.committed_to[term] = commit
+
         self._commits[self._stream] = (commit, fact)
         self._appends += 1
         self._entries += len(entries)
-        sent = (term, self._sender, self._receiver)
-        group.sent[sent] = max(index, group.sent[sent])
+        link = (term, self._sender, self._receiver)
+        group.sent[link] = max(index, group.sent[link])
         group.commit = max(group.commit, commit)
         self._node.match = max(self._node.match, index)
-        self._led()
+        self._record_leader_message()
         return True
 
-    def _continues(self, done: int) -> bool:
-        """Whether an append continues what its leader sent and committed before. ``done`` is the latter."""
-        message, group = self._message, self._group
-        term, index, commit, followed = message.term, message.index, message.commit, group.followed.get(message.term)
-        known, leader_log = self._commits.get(self._stream), group.by_leader.get(term)
-        if leader_log is None or (known is not None and known[0] > commit) or done < 0:
+    def _continues(self, committed_to: int) -> bool:
+        """Whether an append continues what its leader sent before, and committed up to ``committed_to``."""
+        message = self._message
+        group = self._group
+        term = message.term
+        index = message.index
+        commit = message.commit
+        followed = group.followed.get(message.term)
+        known = self._commits.get(self._stream)
+        leader_log = group.by_leader.get(term)
+
+        if leader_log is None or (known is not None and known[0] > commit) or committed_to < 0:
             return False
         if not index or message.log_term != term or message.snapshot_index:
             return False
@@ -275,11 +331,12 @@ class Steady:
             return False  # the receiver may have to refuse it
         if (term, self._sender, self._receiver) not in group.sent or not self._fits(leader_log, index):
             return False  # the first append of a leader to a node shows how far that node is
-        if commit > done:
-            if commit - done > _MOST_NEWLY_COMMITTED or commit - done > len(leader_log):
+
+        if commit > committed_to:
+            if commit - committed_to > _MAX_NEWLY_COMMITTED or commit - committed_to > len(leader_log):
                 return False
-            for place in range(done + 1, commit + 1):
-                if place in group.committed:
+            for log_index in range(committed_to + 1, commit + 1):
+                if log_index in group.committed:
                     return False
         if commit > group.commit and (commit not in leader_log or leader_log[commit][0] != term):
             return False
@@ -287,23 +344,28 @@ class Steady:
 
     def _fits(self, leader_log: dict[int, tuple[int, Fact]], index: int) -> bool:
         """Whether no table contradicts an entry of this term at ``index``."""
-        held, committed = leader_log.get(index), self._group.committed.get(index)
+        held = leader_log.get(index)
+        committed = self._group.committed.get(index)
         if held is not None and held[0] != self._message.term:
             return False
         return committed is None or self._message.term <= committed[1]
 
-    def _digests(self, entries: tuple[Entry, ...], leader_log: dict[int, tuple[int, Fact]]) -> list[int | None] | None:
+    def _compute_digests(
+        self, entries: tuple[Entry, ...], leader_log: dict[int, tuple[int, Fact]]
+    ) -> list[int | None] | None:
         """Return the digest of each new entry, and None for a known one. None if an entry is not a plain next one."""
         digests: list[Any] = []
-        index, term = self._message.index, self._message.term
+        index = self._message.index
+        term = self._message.term
         if entries and entries is self._group.seen:
             return None
         for entry in entries:
             index += 1
             if entry.index != index or entry.term != term or entry.type or not self._fits(leader_log, index):
                 return None
+
             digest = hash((0, entry.data))
-            known = self._group.entries.get((index, term))
+            known = self._group.entries.get((index, term))  # its digest, and the previous entry's term or -1
             if known is None:
                 digests.append(digest)
             elif known[0] != digest or (known[1] != term and known[1] != -1):
@@ -317,27 +379,41 @@ class Steady:
         target = self._state.nodes.get(self._message.target or "")
         return self._node.role == "follower" and (target is None or target.term >= self._message.term)
 
-    def _answer(self) -> bool:
-        message, group, term, index = self._message, self._group, self._message.term, self._message.index
-        leader, acks, followed = group.leaders.get(term), group.acks.get(term), group.followed.get(term)
-        if not index or leader is None or leader[4] != message.target:
+    def _try_acknowledgement(self) -> bool:
+        """Apply a known follower's acknowledgement. Return False, with nothing changed, if a rule may be broken."""
+        message = self._message
+        group = self._group
+        term = self._message.term
+        index = self._message.index
+        leader = group.leaders.get(term)
+        acks = group.acks.get(term)
+        followed = group.followed.get(term)
+        if not index or leader is None or leader[4] != message.target:  # the source of the leader's first message
             return False
         if acks is None or followed is None or self._sender not in followed:
             return False
         if index <= group.older_up_to.get(term, 0) or group.reached.get(self._sender, 0) > term:
             return False
+
         if self._variant.acks_match:
             key = (term, self._receiver, self._sender)
-            answered, known, log = group.answered.get(key), group.known.get(self._sender), group.by_leader.get(term)
+            answered = group.answered.get(key)
+            known = group.known.get(self._sender)
+            log = group.by_leader.get(term)
             if answered is None or known is None or known.term != term or log is None or index > group.sent.get(key, 0):
                 return False
             if index > known.index and index in log:
-                known.index, known.entry_term, known.fact = index, log[index][0], self._fact
+                known.index = index
+                known.entry_term = log[index][0]
+                known.fact = self._fact
             if index > answered.index:
-                answered.index, answered.fact, answered.stream = index, self._fact, message.channel.stream
+                answered.index = index
+                answered.fact = self._fact
+                answered.stream = message.channel.stream
             self._true_answers += 1
+
         acks[self._sender] = max(index, acks.get(self._sender, 0))
-        self._in_term()
+        self._record_term()
         self._answers += 1
         self._node.match = max(self._node.match, index)
         return True

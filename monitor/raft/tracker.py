@@ -23,7 +23,8 @@ class NewestLeader:
         """Add a leader's message (``LEADER_KINDS``). Return whether this is the first leader of a newer term."""
         if term < self.term or (term == self.term and self.node is not None):
             return False
-        self.node, self.term = node, term
+        self.node = node
+        self.term = term
         return True
 
     def rename(self, old: str, new: str) -> None:
@@ -38,6 +39,8 @@ PRE_CANDIDATE = "pre-candidate"
 """The role of a node that requests pre-votes (Ongaro 2014, section 9.6)."""
 _MAX_ELECTIONS = 10_000
 _MAX_GROUPS = 10_000
+_MAX_NODES = 4096
+_TRANSFER_NS = 1_000_000_000  # an election this soon after a MsgTimeoutNow is caused by it
 
 
 @dataclass(slots=True)
@@ -113,8 +116,8 @@ class Tracker:
         self.groups: dict[str, GroupState] = {}
         self.elections: list[Election] = []
         self.last_transfer: dict[str, tuple[str, int]] = {}
-        self._open: dict[tuple[str, int], Election] = {}  # the newest candidacy of each term without a leader
-        self._stood: dict[tuple[str, int, str], Election] = {}  # every candidacy: its last votes may still come
+        self._undecided: dict[tuple[str, int], Election] = {}  # the newest candidacy of each term without a leader
+        self._candidacies: dict[tuple[str, int, str], Election] = {}  # every candidacy: its last votes may still come
         self._pre_votes: dict[tuple[str, str], int] = {}
         self._leader_heard: dict[tuple[str, str], int] = {}
 
@@ -123,27 +126,31 @@ class Tracker:
         source = message.source
         if source is None:
             return []
+
         group = self.groups.get(message.group)
         if group is None:
             if len(self.groups) >= _MAX_GROUPS:
                 return []
             group = self.groups[message.group] = GroupState(message.group)
+
         node = group.nodes.get(source)
         if node is None:
-            if len(group.nodes) >= 4096:
+            if len(group.nodes) >= _MAX_NODES:
                 return []
             node = group.nodes[source] = NodeState(source)
+
         node.seen_ns = message.time_ns
-        changes = self._terms(node, message)
-        self._roles(group, node, message, changes, delivered)
+        changes = self._update_term(node, message)
+        self._update_roles(group, node, message, changes, delivered)
         return changes
 
-    def _terms(self, node: NodeState, message: RaftMessage) -> list[ClusterChange]:
+    def _update_term(self, node: NodeState, message: RaftMessage) -> list[ClusterChange]:
         changes: list[ClusterChange] = []
-        kind, term = message.kind, message.term
-        current = kind != "MsgPreVote" and not (kind == "MsgPreVoteResp" and not message.reject)
-        current = current and not (message.extra or {}).get("request_term")  # that of the request, not the node's own
-        if current and term > node.term:
+        kind = message.kind
+        term = message.term
+        is_future_term = kind == "MsgPreVote" or (kind == "MsgPreVoteResp" and not message.reject)
+        is_term_of_request = (message.extra or {}).get("request_term")
+        if term > node.term and not is_future_term and not is_term_of_request:
             node.term = term
             changes.append(self._change(message, "term", node.name, term))
             if node.role != "follower" and kind not in ("MsgVote", *LEADER_KINDS):
@@ -151,30 +158,34 @@ class Tracker:
                 changes.append(self._change(message, "role", node.name, "follower"))
         return changes
 
-    def _roles(
+    def _update_roles(
         self, group: GroupState, node: NodeState, message: RaftMessage, changes: list[ClusterChange], delivered: bool
     ) -> None:
-        kind, term = message.kind, message.term
+        kind = message.kind
+        term = message.term
         target = group.nodes.get(message.target or "")
         if delivered and target is not None and target.role == "leader" and self._deposes(message, target.term):
-            target.role, target.term = "follower", term
+            target.role = "follower"
+            target.term = term
             changes.append(self._change(message, "role", target.name, "follower"))
+
         if kind in LEADER_KINDS:
-            self._leader_heard[group.name, node.name] = message.time_ns  # who led before waits from its last word on
+            # If this leader becomes a candidate later, the silence counts from its own last message.
+            self._leader_heard[group.name, node.name] = message.time_ns
             if delivered and message.target is not None:
                 self._leader_heard[group.name, message.target] = message.time_ns
-            self._from_leader(group, node, message, changes)
+            self._handle_leader_message(group, node, message, changes)
         elif kind in ("MsgVote", "MsgPreVote"):
-            self._from_candidate(group, node, message, changes)
+            self._handle_vote_request(group, node, message, changes)
         elif kind == "MsgVoteResp" and not message.reject:
-            election = self._stood.get((message.group, term, message.target or ""))
+            election = self._candidacies.get((message.group, term, message.target or ""))
             if election is not None:
                 election.votes.add(node.name)
         elif kind == "MsgAppResp" and not message.reject:
             node.match = max(node.match, message.index)
-            self._role(node, "follower", message, changes)
+            self._set_role(node, "follower", message, changes)
         elif kind == "MsgHeartbeatResp":
-            self._role(node, "follower", message, changes)
+            self._set_role(node, "follower", message, changes)
 
     @staticmethod
     def _deposes(message: RaftMessage, term: int) -> bool:
@@ -194,14 +205,16 @@ class Tracker:
         for group in self.groups.values():
             state = group.nodes.pop(old, None)
             if state is not None:
-                kept = group.nodes.setdefault(new, state)
-                kept.name = new
-                kept.match, kept.commit = max(kept.match, state.match), max(kept.commit, state.commit)
-                kept.term = max(kept.term, state.term)
+                merged = group.nodes.setdefault(new, state)
+                merged.name = new
+                merged.match = max(merged.match, state.match)
+                merged.commit = max(merged.commit, state.commit)
+                merged.term = max(merged.term, state.term)
             group.newest.rename(old, new)
-        self._stood = {
+
+        self._candidacies = {
             (group, term, new if name == old else name): election
-            for (group, term, name), election in self._stood.items()
+            for (group, term, name), election in self._candidacies.items()
         }
         for election in self.elections:
             election.candidate = new if election.candidate == old else election.candidate
@@ -213,7 +226,7 @@ class Tracker:
     def _change(message: RaftMessage, what: str, node: str, value: str | int) -> ClusterChange:
         return ClusterChange(message.time_ns, message.group, what, node, value, message.last_packet)
 
-    def _role(self, node: NodeState, role: str, message: RaftMessage, changes: list[ClusterChange]) -> None:
+    def _set_role(self, node: NodeState, role: str, message: RaftMessage, changes: list[ClusterChange]) -> None:
         if node.role == role or message.term < node.term:
             return
         if node.role == "leader" and message.term == node.term and role == "follower":
@@ -221,7 +234,7 @@ class Tracker:
         node.role = role
         changes.append(self._change(message, "role", node.name, role))
 
-    def _from_leader(
+    def _handle_leader_message(
         self, group: GroupState, node: NodeState, message: RaftMessage, changes: list[ClusterChange]
     ) -> None:
         term = message.term
@@ -231,12 +244,15 @@ class Tracker:
                     other.role = SUPERSEDED  # even if the node does not know: it may be down or isolated
                     changes.append(self._change(message, "role", other.name, SUPERSEDED))
             changes.append(self._change(message, "leader", node.name, term))
-            election = self._open.pop((group.name, term), None)
+
+            election = self._undecided.pop((group.name, term), None)
             if election is not None:
-                election = self._stood.get((group.name, term, node.name), election)
-                election.end_ns, election.winner = message.time_ns, node.name
+                election = self._candidacies.get((group.name, term, node.name), election)
+                election.end_ns = message.time_ns
+                election.winner = node.name
         if term == group.leader_term:
-            self._role(node, "leader", message, changes)
+            self._set_role(node, "leader", message, changes)
+
         target = message.target
         follower = group.nodes.get(target) if target is not None else None
         if message.kind in ("MsgApp", "MsgHeartbeat"):
@@ -248,44 +264,50 @@ class Tracker:
         elif message.kind == "MsgTimeoutNow" and target is not None:
             self.last_transfer[group.name] = (target, message.time_ns)
 
-    def _from_candidate(
+    def _handle_vote_request(
         self, group: GroupState, node: NodeState, message: RaftMessage, changes: list[ClusterChange]
     ) -> None:
         if message.kind == "MsgPreVote":
             self._pre_votes.setdefault((group.name, node.name), message.time_ns)
-            self._role(node, PRE_CANDIDATE, message, changes)  # it stays in its term, and no node votes yet
+            self._set_role(node, PRE_CANDIDATE, message, changes)  # it stays in its term, and no node votes yet
             return
+
         key = (group.name, message.term)
-        if message.term < node.term or (*key, node.name) in self._stood:
+        if message.term < node.term or (*key, node.name) in self._candidacies:
             return  # long on its way, or sent again: the sender is past that term, or its candidacy is known
-        decided = group.leader_term >= message.term  # the term has its leader already
-        if not decided and node.role != "candidate" and message.term >= node.term:
+        has_leader = group.leader_term >= message.term  # the term has its leader already
+        if not has_leader and node.role != "candidate" and message.term >= node.term:
             node.role = "candidate"
             changes.append(self._change(message, "role", node.name, "candidate"))
-        cause, silent_ms = self._cause(group, node.name, message)
-        started = self._pre_votes.pop((group.name, node.name), None)
-        election = Election(group.name, message.term, node.name, message.time_ns, cause, silent_ms, pre_vote_ns=started)
+
+        cause, silent_ms = self._find_cause(group, node.name, message)
+        pre_vote_ns = self._pre_votes.pop((group.name, node.name), None)
+        election = Election(
+            group.name, message.term, node.name, message.time_ns, cause, silent_ms, pre_vote_ns=pre_vote_ns
+        )
         if len(self.elections) >= _MAX_ELECTIONS:
             del self.elections[: _MAX_ELECTIONS // 2]
         self.elections.append(election)
-        self._stood[*key, node.name] = election
-        if len(self._stood) > _MAX_ELECTIONS:
-            del self._stood[next(iter(self._stood))]
-        if not decided:
-            self._open[key] = election
-        if len(self._open) > _MAX_ELECTIONS:
-            del self._open[next(iter(self._open))]
+
+        self._candidacies[*key, node.name] = election
+        if len(self._candidacies) > _MAX_ELECTIONS:
+            del self._candidacies[next(iter(self._candidacies))]
+        if not has_leader:
+            self._undecided[key] = election
+        if len(self._undecided) > _MAX_ELECTIONS:
+            del self._undecided[next(iter(self._undecided))]
         changes.append(self._change(message, "election", node.name, message.term))
 
-    def _cause(self, group: GroupState, node: str, message: RaftMessage) -> tuple[str, float | None]:
-        transfer = self.last_transfer.get(group.name)
-        if message.context == b"CampaignTransfer" or (
-            transfer is not None and transfer[0] == node and message.time_ns - transfer[1] < 1_000_000_000
-        ):
+    def _find_cause(self, group: GroupState, node: str, message: RaftMessage) -> tuple[str, float | None]:
+        """Return why a node starts an election (see ``Election``), and for how many ms the leader was silent."""
+        successor, transfer_ns = self.last_transfer.get(group.name, (None, 0))
+        was_told_to = successor == node and message.time_ns - transfer_ns < _TRANSFER_NS
+        if was_told_to or message.context == b"CampaignTransfer":
             return "transfer", None
         if group.leader is None:
             return "start", None
-        heard = self._leader_heard.get((group.name, node))
-        if heard is None:
+
+        heard_ns = self._leader_heard.get((group.name, node))
+        if heard_ns is None:
             return "unknown", None
-        return "silence", (message.time_ns - heard) / 1e6
+        return "silence", (message.time_ns - heard_ns) / 1e6

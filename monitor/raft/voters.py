@@ -10,13 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from raftmon.monitor.raft.message import Entry, RaftMessage
+from raftmon.monitor.raft.variant import Variant
 from raftmon.monitor.raft.violations import Fact
-
-if TYPE_CHECKING:
-    from raftmon.monitor.raft.conformance.rules import Variant
 
 # The ``detail`` of an operation ``conf_change``, whose ``key`` is the node.
 ADD_VOTER = "add_node"

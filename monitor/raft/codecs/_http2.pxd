@@ -4,16 +4,17 @@ cimport cython
 from libc.stdint cimport int64_t
 
 cdef int64_t _DATA, _HEADERS, _RESET, _PUSH, _CONTINUATION, _END_STREAM, _END_HEADERS, _PADDED, _PRIORITY
-cdef int64_t _HEAD, _MAX_FRAME, _MAX_BLOCK, _LARGEST_TYPE, _LAST_STATIC, _LARGEST_LIMIT, _OVERHEAD, _MOST_KNOWN, _LONGEST_KNOWN
+cdef int64_t _FRAME_HEADER_BYTES, _MAX_FRAME, _MAX_BLOCK, _LARGEST_TYPE, _LAST_STATIC, _LARGEST_LIMIT, _OVERHEAD, _MAX_CACHED, _MAX_CACHED_BYTES
+cdef int64_t _INDEXED, _LITERAL_ADDED, _SIZE_UPDATE, _LITERAL
 cdef list _STATIC
 
 cdef class HeaderFields:
     cdef list _entries, _sizes
     cdef int64_t _size, _limit
-    cdef dict _known
+    cdef dict _cache
     cdef object _only
 
-    @cython.locals(found=dict, entries=list, place=int64_t, size=int64_t, first=int64_t, mask=int64_t, index=int64_t, start=int64_t, changed=bint)
+    @cython.locals(fields=dict, entries=list, offset=int64_t, size=int64_t, first=int64_t, mask=int64_t, index=int64_t, start=int64_t, changed=bint)
     cpdef dict decode(self, bytes block)
     @cython.locals(count=int64_t)
     cdef _evict(self)
@@ -26,16 +27,16 @@ cdef class Http2TapInPython:
     cdef HeaderFields _fields
     cdef readonly object mark
 
-    @cython.locals(place=int64_t, end=int64_t, size=int64_t, start=int64_t, stop=int64_t, kind=int64_t, flags=int64_t, stream=int64_t)
+    @cython.locals(offset=int64_t, end=int64_t, size=int64_t, start=int64_t, stop=int64_t, kind=int64_t, flags=int64_t, stream=int64_t)
     cpdef data(self, bytes payload, object mark)
     cdef _keep(self, bytes rest, int64_t need)
-    cdef _forget(self)
+    cdef _clear_buffer(self)
     cdef _lose(self)
-    @cython.locals(skip=int64_t)
-    cdef _frame(self, int64_t kind, int64_t flags, int64_t stream, bytes body, object mark)
-    cdef _headers(self, int64_t stream, bytes block, bint promised)
+    cdef _handle_frame(self, int64_t kind, int64_t flags, int64_t stream, bytes body, object mark)
+    cdef _handle_headers(self, int64_t stream, bytes block, bint promised)
 
 @cython.locals(shift=int64_t, byte=int64_t)
-cdef tuple _long(bytes data, int64_t place, int64_t value)
+cdef tuple _read_integer(bytes data, int64_t offset, int64_t value)
 @cython.locals(first=int64_t, size=int64_t, stop=int64_t)
-cdef tuple _string(bytes data, int64_t place, bint read=*)
+cdef tuple _read_string(bytes data, int64_t offset, bint read=*)
+cdef int64_t _identify_form(int64_t first) noexcept

@@ -83,11 +83,24 @@ class Conversation(Protocol):
 
 
 _MAX_HEAD = 64 << 10
+_MAX_CHUNK_HEADER = 300
+_MAX_PIPELINED = 64
+_MAX_LENGTH_DIGITS = 15
+_GZIP_WBITS = 16 + zlib.MAX_WBITS
 _CHUNK = re.compile(rb"([0-9a-fA-F]{1,8})(?:;[^\r\n]{0,256})?\r\n").match
 _HALF_CHUNK = re.compile(rb"[0-9a-fA-F]{1,8}(?:;[^\r\n]*)?\r?").fullmatch
 _REQUEST = re.compile(rb"(GET|POST|PUT|HEAD|DELETE|OPTIONS|PATCH) (\S+) HTTP/1\.[01]\r\n").match
 _RESPONSE = re.compile(rb"HTTP/1\.[01] (\d{3})[ \r]").match
-_HEAD, _LENGTH, _SIZE, _DATA, _AFTER, _TRAILER, _CLOSE, _JOIN = range(8)
+
+# The states of a tap, by what it expects next.
+_HEAD = 0  # a request's or response's header
+_LENGTH = 1  # the rest of a body with a Content-Length
+_SIZE = 2  # a chunk's header
+_DATA = 3  # the rest of a chunk
+_AFTER = 4  # the line end after a chunk
+_TRAILER = 5  # the lines after the last chunk
+_CLOSE = 6  # a body that ends with the connection
+_JOIN = 7  # any point from which the stream can be followed
 
 
 @dataclass(slots=True)
@@ -115,117 +128,129 @@ class HttpTap:
         if self._held:
             payload = self._held + payload
             self._held = b""
-        place, size = 0, len(payload)
+
+        offset = 0
+        size = len(payload)
         try:
-            while place < size:
-                if self._state == _SIZE:
-                    match = _CHUNK(payload, place)
+            while offset < size:
+                if self._state == _SIZE:  # inlined, because nearly all of etcd's traffic is complete chunks
+                    match = _CHUNK(payload, offset)
                     if match is None:
-                        if size - place > 300 or b"\n" in payload[place:] or not _HALF_CHUNK(payload[place:]):
+                        if (
+                            size - offset > _MAX_CHUNK_HEADER
+                            or b"\n" in payload[offset:]
+                            or not _HALF_CHUNK(payload[offset:])
+                        ):
                             raise Malformed("no chunk header where one must be")
-                        self._held = payload[place:]
+                        self._held = payload[offset:]
                         return
-                    place = match.end()
+                    offset = match.end()
                     self._left = int(match.group(1), 16)
-                    end = place + self._left
+                    end = offset + self._left
                     if self._left == 0:
                         self._state = _TRAILER
                     elif payload[end : end + 2] == b"\r\n":
                         self._left = 0
                         self._state = _AFTER
-                        self._body.feed(payload, place, end, mark)
+                        self._body.feed(payload, offset, end, mark)
                         self._state = _SIZE
-                        place = end + 2
+                        offset = end + 2
                     else:
                         self._state = _DATA
                 else:
-                    place = self._step(payload, place, mark)
-                    if place < 0:
+                    offset = self._step(payload, offset, mark)
+                    if offset < 0:
                         return
         except Malformed:
-            self.counters.unparsed += len(payload) - place
+            self.counters.unparsed += len(payload) - offset
             self.lose()
 
-    def _step(self, payload: bytes, place: int, mark: int) -> int:
+    def _step(self, payload: bytes, offset: int, mark: int) -> int:
         """Take one step in any state except the chunk header's. Return the new offset, or -1 for more bytes."""
         state = self._state
         if state in (_DATA, _LENGTH):
-            end = min(place + self._left, len(payload))
-            self._left -= end - place
+            end = min(offset + self._left, len(payload))
+            self._left -= end - offset
             if not self._left:
                 self._state = _AFTER if state == _DATA else _HEAD
-            self._body.feed(payload, place, end, mark)
+            self._body.feed(payload, offset, end, mark)
             if state == _LENGTH and not self._left:
                 self._body.finish()
             return end
+
         if state == _HEAD:
-            return self._head(payload, place, mark)
+            return self._head(payload, offset, mark)
         if state == _AFTER:
-            if len(payload) - place < 2:
-                self._held = payload[place:]
+            if len(payload) - offset < 2:
+                self._held = payload[offset:]
                 return -1
-            if payload[place : place + 2] != b"\r\n":
+            if payload[offset : offset + 2] != b"\r\n":
                 raise Malformed("no line end after a chunk")
             self._state = _SIZE
-            return place + 2
+            return offset + 2
+
         if state == _TRAILER:
-            if isinstance(self._body, _Whole):
-                self._body.feed(payload, place, place, mark)  # the message ends in this packet
-            return self._trailer(payload, place)
+            if isinstance(self._body, _BufferedBody):
+                self._body.feed(payload, offset, offset, mark)  # the message ends in this packet
+            return self._read_trailer(payload, offset)
         if state == _CLOSE:
-            self._body.feed(payload, place, len(payload), mark)
-            if isinstance(self._body, _Whole) and self._body.has_complete_json():
+            self._body.feed(payload, offset, len(payload), mark)
+            if isinstance(self._body, _BufferedBody) and self._body.has_complete_json():
                 self._body.finish()
                 self._body = IGNORED
             return len(payload)
-        return self._join(payload, place, mark)
+        return self._join(payload, offset, mark)
 
-    def _head(self, payload: bytes, place: int, mark: int) -> int:
-        end = payload.find(b"\r\n\r\n", place)
+    def _head(self, payload: bytes, offset: int, mark: int) -> int:
+        """Read the header of a request or response. Return the offset after it, or -1 for more bytes."""
+        end = payload.find(b"\r\n\r\n", offset)
         if end < 0:
-            if len(payload) - place > _MAX_HEAD or not _may_be_head(payload[place : place + 16]):
+            if len(payload) - offset > _MAX_HEAD or not _may_be_head(payload[offset : offset + 16]):
                 raise Malformed("no HTTP head where one must be")
-            self._held = payload[place:]
+            self._held = payload[offset:]
             return -1
-        first, _, rest = payload[place : end + 2].partition(b"\r\n")
+
+        start_line, _, rest = payload[offset : end + 2].partition(b"\r\n")
         headers: dict[str, str] = {}
         for line in rest.split(b"\r\n"):
             name, colon, value = line.partition(b":")
             if colon:
                 headers[name.decode("latin-1").lower()] = value.strip().decode("latin-1")
-        if (match := _RESPONSE(first + b"\r\n")) is not None:
-            self._respond(int(match.group(1)), headers, mark)
-        elif (match := _REQUEST(first + b"\r\n")) is not None:
+
+        if (match := _RESPONSE(start_line + b"\r\n")) is not None:
+            self._begin_response(int(match.group(1)), headers, mark)
+        elif (match := _REQUEST(start_line + b"\r\n")) is not None:
             self._requests_here = True
             request = Request(match.group(1).decode(), match.group(2).decode("latin-1"), headers)
-            if len(self.conversation.requests) > 64:
+            if len(self.conversation.requests) > _MAX_PIPELINED:
                 self.conversation.requests.clear()
             self.conversation.requests.append(request)
             self._body = self.conversation.on_request(request, self.flow, mark)
-            self._frame(headers, until_close=False)
+            self._choose_body_framing(headers, until_close=False)
         else:
             raise Malformed("neither a request nor a response")
         return end + 4
 
-    def _respond(self, status: int, headers: dict[str, str], mark: int) -> None:
+    def _begin_response(self, status: int, headers: dict[str, str], mark: int) -> None:
         requests = self.conversation.requests
         if 100 <= status < 200:
             self._state = _HEAD
             return
+
         request = requests.popleft() if requests else None
         self._body = self.conversation.on_response(Response(status, headers, request), self.flow, mark)
         if status in (204, 304) or (request is not None and request.method == "HEAD"):
             self._state = _HEAD
             self._body.finish()
         else:
-            self._frame(headers, until_close=True)
+            self._choose_body_framing(headers, until_close=True)
 
-    def _frame(self, headers: dict[str, str], *, until_close: bool) -> None:
+    def _choose_body_framing(self, headers: dict[str, str], *, until_close: bool) -> None:
         length = headers.get("content-length")
         if "chunked" in headers.get("transfer-encoding", ""):
             self._state = _SIZE
         elif length is not None:
-            if not length.isdecimal() or len(length) > 15:
+            if not length.isdecimal() or len(length) > _MAX_LENGTH_DIGITS:
                 raise Malformed("the content length is no number")
             self._left = int(length)
             self._state = _LENGTH if self._left else _HEAD
@@ -237,37 +262,39 @@ class HttpTap:
             self._state = _HEAD
             self._body.finish()
 
-    def _trailer(self, payload: bytes, place: int) -> int:
+    def _read_trailer(self, payload: bytes, offset: int) -> int:
         """Read the end of a chunked body: header lines, then an empty one. Return the new offset, or -1."""
-        end = payload.find(b"\r\n", place)
+        end = payload.find(b"\r\n", offset)
         if end < 0:
-            if len(payload) - place > _MAX_HEAD:
+            if len(payload) - offset > _MAX_HEAD:
                 raise Malformed("a trailer does not end")
-            self._held = payload[place:]
+            self._held = payload[offset:]
             return -1
-        if end == place:
+        if end == offset:
             self._state = _HEAD
             self._body.finish()
             self._body = IGNORED
         return end + 2
 
-    def _join(self, payload: bytes, place: int, mark: int) -> int:
+    def _join(self, payload: bytes, offset: int, mark: int) -> int:
         """Return an offset from which the stream can be followed, at a header or a chunk of a known stream, or -1."""
-        if place == 0 and (_REQUEST(payload) or _RESPONSE(payload)):
+        if offset == 0 and (_REQUEST(payload) or _RESPONSE(payload)):
             self._state = _HEAD
             if _REQUEST(payload):
                 self.conversation.requests.clear()
             return 0
-        found = None
+
+        join_point = None
         if not self._requests_here:
-            found = self.conversation.join(payload[place:] if place else payload, self._last_stream, self.flow)
-        if found is None:
-            self.counters.skipped += len(payload) - place
+            join_point = self.conversation.join(payload[offset:] if offset else payload, self._last_stream, self.flow)
+        if join_point is None:
+            self.counters.skipped += len(payload) - offset
             return -1
-        start, self._body = found
+
+        start, self._body = join_point
         self.counters.skipped += start
         self._state = _SIZE
-        return place + start
+        return offset + start
 
     def lose(self) -> None:
         """Forget the position in the stream, and search for an offset at which the tap can join."""
@@ -313,14 +340,14 @@ def _may_be_head(start: bytes) -> bool:
 
 def unpacked(body: bytes, most: int) -> bytes:
     """Return a body or message without its gzip encoding. Raises Malformed if that has more than ``most`` bytes."""
-    unpacker = zlib.decompressobj(31)
+    unpacker = zlib.decompressobj(_GZIP_WBITS)
     try:
-        found = unpacker.decompress(body, most)
+        content = unpacker.decompress(body, most)
     except zlib.error as error:
         raise Malformed(f"a packed message cannot be unpacked: {error}") from error
     if unpacker.unconsumed_tail or not unpacker.eof:
         raise Malformed("a packed message beyond all bounds, or cut")
-    return found
+    return content
 
 
 class Calls:
@@ -336,14 +363,15 @@ class Calls:
 
     def __init__(self, out: Output, client: Flow, server: Flow, *, joined: bool) -> None:
         self.out = out
-        self.client, self.server = client, server
+        self.client = client
+        self.server = server
         self.requests: Channel = out.channel(self.channel_name, client, self.codec)
         self.responses: Channel = out.channel(self.channel_name, server, self.codec)
         for channel in (self.requests, self.responses):
             out.directory.place(channel)
         if not joined:
-            listens = out.directory.party(f"{server.source}:{server.source_port}")
-            self.responses.source = self.requests.target = listens
+            server_name = out.directory.party(f"{server.source}:{server.source_port}")
+            self.responses.source = self.requests.target = server_name
 
     def speaks(self, address: str) -> None:
         """Note that the opener of the connection identifies itself as ``address`` (``IP:port``)."""
@@ -384,25 +412,27 @@ class HttpCalls(Calls):
         raise NotImplementedError
 
 
-class _Talk:
+class _CallConversation:
     def __init__(self, calls: Any) -> None:
         self.calls = calls
         self.requests: deque[Request] = calls.waiting
 
     def on_request(self, request: Request, flow: Flow, mark: int) -> Body:
-        return _Whole(self.calls, request, self.calls.requests, mark)
+        return _BufferedBody(self.calls, request, self.calls.requests, mark)
 
     def on_response(self, response: Response, flow: Flow, mark: int) -> Body:
-        return _Whole(self.calls, response, self.calls.responses, mark)
+        return _BufferedBody(self.calls, response, self.calls.responses, mark)
 
     def join(self, data: bytes, body: Body | None, flow: Flow) -> None:
         """Return None: chunks are useless without the start of their body."""
         return
 
 
-class _Whole:
+class _BufferedBody:
     def __init__(self, calls: Any, head: Request | Response, channel: Any, mark: int) -> None:
-        self._calls, self._head, self._channel = calls, head, channel
+        self._calls = calls
+        self._head = head
+        self._channel = channel
         self._held = bytearray()
         self._first = self._last = mark
         self._json_end = JsonEnd()
@@ -434,8 +464,11 @@ class _Whole:
 
 def body_taps(calls: Any, client: Flow, server: Flow, *, joined: bool) -> tuple[HttpTap, HttpTap]:
     """Return the taps of a connection, which pass complete bodies to ``calls``: an ``HttpCalls``, or alike."""
-    talk, counters = _Talk(calls), calls.out.taps
-    return HttpTap(talk, counters, client, joined=joined), HttpTap(talk, counters, server, joined=joined)
+    conversation = _CallConversation(calls)
+    counters = calls.out.taps
+    return HttpTap(conversation, counters, client, joined=joined), HttpTap(
+        conversation, counters, server, joined=joined
+    )
 
 
 def http_taps_of(calls: type[HttpCalls]) -> Callable[[Output], PairTaps]:

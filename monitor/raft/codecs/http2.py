@@ -21,9 +21,16 @@ from raftmon.setup.speedups.loader import fastest
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 """The first bytes that the opener of a connection sends."""
 
-_DATA, _HEADERS, _RESET, _PUSH, _CONTINUATION = 0, 1, 3, 5, 9
-_END_STREAM, _END_HEADERS, _PADDED, _PRIORITY = 1, 4, 8, 0x20
-_HEAD = 9
+_DATA = 0
+_HEADERS = 1
+_RESET = 3
+_PUSH = 5
+_CONTINUATION = 9
+_END_STREAM = 1
+_END_HEADERS = 4
+_PADDED = 8
+_PRIORITY = 0x20
+_FRAME_HEADER_BYTES = 9
 _MAX_FRAME = 1 << 20  # implementations use 16 KiB; the protocol allows 16 MiB
 _MAX_BLOCK = 1 << 20
 _LARGEST_TYPE = 9
@@ -34,7 +41,15 @@ _LIMIT_WHEN_LOST = 1 << 16
 _LARGEST_LIMIT = 1 << 20
 _MOST_LOST = 1000
 _OVERHEAD = 32  # of an entry (section 4.1)
-_MOST_KNOWN, _LONGEST_KNOWN = 1000, 256  # header blocks, and their bytes
+# The cache of header blocks: their number, and the bytes of each.
+_MAX_CACHED = 1000
+_MAX_CACHED_BYTES = 256
+
+# The four forms of a header field (RFC 7541, section 6), by the bits of their first byte that hold a number.
+_INDEXED = 0x7F
+_LITERAL_ADDED = 0x3F
+_SIZE_UPDATE = 0x1F
+_LITERAL = 0x0F
 
 
 class Http2Streams(Protocol):
@@ -68,52 +83,59 @@ class HeaderFields:
         self._sizes = [_OVERHEAD] * len(self._entries)
         self._size = sum(self._sizes)
         self._limit = _LIMIT_WHEN_LOST if names_lost else _FIRST_LIMIT
-        self._known: dict[bytes, dict[str, str]] = {}
+        self._cache: dict[bytes, dict[str, str]] = {}
         self._only = only
 
     def decode(self, block: bytes) -> dict[str, str]:
         """Return the fields of a header block, the last of each name. Raises Malformed; the table is then useless."""
-        known = self._known.get(block)
-        if known is not None:
-            return known
-        found: dict[str, str] = {}
-        entries, place, size, changed = self._entries, 0, len(block), False
+        cached = self._cache.get(block)
+        if cached is not None:
+            return cached
+
+        fields: dict[str, str] = {}
+        entries = self._entries
+        offset = 0
+        size = len(block)
+        changed = False
         try:
-            while place < size:
-                first = block[place]
-                place += 1
-                mask = 0x7F if first & 0x80 else 0x3F if first & 0x40 else 0x1F if first & 0x20 else 0x0F
+            while offset < size:
+                first = block[offset]
+                offset += 1
+                mask = _identify_form(first)
                 index = first & mask
                 if index == mask:
-                    index, place = _long(block, place, index)
-                if mask == 0x1F:
+                    index, offset = _read_integer(block, offset, index)
+                if mask == _SIZE_UPDATE:
                     self._limit = min(index, _LARGEST_LIMIT)
                     self._evict()
                     continue
+
                 name, value = entries[_LAST_STATIC - index] if index > _LAST_STATIC else _STATIC[index]
-                if mask != 0x7F:
-                    start = place
+                if mask != _INDEXED:
+                    start = offset
                     if not index:
-                        name, place = _string(block, place)
-                    value, place = _string(block, place, read=self._only is None or name in self._only)
-                    if mask == 0x3F:
+                        name, offset = _read_string(block, offset)
+                    value, offset = _read_string(block, offset, read=self._only is None or name in self._only)
+                    if mask == _LITERAL_ADDED:
                         changed = True
                         entries.append((name, value))
                         # At least that: a character has 30 bits at most.
-                        self._sizes.append(_OVERHEAD + (place - start) // 4)
+                        self._sizes.append(_OVERHEAD + (offset - start) // 4)
                         self._size += self._sizes[-1]
                         if self._size > self._limit:
                             self._evict()
                 elif not index:
                     raise Malformed("a header field without a number")
-                found[name] = value
+                fields[name] = value
         except (HPACKError, IndexError) as error:
             raise Malformed("header fields that cannot be read") from error
-        if changed or len(self._known) > _MOST_KNOWN:
-            self._known.clear()
-        if not changed and size <= _LONGEST_KNOWN:
-            self._known[block] = found
-        return found
+
+        # A block means something else once the table has changed.
+        if changed or len(self._cache) > _MAX_CACHED:
+            self._cache.clear()
+        if not changed and size <= _MAX_CACHED_BYTES:
+            self._cache[block] = fields
+        return fields
 
     def _evict(self) -> None:
         """Remove the oldest entries beyond the table's limit. The sender does not refer to these any more."""
@@ -124,29 +146,46 @@ class HeaderFields:
         del self._entries[:count], self._sizes[:count]
 
 
-def _long(data: bytes, place: int, value: int) -> tuple[int, int]:
+def _identify_form(first: int) -> int:
+    """Return the form of a header field, which the highest set bit of its first byte selects."""
+    if first > _INDEXED:
+        return _INDEXED
+    if first > _LITERAL_ADDED:
+        return _LITERAL_ADDED
+    return _SIZE_UPDATE if first > _SIZE_UPDATE else _LITERAL
+
+
+def _strip_padding(body: bytes) -> bytes:
+    """Return the content of a padded frame, whose first byte is the padding's length. Raises Malformed."""
+    if not body or body[0] >= len(body):
+        raise Malformed("more padding than frame")
+    return body[1 : len(body) - body[0]]
+
+
+def _read_integer(data: bytes, offset: int, value: int) -> tuple[int, int]:
     """Return a number whose prefix is full, and the offset after it (section 5.1)."""
     for shift in range(0, 35, 7):
-        byte = data[place]
-        place += 1
+        byte = data[offset]
+        offset += 1
         value += (byte & 0x7F) << shift
         if byte < 0x80:
-            return value, place
+            return value, offset
     raise Malformed("a number beyond all bounds")
 
 
-def _string(data: bytes, place: int, *, read: bool = True) -> tuple[str, int]:
+def _read_string(data: bytes, offset: int, *, read: bool = True) -> tuple[str, int]:
     """Return a string, and the offset after it (section 5.2). It is empty if it is not to be ``read``."""
-    first = data[place]
-    size, place = first & 0x7F, place + 1
+    first = data[offset]
+    size = first & 0x7F
+    offset = offset + 1
     if size == 0x7F:
-        size, place = _long(data, place, size)
-    stop = place + size
+        size, offset = _read_integer(data, offset, size)
+    stop = offset + size
     if stop > len(data):
         raise Malformed("a header field is cut off")
     if not read:
         return "", stop
-    raw = data[place:stop]
+    raw = data[offset:stop]
     return (decode_huffman(raw) if first & 0x80 else raw).decode("latin-1"), stop
 
 
@@ -169,10 +208,14 @@ class Http2TapInPython:
         names_lost: bool = False,
         only: frozenset[str] | None = None,
     ) -> None:
-        self._streams, self._out, self._names_lost, self._only = streams, out, names_lost, only
+        self._streams = streams
+        self._out = out
+        self._names_lost = names_lost
+        self._only = only
         self._preface = client and not joined
         self._joining = joined
-        self._held, self._need = bytearray(), 0
+        self._held = bytearray()
+        self._need = 0
         self._block: tuple[int, bytearray] | None = None
         self._ends = False
         self.mark = 0
@@ -182,18 +225,20 @@ class Http2TapInPython:
         """See ``Consumer.data``. ``self.mark`` is that of the current packet."""
         self.mark = mark
         if self._joining:
-            if not _frames(payload):
+            if not _has_only_complete_frames(payload):
                 self._out.taps.skipped += len(payload)
                 return
             self._joining = False
+
         if self._held:
             self._held += payload
             self._out.buffers.used += len(payload)
             if len(self._held) < self._need:
                 return
             payload = bytes(self._held)
-            self._forget()
-        place = 0
+            self._clear_buffer()
+
+        offset = 0
         try:
             if self._preface:
                 if len(payload) < len(PREFACE):
@@ -201,26 +246,31 @@ class Http2TapInPython:
                     return
                 if not payload.startswith(PREFACE):
                     raise Malformed("no preface of HTTP/2")
-                place, self._preface = len(PREFACE), False
+                offset = len(PREFACE)
+                self._preface = False
+
             end = len(payload)
-            while end - place >= _HEAD:
-                size = payload[place] << 16 | payload[place + 1] << 8 | payload[place + 2]
+            while end - offset >= _FRAME_HEADER_BYTES:
+                size = payload[offset] << 16 | payload[offset + 1] << 8 | payload[offset + 2]
                 if size > _MAX_FRAME:
                     raise Malformed("a frame beyond all bounds")
-                start, stop = place + _HEAD, place + _HEAD + size
+                start = offset + _FRAME_HEADER_BYTES
+                stop = offset + _FRAME_HEADER_BYTES + size
                 if stop > end:
-                    self._keep(payload[place:], stop - place)
+                    self._keep(payload[offset:], stop - offset)
                     return
-                kind, flags = payload[place + 3], payload[place + 4]
+
+                kind = payload[offset + 3]
+                flags = payload[offset + 4]
                 if kind <= _RESET or kind == _PUSH or kind >= _CONTINUATION or self._block is not None:
-                    stream = payload[place + 5]  # in steps, as C would shift single bytes in 32 bits
-                    stream = stream << 24 | payload[place + 6] << 16 | payload[place + 7] << 8 | payload[place + 8]
-                    self._frame(kind, flags, stream, payload[start:stop], mark)
-                place = stop
-            if place < end:
-                self._keep(payload[place:], _HEAD)
+                    stream = payload[offset + 5]  # in steps, as C would shift single bytes in 32 bits
+                    stream = stream << 24 | payload[offset + 6] << 16 | payload[offset + 7] << 8 | payload[offset + 8]
+                    self._handle_frame(kind, flags, stream, payload[start:stop], mark)
+                offset = stop
+            if offset < end:
+                self._keep(payload[offset:], _FRAME_HEADER_BYTES)
         except Malformed:
-            self._out.taps.unparsed += len(payload) - place
+            self._out.taps.unparsed += len(payload) - offset
             self._lose()
 
     def _keep(self, rest: bytes, need: int) -> None:
@@ -236,30 +286,29 @@ class Http2TapInPython:
         self._lose()
 
     def end(self) -> None:
-        self._forget()
+        self._clear_buffer()
         self._streams.end()
 
-    def _forget(self) -> None:
+    def _clear_buffer(self) -> None:
         self._out.buffers.used -= len(self._held)
         self._held.clear()
 
     def _lose(self) -> None:
-        self._forget()
+        self._clear_buffer()
         self._block = None
         self._preface = False
         self._joining = True
         self._fields = HeaderFields(names_lost=self._names_lost, only=self._only)
         self._streams.lose()
 
-    def _frame(self, kind: int, flags: int, stream: int, body: bytes, mark: int) -> None:
+    def _handle_frame(self, kind: int, flags: int, stream: int, body: bytes, mark: int) -> None:
         if kind > _LARGEST_TYPE and flags & _PADDED and stream >> 31:
             raise Malformed("no frame of HTTP/2")
         if self._block is not None and (kind != _CONTINUATION or stream != self._block[0]):
             raise Malformed("a header block is not continued")
         if flags & _PADDED and kind in (_DATA, _HEADERS, _PUSH):
-            if not body or body[0] >= len(body):
-                raise Malformed("more padding than frame")
-            body = body[1 : len(body) - body[0]]
+            body = _strip_padding(body)
+
         if kind == _DATA:
             self._streams.body(stream, body, mark)
             if flags & _END_STREAM:
@@ -267,12 +316,13 @@ class Http2TapInPython:
         elif kind == _RESET:
             self._streams.ended(stream)
         elif kind in (_HEADERS, _PUSH):
-            skip = 5 if kind == _HEADERS and flags & _PRIORITY else 4 if kind == _PUSH else 0
-            if skip:
-                body = body[skip:]
+            if kind == _PUSH:
+                body = body[4:]  # without the promised stream's id
+            elif flags & _PRIORITY:
+                body = body[5:]  # without the dependency and the weight
             self._ends = kind == _HEADERS and flags & _END_STREAM != 0
             if flags & _END_HEADERS:
-                self._headers(stream, body, kind == _PUSH)
+                self._handle_headers(stream, body, kind == _PUSH)
             else:
                 self._block = (stream, bytearray(body))
         elif kind == _CONTINUATION and self._block is not None:
@@ -282,17 +332,17 @@ class Http2TapInPython:
                 raise Malformed("header fields beyond all bounds")
             if flags & _END_HEADERS:
                 self._block = None
-                self._headers(stream, bytes(block), False)
+                self._handle_headers(stream, bytes(block), False)
 
-    def _headers(self, stream: int, block: bytes, promised: bool) -> None:
+    def _handle_headers(self, stream: int, block: bytes, promised: bool) -> None:
         try:
-            found = self._fields.decode(block)
+            fields = self._fields.decode(block)
         except Malformed:
             self._fields = HeaderFields(names_lost=self._names_lost, only=self._only)
             self._out.taps.skipped += len(block)
         else:
             if not promised:
-                self._streams.headers(stream, found)
+                self._streams.headers(stream, fields)
         if self._ends:
             self._ends = False
             self._streams.ended(stream)
@@ -301,24 +351,25 @@ class Http2TapInPython:
 Http2Tap: type[Http2TapInPython] = fastest(Http2TapInPython)
 
 
-def _frames(segment: bytes) -> bool:
+def _has_only_complete_frames(segment: bytes) -> bool:
     """Whether a segment consists of complete consecutive frames."""
-    place = 0
-    while len(segment) - place >= _HEAD:
-        size, kind = int.from_bytes(segment[place : place + 3], "big"), segment[place + 3]
-        if size > 1 << 14 or kind > _LARGEST_TYPE or segment[place + 5] & 0x80:
+    offset = 0
+    while len(segment) - offset >= _FRAME_HEADER_BYTES:
+        size = int.from_bytes(segment[offset : offset + 3], "big")
+        kind = segment[offset + 3]
+        if size > 1 << 14 or kind > _LARGEST_TYPE or segment[offset + 5] & 0x80:
             return False
-        place += _HEAD + size
-    return place == len(segment) and place > 0
+        offset += _FRAME_HEADER_BYTES + size
+    return offset == len(segment) and offset > 0
 
 
 def frame_unit(data: bytes | bytearray) -> int | None:
     """Return the size of the first frame, or of the preface. None if more bytes are needed. Raises Malformed."""
     if PREFACE.startswith(data[: len(PREFACE)]):
         return len(PREFACE)
-    if len(data) < _HEAD:
+    if len(data) < _FRAME_HEADER_BYTES:
         return None
     size = int.from_bytes(data[:3], "big")
     if size > _MAX_FRAME:
         raise Malformed("a frame beyond all bounds")
-    return _HEAD + size
+    return _FRAME_HEADER_BYTES + size

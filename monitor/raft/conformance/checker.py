@@ -16,7 +16,7 @@ from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD, Variant
 from raftmon.monitor.raft.conformance.stakes import Stakes
 from raftmon.monitor.raft.conformance.tampering import Tampering
 from raftmon.monitor.raft.directory import Incarnations
-from raftmon.monitor.raft.group import Group, Known
+from raftmon.monitor.raft.group import Group, KnownEntry
 from raftmon.monitor.raft.invariants import InvariantChecker
 from raftmon.monitor.raft.message import LEADER_KINDS, RaftMessage
 from raftmon.monitor.raft.violations import (
@@ -585,7 +585,7 @@ def _term_in(append: RaftMessage, index: int) -> int:
     return next((entry.term for entry in append.entries if entry.index == index), 0)
 
 
-def _entry_witness(known: Known) -> Witness:
+def _entry_witness(known: KnownEntry) -> Witness:
     return fact_witness(known.fact, f", index {known.index}")
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from raftmon.monitor.raft.group import Group, Known
+from raftmon.monitor.raft.group import Group, KnownEntry
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.raft.variant import Variant
 from raftmon.monitor.raft.violations import FACT_KIND, FACT_OPENED_NS, FACT_TIME_NS
 
 
-def shown_entries(group: Group, variant: Variant, node: str) -> Iterator[Known]:
+def shown_entries(group: Group, variant: Variant, node: str) -> Iterator[KnownEntry]:
     """Yield the last entry that a node has shown in each of the three ways. Later leaders may have replaced them."""
     if node in group.known:
         yield group.known[node]
@@ -22,10 +22,10 @@ def shown_entries(group: Group, variant: Variant, node: str) -> Iterator[Known]:
         index = max(group.sent.get((term, node, follower), 0) for follower in group.nodes)
         entry = group.by_leader.get(term, {}).get(index)
         if entry is not None and entry[0] == term and group.leader_of(term) == node:
-            yield Known(term, index, term, entry[1])
+            yield KnownEntry(term, index, term, entry[1])
 
 
-def kept_entries(group: Group, variant: Variant, node: str, message: RaftMessage) -> Iterator[Known]:
+def kept_entries(group: Group, variant: Variant, node: str, message: RaftMessage) -> Iterator[KnownEntry]:
     """Yield the entries that a node must still have when it sends ``message``, which is about a later term."""
     for known in shown_entries(group, variant, node):
         if not group.reached.get(node, 0) <= known.term < message.term:
@@ -36,7 +36,7 @@ def kept_entries(group: Group, variant: Variant, node: str, message: RaftMessage
             yield known
 
 
-def _is_same_process(group: Group, known: Known, message: RaftMessage) -> bool:
+def _is_same_process(group: Group, known: KnownEntry, message: RaftMessage) -> bool:
     """Whether the connection of ``message`` is so old that its sender has not restarted since it showed ``known``.
 
     The time of that earlier message proves nothing, because the kernel still sends what a killed process wrote.
@@ -47,7 +47,7 @@ def _is_same_process(group: Group, known: Known, message: RaftMessage) -> bool:
     return message.channel.opened_ns <= running_ns
 
 
-def conflicting_entry(group: Group, variant: Variant, node: str, append: RaftMessage) -> Known | None:
+def conflicting_entry(group: Group, variant: Variant, node: str, append: RaftMessage) -> KnownEntry | None:
     """Return an entry of a node which proves that the node lacks the entry before ``append``, or None."""
     if not append.index or not append.log_term:
         return None
@@ -62,7 +62,7 @@ def conflicting_entry(group: Group, variant: Variant, node: str, append: RaftMes
     return None
 
 
-def describe_entry(known: Known) -> str:
+def describe_entry(known: KnownEntry) -> str:
     """Return how a node showed an entry, such as ``had acknowledged entry 7 of term 2``."""
     verbs = {"MsgAppResp": "had acknowledged", "MsgApp": "had sent"}
     verb = verbs.get(known.fact[FACT_KIND], "had asked for votes with")

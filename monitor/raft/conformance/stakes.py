@@ -57,7 +57,7 @@ def applicable_rules(variant: Variant, channel: Channel) -> set[str]:
 
 @dataclass(slots=True)
 class Stakes:
-    """Counts the ``OCCASIONS`` in a recording. None of them occurs in the messages that ``Steady`` accepts."""
+    """Counts the ``OCCASIONS`` in a recording. None of them occurs in the messages that ``SteadyTraffic`` accepts."""
 
     occasions: Counter[str] = field(default_factory=Counter)
     applicable: dict[str, set[str]] = field(default_factory=dict)  # by system

@@ -23,7 +23,7 @@ from raftmon.monitor.raft.database.reading import (
     TABLES,
     open_store,
 )
-from raftmon.monitor.raft.message import noted, text_of
+from raftmon.monitor.raft.message import merge_effect, text_of
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.speedups.loader import twin
 
@@ -45,7 +45,7 @@ INSERT_MESSAGE = f"INSERT INTO messages VALUES ({','.join('?' * 24)})"
 INSERT_ENTRY = f"INSERT INTO entries VALUES ({','.join('?' * 11)})"
 
 
-def _fitting(item: Any) -> Any:
+def _clamp_integer(item: Any) -> Any:
     """Return the value, limited to SQLite's largest integer. Forged messages may exceed it."""
     return min(item, _LARGEST) if isinstance(item, int) else item
 
@@ -61,11 +61,12 @@ class PlainConnection:
         """``inserts`` are the statements of ``insert``. ``aside``: a separate thread may write their rows."""
         self._connection = sqlite3.connect(path, isolation_level=None)
         self._inserts = inserts
-        self.script, self.close = self._connection.executescript, self._connection.close
+        self.script = self._connection.executescript
+        self.close = self._connection.close
 
     def execute(self, sql: str, row: Sequence[Any] = ()) -> None:
         """Execute one statement with these parameters."""
-        self._connection.execute(sql, tuple(map(_fitting, row)))
+        self._connection.execute(sql, tuple(map(_clamp_integer, row)))
 
     def insert(self, number: int, row: Sequence[Any]) -> None:
         """Execute the statement with this number. A failure may be raised by a later call."""
@@ -76,12 +77,12 @@ _compiled = twin("raftmon.monitor.raft.database._connection")
 Connection: type[PlainConnection] = PlainConnection if _compiled is None else _compiled.Connection
 
 
-def message_row(ident: int, message: RaftMessage, verdict: str | None, delivered: bool | None) -> tuple[Any, ...]:
+def message_row(message_id: int, message: RaftMessage, verdict: str | None, delivered: bool | None) -> tuple[Any, ...]:
     """Return the row for the table ``messages``."""
     entries = message.entries
     first = entries[0].index if entries else None
     return (
-        ident,
+        message_id,
         message.time_ns,
         message.kind,
         message.source,
@@ -124,76 +125,84 @@ class MessageStore:
             # If it is not live, an incomplete file is neither read nor kept, so no journal has to reach the disk.
             self._connection.script(f"PRAGMA journal_mode = {'WAL' if live else 'MEMORY'}; PRAGMA synchronous = OFF")
             self._connection.script(TABLES + LIVE_INDEXES + ("" if live else GROWING_INDEXES))
-            self._later = GROWING_INDEXES + INDEXES if live else INDEXES
+            self._final_indexes = GROWING_INDEXES + INDEXES if live else INDEXES
         except (sqlite3.Error, OSError) as error:
             raise InputError(f"cannot write {path}: {error}; choose another place with -o") from error
+
         self.path = path
         self._live = live
-        self._begun = False
+        self._in_transaction = False
         self._committed = 0
         self.messages = 0
         self.waiting = 0  # messages that readers cannot see yet
         self.entries_left_out = 0
         self._labels: set[str | None] = set()  # the sources and targets that were written
         self._effects: dict[str, str] = {}  # of operations, by name, as far as codecs report them
-        self._sent: dict[tuple[str, int, int], int] = {}
-        self._spent: tuple[Entry, ...] = ()
-        self._others: list[tuple[str, tuple[Any, ...]]] = []
-        self.ranges: dict[tuple[str, str | None], tuple[int, int]] = {}  # see ``_follow``
+        self._times_written: dict[tuple[str, int, int], int] = {}
+        self._exhausted_entries: tuple[Entry, ...] = ()
+        self._queued: list[tuple[str, tuple[Any, ...]]] = []
+        self.ranges: dict[tuple[str, str | None], tuple[int, int]] = {}  # see ``_update_ranges``
         self.skips = False
         self.set_meta({"schema_version": SCHEMA_VERSION, **(meta or {})})
 
     def add(self, message: RaftMessage, verdict: str | None = None, delivered: bool | None = None) -> int:
         """Write a message, and return its id. ``verdict`` is its last packet's comment. Raises RaftmonError."""
-        self.messages = ident = self.messages + 1
+        self.messages = message_id = self.messages + 1
         self.waiting += 1
         try:
-            if not self._begun:
+            if not self._in_transaction:
                 self._begin()
             self._labels.add(message.source)
             self._labels.add(message.target)
-            self._connection.insert(0, message_row(ident, message, verdict, delivered))
+            self._connection.insert(0, message_row(message_id, message, verdict, delivered))
             if message.entries:
-                self._add_entries(ident, message)
+                self._add_entries(message_id, message)
             if message.entries or message.snapshot_index:
-                self._follow(message)
+                self._update_ranges(message)
         except sqlite3.Error as error:
             raise self._failure(error) from error
-        return ident
+        return message_id
 
-    def _follow(self, message: RaftMessage) -> None:
+    def _update_ranges(self, message: RaftMessage) -> None:
         """Update ``ranges``: the index before the first entry that each node was sent, and the last entry's.
 
         ``skips`` is set if a node is sent entries, but was not sent those right before them.
         """
-        place, before, last = (message.group, message.target), message.snapshot_index, message.snapshot_index
+        receiver = (message.group, message.target)
+        previous = last = message.snapshot_index
         if message.entries:
             if message.kind != "MsgApp":
                 return
-            before, last = message.index or message.entries[0].index - 1, message.entries[-1].index
-        first, reached = self.ranges.get(place, (before, last))
-        self.skips = self.skips or (before > reached and not message.snapshot_index)
-        self.ranges[place] = first, max(last, reached)
+            previous = message.index or message.entries[0].index - 1
+            last = message.entries[-1].index
 
-    def _add_entries(self, ident: int, message: RaftMessage) -> None:
+        first, reached = self.ranges.get(receiver, (previous, last))
+        self.skips = self.skips or (previous > reached and not message.snapshot_index)
+        self.ranges[receiver] = first, max(last, reached)
+
+    def _add_entries(self, message_id: int, message: RaftMessage) -> None:
         """Write the rows of a message's entries, except those that were written too often."""
-        entries, group, left_out = message.entries, message.group, 0
-        if entries is self._spent:  # the same objects again (see raftpb): nothing to write
+        entries = message.entries
+        group = message.group
+        left_out = 0
+        if entries is self._exhausted_entries:  # the same objects again (see raftpb): nothing to write
             self.entries_left_out += len(entries)
             return
+
         for position, entry in enumerate(entries):
             if entry.index:
-                place = (group, entry.index, entry.term)
-                self._sent[place] = times = self._sent.get(place, 0) + 1
+                entry_key = (group, entry.index, entry.term)
+                self._times_written[entry_key] = times = self._times_written.get(entry_key, 0) + 1
                 if times > MOST_TIMES:
                     left_out += 1
                     continue
+
             for part, operation in enumerate(entry.reader(entry.type, entry.data)):
                 value = operation.value
                 if operation.effect:
-                    noted(self._effects, operation.name, operation.effect)
+                    merge_effect(self._effects, operation.name, operation.effect)
                 row = (
-                    ident,
+                    message_id,
                     position,
                     part,
                     entry.index,
@@ -206,30 +215,41 @@ class MessageStore:
                     operation.detail or None,
                 )
                 self._connection.insert(1, row)
-        if len(self._sent) > MAX_SENT:
-            for place in list(self._sent)[: MAX_SENT // 2]:
-                del self._sent[place]
-        self._spent = entries if left_out == len(entries) else ()
+
+        if len(self._times_written) > MAX_SENT:
+            for entry_key in list(self._times_written)[: MAX_SENT // 2]:
+                del self._times_written[entry_key]
+        self._exhausted_entries = entries if left_out == len(entries) else ()
         self.entries_left_out += left_out
 
     def _queue(self, table: str, *row: Any, statement: str = "INSERT") -> None:
-        self._others.append((f"{statement} INTO {table} VALUES ({','.join('?' * len(row))})", row))
+        self._queued.append((f"{statement} INTO {table} VALUES ({','.join('?' * len(row))})", row))
 
     def add_channels(self, channels: Iterable[Channel]) -> None:
         """Queue channels. They replace earlier versions of the same channels."""
-        for one in channels:
-            row = (one.stream, one.name, one.system, one.source, one.target, one.source_address, one.target_address)
+        for channel in channels:
+            row = (
+                channel.stream,
+                channel.name,
+                channel.system,
+                channel.source,
+                channel.target,
+                channel.source_address,
+                channel.target_address,
+            )
             self._queue("channels", *row, statement="INSERT OR REPLACE")
 
     def add_events(self, events: Iterable[WireEvent]) -> None:
         """Queue wire events."""
-        for one in events:
-            self._queue("events", one.time_ns, one.kind, one.channel.stream, one.text, one.packet)
+        for event in events:
+            self._queue("events", event.time_ns, event.kind, event.channel.stream, event.text, event.packet)
 
     def add_changes(self, changes: Iterable[ClusterChange]) -> None:
         """Queue the changes that the tracker detected."""
-        for one in changes:
-            self._queue("changes", one.time_ns, one.group, one.what, one.node, str(one.value), one.packet)
+        for change in changes:
+            self._queue(
+                "changes", change.time_ns, change.group, change.what, change.node, str(change.value), change.packet
+            )
 
     def add_states(self, time_ns: int, tracker: Tracker) -> None:
         """Queue the state of every node at this time."""
@@ -241,13 +261,13 @@ class MessageStore:
     def add_violation(self, violation: Violation) -> None:
         """Queue a violated invariant."""
         witnesses = orjson.dumps([witness._asdict() for witness in violation.witnesses]).decode()
-        place = violation.witnesses[-1].time_ns, violation.group
-        self._queue("violations", None, *place, violation.invariant, violation.sentence, witnesses)
+        time_ns = violation.witnesses[-1].time_ns
+        self._queue("violations", None, time_ns, violation.group, violation.invariant, violation.sentence, witnesses)
 
     def remove_violation(self, violation: Violation) -> None:
         """Queue the removal of a violation that was added."""
         row = (violation.witnesses[-1].time_ns, violation.invariant, violation.sentence)
-        self._others.append(("DELETE FROM violations WHERE time_ns = ? AND invariant = ? AND sentence = ?", row))
+        self._queued.append(("DELETE FROM violations WHERE time_ns = ? AND invariant = ? AND sentence = ?", row))
 
     def set_meta(self, values: Mapping[str, Any]) -> None:
         """Queue facts about the recording. Values are stored as JSON."""
@@ -262,39 +282,50 @@ class MessageStore:
 
     def _begin(self) -> None:
         self._connection.execute("BEGIN")
-        self._begun = True
+        self._in_transaction = True
 
     def settle(self) -> None:
         """Write everything and end the transaction, even if there are no readers. Raises RaftmonError if that fails."""
         self.waiting = 0
-        if not (self._begun or self._others):
+        if not (self._in_transaction or self._queued):
             return
+
         try:
-            if not self._begun:
+            if not self._in_transaction:
                 self._begin()
-            for statement, row in self._others:
+            for statement, row in self._queued:
                 self._connection.execute(statement, row)
             self._connection.execute("COMMIT")
         except sqlite3.Error as error:
             raise self._failure(error) from error
-        self._begun, self._committed = False, self.messages
-        self._others.clear()
+
+        self._in_transaction = False
+        self._committed = self.messages
+        self._queued.clear()
 
     def _failure(self, error: sqlite3.Error) -> RaftmonError:
         return RaftmonError(f"cannot write {self.path}: {error}")
 
     def finish(self, elections: Iterable[Election], renamed: Mapping[str, str], channels: Iterable[Channel]) -> None:
         """Write the remaining rows, replace the names of nodes that were identified late, and close the file."""
-        for one in elections:
-            votes = orjson.dumps(sorted(one.votes)).decode()
-            began = one.group, one.term, one.candidate, one.start_ns, one.cause, one.silent_ms
-            self._queue("elections", *began, one.end_ns, one.winner, votes, one.pre_vote_ns)
+        for election in elections:
+            votes = orjson.dumps(sorted(election.votes)).decode()
+            candidacy = (
+                election.group,
+                election.term,
+                election.candidate,
+                election.start_ns,
+                election.cause,
+                election.silent_ms,
+            )
+            self._queue("elections", *candidacy, election.end_ns, election.winner, votes, election.pre_vote_ns)
         self.add_channels(channels)
         if self._effects:
             self.set_meta({"effects": self._effects})
         self.settle()
+
         try:
-            self._connection.script(self._later)
+            self._connection.script(self._final_indexes)
             self._connection.execute("BEGIN")
             for old, new in renamed.items():
                 if old not in self._labels or old == new:
@@ -309,6 +340,7 @@ class MessageStore:
                     f"UPDATE messages SET {side} = (SELECT {side} FROM channels WHERE channels.id = messages.channel) "
                     f"WHERE {side} IS NULL"
                 )
+
             self._connection.execute("COMMIT")
             self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
             self._connection.close()

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from raftmon.monitor.raft.checks import MessageChecks
 from raftmon.monitor.raft.codecs.table import variants_of
 from raftmon.monitor.raft.message import RaftMessage
-from raftmon.monitor.raft.steady import Steady
+from raftmon.monitor.raft.steady import SteadyTraffic
 from raftmon.setup.speedups.loader import fastest
 from tests.monitor.raft.conformance.raft_model import WRONG, Model
 from tests.monitor.raft.wire import DATA, decode
@@ -40,11 +40,11 @@ def state(checks: MessageChecks) -> dict[str, Any]:
 def same(told: Iterable[Told]) -> int:
     """Both ways over the messages, interpreted and (if that was built) compiled; how many went the short way."""
     told = list(told)
-    (short,) = {same_by(kind, told) for kind in {Steady, fastest(Steady)}}
+    (short,) = {same_by(kind, told) for kind in {SteadyTraffic, fastest(SteadyTraffic)}}
     return short
 
 
-def same_by(kind: type[Steady], told: Iterable[Told]) -> int:
+def same_by(kind: type[SteadyTraffic], told: Iterable[Told]) -> int:
     one, other = MessageChecks({"b": "n2"}, variants=variants_of()), MessageChecks({"b": "n2"}, variants=variants_of())
     steady = kind(one.tracker, one.conformance)
     short = 0
