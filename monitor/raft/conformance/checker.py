@@ -12,13 +12,14 @@ from collections.abc import Mapping
 from types import MappingProxyType
 
 from raftmon.monitor.raft.conformance import majorities, node_logs
-from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD, Variant
+from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD
 from raftmon.monitor.raft.conformance.stakes import Stakes
 from raftmon.monitor.raft.conformance.tampering import Tampering
 from raftmon.monitor.raft.directory import Incarnations
 from raftmon.monitor.raft.group import Group, KnownEntry
 from raftmon.monitor.raft.invariants import InvariantChecker
 from raftmon.monitor.raft.message import LEADER_KINDS, RaftMessage
+from raftmon.monitor.raft.variant import Variant
 from raftmon.monitor.raft.violations import (
     FACT_OPENED_NS,
     FACT_TARGET,

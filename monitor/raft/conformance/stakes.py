@@ -11,9 +11,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from raftmon.monitor.raft.conformance import majorities, node_logs
-from raftmon.monitor.raft.conformance.rules import RULES, SENT_ALL, Variant
+from raftmon.monitor.raft.conformance.rules import RULES, SENT_ALL
 from raftmon.monitor.raft.group import Group
 from raftmon.monitor.raft.message import LEADER_KINDS, Channel, RaftMessage
+from raftmon.monitor.raft.variant import Variant
 from raftmon.monitor.raft.violations import INVARIANTS
 
 OCCASIONS: dict[str, str] = {
