@@ -15,6 +15,7 @@ from typing import Any
 import orjson
 
 from raftmon.setup.errors import InputError
+from raftmon.setup.process.limits import start_limit_s
 from raftmon.setup.topology import Host
 
 _CONNECT_S = 20.0
@@ -22,7 +23,7 @@ _CONNECT_S = 20.0
 
 def connect_timeout_s(start_timeout_s: float) -> float:
     """Return how long clients may wait for their first responses, if nodes may take ``start_timeout_s`` to start."""
-    return max(_CONNECT_S, start_timeout_s / 3)
+    return max(_CONNECT_S, start_limit_s(start_timeout_s) / 3)
 
 
 @dataclass(frozen=True, slots=True)
