@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import re
 import shutil
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -310,10 +309,8 @@ class Stage:
 
     def ended(self, node: str) -> str | None:
         """Return the last output of a node that ended by itself and is down, else None."""
-        for death in self.inner.deaths():
-            # A death reads "n1 ended ..." or "PROGRAM of n1 ended ...".
-            nodes = (name for name in self.cluster.nodes if re.search(rf"(^| of ){name} ended", death))
-            self._ended.setdefault(next(nodes, ""), death)
+        for name, death in self.inner.take_deaths():
+            self._ended.setdefault(name, death)
         return None if node in self.inner.alive() else self._ended.get(node)
 
     def hand_over(self, node: str, timeout_s: float = 30.0) -> None:

@@ -17,7 +17,7 @@ from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 BANNER = """
 The cluster is up and the monitor is live. In scope:
   cluster   cluster.nodes, cluster.leader(), cluster.client("n1").write("x", 1), cluster.kill("n1"), cluster.heal() ...
-  monitor   monitor.add("n1->n2 drop 10%"), raftmon.monitor.rules.rule(), monitor.heal(), monitor.stats()
+  monitor   monitor.add("n1->n2 drop 10%"), monitor.rules(), monitor.heal(), monitor.stats()
   clients   clients.work(5)
   faults    faults.names(), faults.start("partial-partition"), faults.heal()
   history   history.check()

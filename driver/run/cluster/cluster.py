@@ -236,12 +236,17 @@ class Cluster(StartedCluster):
 
     def deaths(self) -> list[str]:
         """Describe each node that exited by itself since the last call, and each of its programs that failed."""
-        sentences = []
+        return [sentence for _, sentence in self.take_deaths()]
+
+    def take_deaths(self) -> list[tuple[str, str]]:
+        """Return the node and the description of each of the ``deaths``."""
+        deaths = []
         for name, process in self._nodes.items():
             for program, status in process.fallen().items():
                 if status:
                     last_output = _quote_last_output(process, program)
-                    sentences.append(f"{program} of {name} ended by itself, with exit code {status}; {last_output}")
+                    sentence = f"{program} of {name} ended by itself, with exit code {status}; {last_output}"
+                    deaths.append((name, sentence))
                     self.log.error("program died", node=name, program=program, exit_code=status)
                     self._note_end(name, f"{program} of {name}")
 
@@ -253,10 +258,10 @@ class Cluster(StartedCluster):
 
             self._down.add(name)
             exit_code = process.exit_codes[-1] if process.exit_codes else None
-            sentences.append(f"{name} ended by itself, with exit code {exit_code}; {_quote_last_output(process)}")
+            deaths.append((name, f"{name} ended by itself, with exit code {exit_code}; {_quote_last_output(process)}"))
             self.log.error("node died", node=name, exit_code=exit_code, tail=process.tail())
             self._note_end(name, name)
-        return sentences
+        return deaths
 
     def _note_end(self, node: str, program: str) -> None:
         self._ended[program] = {"node": node, "program": program, "at_ns": time.monotonic_ns()}

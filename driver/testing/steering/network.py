@@ -197,8 +197,8 @@ class SteeredNetwork:
         return reach_of(self.monitor.stats()).unread
 
     def _give_up(self, what: str) -> NoReturn:
-        for death in self.cluster.inner.deaths():
-            if death.partition(" ")[0] not in self.may_exit:
+        for node, death in self.cluster.inner.take_deaths():
+            if node not in self.may_exit:
                 raise RuleBroken(death)
         raise NotSetUp(f"waited {self.patience_s:g} s in vain for {what}")
 
