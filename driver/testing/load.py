@@ -113,6 +113,11 @@ class Load:
         self._needs_majority = hooks(inner.adapter).needs_majority
         self._hold_s = max(_SHORTEST_HOLD_S, _HELD_TIMEOUTS * traits_of(inner.adapter).election_timeout_s[1])
 
+    @property
+    def has_leader(self) -> bool:
+        """Whether the adapter or a codec reports a leader."""
+        return not self._planned.leaderless
+
     def wait(self, condition: Callable[[], T | None], missing: str, error: type[Exception] = NotSetUp) -> T:
         """Return the first true result of ``condition``, or raise ``error`` with ``missing`` after ``patience_s``."""
         inner = self._cluster.inner

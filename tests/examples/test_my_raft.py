@@ -50,6 +50,13 @@ def test_the_rule_is_broken_until_the_bug_is_fixed(folder):
 
 
 @pytest.mark.servers
+def test_a_star_acts_although_followers_never_talk_to_each_other(folder):
+    edit(folder / "server.py", BUG, FIX)
+    run = raftmon("test", "partition", "--system", "my-raft.toml", "-k", "gone and star", cwd=folder)
+    assert run.returncode == 0, run.stdout + run.stderr
+
+
+@pytest.mark.servers
 @pytest.mark.parametrize(("reads", "status"), [("linearizable", 1), ("local", 0)])
 def test_stale_reads_are_allowed_only_if_the_file_says_so(folder, reads, status):
     edit(folder / "server.py", BUG, FIX)

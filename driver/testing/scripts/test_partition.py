@@ -8,6 +8,7 @@ import pytest
 
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.quantities import counted
+from raftmon.driver.run.faults import grudges
 from raftmon.setup.util.waiting import until
 from raftmon.testing import NotSetUp, RuleBroken, not_applicable, note, under_load
 
@@ -26,6 +27,7 @@ PARTITIONS = {
     "chain": "chain",
 }
 FAULT_OPTIONS = {"one-way": "(how=reject)"}  # without it, one-way is the same as mute
+AROUND_A_HUB = {"bridge": grudges.bridge, "star": grudges.star}
 PATIENT_CLIENTS = 3
 PATIENT_S = 15.0
 SHORT_CUTS = 3
@@ -34,10 +36,21 @@ WAITING_NS = 200_000_000
 """A write without a response for this time waits because of the cut."""
 
 
+def choose_fault(cluster, load, kind):
+    """Return the fault for a kind of partition. The leader is never a hub, as many followers talk only to it."""
+    if kind not in AROUND_A_HUB or not load.has_leader:
+        return kind + FAULT_OPTIONS.get(kind, "")
+
+    leader = load.await_leader().node
+    links = AROUND_A_HUB[kind]([*cluster.others(leader), leader])
+    arrows = "+".join(sorted(f"{link.source}->{link.target}" for link in links))
+    return f"cut(links={arrows})" if arrows else kind
+
+
 @pytest.mark.parametrize("kind", [pytest.param(kind, marks=title(text)) for kind, text in PARTITIONS.items()])
 def test_nothing_acknowledged_is_gone(cluster, clients, kind):
     with under_load(cluster, clients) as load:
-        load.outlast(kind + FAULT_OPTIONS.get(kind, ""))
+        load.outlast(choose_fault(cluster, load, kind))
 
 
 @title("{kind}, 5 nodes")
@@ -45,7 +58,7 @@ def test_nothing_acknowledged_is_gone(cluster, clients, kind):
 @pytest.mark.parametrize("kind", ["majority-ring", "bridge"])
 def test_nothing_acknowledged_is_gone_in_a_larger_cluster(cluster, clients, kind):
     with under_load(cluster, clients) as load:
-        load.outlast(kind)
+        load.outlast(choose_fault(cluster, load, kind))
 
 
 @title("leader's side has {side} of {size}")
