@@ -102,11 +102,11 @@ def fuzz(count: int, seed: int, system: str = "", seconds: float = math.inf) -> 
 
 
 class _Record(MessageRecord):
-    def _take(self, message: RaftMessage, comment: str | None, delivered: bool | None) -> None:
+    def _check(self, message: RaftMessage, comment: str | None, delivered: bool | None) -> None:
         for entry in message.entries:
             _ = entry.operations
         message.sentence()
-        super()._take(message, comment, delivered)
+        super()._check(message, comment, delivered)
 
 
 def _once(
