@@ -310,6 +310,8 @@ class Direction:
         self.sender_acked = 0  # acknowledged to the sender, as an offset in the original stream
         self.sender_window = 0  # the last window field that was sent to the sender
         self.sent = 0  # the end of the inserted bytes sent so far, in the edited stream
+        self.overdue = 0  # the value of ``sent`` at the last timeout
+        self.repeated = 0  # the end of the inserted bytes that were sent again since that timeout
         self.rto_ns = FIRST_RTO_NS
         self.due_ns: int | None = None
 

@@ -21,6 +21,7 @@ from raftmon.monitor.splice.direction import (
     FIRST_RTO_NS,
     HALF,
     MASK,
+    AppliedEdit,
     Direction,
     Edit,
     EditPolicy,
@@ -115,7 +116,9 @@ class Splicer:
         for forth in (False, True):
             direction = self._ways[forth]
             if direction.due_ns is not None and now_ns >= direction.due_ns:
-                direction.due_ns, direction.sent = None, direction.acked
+                direction.due_ns = None
+                direction.repeated = direction.acked
+                direction.overdue = direction.sent
                 direction.rto_ns = min(direction.rto_ns * 2, _LAST_RTO_NS)
                 out += self._pump(forth, now_ns, probe=True)
         return out
@@ -355,18 +358,8 @@ class Splicer:
         direction = self._ways[forth]
         if not direction.map.owned or self.closed or direction.template is None:
             return []
-        out: list[bytes] = []
-        edge = min(direction.right, direction.acked + _MAX_IN_FLIGHT)
-        for edit in direction.map.edits:
-            if not edit.inserted:
-                continue
-            place = max(edit.edited, direction.sent, direction.acked)
-            while place < edit.edited_end and place < edge and len(out) < _BURST:
-                size = min(direction.mss, edit.edited_end - place, edge - place)
-                at = place - edit.edited
-                out.append(self._make(forth, place, edit.inserted[at : at + size], ACK | PSH))
-                place += size
-                direction.sent = place
+
+        out = self._repeat_inserted(forth) + self._send_inserted(forth)
         if probe and not out:  # the window is closed: one byte makes the receiver report whether it is open again
             edit = next(edit for edit in direction.map.edits if edit.inserted)
             at = max(0, direction.acked - edit.edited)
@@ -375,3 +368,53 @@ class Splicer:
         if direction.due_ns is None:
             direction.due_ns = now_ns + direction.rto_ns
         return out
+
+    def _send_inserted(self, forth: bool) -> list[bytes]:
+        """Return packets with inserted bytes that were never sent."""
+        direction = self._ways[forth]
+        packets: list[bytes] = []
+        # Only inserted bytes count: the sender's own pass anyway, and would wait behind a withheld insertion.
+        allowance = _MAX_IN_FLIGHT
+
+        for edit in direction.map.edits:
+            if not edit.inserted:
+                continue
+            start = max(edit.edited, direction.acked)
+            end = min(edit.edited_end, direction.right, start + allowance)
+            allowance -= end - start
+
+            for offset in range(max(start, direction.sent), end, direction.mss):
+                if len(packets) == _BURST:
+                    return packets
+                direction.sent = min(offset + direction.mss, end)
+                packets.append(self._make_inserted(forth, edit, offset, direction.sent))
+            if end < edit.edited_end:
+                break
+        return packets
+
+    def _repeat_inserted(self, forth: bool) -> list[bytes]:
+        """Return packets with the overdue inserted bytes that the receiver needs next.
+
+        Insertions behind bytes of the sender have probably arrived. Each is repeated only when the acknowledgements
+        stop at it, as after a partial acknowledgement in RFC 6582.
+        """
+        direction = self._ways[forth]
+        packets: list[bytes] = []
+        start = direction.acked
+
+        for edit in direction.map.edits:
+            if edit.edited > start or start >= direction.overdue:
+                break
+            end = min(edit.edited_end, direction.overdue)
+
+            for offset in range(max(start, direction.repeated), end, direction.mss):
+                if len(packets) == _BURST:
+                    return packets
+                direction.repeated = min(offset + direction.mss, end)
+                packets.append(self._make_inserted(forth, edit, offset, direction.repeated))
+            start = max(start, end)
+        return packets
+
+    def _make_inserted(self, forth: bool, edit: AppliedEdit, start: int, end: int) -> bytes:
+        """Return a segment with the part of an insertion between two offsets of the edited stream."""
+        return self._make(forth, start, edit.inserted[start - edit.edited : end - edit.edited], ACK | PSH)

@@ -10,6 +10,7 @@ import struct
 import subprocess
 import threading
 import time
+from collections import deque
 
 import pytest
 
@@ -24,6 +25,7 @@ pytestmark = pytest.mark.net
 
 _TUNSETIFF, _IFF_TUN, _IFF_NO_PI = 0x400454CA, 1, 0x1000
 _PORT = 7000
+_PATIENCE_S = 240  # twice the longest retransmission timeout of Linux
 
 
 def _tun(host: str, address: str) -> int:
@@ -50,19 +52,25 @@ class _Wire(threading.Thread):
         self.failure = None
         self.resets = 0
         self._ended = set()
+        self._waiting = deque()
 
     def run(self):
         try:
             while not self.stopping:
-                ready, _, _ = select.select(self._ends, [], [], 0.005)
-                for descriptor in ready:
-                    self._take(self._ends.index(descriptor))
+                self._drain_devices()
+                if self._waiting:
+                    self._take(*self._waiting.popleft())
                 self._write(self._splicer.tick(time.monotonic_ns()))
         except Exception as error:
             self.failure = error
 
-    def _take(self, number):
-        packet = os.read(self._ends[number], 1 << 16)
+    def _drain_devices(self):
+        """Read all packets at once: a device holds only 500, and its losses would stall a stream for many seconds."""
+        while ready := select.select(self._ends, [], [], 0 if self._waiting else 0.005)[0]:
+            for descriptor in ready:
+                self._waiting.append((self._ends.index(descriptor), os.read(descriptor, 1 << 16)))
+
+    def _take(self, number, packet):
         if PacketView(packet).protocol != 6:
             return
         for _ in range(self._rng.choices((0, 1, 2), (self._loss, 1 - 1.5 * self._loss, self._loss / 2))[0]):
@@ -112,9 +120,9 @@ def test_two_kernels_get_the_edited_streams_and_no_reset(size, loss, edit):
         with in_namespace("n2"):
             listening = socket.create_server(("10.99.0.2", _PORT))
         with in_namespace("n1"):
-            dialled = socket.create_connection(("10.99.0.2", _PORT), timeout=30)
+            dialled = socket.create_connection(("10.99.0.2", _PORT), timeout=_PATIENCE_S)
         accepted, _ = listening.accept()
-        accepted.settimeout(30)
+        accepted.settimeout(_PATIENCE_S)
         got = [b"", b""]
 
         def serve():
@@ -124,8 +132,8 @@ def test_two_kernels_get_the_edited_streams_and_no_reset(size, loss, edit):
         server.start()
         try:
             got[0] = _all_of(dialled, data[0])
-            server.join(120)
-            assert not server.is_alive(), "the stream did not end in two minutes"
+            server.join(_PATIENCE_S)
+            assert not server.is_alive(), "the stream did not end"
             until(lambda: splicer.owned == 0)  # the last acknowledgement may still be on its way
         finally:
             wire.stopping = True

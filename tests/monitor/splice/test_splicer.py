@@ -115,6 +115,25 @@ def test_duplicate_acknowledgements_cause_no_flood_of_inserted_bytes():
     assert count_sent(6000) == 5000
 
 
+def test_the_senders_bytes_in_flight_delay_no_insertion():
+    talk = _Talk()
+    talk.say(False, 5000, 1000, window=60_000)
+    for seq in range(1000, 101_000, 1000):
+        talk.say(True, seq, 5000, bytes(1000))
+
+    assert [parse(packet).payload for packet in talk.splicer.insert(True, b"new", 0)] == [b"new"]
+
+
+def test_a_timeout_repeats_each_insertion_only_when_the_receiver_needs_it():
+    talk = _Talk()
+    talk.splicer.insert(True, b"first", 0)
+    talk.say(True, 1000, 5000, b"own")
+    talk.splicer.insert(True, b"second", 0)
+
+    assert [parse(packet).payload for packet in talk.splicer.tick(10**12)] == [b"first"]
+    assert [segment.payload for forth, segment in talk.say(False, 5000, 1008) if forth] == [b"second"]
+
+
 def test_a_reset_bears_the_number_that_the_receiver_expects_and_nothing_is_sent_after_it():
     talk = _Talk()
     talk.splicer.insert(True, b"new", 0)
