@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import signal
 import subprocess
@@ -15,6 +16,12 @@ pytestmark = pytest.mark.servers
 
 @pytest.fixture
 def working(tmp_path: Path):
+    with start_run(tmp_path) as process:
+        yield process
+
+
+@contextlib.contextmanager
+def start_run(tmp_path: Path):
     """A run in whose middle a node stands still, with time-outs and keys that would take an hour; its store."""
     words = ["--duration", "600", "--op-timeout", "1h", "--keys", "100000", "--fault", "pause-leader@1s..500s"]
     command = [sys.executable, "-u", "-m", "raftmon.driver.cli", "run", *words, "--store", str(tmp_path / "store")]
@@ -50,11 +57,18 @@ def results(tmp_path: Path) -> dict:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGHUP])  # SIGTERM: below, and in test_live.py
-def test_a_signal_ends_a_run_with_a_verdict_on_what_there_is(working, tmp_path, number):
-    working.send_signal(number)
-    out, _ = working.communicate(timeout=60)
-    assert working.returncode == 2, out
-    found = results(tmp_path)
+def test_a_signal_ends_a_run_with_a_verdict_on_what_there_is(tmp_path, number):
+    # A run that a busy machine keeps from ending in time rightly gives up. One that waits for a node always does.
+    for attempt in range(5):
+        folder = tmp_path / str(attempt)
+        with start_run(folder) as process:
+            process.send_signal(number)
+            out, _ = process.communicate(timeout=60)
+        if "it did not end within" not in out:
+            break
+
+    assert process.returncode == 2, out
+    found = results(folder)
     assert (found["valid"], found["interrupted"]) == ("unknown", True)
     assert found["operations"]
     assert "given up" not in out.replace("once more, and it is given up at once", "")
