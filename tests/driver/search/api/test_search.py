@@ -218,7 +218,7 @@ def _known(folder: Path) -> list[KnownFault]:
 @pytest.mark.slow
 def test_a_known_fault_is_reported_at_once_and_the_search_goes_on_behind_it(tmp_path: Path) -> None:
     known = _known(tmp_path)
-    searcher = searched(tmp_path, 20, "forget", after_delete=True, known=known)
+    searcher = searched(tmp_path, 80, "forget", after_delete=True, known=known)
     first, *others = searcher.result.found
     assert (first.known, first.shown, first.of, first.control_shown, first.control_of) == ("old.py", 8, 8, 0, 8)
     assert (first.program.steps, others) == (known[0].program.steps, [])
