@@ -1,0 +1,183 @@
+"""Starts the processes of ``raftmon test``: the test scripts, or the contract of an adapter."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import orjson
+
+from raftmon.adapters.options import system_option
+from raftmon.adapters.registry import system_meant, with_server
+from raftmon.driver.storage.run_folder import check_store
+from raftmon.driver.testing import scripts
+from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, InputError
+from raftmon.setup.process.limits import START_S, free_memory
+from raftmon.setup.process.python_child import end_with_parent, module_command
+
+SCRIPTS = {
+    "sanity": "test_sanity.py",
+    "multi-client": "test_multi_client.py",
+    "restart": "test_restart.py",
+    "partition": "test_partition.py",
+    "raft": "raft",
+}
+JOBS_PER_CPU = 3
+MOST_DEFAULT_JOBS = 8
+_BYTES_PER_JOB = 1 << 30
+_FOLDER = Path(scripts.__file__).parent
+_ISOLATION = ("-p", "no:cacheprovider", "--import-mode=importlib", f"--confcutdir={_FOLDER}", "-o", "addopts=")
+"""Options of pytest. The scripts' folder may be read-only, or inside a project with its own configuration of pytest."""
+_NO_TESTS = 5  # pytest's exit status if no test was selected
+
+
+@dataclass(frozen=True, kw_only=True)
+class ScriptConfig:
+    """Which tests to run, and on which cluster. Texts have the syntax of the options of ``raftmon test``."""
+
+    script: str  # a key of SCRIPTS, or "all"
+    system: str = "etcd"
+    server: str | None = None
+    server_flags: Sequence[str] = ()
+    system_options: Sequence[str] = ()
+    codecs: Sequence[str] = ()
+    nodes: int = 3
+    start_timeout_s: float = START_S
+    rules: Sequence[str] = ()
+    rule_files: Sequence[str] = ()
+    rule_options: Sequence[str] = ()
+    seed: str = "0"
+    name_filter: str | None = None  # as pytest's -k
+    rounds: int = 1
+    stop_at_failure: bool = False
+    attempts: int = 3
+    jobs: int | None = None  # None: as many as the machine runs well
+    junit: Path | None = None
+    store: Path = Path("store")
+
+
+@dataclass(frozen=True, kw_only=True)
+class ContractConfig:
+    """The adapter whose contract is checked, and its cluster."""
+
+    system: str  # a name, or the path of a file
+    server: str | None = None
+    system_options: Sequence[str] = ()
+    nodes: int = 3
+    start_timeout_s: float = START_S
+    rounds: int = 1
+
+
+def run_scripts(config: ScriptConfig, say: Callable[[str], None]) -> int:
+    """Run test scripts in a child process, which prints their results, and return raftmon's exit status.
+
+    ``say`` announces each of several rounds. Raises InputError if the configuration is invalid or selects no test.
+    """
+    _check_config(config)
+
+    names = list(SCRIPTS) if config.script == "all" else [config.script]
+    command = [*module_command("raftmon.driver.testing.script_session"), str(config.jobs or _choose_jobs())]
+    command += [str(_FOLDER / SCRIPTS[name]) for name in names]
+    command += [*_ISOLATION, *_format_plugin_options(config)]
+    if config.name_filter is not None:
+        command += ["-k", config.name_filter]
+    if config.stop_at_failure:
+        command.append("--exitfirst")
+    return _run_rounds(command, config.rounds, say, config.junit)
+
+
+def check_contract(config: ContractConfig, say: Callable[[str], None]) -> int:
+    """Check an adapter's contract without the monitor, then once with it, and return raftmon's exit status."""
+    options = with_server(config.system, config.server, dict(map(system_option, config.system_options)))
+    arguments = [config.system, "--nodes", str(config.nodes), "--start-timeout", f"{config.start_timeout_s:g}"]
+    arguments += ["--options", orjson.dumps(options).decode()]
+
+    status = _run_rounds([*module_command("raftmon.adapters.contract"), *arguments], config.rounds, say)
+    if status != EXIT_VALID:
+        return status
+    return _run_child([*module_command("raftmon.driver.testing.monitored_contract"), *arguments])
+
+
+def _check_config(config: ScriptConfig) -> None:
+    """Install the server, and raise InputError once for what would otherwise fail every test."""
+    from raftmon.driver.testing.start import plan_cluster  # it imports pytest, which --help does not need
+
+    for option, count in (("--jobs", config.jobs), ("--attempts", config.attempts)):
+        if count is not None and count < 1:
+            raise InputError(f"{option} is {count}: give 1 or more")
+    check_store(config.store)
+
+    options = {
+        "system": system_meant(config.system, config.server),
+        "server": config.server,
+        "server_flags": list(config.server_flags),
+        "codecs": list(config.codecs),
+        "nodes": config.nodes,
+        "client_hosts": 1,
+        "rule": list(config.rules),
+        "rules": list(config.rule_files),
+        "rule_option": list(config.rule_options),
+        "seed": config.seed,
+    }
+    plan_cluster(options | dict(map(system_option, config.system_options)), config.script)
+
+
+def _choose_jobs() -> int:
+    """Return how many clusters this machine runs well at a time. They mostly wait for timeouts."""
+    jobs = min(JOBS_PER_CPU * len(os.sched_getaffinity(0)), MOST_DEFAULT_JOBS)
+    if (free_bytes := free_memory()) is not None:
+        jobs = min(jobs, free_bytes // _BYTES_PER_JOB)
+    return max(1, jobs)
+
+
+def _format_plugin_options(config: ScriptConfig) -> Iterator[str]:
+    """Yield the options of raftmon's pytest plugin."""
+    values_by_option: dict[str, Sequence[object]] = {
+        "keep": ["all"],
+        "system": [config.system],
+        "server": [] if config.server is None else [config.server],
+        "server-flag": config.server_flags,
+        "system-option": config.system_options,
+        "codec": config.codecs,
+        "nodes": [config.nodes],
+        "rule": config.rules,
+        "rules": config.rule_files,
+        "rule-option": config.rule_options,
+        "seed": [config.seed],
+        "store": [config.store],
+        "start-timeout": [config.start_timeout_s],
+        "attempts": [config.attempts],
+    }
+    for option, values in values_by_option.items():
+        for value in values:
+            yield f"--raftmon-{option}={value}"
+
+
+def _run_rounds(command: list[str], rounds: int, say: Callable[[str], None], junit: Path | None = None) -> int:
+    """Run a command ``rounds`` times or until it fails, and return the exit status. Each round has its JUnit file."""
+    for number in range(1, rounds + 1):
+        if rounds > 1:
+            say(f"round {number} of {rounds}")
+
+        junit_options = []
+        if junit is not None:
+            path = junit.with_stem(f"{junit.stem}-{number}") if rounds > 1 else junit
+            junit_options = [f"--junit-xml={path}"]
+
+        status = _run_child([*command, *junit_options])
+        if status != EXIT_VALID:
+            return status
+    return EXIT_VALID
+
+
+def _run_child(command: list[str]) -> int:
+    """Run a command, and translate its exit status into one of raftmon."""
+    status = subprocess.run(command, check=False, preexec_fn=end_with_parent).returncode
+    if status == _NO_TESTS:
+        raise InputError("no test of the script has a name that fits -k: leave -k out to run them all")
+    if status in (EXIT_VALID, EXIT_INVALID, EXIT_UNKNOWN) or status >= EXIT_USAGE:
+        return status
+    return EXIT_INTERNAL
