@@ -27,6 +27,7 @@ from raftmon.driver.analysis.diagnosis.evidence import (
 )
 from raftmon.driver.analysis.diagnosis.origins import find_origin
 from raftmon.driver.checkers.base import Result
+from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.checkers.wire.checker import written_value
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation
@@ -41,6 +42,7 @@ MOST_OPERATIONS = 12
 _MOST_ENTRIES = 50
 _MOST_READ = 2000
 _APPLY_NS = 50_000_000  # a node may answer its client this long before it answers the append
+_STORES_DIFFER = ("hash-differs", "revision-differs")  # the other anomalies of stores concern a single node
 _LED = "kind IN ('MsgApp', 'MsgHeartbeat', 'MsgSnap')"
 _POWER_CUT = re.compile(r"(?:^|[:;] )(n\d+|[A-Za-z][\w.-]*) lost (?!nothing)(.+?)(?=; |$)")
 _OF_KEY = """(e.key IN (SELECT value FROM json_each(?4))
@@ -88,6 +90,8 @@ def collect(
     of_key = history.by_key().get(key, []) if key is not None else []
     witnesses = _read_witnesses(violation.get("witnesses", ()))
     changes = [event for event in events if event.get("event") == OTHER_DATA]
+    compares_stores = result.checker == StoresAgree.name
+    anomalies = _name_anomalies(result)
 
     return Evidence(
         checker=result.checker,
@@ -99,8 +103,8 @@ def collect(
         messages=witnesses,
         means=RULES.get(rule, INVARIANTS.get(rule, "")) if rule else "",
         restarts=tuple(_restarts(events, group)),
-        stores={**_last_reads(of_key), **(stores if key is None or result.checker == "stores" else {})},
-        differ=result.checker == "stores",
+        stores={**_last_reads(of_key), **(stores if key is None or compares_stores else {})},
+        differ=compares_stores and not anomalies.isdisjoint(_STORES_DIFFER),
         copies=tuple(copies(wire, events)),
         wire=group is not None,
         zero_ns=zero_ns,
@@ -114,7 +118,7 @@ def collect(
         first_violation=None if wire is None else _find_first_violation(wire),
         changed_data=tuple((int(event["time_ns"]), str(event["node"])) for event in changes),
         logged_values=frozenset() if group is None else group.list_values(key),
-        anomalies=_name_anomalies(result),
+        anomalies=anomalies,
     )
 
 

@@ -438,8 +438,10 @@ def _describe_rule(evidence: Evidence) -> str:
 
 
 def _stores_differ(evidence: Evidence) -> str | None:
+    if not evidence.differ:
+        return None
     held = "; ".join(f"{node}: {words}" for node, words in evidence.stores.items())
-    return f"the servers applied the same log differently: {held}" if evidence.differ else None
+    return "the servers applied the same log differently" + (f": {held}" if held else "")
 
 
 _SUSPICIONS: tuple[Callable[[Evidence], str | None], ...] = (

@@ -9,7 +9,9 @@ import sqlite3
 import pytest
 
 from raftmon.driver.analysis.diagnosis.collect import collect
+from raftmon.driver.analysis.diagnosis.explain import blame
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
+from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.monitor.raft.database.reading import TABLES
@@ -252,3 +254,19 @@ def test_without_a_record_of_the_wire_there_is_evidence_all_the_same():
     found = collect(wrong(write), History([write, last]), None, [], {}, 0)
     assert not found.wire
     assert found.stores == {"n3": "7, as the last read through it returned"}
+
+
+@pytest.mark.parametrize(
+    ("node", "revision", "is_blamed"),
+    [("n2", 5, True), ("n2", 6, True), ("n1", 4, False)],
+    ids=["hash-differs", "revision-differs", "revision-back"],
+)
+def test_stores_that_differ_between_nodes_are_named_as_the_cause(node, revision, is_blamed):
+    first = Operation(0, "store", None, {"revision": 5, "hash": 11, "applied": 9}, 1, 2, Outcome.OK, node="n1")
+    second = Operation(0, "store", None, {"revision": revision, "hash": 12, "applied": 9}, 3, 4, Outcome.OK, node=node)
+    history = History([first, second])
+    result = StoresAgree().check(history)
+    assert result.valid is Valid.NO
+
+    cause = blame(collect(result, history, None, [], {"n1": "hash 11", "n2": "hash 12"}, 0))
+    assert ("applied the same log differently: n1: hash 11; n2: hash 12" in cause) == is_blamed
