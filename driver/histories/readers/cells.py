@@ -27,6 +27,10 @@ _AS_JAVASCRIPT = re.compile(
     | (?P<name>[A-Za-z_$][\w$]*)(?=\s*:) | (?P<nothing>\bundefined\b)""",
     re.VERBOSE | re.DOTALL,
 )
+_ESCAPE = re.compile(
+    r"\\(?:(?P<code>x[0-9A-Fa-f]{2}|u[0-9A-Fa-f]{4})|(?P<line_end>\r\n|[\n\r\u2028\u2029])|(?P<other>.))"
+)
+_CONTROLS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "0": "\0"}
 _DECODER = json.JSONDecoder(parse_constant=lambda _: None)  # NaN is how pandas writes an empty cell
 
 
@@ -40,12 +44,22 @@ def is_comment(text: str) -> bool:
     return text.startswith(("//", "#", "```", ";"))
 
 
+def _decode_escape(escape: re.Match[str]) -> str:
+    """Return the text that an escape sequence of JSON5 represents."""
+    if escape["code"]:
+        return chr(int(escape["code"][1:], 16))
+    if escape["line_end"]:
+        return ""  # the string continues on the next line
+    return _CONTROLS.get(escape["other"], escape["other"])
+
+
 def json5_to_json(text: str) -> str:
     """Convert JSON5, and objects as JavaScript prints them, to JSON."""
 
     def convert_token(match: re.Match[str]) -> str:
         if match["text"] is not None:
-            return json.dumps(re.sub(r"\\(.)", r"\1", match["text"]), ensure_ascii=False)
+            # As ASCII, so that the parser joins the halves of a surrogate pair.
+            return json.dumps(_ESCAPE.sub(_decode_escape, match["text"]))
         if match["name"]:
             return f'"{match["name"]}"'
         if match["nothing"]:

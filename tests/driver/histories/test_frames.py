@@ -68,3 +68,18 @@ def test_rows_without_names_are_refused_with_what_to_do(tmp_path):
     (tmp_path / "h.json").write_text(json.dumps([list(row.values()) for row in EVENTS]))
     with pytest.raises(InputError, match=r"rows without the names of their columns.*orient='records'"):
         read_history(tmp_path / "h.json")
+
+
+@pytest.mark.parametrize(
+    ("written", "meant"),
+    [
+        (r"a\nb\t\r\b\f\v\0", "a\nb\t\r\b\f\v\0"),
+        (r"\x41\u00e9\ud83d\ude00", "A\u00e9\U0001f600"),
+        (r"""it\'s "a\\n" \q""", 'it\'s "a\\n" q'),
+        ("a\\\nb", "ab"),
+    ],
+    ids=["controls", "codes", "quotes", "continued line"],
+)
+def test_json5_has_escapes_within_single_quotes(tmp_path, written, meant):
+    (tmp_path / "h").write_text(WRITTEN[1].replace("value: 1", f"value: '{written}'"))
+    assert [operation.value for operation in read_history(tmp_path / "h")] == [meant]
