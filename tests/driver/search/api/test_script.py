@@ -228,3 +228,15 @@ def test_a_report_says_what_the_script_printed_and_whether_to_publish(
         text = (tmp_path / "r.md").read_text()
         assert said in text
         assert ("may be a race" in text) is finished
+
+
+@pytest.mark.parametrize("row", ["{}", "{0}", "a{b"])
+def test_a_script_of_galera_keeps_the_braces_of_a_key(row: str) -> None:
+    program = program_of({"steps": [{"request": "delete", "arguments": {"row": row}}]})
+    lines = script_of(declared_api("galera"), program).splitlines()
+    statements: list[str] = []
+    cursor = SimpleNamespace(execute=statements.append)
+
+    selected = [line for line in lines if line.startswith("def sql(") or "DELETE" in line]
+    exec("\n".join(selected), {"ask": lambda _node: cursor, "RUN": [1], "OBJECTS": "A"})
+    assert statements == [f"DELETE FROM test.A WHERE id = '{row}'"]
