@@ -213,15 +213,6 @@ class EtcdNetwork(ControlledNetwork):
         self._added += 1
         return f"http://127.1.{self._added // 250 % 250}.{self._added % 250 + 1}:1"
 
-    def _last_reads(self, key: str) -> list[PendingOperation]:
-        """Read through the leader, which informs the others of the commit index, then read the others' own data."""
-        (leader_read,) = self._await_responses([self.ask("read", self._first, key, None)])
-        others = [node for node in self.nodes if node != self._first]
-        local_reads: list[PendingOperation] = [
-            EtcdOperation(self._addresses[node], HELD, node, key, None) for node in others
-        ]
-        return [leader_read, *self._await_responses(local_reads)]
-
     def converge(self) -> None:
         self._peers.give_up_proposals()
         self._rejoining.update(dict.fromkeys(self._restart_down_nodes()))
