@@ -6,6 +6,7 @@ import bisect
 import contextlib
 import math
 import sqlite3
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -67,8 +68,8 @@ def _commit_times(
 ) -> tuple[list[int], list[int]]:
     """Return the commit indexes and when each was first known, both ascending.
 
-    Leaders announce a commit index with their next message, which may come after the end of the recording. The last
-    one is therefore also what a majority has acknowledged.
+    Leaders announce a commit index with their next message, which they may never send. The last
+    ones are therefore also what a majority has acknowledged.
     """
     indexes = [0]
     times = [0]
@@ -81,30 +82,28 @@ def _commit_times(
             times.append(time_ns)
 
     if max(sent, default=(0, 0))[0] > indexes[-1]:
-        index, term, time_ns = _acknowledged_by_majority(connection, group)
-        if index > indexes[-1] and (index, term) in sent:  # only an entry of the leader's own term is committed by that
-            indexes.append(index)
-            times.append(max(time_ns, times[-1]))
+        for index, term, time_ns in _list_majority_acks(connection, group):
+            # Counting copies commits only an entry of the leader's own term (Ongaro 2014, section 3.6.2).
+            if index > indexes[-1] and (index, term) in sent:
+                indexes.append(index)
+                times.append(max(time_ns, times[-1]))
     return indexes, times
 
 
-def _acknowledged_by_majority(connection: sqlite3.Connection, group: str) -> tuple[int, int, int]:
-    """Return the index that a majority acknowledged to the last leader, its term, and when. Zeros if there is none.
-
-    It commits the entry if that is of the leader's own term (Ongaro 2014, section 3.6.2).
-    """
-    query = """
-        SELECT max(log_index), term, max(time_ns) FROM messages
-        WHERE kind = 'MsgAppResp' AND NOT reject AND grp = :group AND term = (
-            SELECT max(term) FROM messages WHERE kind = 'MsgAppResp' AND grp = :group)
-        GROUP BY source ORDER BY max(log_index) DESC
-    """
-    rows = connection.execute(query, {"group": group}).fetchall()
+def _list_majority_acks(connection: sqlite3.Connection, group: str) -> Iterator[tuple[int, int, int]]:
+    """For each term in turn, yield the highest index that a majority acknowledged, the term, and the time."""
     (nodes,) = connection.execute("SELECT count(DISTINCT source) FROM messages WHERE grp = ?", (group,)).fetchone()
-    if nodes < 2 or len(rows) < nodes // 2:
-        return 0, 0, 0
-    index, term, time_ns = rows[nodes // 2 - 1]
-    return index, term, time_ns
+    followers_needed = nodes // 2
+
+    query = """
+        SELECT max(log_index), term, max(time_ns) FROM messages WHERE kind = 'MsgAppResp' AND NOT reject AND grp = ?
+        GROUP BY term, source ORDER BY term, max(log_index) DESC
+    """
+    followers_by_term: Counter[int] = Counter()
+    for index, term, time_ns in connection.execute(query, (group,)):
+        followers_by_term[term] += 1
+        if followers_by_term[term] == followers_needed:
+            yield index, term, time_ns
 
 
 def committed_puts(

@@ -164,6 +164,20 @@ def test_a_refused_write_may_be_committed_only_after_authentication_is_on(tmp_pa
     assert judged(tmp_path, {"": log}, [write(1, 50), write(2, 60, outcome=Outcome.FAIL)]).valid is valid
 
 
+@pytest.mark.parametrize(("acknowledged", "committed"), [(1, 1), (0, 0)])
+def test_a_commit_that_a_deposed_leader_never_announced_counts(tmp_path, acknowledged, committed):
+    store = MessageStore(tmp_path / "messages.sqlite", {}, live=False)
+    entry = Entry(2, 1, b"x", 0, lambda *_: (LoggedOperation("put", b"k", b"1"),))
+    store.add(dataclasses.replace(message("MsgApp", "n1", "n2", 2), entries=(entry,)))
+    store.add(message("MsgAppResp", "n2", "n1", 2, index=acknowledged))
+    store.add(message("MsgHeartbeat", "n2", "n3", 3, index=1, log_term=2))
+    store.add(message("MsgAppResp", "n3", "n2", 3, index=1))
+    store.finish([], {}, [])
+
+    with contextlib.closing(open_store(store.path)) as connection:
+        assert len(list(committed_puts(connection, History([])))) == committed
+
+
 @pytest.mark.parametrize("survivor", [2, 3])
 def test_the_entry_of_the_last_leader_counts_whatever_its_term(tmp_path, survivor):
     """In figure 8 of the Raft paper, the leader of term 4 may commit the entries of term 2, or those of term 3."""
