@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -22,6 +23,7 @@ from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import RaftmonError
 
 _REQUEST_S = 3.0
+_SILENT_TIMEOUTS = 1.5
 _MOST_KEYS = 10_000
 _STATE_COLUMN = 3  # of /proc/net/tcp
 _LISTEN = "0A"
@@ -31,6 +33,7 @@ class TestRaft(SteeredNetwork):
     """The fixture ``raft``. A test begins after ``settle``, and a step that fails raises NotSetUp.
 
     ``nodes`` has the leader first. ``term`` is the leader's term, and ``index`` the last entry of all logs.
+    ``needs_greeting`` is whether a node may send nothing on a new connection until its peer has responded.
     """
 
     __test__ = False
@@ -43,6 +46,7 @@ class TestRaft(SteeredNetwork):
         self.index = 0
         self._numbers = itertools.count(1)
         self._keys_are_decoded = False
+        self.needs_greeting = False
         self._paused: set[str] = set()
         self._listeners_at_crash: dict[str, int] = {}
 
@@ -63,6 +67,7 @@ class TestRaft(SteeredNetwork):
             self.settle()
 
         self._learn_transport()
+        self.needs_greeting = self._log.has_greetings()
         self._unread = self._count_unread()
         self._step_ns = self.now()
 
@@ -172,7 +177,27 @@ class TestRaft(SteeredNetwork):
 
         self._silence(node)
         with self.paused(*others):
-            self.expect(f"source {node} MsgVote term >= {self.newest_term(*others) + terms}")
+            self.await_term(node, self.newest_term(*others) + terms)
+
+    def await_term(self, node: str, term: int, *, may_exceed: bool = True) -> None:
+        """Wait until a candidate that cannot win has reached a term.
+
+        A node that connects again and waits for a greeting sends nothing while all its peers are paused. Its term is
+        then estimated from its timer: the wait is rather too long if it ``may_exceed`` the term, else too short.
+        """
+        requests = f"source {node} MsgVote"
+        has_listener = set(self.cluster.inner.alive()) - self._paused - {node}
+        if has_listener or not self.needs_greeting:
+            self.expect(f"{requests} term >= {term}")
+            return
+
+        shortest_s, longest_s = self.traits.election_timeout_s
+        silence_s = _SILENT_TIMEOUTS * longest_s
+        while (seen_term := self.newest_term(node)) < term:
+            if not self.sent(f"{requests} term > {seen_term}", within_s=silence_s):
+                climb_s = (term - seen_term) * (longest_s if may_exceed else shortest_s)
+                time.sleep(max(0.0, climb_s - silence_s))
+                return
 
     def elect(self, node: str, *voters: str, also: Sequence[str] = ()) -> int:
         """Make a node the leader by the votes of ``voters`` (default: all), and return its term.
@@ -273,12 +298,17 @@ class TestRaft(SteeredNetwork):
     def paused(self, *nodes: str) -> Iterator[None]:
         """Stop nodes (SIGSTOP) for the length of a block. Blocks may be nested."""
         running = set(nodes) - self._paused
+        # A caller may wait for the greeting of a paused node for ever, and hold a lock meanwhile.
+        refused = running if self.needs_greeting else ()
+        refusals = [self.monitor.add(f"target {node} syn and not ack reject") for node in refused]
         self.cluster.pause(*running)
         self._paused |= running
         try:
             yield
         finally:
             self._paused -= running
+            for refusal in refusals:
+                self.monitor.remove(refusal)
             self.cluster.resume(*running)
 
     @property

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from raftmon.monitor.raft.codecs.by_names.transports import GRPC, NET_RPC
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.message import MessageHead
@@ -98,6 +99,11 @@ class MessageLog:
     def list_doubts(self) -> list[str]:
         """Return the reasons for which the codec doubts its reading of the messages."""
         return [doubt["reason"] for doubt in read_meta(self._database).get("doubts", ())]
+
+    def has_greetings(self) -> bool:
+        """Whether the transport is one whose caller may wait for a greeting on a new connection."""
+        transports = read_meta(self._database).get("inferred", {}).get("transport", ())
+        return GRPC in transports or NET_RPC in transports
 
     def close(self) -> None:
         """Close the database."""

@@ -36,7 +36,7 @@ def acknowledged(network: SplicedNetwork, times: int) -> None:
             assert played.wrong is None
             assert played.missed == 0
             assert len({one.value for one in played.ends}) == 1
-            if "n1 acknowledges 1" in played.trace[-1]:
+            if played.trace and "n1 acknowledges 1" in played.trace[-1]:
                 assert any(" MsgApp " in step for step in played.steps)
                 assert [one.value for one in played.ends] == [1, 1, 1]
                 times -= 1

@@ -40,6 +40,9 @@ class Ballot:
 def await_response(raft: TestRaft, request: Message, after: Message | int) -> Ballot:
     """Wait for the voter's response to a request that arrived after ``after``."""
     responses = f"{request.target}->{request.source} {request.kind}Resp"
+    if raft.codec.instead_of is not None and not raft.has_pre_vote:
+        # A voter that was paused first refuses what it got instead of the dropped requests.
+        responses += f" and (not reject or term >= {request.term})"
     if raft.traits.refuses_silently:
         return Ballot(request, raft.sent(responses, after=after, within_s=raft.quiet_s))
     return Ballot(request, raft.expect(responses, after=after))
@@ -93,7 +96,7 @@ def elect_in_term(raft: TestRaft, winner: str, voter: str, term: int, also: str)
     """Without pre-vote, let a node stand alone until it reaches ``term``, and win that term by one vote."""
     raft.only(f"{votes(winner, voter)} term = {term}", f"{also} term = {term}")
     with raft.paused(voter):
-        raft.expect(f"source {winner} MsgVote term >= {term - 1}")
+        raft.await_term(winner, term - 1, may_exceed=False)
     raft.expect(f"source {winner} {LEADS} term = {term}")
 
 
@@ -129,6 +132,10 @@ class Rivals:
                 self._hold_requests(candidates)
             return
 
+        if raft.needs_greeting and not can_hold:
+            self._outrun_listening_voter(candidates)
+            return
+
         with raft.paused(voter):
             self.term = raft.newest_term() + _TERMS_AHEAD
             if not can_hold:
@@ -155,6 +162,16 @@ class Rivals:
         for hold in self._holds.values():
             raft.wait_held(hold)
         raft.only()
+
+    def _outrun_listening_voter(self, candidates: tuple[str, ...]) -> None:
+        """Pause the candidates before the term while the voter runs, because only its greeting reveals their terms."""
+        raft = self._raft
+        for candidate in candidates:
+            raft.get_ahead(candidate, self._voter, terms=2 * _TERMS_AHEAD)
+
+        raft.monitor.add(f"target {','.join(candidates)} syn and not ack reject")  # see ``TestRaft.paused``
+        self.term = raft.newest_term() + _TERMS_AHEAD
+        self._pause_before_term(candidates)
 
     def _pause_before_term(self, candidates: tuple[str, ...]) -> None:
         raft = self._raft

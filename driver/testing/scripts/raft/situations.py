@@ -55,9 +55,17 @@ def commit_in_new_term(raft: TestRaft, leader: str, *followers: str) -> Message:
     """Elect a leader that reaches only these followers, and commit a write. Return the leader's last append."""
     term = raft.elect(leader, *followers, also=[replication(leader, *followers)])
     raft.write(leader)
+
+    appends = f"source {leader} MsgApp term >= {term}"
+    raft.expect(appends)  # a faulty leader acknowledges first
     raft.catch_up()
-    appends = raft.messages(f"source {leader} MsgApp term >= {term}")
-    return max(appends, key=lambda append: (append.term, append.last_index))
+    return max(raft.messages(appends), key=lambda append: (append.term, append.last_index))
+
+
+def is_lost(raft: TestRaft, node: str, write: Proposal) -> bool:
+    """Whether a node does not return the value of a write. A node with local reads gets time to apply it."""
+    wait_s = raft.patience_s if raft.traits.reads == "local" else 0.0
+    return not raft.within(lambda: raft.read(node, write.key) == write.value, wait_s)
 
 
 def await_repair(raft: TestRaft, follower: str, append: Message) -> Message:

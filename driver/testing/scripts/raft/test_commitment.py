@@ -8,6 +8,7 @@ from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.situations import (
     commit_in_new_term,
     find_commit,
+    is_lost,
     leave_orphans,
     need_in_office,
     require_all_vote,
@@ -70,6 +71,7 @@ def test_ack_covers_only_its_entries(raft: TestRaft) -> None:
 
     raft.only(raft.heartbeats(leader, third))
     second = raft.propose(leader)
+    _need_open(raft, second)
     raft.release(late)
     raft.until(first.succeeded, "the commit of the first write")
 
@@ -79,12 +81,19 @@ def test_ack_covers_only_its_entries(raft: TestRaft) -> None:
     raft.kept(f"{leader} committed entry {first.index}, and not {second.index}", second.append, ack)
 
 
+def _need_open(raft: TestRaft, write: Proposal) -> None:
+    """Raise NotSetUp if a write is committed before the decision under test. That breaks another test's rule."""
+    is_committed = write.succeeded() or raft.sent(f"{LEADS} commit >= {write.index}", after=write.append)
+    raft.need(not is_committed, f"{raft.leader} was done with entry {write.index} before the decision under test")
+
+
 def test_rejection_is_no_ack(raft: TestRaft) -> None:
     """A leader does not count a follower that refused an append, and commits nothing by being elected (figure 2)."""
     leader, follower, _ = raft.nodes
     refusals = f"{follower}->{leader} MsgAppResp"
     raft.only(raft.heartbeats(leader))
     write = raft.propose(leader)
+    _need_open(raft, write)
 
     # A leader that does not wait for responses sends an append after the lost one. All others do when elected again.
     beyond_log = f"{leader}->{follower} MsgApp index >= {write.index}"
@@ -172,6 +181,7 @@ def test_old_ack_not_counted(raft: TestRaft) -> None:
         raft.wait_held(late)
 
     # Another leader replaces these entries. Then the first one puts a new entry at an index that was acknowledged.
+    _need_open(raft, remembered)
     raft.stand(leader)
     append = commit_in_new_term(raft, second, *others, leader)
     raft.expect(f"{leader}->{second} MsgAppResp index >= {append.last_index}", accepted)
@@ -226,6 +236,6 @@ def test_overwritten_write_not_acknowledged(raft: TestRaft) -> None:
 
     raft.within(lambda: any(write.succeeded() for write in orphans.writes), raft.quiet_s)
     for write in orphans.writes:
-        if write.succeeded() and raft.read(leader, write.key) != write.value:
+        if write.succeeded() and is_lost(raft, leader, write):
             raft.broken(f"{old} acknowledged the write of {write.key}, whose entry was replaced", commit)
     raft.kept(f"{old} acknowledged no write of its replaced entries {orphans.first}..{orphans.last}", commit)

@@ -124,7 +124,7 @@ def test_vote_in_known_term_is_durable(raft: TestRaft) -> None:
 
 def _check_vote(raft: TestRaft, rivals: Rivals) -> None:
     voter, first, second = raft.nodes
-    _stop_at(raft, voter, f"target {first} MsgVoteResp")
+    _stop_at(raft, voter, f"target {first} MsgVoteResp and not reject")
     vote = rivals.ask(first)
     raft.need(vote.granted, f"{voter} refused the first candidate")
 

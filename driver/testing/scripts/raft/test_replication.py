@@ -8,6 +8,7 @@ from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.situations import (
     await_repair,
     commit_in_new_term,
+    is_lost,
     leave_orphans,
     require_late_delivery,
 )
@@ -133,6 +134,8 @@ def _check_log_stays(raft: TestRaft, late: str, ack: Message, what: str) -> None
     if not ack.index <= end.index <= last_sent:
         raft.broken(f"{follower} acknowledged {ack.index}, and its log ends at {end.index} after {what}", ack, end)
     raft.need(not raft.sent(f"{responses} term > {raft.term}", after=released_ns), f"{follower} had left the term")
+    response = response or raft.sent(responses, after=released_ns)
+    raft.need(response or raft.traits.refuses_silently, f"{follower} did not respond to {what}")
     raft.kept(f"{follower} kept entry {ack.index} after {what}", ack, response, end)
 
 
@@ -145,7 +148,7 @@ def test_leader_keeps_its_entries(raft: TestRaft) -> None:
 
     if changed := raft.sent(f"source {leader} {LEADS} index = {write.index} log_term > {raft.term}"):
         raft.broken(f"{leader} has another term in its entry {write.index} after its election", write.append, changed)
-    if raft.read(leader, write.key) != write.value:
+    if is_lost(raft, leader, write):
         raft.broken(f"{leader} lost its entry {write.index} when it was elected again", write.append, append)
     raft.kept(f"{leader} committed its entry {write.index} of term {raft.term} in term {append.term}", append)
 

@@ -106,11 +106,16 @@ def _ask_former_follower(raft: TestRaft, voter: str, winner: str, rival: str) ->
 
 
 def _ask_follower(raft: TestRaft, voter: str, winner: str, rival: str) -> tuple[Message, Ballot]:
-    """Without pre-vote, the voter stays in the term only while it hears its leader. The rival reaches the term late."""
+    """Without pre-vote, the voter stays in the term only while it hears its leader."""
     term = choose_later_term(raft, behind=voter)
     requests = f"{rival}->{voter} MsgVote term = {term}"
+    late = raft.hold(requests, 1)
+
+    # The winner gets no responses, and may soon give up. So the request is ready before it wins, or nearly:
+    # a held call would time out.
+    with raft.paused(winner, voter):
+        raft.await_term(rival, term - 2 if raft.has_calls else term, may_exceed=False)
     with raft.paused(rival):
-        late = raft.hold(requests, 1)
         elect_in_term(raft, winner, voter, term, announcements(raft, winner, voter))
         follows = raft.expect(f"{voter}->{winner} {FOLLOWS}")
     raft.wait_held(late)
