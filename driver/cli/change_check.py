@@ -122,7 +122,7 @@ def _report(arguments: argparse.Namespace, check: ChangeCheck, answer: ChangeVer
                     "workload": arguments.workload,
                     "name": comparison.fault,
                     "path": comparison.run,
-                    "seconds": sum(row["seconds"] or 0.0 for row in runs),
+                    "seconds": sum(row.seconds or 0.0 for row in runs),
                     "sentence": comparison.why,
                     "verdict": _VERDICT[_STATUS[comparison.answer]],
                 }

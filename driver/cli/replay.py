@@ -39,14 +39,15 @@ def main(arguments: argparse.Namespace) -> int:
 
     row = replay.row
     if arguments.json:
-        output = {"path": row["path"], "verdict": row["verdict"], "how": replay.how}
+        output = {"path": row.path, "verdict": row.verdict, "how": replay.how}
         print_json({**output, "schedule": replay.schedule, "differences": replay.differences})
     else:
-        print(f"{row['verdict']}: {row['sentence']}\n  run  {row['path']}")
+        print(f"{row.verdict}: {row.sentence}\n  run  {row.path}")
         print(f"{len(replay.differences)} differences:" if replay.differences else "nothing that is compared differed")
         for sentence in replay.differences:
             print(f"  {sentence}")
-    return int(row["exit_status"])
+    assert row.exit_status is not None
+    return row.exit_status
 
 
 def _steps(arguments: argparse.Namespace) -> int:

@@ -24,7 +24,7 @@ from raftmon.driver.quantities import duration_s
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.trials.campaign import workers
 from raftmon.driver.trials.matrix import LISTS, Cell, Matrix, split_list
-from raftmon.driver.trials.single_run import Row
+from raftmon.driver.trials.single_run import RunRow
 from raftmon.driver.trials.sweep import KEEP, csv_text, exit_status, junit, open_sweep, summary_table, write_parquet
 from raftmon.setup.errors import InputError
 
@@ -83,10 +83,10 @@ def main(arguments: argparse.Namespace) -> int:
     if matrix is not None:
         check_matrix(matrix)
 
-    def report_run(cell: Cell, row: Row, where: str) -> None:
-        say(f"{row['verdict']:<8} {cell.key}  ({where})")
-        if row["verdict"] != "valid":
-            say(f"         {row['sentence']}\n         {row.get('path') or ''}")
+    def report_run(cell: Cell, row: RunRow, where: str) -> None:
+        say(f"{row.verdict:<8} {cell.key}  ({where})")
+        if row.verdict != "valid":
+            say(f"         {row.sentence}\n         {row.path or ''}")
 
     with contextlib.closing(open_sweep(arguments.store, arguments.name, matrix, resume=arguments.resume)) as sweep:
         say(f"{sweep.folder}: {sweep.matrix.count} runs, {len(sweep.missing())} to do")

@@ -122,9 +122,7 @@ def measure_faults(
     """Return systems by faults for a matrix with one workload. Cells that an earlier call measured are kept."""
     exists = (store / f"sweep-{matrix.digest}").is_dir()
     with contextlib.closing(open_sweep(store, None, matrix, resume=exists)) as sweep:
-        sweep.run(
-            pool, store, timeout_s, "thin", lambda cell, row, where: say(f"{row['verdict']} {cell.key} ({where})")
-        )
+        sweep.run(pool, store, timeout_s, "thin", lambda cell, row, where: say(f"{row.verdict} {cell.key} ({where})"))
         runs = sweep.rows()
 
     (workload,) = matrix.workloads

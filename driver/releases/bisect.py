@@ -26,6 +26,7 @@ from raftmon.driver.scenarios.runner import Attempt, VersionResult, not_set_up, 
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.matrix import Cell
 from raftmon.driver.trials.repeats import Repeats
+from raftmon.driver.trials.single_run import RunRow
 from raftmon.driver.trials.sweep import Ledger
 from raftmon.setup.errors import EXIT_USAGE, InputError, RaftmonError
 from raftmon.setup.plugins.registry import is_file
@@ -217,12 +218,9 @@ class ScenarioAnswers:
             RunFolder(Path(outcome["run"])).remove()
             outcome = {**outcome, "run": ""}
 
-        row = {
-            "sentence": outcome["sentence"],
-            "seconds": outcome["seconds"],
-            "verdict": result,
-            "path": outcome["run"] or None,
-        }
+        row = RunRow(
+            verdict=result, sentence=outcome["sentence"], seconds=outcome["seconds"], path=outcome["run"] or None
+        )
         scenario = self.loaded.scenario
         cell = Cell(seed, name, scenario.name, self._state, "", scenario.nodes, f"{seed}", ())
         self._ledger.add(cell, row)

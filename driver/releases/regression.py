@@ -6,14 +6,14 @@ import enum
 import functools
 import itertools
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
-from typing import Any
 
 from raftmon.driver.trials.campaign import LocalWorkers
 from raftmon.driver.trials.matrix import Cell
+from raftmon.driver.trials.single_run import RunRow
 
 FEWEST_RUNS = 5
 """With fewer runs of each server, no difference of their outages is significant."""
@@ -23,7 +23,6 @@ _SIGNIFICANCE = 0.01
 _INTERIM_SHARE = 0.1  # of the significance level, for all comparisons before the last one
 _MENTION_P_VALUE = 0.05  # a difference up to this p-value is mentioned
 _MIN_OUTAGE_DIFFERENCE_MS = 100.0
-Row = Mapping[str, Any]
 
 
 class ChangeVerdict(enum.StrEnum):
@@ -77,7 +76,7 @@ class ChangeCheck:
 
     def __init__(self, config: ChangeConfig) -> None:
         self.config = config
-        self._rows: dict[tuple[str, str], list[Row]] = defaultdict(list)  # by fault and server
+        self._rows: dict[tuple[str, str], list[RunRow]] = defaultdict(list)  # by fault and server
         self._final: dict[str, FaultComparison] = {}
 
     def run(self, say: Callable[[str], None], on_failed_run: Callable[[], None]) -> None:
@@ -87,10 +86,10 @@ class ChangeCheck:
         batch = config.plan_runs(config.faults, config.runs)
         while batch:
             for number, (cell, row) in enumerate(pool.run(batch, config.store, config.timeout_s), 1):
-                if row["verdict"] == "error":
+                if row.verdict == "error":
                     on_failed_run()
                 self._rows[cell.fault, cell.system].append(row)
-                say(f"{row['verdict']:<8} {cell.fault} with {cell.system}  ({number} of {len(batch)})")
+                say(f"{row.verdict:<8} {cell.fault} with {cell.system}  ({number} of {len(batch)})")
 
             next_batch = []
             for fault in dict.fromkeys(cell.fault for cell in batch):
@@ -106,7 +105,7 @@ class ChangeCheck:
         """Return the result for each fault."""
         return [self._final.get(fault) or self._compare_unfinished(fault) for fault in self.config.faults]
 
-    def rows(self, fault: str) -> tuple[list[Row], list[Row]]:
+    def rows(self, fault: str) -> tuple[list[RunRow], list[RunRow]]:
         """Return the runs under a fault: those of the base, and those of the change."""
         return self._rows[fault, self.config.base], self._rows[fault, self.config.change]
 
@@ -161,7 +160,7 @@ def combine_verdicts(comparisons: Sequence[FaultComparison]) -> ChangeVerdict:
 
 
 def compare_runs(
-    fault: str, base: Sequence[Row], change: Sequence[Row], faults: int = 1, most: int = 0
+    fault: str, base: Sequence[RunRow], change: Sequence[RunRow], faults: int = 1, most: int = 0
 ) -> FaultComparison:
     """Compare the rows of both servers' runs; one of ``faults`` comparisons, with at most ``most`` runs of each.
 
@@ -187,9 +186,9 @@ def compare_runs(
 
     for side, rows in (("the base", base), ("the change", change)):
         for row in rows:
-            if row["verdict"] not in ("valid", "invalid"):
-                why = f"a run of {side} has no verdict: {row['sentence']}"
-                return FaultComparison(fault, ChangeVerdict.OPEN, why, outage_ms, row["path"], runs)
+            if row.verdict not in ("valid", "invalid"):
+                why = f"a run of {side} has no verdict: {row.sentence}"
+                return FaultComparison(fault, ChangeVerdict.OPEN, why, outage_ms, row.path, runs)
 
     checkers = _count_violations(change)
     why = f"invalid as with the base: {', '.join(checkers)}" if checkers else ""
@@ -206,7 +205,7 @@ class _Difference:
     evidence: str = ""
 
 
-def _find_differences(base: Sequence[Row], change: Sequence[Row], *, is_last: bool) -> Iterator[_Difference]:
+def _find_differences(base: Sequence[RunRow], change: Sequence[RunRow], *, is_last: bool) -> Iterator[_Difference]:
     """Yield each checker that fails more often with the change, and longer outages. They need not be significant."""
     base_counts = _count_violations(base)
     change_counts = _count_violations(change)
@@ -222,32 +221,32 @@ def _find_differences(base: Sequence[Row], change: Sequence[Row], *, is_last: bo
         yield _Difference(
             p_value=p_value * len(change_counts),  # Bonferroni's correction for several checkers
             summary=f"{checker}, in {count} of {len(change)} runs and in {base_count} of {len(base)} with the base",
-            run=example["path"],
+            run=example.path,
             evidence=f": {_violations(example)[checker]}",
         )
 
     p_value = _p_value_of_outages(_outages_ms(base), _outages_ms(change))
     if p_value <= _MENTION_P_VALUE:
-        longest = max(change, key=lambda row: row["outage_ms"] or 0.0)
-        yield _Difference(p_value, "nobody was served for longer than with the base", longest["path"])
+        longest = max(change, key=lambda row: row.outage_ms or 0.0)
+        yield _Difference(p_value, "nobody was served for longer than with the base", longest.path)
 
 
-def _outages_ms(rows: Sequence[Row]) -> list[float]:
-    return [row["outage_ms"] for row in rows if row["outage_ms"] is not None]
+def _outages_ms(rows: Sequence[RunRow]) -> list[float]:
+    return [row.outage_ms for row in rows if row.outage_ms is not None]
 
 
-def _median_outage_ms(rows: Sequence[Row]) -> float | None:
+def _median_outage_ms(rows: Sequence[RunRow]) -> float | None:
     outages_ms = _outages_ms(rows)
     return median(outages_ms) if outages_ms else None
 
 
-def _violations(row: Row) -> dict[str, str]:
+def _violations(row: RunRow) -> dict[str, str]:
     """Return the sentence of each checker that found a run invalid, by the checker's name."""
-    checkers = (row["results"] or {}).get("checkers") or {}
+    checkers = (row.results or {}).get("checkers") or {}
     return {name: result["sentence"] for name, result in checkers.items() if result["valid"] == "invalid"}
 
 
-def _count_violations(rows: Sequence[Row]) -> Counter[str]:
+def _count_violations(rows: Sequence[RunRow]) -> Counter[str]:
     """Return for each checker the number of runs that it found invalid."""
     return Counter(checker for row in rows for checker in _violations(row))
 

@@ -6,7 +6,6 @@ import enum
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.capabilities import Authentication, Compact, Defragment, Downgrade, Learners, Lease
@@ -14,6 +13,7 @@ from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.trials.campaign import LocalWorkers
 from raftmon.driver.trials.matrix import Cell
+from raftmon.driver.trials.single_run import RunRow
 from raftmon.driver.workloads.registry import members_of
 from raftmon.setup.binaries.release_numbers import line_of
 from raftmon.setup.binaries.servers import resolve
@@ -94,7 +94,7 @@ class UpgradeCheck:
             if verdict is not UpgradeVerdict.SAFE:
                 on_failed_run()
             title = cell.workload
-            yield title, StageResult(verdict, why, row.get("path"))
+            yield title, StageResult(verdict, why, row.path)
 
 
 def stages(old: str, new: str, *, asks_first: bool) -> tuple[UpgradeStage, ...]:
@@ -160,15 +160,15 @@ def make_cells(
         yield Cell(number, old, stage.what, stage.faults, "simple", nodes=0, seed=str(seed), options=run_options)
 
 
-def judge_stage(row: Mapping[str, Any]) -> tuple[UpgradeVerdict, str]:
+def judge_stage(row: RunRow) -> tuple[UpgradeVerdict, str]:
     """Return the verdict on an upgrade's stage from its run, and the reason.
 
     The run is judged as any other. Besides, every node that was given another version must serve with it.
     """
-    if row["verdict"] == "invalid":
-        return UpgradeVerdict.UNSAFE, row["sentence"]
+    if row.verdict == "invalid":
+        return UpgradeVerdict.UNSAFE, row.sentence or ""
 
-    faults = (row.get("results") or {}).get("faults") or []
+    faults = (row.results or {}).get("faults") or []
     for fault in faults:
         is_maintenance = fault["name"].startswith(_MAINTENANCE_FAULTS)
         if not is_maintenance and not fault["name"].startswith(("upgrade", "rolling-")):
@@ -176,7 +176,7 @@ def judge_stage(row: Mapping[str, Any]) -> tuple[UpgradeVerdict, str]:
 
         receipt = fault.get("receipt") or {}
         if receipt.get("verdict") == "mismatch" and not is_maintenance:
-            deaths = (row.get("results") or {}).get("deaths") or []
+            deaths = (row.results or {}).get("deaths") or []
             return UpgradeVerdict.UNSAFE, "; ".join(
                 [f"{fault['name']}: {receipt['sentence']}", *(death[:_MAX_DEATH_CHARACTERS] for death in deaths)]
             )
@@ -189,7 +189,7 @@ def judge_stage(row: Mapping[str, Any]) -> tuple[UpgradeVerdict, str]:
         if why:
             return UpgradeVerdict.OPEN, f"{fault['name']}: {why}"
 
-    return (UpgradeVerdict.SAFE if row["verdict"] == "valid" else UpgradeVerdict.OPEN), row["sentence"] or ""
+    return (UpgradeVerdict.SAFE if row.verdict == "valid" else UpgradeVerdict.OPEN), row.sentence or ""
 
 
 def combine_verdicts(answers: Sequence[UpgradeVerdict]) -> UpgradeVerdict:

@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import psutil
@@ -22,7 +22,7 @@ from raftmon.driver.trials.dask_client import connect_dask
 from raftmon.driver.trials.matrix import Cell
 from raftmon.driver.trials.pool import WorkerPool
 from raftmon.driver.trials.scheduling import side_by_side
-from raftmon.driver.trials.single_run import Row, run_once
+from raftmon.driver.trials.single_run import RunOnce, RunRow, run_once
 from raftmon.driver.trials.worker import Say, Worker, WorkerSite
 from raftmon.setup.errors import InputError, RaftmonError
 
@@ -38,15 +38,17 @@ class LocalWorkers:
     then on, one run fewer is executed at a time. Parallel runs therefore never cost a verdict. ``say`` gets a message.
     """
 
-    def __init__(self, jobs: int, say: Callable[[str], None], once: Callable[..., Row] = run_once) -> None:
+    def __init__(self, jobs: int, say: Callable[[str], None], once: RunOnce = run_once) -> None:
         if jobs < 1:
             raise InputError(f"--jobs is {jobs}: give 1 or more")
         self.jobs = jobs
         self._say = say
         self._once = once
 
-    def run(self, cells: Sequence[Cell], store: Path, timeout_s: float) -> Iterator[tuple[Cell, Row]]:
+    def run(self, cells: Sequence[Cell], store: Path, timeout_s: float) -> Iterator[tuple[Cell, RunRow]]:
         """Yield every cell once with its row, in the order in which the runs end."""
+        # ``side_by_side`` schedules the runs here and on Dask. A ``WorkerPool`` has no threads: it keeps workers
+        # between requests, and places them on hosts. A local run is a new process, and needs neither.
         return side_by_side(
             cells,
             lambda: self.jobs,
@@ -54,11 +56,11 @@ class LocalWorkers:
             spoiled=self._slow_down_if_disturbed,
         )
 
-    def _slow_down_if_disturbed(self, cell: Cell, row: Row) -> bool:
-        if row.get("disturbed"):
+    def _slow_down_if_disturbed(self, cell: Cell, row: RunRow) -> bool:
+        if row.disturbed:
             self.jobs = max(1, self.jobs - 1)
             self._say(f"{cell.key}: disturbed by the runs beside it; {self.jobs} at once from now on")
-        return bool(row.get("disturbed"))
+        return bool(row.disturbed)
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +75,7 @@ class _RunRequest:
 class _PackedRun:
     """A run's row, and its folder without node data as a zip file. That is empty if the run left no folder."""
 
-    row: Row
+    row: RunRow
     archive: bytes = b""
 
 
@@ -88,12 +90,12 @@ class _RunWorker(Worker[_RunRequest, _PackedRun]):
         with tempfile.TemporaryDirectory(dir=self._folder) as folder:
             store = Path(folder, "store")
             row = run_once(request.options, store, timeout_s=request.timeout_s, on_start=self._remember_process)
-            del row["results"]  # the archive has them
-            if not row["path"]:
+            row = replace(row, results=None)  # the archive has them
+            if not row.path:
                 return _PackedRun(row)
 
             archive = Path(folder, "run.zip")
-            pack(RunFolder(Path(row["path"])), archive)
+            pack(RunFolder(Path(row.path)), archive)
             return _PackedRun(row, archive.read_bytes())
 
     def kill(self) -> None:
@@ -118,7 +120,7 @@ class DaskWorkers:
         """Return the current number of workers, at least 1."""
         return max(1, len(self.client.nthreads()))
 
-    def run(self, cells: Sequence[Cell], store: Path, timeout_s: float) -> Iterator[tuple[Cell, Row]]:
+    def run(self, cells: Sequence[Cell], store: Path, timeout_s: float) -> Iterator[tuple[Cell, RunRow]]:
         """See ``LocalWorkers``. Each row's ``path`` is the folder into which the run was unpacked in ``store``."""
         return side_by_side(
             cells,
@@ -127,7 +129,7 @@ class DaskWorkers:
             spoiled=self._discard_if_disturbed,
         )
 
-    def once(self, options: Sequence[str], store: Path, *, timeout_s: float) -> Row:
+    def once(self, options: Sequence[str], store: Path, *, timeout_s: float) -> RunRow:
         """Execute ``run_once`` on a worker, and copy the run's folder into ``store``. Any thread may call this."""
         try:
             packed = self._pool.execute(_RunRequest(tuple(options), timeout_s))
@@ -135,12 +137,12 @@ class DaskWorkers:
             raise
         except Exception as error:  # the failure of one machine does not end a campaign
             sentence = f"{type(error).__name__}: {error}"
-            return {"verdict": "error", "sentence": sentence, "disturbed": False, "results": None}
+            return RunRow(verdict="error", sentence=sentence, disturbed=False)
 
         if not packed.archive:
-            return {**packed.row, "results": None}
+            return packed.row
         folder = _unpack_run(packed.archive, store)
-        return {**packed.row, "path": str(folder.path), "results": folder.load(RESULTS)}
+        return replace(packed.row, path=str(folder.path), results=folder.load(RESULTS))
 
     def close(self) -> None:
         """End the runs that are left, disconnect from the scheduler, and end the local workers."""
@@ -154,13 +156,13 @@ class DaskWorkers:
         self._pool.size = self.count
         return self._pool.size
 
-    def _discard_if_disturbed(self, cell: Cell, row: Row) -> bool:
-        if not row["disturbed"]:
+    def _discard_if_disturbed(self, cell: Cell, row: RunRow) -> bool:
+        if not row.disturbed:
             return False
 
         self._say(f"{cell.key}: disturbed by what ran beside it; to be done again alone")
-        if row["path"]:
-            RunFolder(Path(row["path"])).remove()
+        if row.path:
+            RunFolder(Path(row.path)).remove()
         return True
 
 

@@ -13,7 +13,7 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.replay import options_of
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.repeats import Policy, Repeats, confirm
-from raftmon.driver.trials.single_run import run_once
+from raftmon.driver.trials.single_run import RunOnce, run_once
 
 SPARE_S = 120.0
 """Time limit of a run, in addition to the clients' work."""
@@ -39,7 +39,7 @@ class Oracle:
     wanted: frozenset[str]
     store: Path
     say: Callable[[str], None]
-    once: Callable[..., dict[str, Any]] = run_once
+    once: RunOnce = run_once
     at_once: int = 1
     runs: int = 0
     last_failing: Path | None = None
@@ -71,9 +71,9 @@ class Oracle:
                 config = replace(config, seed=f"{config.seed}-{self.runs}")
 
         row = self.once(options_of(config), self.store, timeout_s=config.duration_s + SPARE_S)
-        failed = bool(failing_checkers(row.get("results")) & self.wanted)
-        if row.get("path"):
-            self._keep_newest_failure(Path(row["path"]), failed=failed)
+        failed = bool(failing_checkers(row.results) & self.wanted)
+        if row.path:
+            self._keep_newest_failure(Path(row.path), failed=failed)
         return failed
 
     def _keep_newest_failure(self, run: Path, *, failed: bool) -> None:

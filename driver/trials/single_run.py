@@ -8,8 +8,9 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 import orjson
 
@@ -31,17 +32,46 @@ COLUMNS: dict[str, type] = {
     "disturbed": bool,
     "path": str,
 }
-"""The columns of a run's row, with their types.
-
-``outage_ms`` is the longest time without a successful operation. ``terms`` is the increase of the term from before the
-work to after it. ``disturbed`` is whether the verdict is *unknown* because raftmon itself was too slow. Values are null
-if the run ended before they were known. ``verdict`` is *error* if the run did not return one.
-"""
-
-Row = dict[str, Any]
+"""The fields of ``RunRow`` that tables store, with their types."""
 
 _GRACE_S = 15.0
 _MAX_ERROR_CHARS = 1000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunRow:
+    """The summary of one run. A value is None if the run ended before it was known."""
+
+    verdict: str
+    """*error* if the run did not return a verdict."""
+    sentence: str | None = None
+    exit_status: int | None = None
+    seconds: float | None = None
+    ok: int | None = None
+    fail: int | None = None
+    info: int | None = None
+    p50_ms: float | None = None
+    p99_ms: float | None = None
+    outage_ms: float | None = None
+    """The longest time without a successful operation."""
+    terms: int | None = None
+    """The increase of the term from before the clients' work to after it."""
+    disturbed: bool | None = None
+    """Whether the verdict is *unknown* because raftmon itself was too slow."""
+    path: str | None = None
+    results: Mapping[str, Any] | None = None
+    """The contents of results.json."""
+
+    def columns(self) -> dict[str, Any]:
+        """Return the values of ``COLUMNS`` by name, in that order."""
+        return {name: getattr(self, name) for name in COLUMNS}
+
+
+class RunOnce(Protocol):
+    """A function like ``run_once``, on this machine or on another one."""
+
+    def __call__(self, options: Sequence[str], store: Path, *, timeout_s: float) -> RunRow:
+        """Execute a run, and leave its folder in ``store``."""
 
 
 def run_once(
@@ -50,11 +80,11 @@ def run_once(
     *,
     timeout_s: float,
     on_start: Callable[[subprocess.Popen[bytes]], None] = lambda _process: None,
-) -> Row:
-    """Execute ``raftmon run`` with these options.
+) -> RunRow:
+    """Execute ``raftmon run`` with these options, and return its row.
 
-    Return the row of ``COLUMNS``, and all of ``results.json`` as ``results``. A run that does not end within
-    ``timeout_s`` seconds gets SIGTERM, and is then killed with all its processes. ``on_start`` gets its process.
+    A run that does not end within ``timeout_s`` seconds gets SIGTERM, and is then killed with all its processes.
+    ``on_start`` gets its process.
     """
     command = [*module_command("raftmon.driver.cli"), "run", "--json", "--store", str(store), *options]
     began = time.monotonic()
@@ -77,24 +107,18 @@ def run_once(
     except (IndexError, orjson.JSONDecodeError):
         without_output = f"it {how_it_ended(process.returncode)}, without any output"
         last_output = errors.decode(errors="replace").strip()[-_MAX_ERROR_CHARS:] or without_output
-        return {
-            **dict.fromkeys(COLUMNS),
-            "verdict": "error",
-            "sentence": last_output,
-            "seconds": round(seconds, 2),
-            "exit_status": process.returncode,
-            "disturbed": False,
-            "results": None,
-        }
-    return {**row_of(results), "exit_status": process.returncode, "seconds": round(seconds, 2), "results": results}
+        row = RunRow(verdict="error", sentence=last_output, disturbed=False)
+    else:
+        row = row_of(results)
+    return replace(row, exit_status=process.returncode, seconds=round(seconds, 2))
 
 
-def run_or_raise(options: Sequence[str], store: Path, *, timeout_s: float) -> Row:
+def run_or_raise(options: Sequence[str], store: Path, *, timeout_s: float) -> RunRow:
     """Return ``run_once``. Raises RaftmonError with the run's last output and exit status if it left no folder."""
     row = run_once(options, store, timeout_s=timeout_s)
-    if row["path"] is None:
-        error = RaftmonError(row["sentence"])
-        error.exit_status = row["exit_status"] or EXIT_INTERNAL
+    if row.path is None:
+        error = RaftmonError(row.sentence)
+        error.exit_status = row.exit_status or EXIT_INTERNAL
         raise error
     return row
 
@@ -110,7 +134,7 @@ def _terminate(process: subprocess.Popen[bytes]) -> tuple[bytes, bytes]:
         return process.communicate()
 
 
-def row_of(results: Mapping[str, Any]) -> Row:
+def row_of(results: Mapping[str, Any]) -> RunRow:
     """Return the row of a run's results. The caller sets ``exit_status`` and ``seconds``."""
     clients = results.get("clients") or {}
     monitor = results.get("monitor") or {}
@@ -120,24 +144,33 @@ def row_of(results: Mapping[str, Any]) -> Row:
     term_before = (results.get("leader_before") or {}).get("term")
     term_after = (results.get("leader_after") or {}).get("term")
 
-    return {
-        **dict.fromkeys(COLUMNS),
-        "verdict": "error" if results.get("error") else results.get("valid", "unknown"),
-        "sentence": _worst_sentence(results),
-        **{name: clients.get(name) for name in ("ok", "fail", "info")},
-        **{name: clients.get(f"all_{name}") for name in ("p50_ms", "p99_ms")},
-        "outage_ms": max(outages_ms, default=0.0) if "outages" in results else None,
-        "terms": term_after - term_before if term_before and term_after else None,
-        "disturbed": bool(monitor.get("disturbed")) and results.get("valid") == "unknown",
-        "path": results.get("path"),
-    }
+    return RunRow(
+        verdict="error" if results.get("error") else results.get("valid", "unknown"),
+        sentence=_worst_sentence(results),
+        ok=clients.get("ok"),
+        fail=clients.get("fail"),
+        info=clients.get("info"),
+        p50_ms=clients.get("all_p50_ms"),
+        p99_ms=clients.get("all_p99_ms"),
+        outage_ms=max(outages_ms, default=0.0) if "outages" in results else None,
+        terms=term_after - term_before if term_before and term_after else None,
+        disturbed=bool(monitor.get("disturbed")) and results.get("valid") == "unknown",
+        path=results.get("path"),
+        results=results,
+    )
 
 
 def _worst_sentence(results: Mapping[str, Any]) -> str:
-    """Return the sentence to show for a stored run. Each of its sentences begins with a verdict."""
+    """Return the first of a run's sentences whose checker has the worst verdict."""
     sentences: list[str] = results.get("sentences") or [results.get("error") or ""]
+    verdict_of_sentence = {
+        result.get("sentence"): result.get("valid")
+        for checker, result in (results.get("checkers") or {}).items()
+        if checker != "availability"  # it only measures, and has no part in the run's verdict
+    }
+
     for verdict in ("invalid", "unknown"):
         for sentence in sentences:
-            if sentence.startswith(verdict):
+            if verdict_of_sentence.get(sentence) == verdict:
                 return sentence
     return sentences[0]

@@ -14,6 +14,7 @@ import sqlite3
 import time
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -25,7 +26,7 @@ from rich.table import Table
 from raftmon.driver.storage.run_folder import RunFolder, check_name
 from raftmon.driver.trials.campaign import Workers
 from raftmon.driver.trials.matrix import Cell, Matrix
-from raftmon.driver.trials.single_run import COLUMNS, Row
+from raftmon.driver.trials.single_run import COLUMNS, RunRow
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
 from raftmon.setup.util.format_versions import check_format, keep_copy
 
@@ -82,9 +83,9 @@ class Ledger:
         """Return the keys of the cells that have ended."""
         return {row["key"] for row in self._connection.execute("SELECT key FROM runs")}
 
-    def add(self, cell: Cell, row: Mapping[str, Any]) -> bool:
+    def add(self, cell: Cell, row: RunRow) -> bool:
         """Store a cell's row durably. Return False if it was there already."""
-        values = [cell.key, *(getattr(cell, name) for name in CELL_COLUMNS), *(row.get(name) for name in COLUMNS)]
+        values = [cell.key, *(getattr(cell, name) for name in CELL_COLUMNS), *row.columns().values()]
         placeholders = ", ".join("?" * len(values))
         with self._connection:
             sql = f"INSERT OR IGNORE INTO runs ({', '.join(_COLUMNS)}) VALUES ({placeholders})"
@@ -114,16 +115,15 @@ class Sweep(Ledger):
         return [cell for cell in self.matrix.cells() if cell.key not in done]
 
     def run(
-        self, workers: Workers, store: Path, timeout_s: float, keep: str, say: Callable[[Cell, Row, str], None]
+        self, workers: Workers, store: Path, timeout_s: float, keep: str, say: Callable[[Cell, RunRow, str], None]
     ) -> None:
         """Run the missing cells. ``say`` gets each run that ended, and the estimated remaining time."""
         missing = self.missing()
         done = 0
         began_s = time.monotonic()
 
-        for cell, row in workers.run(missing, store, timeout_s):
-            row.pop("results", None)
-            thin(row, keep)
+        for cell, complete_row in workers.run(missing, store, timeout_s):
+            row = thin(complete_row, keep)
             if self.add(cell, row):
                 done += 1
                 left_s = (time.monotonic() - began_s) / done * (len(missing) - done)
@@ -190,21 +190,21 @@ def _create_sweep(store: Path, name: str, matrix: Matrix) -> Sweep:
     return Sweep(folder, matrix)
 
 
-def thin(row: Row, keep: str) -> None:
-    """Remove the parts of a valid run that ``keep`` excludes. If that is the whole run, its ``path`` becomes None."""
-    if row.get("verdict") != "valid" or keep == "all" or not row.get("path"):
-        return
+def thin(row: RunRow, keep: str) -> RunRow:
+    """Remove the parts of a valid run that ``keep`` excludes. Return the row, without ``path`` if nothing is left."""
+    if row.verdict != "valid" or keep == "all" or not row.path:
+        return row
 
-    folder = RunFolder(Path(row["path"]))
+    folder = RunFolder(Path(row.path))
     if not folder.is_run:
-        return
+        return row
 
     if keep == "failed":
         folder.remove()
-        row["path"] = None
-        return
+        return replace(row, path=None)
     folder.packets.unlink(missing_ok=True)
     shutil.rmtree(folder.path / "nodes", ignore_errors=True)
+    return row
 
 
 def exit_status(rows: Sequence[dict[str, Any]], count: int) -> int:

@@ -8,13 +8,13 @@ from __future__ import annotations
 import contextlib
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from concurrent.futures import TimeoutError as FutureTimeout
-from dataclasses import dataclass, fields
+from dataclasses import dataclass
 from functools import partial
 from random import Random
-from typing import Any, cast
+from typing import Any, TypedDict, cast
 
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.health import quorum_answers
@@ -33,6 +33,32 @@ _QUORUM_S = 0.5
 
 TRIGGER_POLL_S = 0.005
 """How often the monitor is asked whether a trigger has fired. On average, half of it is added to the reaction time."""
+
+
+class FaultRow(TypedDict):
+    """A ``FaultRecord`` as plain values, for other processes and for results.json. ``did`` describes its effect."""
+
+    name: str
+    options: dict[str, str]
+    planned_s: list[float]
+    when: str | None
+    did: str | None
+    nodes: list[str]
+    links: list[str]
+    start_ns: int | None
+    in_force_ns: int | None
+    stop_ns: int | None
+    unavailable: str | None
+    error: str | None
+    health_before: bool | None
+    health_after: bool | None
+    recovered_ms: float | None
+    leader_witness: str | None
+    triggered_ns: int | None
+    trigger_message: str | None
+    reaction_ms: float | None
+    receipt: Mapping[str, object] | None
+    hard: str
 
 
 @dataclass(slots=True)
@@ -61,25 +87,40 @@ class FaultRecord:
     reaction_ms: float | None = None
     receipt: Receipt | None = None
     hard: str = ""
+    heal_timed_out: bool = False
+    """Whether ``error`` only states that the fault's thread did not end in time."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the record for results.json."""
+        return dict(self.to_row())
+
+    def to_row(self) -> FaultRow:
+        """Return a copy of the current values."""
         planned = self.planned
         effect = self.effect or Effect("")
-        plain_fields = {
-            field.name: getattr(self, field.name) for field in fields(self) if field.name not in ("planned", "effect")
-        }
-        return {
-            "name": planned.name,
-            "options": dict(planned.options),
-            "planned_s": [planned.start_s, planned.stop_s],
-            "when": planned.when,
-            "did": self.effect and effect.sentence,
-            "nodes": list(effect.nodes),
-            "links": sorted(map(str, effect.links)),
-            **plain_fields,
-            "receipt": self.receipt and self.receipt.to_json(),
-        }
+        return FaultRow(
+            name=planned.name,
+            options=dict(planned.options),
+            planned_s=[planned.start_s, planned.stop_s],
+            when=planned.when,
+            did=None if self.effect is None else effect.sentence,
+            nodes=list(effect.nodes),
+            links=sorted(map(str, effect.links)),
+            start_ns=self.start_ns,
+            in_force_ns=self.in_force_ns,
+            stop_ns=self.stop_ns,
+            unavailable=self.unavailable,
+            error=self.error,
+            health_before=self.health_before,
+            health_after=self.health_after,
+            recovered_ms=self.recovered_ms,
+            leader_witness=self.leader_witness,
+            triggered_ns=self.triggered_ns,
+            trigger_message=self.trigger_message,
+            reaction_ms=self.reaction_ms,
+            receipt=None if self.receipt is None else self.receipt.to_json(),
+            hard=self.hard,
+        )
 
 
 class _LeaderTrackingTarget:
@@ -185,6 +226,7 @@ class FaultWorkers:
         for record, thread in zip(self.records, self._threads, strict=True):
             if thread.is_alive():
                 record.error = f"it was not healed within {timeout_s:g} s"
+                record.heal_timed_out = True
 
     def _wait_until(self, at_ns: int) -> bool:
         """Wait until ``at_ns`` and return True, or return False if the run ends before."""
@@ -282,6 +324,7 @@ class FaultWorkers:
             fault.stop(self.target)
         except Exception as error:
             record.error = f"it could not be healed: {with_place(error)}"
+            record.heal_timed_out = False
             self._report("fault not healed", planned, f"{planned.name}: {record.error}")
             return
         if record.effect is None:  # it never started

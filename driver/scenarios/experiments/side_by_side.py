@@ -11,7 +11,7 @@ from raftmon.driver.analysis.results.statistics import Observation, observe
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.campaign import LocalWorkers
 from raftmon.driver.trials.matrix import Cell, Matrix
-from raftmon.driver.trials.single_run import Row, run_or_raise
+from raftmon.driver.trials.single_run import RunRow, run_or_raise
 from raftmon.driver.trials.sweep import open_sweep
 
 HAOC21 = (
@@ -35,10 +35,10 @@ def observe_systems(
 ) -> dict[str, list[Observation]]:
     """Run every system with every seed, and return the measurements by system. ``resume`` keeps earlier runs."""
 
-    def report_run(cell: Cell, row: Row, where: str) -> None:
-        say(f"{cell.system}, seed {cell.seed}: {row['verdict']} ({where})")
+    def report_run(cell: Cell, row: RunRow, where: str) -> None:
+        say(f"{cell.system}, seed {cell.seed}: {row.verdict} ({where})")
 
-    def run_with_name(options: Sequence[str], store: Path, *, timeout_s: float) -> Row:
+    def run_with_name(options: Sequence[str], store: Path, *, timeout_s: float) -> RunRow:
         system = Path(options[options.index("--system") + 1]).stem
         return run_or_raise(("--name", f"compare-{system}", *options), store, timeout_s=timeout_s)
 

@@ -11,7 +11,6 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
 
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.diagnosis.explain import tampered
@@ -26,7 +25,7 @@ from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.health import nodes_answering, quorum_answers
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import PlannedFault
-from raftmon.driver.run.faults.worker import FaultWorkers
+from raftmon.driver.run.faults.worker import FaultRecord, FaultRow, FaultWorkers
 from raftmon.driver.run.final_reads import ask_stores, read_back
 from raftmon.driver.run.plan import RunPlan, make_plan
 from raftmon.driver.search.faults.generator import Schedule, keeps_warm
@@ -66,7 +65,7 @@ class FaultTrialResult:
     """Why the cluster cannot be used any more, for example because a node died."""
     unrecovered: bool = False
     """Whether there is trouble although the system promises to survive the faults."""
-    faults: list[dict[str, Any]] = field(default_factory=list)
+    faults: list[FaultRow] = field(default_factory=list)
     """The rows of the faults for results.json."""
     began_ns: int | None = None
     history: bytes = b""
@@ -84,7 +83,7 @@ class FaultExecutor:
         self._folder = folder
         self._new_violations = new_violations(cluster.folder.path)
         self._survives = tuple(hooks(cluster.adapter).survives)
-        self._faults: list[dict[str, Any]] = []  # of all trials, because damage may show in a later one
+        self._faults: list[FaultRow] = []  # of all trials, because damage may show in a later one
 
     def execute(self, case: FaultCase) -> FaultTrialResult:
         """Run clients under faults, heal the cluster, and check the history."""
@@ -95,8 +94,9 @@ class FaultExecutor:
 
         with contextlib.closing(open_store(cluster.folder.path / "messages.sqlite")) as database:
             start_mark = mark(database)
-            began_ns, fault_rows = self._run_clients(folder, config, list(case.schedule.faults), case.number)
-            self._faults += fault_rows
+            began_ns, records = self._run_clients(folder, config, list(case.schedule.faults), case.number)
+            fault_rows = [record.to_row() for record in records]
+            self._faults += map(_without_heal_timeout, records)
 
             must_recover = self._must_recover()
             trouble = self._await_recovery(config.start_timeout_s if must_recover else _RECOVER_S)
@@ -136,8 +136,8 @@ class FaultExecutor:
 
     def _run_clients(
         self, folder: RunFolder, config: RunConfig, faults: list[PlannedFault], number: int
-    ) -> tuple[int, list[dict[str, Any]]]:
-        """Run the clients under the faults. Return the time at which they began, and the row of each fault."""
+    ) -> tuple[int, list[FaultRecord]]:
+        """Run the clients under the faults. Return the time at which they began, and the record of each fault."""
         cluster = self._cluster
         fleet = ClientFleet(cluster.topology, folder.path, config.client_plan(), cluster.launch)
         workers = FaultWorkers(cluster, faults, f"{config.seed}/{number}")
@@ -159,7 +159,7 @@ class FaultExecutor:
             fleet.join()
         finally:
             fleet.close()
-        return began_ns, [record.to_json() for record in workers.records]
+        return began_ns, workers.records
 
     def _must_recover(self) -> bool:
         """Whether all nodes have to serve again after the faults so far."""
@@ -190,7 +190,7 @@ class FaultExecutor:
             stayed_down=cluster.stayed_down(),
             running=list(cluster.alive()),
             final_reads=final_reads,
-            faults=[_without_heal_timeout(fault) for fault in self._faults],
+            faults=[dict(fault) for fault in self._faults],
         )
         if not facts.stayed_down and self._must_recover():  # only then did the cluster get the full time
             facts.health_after = quorum_answers(cluster, self._plan.config.op_timeout_s)
@@ -203,10 +203,12 @@ class FaultExecutor:
         return len(nodes_answering(self._cluster, 0.5)) == len(topology.nodes)
 
 
-def _without_heal_timeout(fault: dict[str, Any]) -> dict[str, Any]:
-    """Return a fault's record without the error that its restarted nodes were late. That is the system's failure."""
-    is_late = fault.get("hard") and "not healed within" in (fault["error"] or "")
-    return {**fault, "error": None} if is_late else fault
+def _without_heal_timeout(record: FaultRecord) -> FaultRow:
+    """Return a fault's row without the error that its restarted nodes were late. That is the system's failure."""
+    row = record.to_row()
+    if record.hard and record.heal_timed_out:
+        row["error"] = None
+    return row
 
 
 def _config_of_trial(config: RunConfig, number: int) -> RunConfig:
@@ -214,7 +216,7 @@ def _config_of_trial(config: RunConfig, number: int) -> RunConfig:
     return replace(config, seed=f"{config.seed}/{number}", workload_options=(*config.workload_options, *options))
 
 
-def _list_active_faults(rows: list[dict[str, Any]]) -> list[ActiveFault]:
+def _list_active_faults(rows: list[FaultRow]) -> list[ActiveFault]:
     """Return the period of each fault that took place. One that was not healed lasts until now."""
     return [
         ActiveFault(row["name"], row["start_ns"], row["stop_ns"] or time.monotonic_ns())

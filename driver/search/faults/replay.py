@@ -14,7 +14,7 @@ from raftmon.driver.run.replay import options_of, replayed
 from raftmon.driver.search.faults.recorded import recorded_faults, with_nth_trigger
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder, check_store
 from raftmon.driver.trials.oracle import SPARE_S
-from raftmon.driver.trials.single_run import Row, run_or_raise
+from raftmon.driver.trials.single_run import RunRow, run_or_raise
 from raftmon.setup.errors import InputError
 
 
@@ -22,7 +22,7 @@ from raftmon.setup.errors import InputError
 class RunReplay:
     """The new run's row, its faults, whether they began ``by messages`` or ``by time``, and what differed."""
 
-    row: Row
+    row: RunRow
     schedule: str
     how: str
     differences: list[str]
@@ -47,7 +47,8 @@ def replay_run(
     say(f"{how}: {config.faults}")
 
     row = run_or_raise(options_of(config), store, timeout_s=config.duration_s + SPARE_S)
-    return RunReplay(row, config.faults, how, differences(folder, RunFolder(Path(row["path"]))))
+    assert row.path is not None
+    return RunReplay(row, config.faults, how, differences(folder, RunFolder(Path(row.path))))
 
 
 def _add_message_triggers(folder: RunFolder, config: RunConfig) -> RunConfig | None:

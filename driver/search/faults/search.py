@@ -6,10 +6,9 @@ checked, shrunk and replayed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from raftmon.driver.analysis.diagnosis.known_bugs import Symptoms
 from raftmon.driver.analysis.results.verdict import explain_run
@@ -32,7 +31,7 @@ from raftmon.driver.trials.oracle import Oracle
 from raftmon.driver.trials.pool import WorkerPool
 from raftmon.driver.trials.repeats import Policy
 from raftmon.driver.trials.shrinker import Shrinker
-from raftmon.driver.trials.single_run import run_once
+from raftmon.driver.trials.single_run import RunOnce, run_once
 from raftmon.driver.trials.worker import Say
 from raftmon.setup.errors import InputError, RaftmonError
 
@@ -54,7 +53,7 @@ class FaultSearch(Search[FaultCase, FaultTrialResult]):
         generator: FaultGenerator,
         pool: WorkerPool[FaultCase, FaultTrialResult],
         say: Say,
-        once: Callable[..., dict[str, Any]] = run_once,
+        once: RunOnce = run_once,
     ) -> None:
         self.config = config
         self.corpus = corpus

@@ -12,20 +12,21 @@ from raftmon.driver.cli import change_check, main, two_servers
 from raftmon.driver.cli.disk_full import StoreRoom
 from raftmon.driver.releases import regression
 from raftmon.driver.releases.regression import compare_runs, make_cells
+from raftmon.driver.trials.single_run import RunRow
 
 
 def row(outage_ms=300.0, verdict="valid", broken=(), sentence="said"):
     checkers = {"register": {"valid": "valid", "sentence": "fine"}}
     checkers |= {name: {"valid": "invalid", "sentence": f"{name} is broken"} for name in broken}
     verdict = "invalid" if broken else verdict
-    return {
-        "verdict": verdict,
-        "sentence": sentence,
-        "outage_ms": outage_ms,
-        "path": f"/runs/{outage_ms}",
-        "seconds": 1.0,
-        "results": {"checkers": checkers},
-    }
+    return RunRow(
+        verdict=verdict,
+        sentence=sentence,
+        outage_ms=outage_ms,
+        path=f"/runs/{outage_ms}",
+        seconds=1.0,
+        results={"checkers": checkers},
+    )
 
 
 BASE = [row(ms) for ms in (300.0, 320.0, 310.0, 900.0, 305.0)]
@@ -116,7 +117,7 @@ def test_what_a_run_found_stays_text_in_the_comment(monkeypatch, tmp_path):
         def run(self, made, store, timeout_s):
             for cell in made:
                 found = row(broken=["register"] if cell.system == "./new" else [])
-                found["results"]["checkers"]["register"]["sentence"] = hostile
+                found.results["checkers"]["register"]["sentence"] = hostile
                 yield cell, found
 
     monkeypatch.setattr(regression, "LocalWorkers", Pool)
@@ -135,7 +136,7 @@ def test_a_full_disk_ends_the_comparison_with_what_was_compared(monkeypatch, tmp
         def run(self, made, store, timeout_s):
             yield made[0], row(300.0)
             monkeypatch.setattr(StoreRoom, "_free_bytes", lambda _: 30 << 20)  # too little for a cluster
-            yield made[1], row() | {"verdict": "error"}
+            yield made[1], row(verdict="error")
             raise AssertionError("it went on")
 
     monkeypatch.setattr(regression, "LocalWorkers", Pool)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
@@ -15,25 +16,25 @@ from raftmon.driver.releases.regression import (
     combine_verdicts,
     compare_runs,
 )
+from raftmon.driver.trials.single_run import RunRow
 
-VALID = {"verdict": "valid", "sentence": "", "path": "/run", "results": {}}
-INVALID = VALID | {
-    "verdict": "invalid",
-    "results": {"checkers": {"register": {"valid": "invalid", "sentence": "stale"}}},
-}
+VALID = RunRow(verdict="valid", path="/run", results={})
+INVALID = replace(
+    VALID, verdict="invalid", results={"checkers": {"register": {"valid": "invalid", "sentence": "stale"}}}
+)
 
 
-def a_run(chance: random.Random, invalid: float, outage_ms: float) -> dict[str, object]:
+def a_run(chance: random.Random, invalid: float, outage_ms: float) -> RunRow:
     """Outages differ from run to run by a factor of 3 and more, as those of elections do."""
     row = INVALID if chance.random() < invalid else VALID
-    return row | {"outage_ms": outage_ms and chance.lognormvariate(0, 0.6) * outage_ms}
+    return replace(row, outage_ms=outage_ms and chance.lognormvariate(0, 0.6) * outage_ms)
 
 
 def one_fault(
     chance: random.Random, faults: int, base: tuple[float, float], change: tuple[float, float]
 ) -> FaultComparison:
     """Runs of both servers, as many as are asked for."""
-    rows: tuple[list[dict[str, object]], list[dict[str, object]]] = ([], [])
+    rows: tuple[list[RunRow], list[RunRow]] = ([], [])
     more = FEWEST_RUNS
     while more:
         for made, kind in zip(rows, (base, change), strict=True):

@@ -15,6 +15,7 @@ from raftmon.driver.run.faults.schedule import plan_faults
 from raftmon.driver.search.api.findings import FindingKind
 from raftmon.driver.search.api.program import program_of
 from raftmon.driver.search.api.records import ApiSearchResult, OpenFailure
+from raftmon.driver.trials.single_run import RunRow
 from raftmon.setup.binaries.servers import resolve
 
 NODES = ("n1", "n2", "n3")
@@ -70,7 +71,7 @@ def test_every_fault_ends_before_its_run_and_the_way_back_is_the_system_s_own(as
     ],
 )
 def test_no_fault_is_found_only_if_the_run_is_valid_and_every_node_serves_with_what_it_was_given(row, answer, why):
-    found, said = judge_stage({"sentence": "said", **row})
+    found, said = judge_stage(RunRow(sentence="said", **row))
     assert found == answer
     assert why in said
 
@@ -87,7 +88,7 @@ class _Pool:
         for cell in reversed(cells):
             self.faults[cell.workload] = cell.fault
             verdict = "invalid" if cell.workload == self.bad else "valid"
-            yield cell, {"verdict": verdict, "sentence": "said", "path": None, "results": {"faults": [_fault()]}}
+            yield cell, RunRow(verdict=verdict, sentence="said", results={"faults": [_fault()]})
 
     def close(self):
         pass

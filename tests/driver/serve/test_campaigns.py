@@ -11,6 +11,7 @@ from raftmon.driver.search.faults.generator import Schedule
 from raftmon.driver.serve.pages import Series, chart
 from raftmon.driver.serve.query import campaigns, explorations, sweep_rows
 from raftmon.driver.trials.matrix import Cell
+from raftmon.driver.trials.single_run import RunRow
 from raftmon.driver.trials.sweep import Ledger
 from raftmon.setup.errors import InputError
 from tests.driver.serve.test_app import HOSTILE, client
@@ -30,7 +31,7 @@ def swept(store: Path, name: str = "nightly", runs: int = 8) -> Path:
         found = {**ROW, "verdict": word, "sentence": HOSTILE, "path": f"/elsewhere/a/{number}"}
         if number:
             found |= {"p99_ms": 9.5 + number, "outage_ms": 100.0 * number}
-        ledger.add(cell, found)
+        ledger.add(cell, RunRow(**found))
     ledger.close()
     return folder
 

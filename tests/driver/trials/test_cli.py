@@ -2,14 +2,13 @@
 
 import json
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from raftmon.driver.analysis.results.statistics import Observation
 from raftmon.driver.cli import main
 from raftmon.driver.scenarios.experiments import side_by_side
-from raftmon.driver.trials.single_run import COLUMNS
+from raftmon.driver.trials.single_run import RunRow
 
 
 @pytest.mark.parametrize(
@@ -34,12 +33,12 @@ def test_a_comparison_goes_on_where_it_was_interrupted(
 ) -> None:
     begun: list[tuple[str, str]] = []
 
-    def run(options: tuple[str, ...], store: Path, *, timeout_s: float) -> dict[str, Any]:
+    def run(options: tuple[str, ...], store: Path, *, timeout_s: float) -> RunRow:
         assert options[:2] == ("--name", f"compare-{options[3]}")
         begun.append((options[3], options[options.index("--seed") + 1]))
         if len(begun) == 3:
             raise KeyboardInterrupt
-        return {**dict.fromkeys(COLUMNS), "verdict": "valid", "path": f"{store}/{len(begun)}"}
+        return RunRow(verdict="valid", path=f"{store}/{len(begun)}")
 
     monkeypatch.setattr(side_by_side, "run_or_raise", run)
     monkeypatch.setattr(

@@ -47,7 +47,7 @@ def test_what_fails_on_a_worker_is_given_back_and_closing_ends_a_run(tmp_path: P
     pool = DaskWorkers("local:1", lambda _text: None)
     with ThreadPoolExecutor(1) as threads, contextlib.closing(pool):
         row = pool.once(["\0"], tmp_path, timeout_s=60)
-        assert (row["verdict"], row["sentence"]) == ("error", "ValueError: embedded null byte")
+        assert (row.verdict, row.sentence) == ("error", "ValueError: embedded null byte")
 
         (host,) = map(psutil.Process, pool.client.run(os.getpid).values())
         options = ["--system", "memory", "--duration", "10m", "--rate", "1"]
@@ -74,6 +74,6 @@ def test_a_run_on_a_worker_comes_back_with_its_results(tmp_path: Path) -> None:
         row = pool.once(["--system", "memory", "--duration", "1s", "--fault", "none"], tmp_path, timeout_s=60)
     finally:
         pool.close()
-    assert row["verdict"] == "valid"
-    assert row["results"]["valid"] == "valid"
-    assert Path(row["path"]).is_relative_to(tmp_path)
+    assert row.verdict == "valid"
+    assert row.results["valid"] == "valid"
+    assert Path(row.path).is_relative_to(tmp_path)

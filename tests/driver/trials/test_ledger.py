@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.trials.matrix import Matrix
+from raftmon.driver.trials.single_run import RunRow
 from raftmon.driver.trials.sweep import LEDGER_FORMAT, Ledger
 from raftmon.setup.errors import InputError
 
@@ -24,7 +25,7 @@ def changed(path: Path, *statements: str) -> None:
 @pytest.fixture
 def ledger(tmp_path: Path) -> Path:
     made = Ledger(tmp_path / "ledger.sqlite")
-    assert made.add(CELLS[0], {"verdict": "valid", "terms": 3, "path": "x"})
+    assert made.add(CELLS[0], RunRow(verdict="valid", terms=3, path="x"))
     made.close()
     return tmp_path / "ledger.sqlite"
 
@@ -34,7 +35,7 @@ def test_one_with_a_column_fewer_is_copied_and_goes_on(ledger: Path):
     before = ledger.read_bytes()
     opened = Ledger(ledger)
     assert opened.done() == {CELLS[0].key}
-    assert opened.add(CELLS[1], {"verdict": "invalid", "terms": 4})
+    assert opened.add(CELLS[1], RunRow(verdict="invalid", terms=4))
     assert [(row["verdict"], row["terms"]) for row in opened.rows()] == [("valid", None), ("invalid", 4)]
     opened.close()
     assert [file.name for file in sorted(ledger.parent.iterdir())] == ["ledger.sqlite", "ledger.sqlite.format-0"]

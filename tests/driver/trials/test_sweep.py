@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree as ET
@@ -11,15 +12,15 @@ import pytest
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.campaign import LocalWorkers
 from raftmon.driver.trials.matrix import Cell, Matrix
-from raftmon.driver.trials.single_run import row_of
+from raftmon.driver.trials.single_run import RunRow, row_of
 from raftmon.driver.trials.sweep import csv_text, exit_status, junit, open_sweep
 from raftmon.setup.errors import InputError
 
 MATRIX = Matrix(systems=("memory",), workloads=("register", "set"), repeat=3)
 
 
-def row(verdict: str = "valid", **more: Any) -> dict[str, Any]:
-    return {**row_of({"valid": verdict, "sentences": [f"{verdict}: so it is"]}), "seconds": 0.1, **more}
+def row(verdict: str = "valid", **more: Any) -> RunRow:
+    return replace(row_of({"valid": verdict, "sentences": [f"{verdict}: so it is"]}), seconds=0.1, **more)
 
 
 class Given:
@@ -28,7 +29,7 @@ class Given:
     def __init__(self, most: int = 99, verdict: str = "valid") -> None:
         self.most, self.verdict, self.seen = most, verdict, []
 
-    def run(self, cells: Sequence[Cell], store: Path, timeout_s: float) -> Iterator[tuple[Cell, dict[str, Any]]]:
+    def run(self, cells: Sequence[Cell], store: Path, timeout_s: float) -> Iterator[tuple[Cell, RunRow]]:
         for cell in cells:
             if len(self.seen) == self.most:
                 raise KeyboardInterrupt
@@ -82,13 +83,13 @@ def test_a_sweep_is_neither_begun_twice_nor_mixed_with_another(tmp_path: Path) -
     [(["valid"] * 2, 0), (["valid", "invalid"], 1), (["valid", "unknown"], 2), (["valid", "error"], 2), (["valid"], 2)],
 )
 def test_the_exit_status_is_that_of_the_worst_run(verdicts: list[str], status: int) -> None:
-    assert exit_status([row(verdict) for verdict in verdicts], 2) == status
+    assert exit_status([row(verdict).columns() for verdict in verdicts], 2) == status
 
 
 def test_a_run_disturbed_by_others_is_done_again_alone_and_fewer_run_at_once(tmp_path: Path) -> None:
     on, most, tries = 0, 0, []
 
-    def once(options: tuple[str, ...], store: Path, *, timeout_s: float) -> dict[str, Any]:
+    def once(options: tuple[str, ...], store: Path, *, timeout_s: float) -> RunRow:
         nonlocal on, most
         on += 1
         most = max(most, on)
@@ -106,7 +107,7 @@ def test_a_run_disturbed_by_others_is_done_again_alone_and_fewer_run_at_once(tmp
     done = list(workers.run(cells, tmp_path, 1.0))
     assert most == 2
     assert sorted(cell.key for cell, _ in done) == sorted(cell.key for cell in cells)
-    assert [one["verdict"] for _, one in done] == ["valid"] * len(cells)
+    assert [one.verdict for _, one in done] == ["valid"] * len(cells)
     assert workers.jobs == 1
     assert "disturbed by the runs beside it" in said[0]
 
@@ -116,7 +117,7 @@ def test_valid_runs_go_and_the_others_stay_where_only_failed_ones_are_kept(tmp_p
     matrix = Matrix(systems=("memory",), workloads=("register", "set"))
 
     class Two:
-        def run(self, cells: Sequence[Cell], *_: object) -> Iterator[tuple[Cell, dict[str, Any]]]:
+        def run(self, cells: Sequence[Cell], *_: object) -> Iterator[tuple[Cell, RunRow]]:
             for cell, verdict in zip(cells, folders, strict=True):
                 yield cell, row(verdict, path=str(folders[verdict].path))
 
@@ -145,4 +146,14 @@ def test_terms_are_gained_where_both_are_known(before, after, gained):
         name: term and {"leader": "n1", "term": term}
         for name, term in (("leader_before", before), ("leader_after", after))
     }
-    assert row_of({"valid": "valid", **results})["terms"] == gained
+    assert row_of({"valid": "valid", **results}).terms == gained
+
+
+def test_a_row_has_the_sentence_of_the_worst_checker_whatever_its_words() -> None:
+    checkers = {
+        "cache": {"valid": "valid", "sentence": "invalidations came in order"},
+        "set": {"valid": "unknown", "sentence": "unknown: no last read"},
+        "bank": {"valid": "invalid", "sentence": "money is missing"},
+    }
+    sentences = [result["sentence"] for result in checkers.values()]
+    assert row_of({"valid": "invalid", "sentences": sentences, "checkers": checkers}).sentence == "money is missing"

@@ -22,6 +22,7 @@ from raftmon.driver.search.faults.scenario_file import scenario_text
 from raftmon.driver.search.faults.shrinker import shrink
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.trials.oracle import Oracle, failing_checkers
+from raftmon.driver.trials.single_run import RunRow
 from raftmon.setup.errors import InputError
 
 FAULT = """
@@ -67,11 +68,11 @@ class Runs:
     def __init__(self, *needs: str) -> None:
         self.needs, self.seen = needs, []
 
-    def __call__(self, options: tuple[str, ...], store: Path, *, timeout_s: float) -> dict[str, Any]:
+    def __call__(self, options: tuple[str, ...], store: Path, *, timeout_s: float) -> RunRow:
         config = config_of(parser().parse_args(list(options)))
         self.seen.append(config)
         failed = all(word in config.faults for word in self.needs)
-        return {"results": {"checkers": INVALID if failed else {}}, "path": None}
+        return RunRow(verdict="invalid" if failed else "valid", results={"checkers": INVALID if failed else {}})
 
 
 def shrunk(folder: RunFolder, runs: Runs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, **config: Any) -> Any:
