@@ -13,12 +13,20 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.driver.analysis.diagnosis.evidence import Evidence
+from raftmon.driver.analysis.diagnosis.step_patterns import (
+    has_copied_read,
+    has_overtaken_message,
+    has_wait_without_copy,
+)
 from raftmon.setup.binaries.servers import spec_of
 
 _CLIENTS = ("register", "set-full", "queue", "list-append", "rw-register")
 """Checkers of what clients saw. Each of them can detect a lost write."""
 _LOGS = ("kafka", *_CLIENTS)
 _Version = tuple[int, ...]
+_VersionRanges = tuple[tuple[str, str], ...]
+STALE_READ = "stale read"
+"""The anomaly of a schedule of messages in which a client read an old value."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +34,8 @@ class Symptoms:
     """What is known about one anomaly. ``versions`` are those of the servers, or empty if they are unknown.
 
     ``checker`` found the ``anomalies``. ``rule`` is the violated rule of Raft, if any. ``events`` are the values of
-    ``Signature.after`` that happened. ``case`` is what a search executed, such as the steps of a schedule.
+    ``Signature.after`` that happened. ``case`` is what a search executed. ``steps`` is None unless the anomaly is
+    from a schedule of messages.
     """
 
     system: str
@@ -36,6 +45,18 @@ class Symptoms:
     rule: str = ""
     events: frozenset[str] = frozenset()
     case: Any = None
+    steps: Sequence[str] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduleTrigger:
+    """The steps with which a schedule of messages shows a bug, as a stale read or as the bug's violated rule.
+
+    ``versions`` replace those of the bug's signature, if the steps identify the bug in more versions than a run does.
+    """
+
+    is_in: Callable[[Sequence[str]], bool]
+    versions: _VersionRanges = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,24 +67,28 @@ class Signature:
     bug, and ``anomalies`` name what they find, or the violated rule of Raft (empty: any). ``after`` is an event
     that must have happened: the "restart" or "power cut" of a node, or a "crash", which is a restart or a change of the
     leader. ``mended`` describes the fix if there is no fixed version. ``needs`` returns whether a search's case has
-    what triggers the bug. An empty field matches everything.
+    what triggers the bug. An empty field matches everything, but a schedule of messages only matches a ``trigger``.
     """
 
     bug: str
     system: str
-    versions: tuple[tuple[str, str], ...] = ()
+    versions: _VersionRanges = ()
     checkers: tuple[str, ...] = ()
     anomalies: tuple[str, ...] = ()
     after: str = ""
     mended: str = ""
     needs: Callable[[Any], bool] | None = None
+    trigger: ScheduleTrigger | None = None
 
     def matches(self, symptoms: Symptoms) -> bool:
         """Whether this bug may be the cause of an anomaly."""
         # A variant of a system (SYSTEM-VARIANT) has the bugs of that system.
         if not f"{symptoms.system}-".startswith(f"{self.system}-"):
             return False
-        if self.versions and symptoms.versions and not any(map(self.covers, symptoms.versions)):
+        if symptoms.steps is not None:
+            return self._matches_schedule(symptoms, symptoms.steps)
+
+        if not _may_be_affected(symptoms.versions, self.versions):
             return False
         if self.checkers and symptoms.checker not in self.checkers:
             return False
@@ -72,6 +97,11 @@ class Signature:
         if self.after and self.after not in symptoms.events:
             return False
         return self.needs is None or self.needs(symptoms.case)
+
+    def _matches_schedule(self, symptoms: Symptoms, steps: Sequence[str]) -> bool:
+        if self.trigger is None or symptoms.rule not in (STALE_READ, *self.anomalies):
+            return False
+        return _may_be_affected(symptoms.versions, self.trigger.versions or self.versions) and self.trigger.is_in(steps)
 
     def _has_anomaly(self, symptoms: Symptoms) -> bool:
         if symptoms.rule:
@@ -87,16 +117,29 @@ class Signature:
 
     def covers(self, version: str) -> bool:
         """Whether a released version is affected."""
-        asked = _numbers(version)
-        return any(_numbers(first) <= asked and (not end or asked < _numbers(end)) for first, end in self.versions)
+        return _is_in_ranges(version, self.versions)
 
 
 _WIRE = ("invariants",)
 IGNORED_CONDITION = "an ignored condition"
 """An anomaly that the messages show, whatever the checker's message is (``Evidence.ignored``)."""
 SIGNATURES = (
-    Signature("etcd-21399", "etcd", (("3.4", "3.4.42"), ("3.5", "3.5.28")), _WIRE, ("read_index",)),
-    Signature("etcd-copied-read", "etcd", (("3.4.42", "3.5"), ("3.5.28", "3.7")), _WIRE, ("read_index",)),
+    Signature(
+        "etcd-21399",
+        "etcd",
+        (("3.4", "3.4.42"), ("3.5", "3.5.28")),
+        _WIRE,
+        ("read_index",),
+        trigger=ScheduleTrigger(has_wait_without_copy),
+    ),
+    Signature(
+        "etcd-copied-read",
+        "etcd",
+        (("3.4.42", "3.5"), ("3.5.28", "3.7")),
+        _WIRE,
+        ("read_index",),
+        trigger=ScheduleTrigger(has_copied_read, versions=(("3.4", "3.7"),)),
+    ),
     Signature("etcd-14370", "etcd", (("3.5", "3.5.5"),), _CLIENTS, after="power cut"),
     Signature("etcd-13766", "etcd", (("3.5", "3.5.3"),), ("stores-agree",), after="restart"),
     Signature("etcd-14685", "etcd", (("3.5", "3.5.6"),), ("stores-agree",), after="restart"),
@@ -118,7 +161,14 @@ SIGNATURES = (
         ("one_vote", "election_safety"),
         after="power cut",
     ),
-    Signature("nats-late-heartbeat", "nats", (("2.9.25", ""),), _WIRE, ("leader_completeness",)),
+    Signature(
+        "nats-late-heartbeat",
+        "nats",
+        (("2.9.25", ""),),
+        _WIRE,
+        ("leader_completeness",),
+        trigger=ScheduleTrigger(has_overtaken_message),
+    ),
     Signature(
         "nats-lazy-fsync",
         "nats",
@@ -195,6 +245,11 @@ def symptoms_of(evidence: Evidence, config: Mapping[str, Any]) -> Symptoms:
     )
 
 
+def symptoms_of_schedule(system: str, server: str, anomaly: str, steps: Sequence[str]) -> Symptoms:
+    """Return the symptoms of a failed schedule of messages. ``server`` is a specification or a path."""
+    return Symptoms(system, versions=versions_of({"server": server}), rule=anomaly, steps=steps)
+
+
 def looks_like(evidence: Evidence, config: Mapping[str, Any]) -> str:
     """Return a sentence with the known bugs that resemble an anomaly, or "". ``config`` is the run's configuration."""
     symptoms = symptoms_of(evidence, config)
@@ -212,6 +267,16 @@ def versions_of(config: Mapping[str, Any]) -> list[str]:
     named = [config.get("server"), *(config.get("servers") or {}).values()]
     specs = [spec_of(str(path)) for path in named if path]
     return [version for spec in specs if (version := spec.partition("@")[2]) and re.match(r"\d", version)]
+
+
+def _may_be_affected(versions: Sequence[str], affected: _VersionRanges) -> bool:
+    """Whether one of the servers' versions is affected. True if either side is unknown."""
+    return not versions or not affected or any(_is_in_ranges(version, affected) for version in versions)
+
+
+def _is_in_ranges(version: str, ranges: _VersionRanges) -> bool:
+    numbers = _numbers(version)
+    return any(_numbers(first) <= numbers and (not end or numbers < _numbers(end)) for first, end in ranges)
 
 
 def _numbers(version: str) -> _Version:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from raftmon.driver.analysis.diagnosis.known_bugs import STALE_READ
 from raftmon.driver.analysis.results.wire import RuleViolation
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.linearizability.register_models import CasRegister
@@ -37,7 +38,6 @@ from raftmon.setup.util.waiting import until
 MOST_STEPS = 200
 WAIT_S = 0.55
 """Duration of a step ``wait``. etcd repeats its request for a read after 0.5 s."""
-STALE_READ = "stale read"
 
 _SETTLED_S = 0.25
 _LOOK_S = 0.001

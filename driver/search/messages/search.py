@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
 
-from raftmon.driver.analysis.diagnosis.known_bugs import Signature, Symptoms
+from raftmon.driver.analysis.diagnosis.known_bugs import Symptoms, symptoms_of_schedule
 from raftmon.driver.analysis.results.wire import RuleViolation
 from raftmon.driver.search.corpus import Corpus, Guide
 from raftmon.driver.search.engine.budget import Budget, Turn
@@ -22,7 +22,6 @@ from raftmon.driver.search.engine.search import Search
 from raftmon.driver.search.engine.triage import Triage
 from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecutor, ScheduleResult, check_wire
 from raftmon.driver.search.messages.generator import GeneratedSchedule, ScheduleGenerator, ScheduleParameters
-from raftmon.driver.search.messages.known_bugs import KNOWN, symptoms_of_schedule
 from raftmon.driver.search.messages.records import POLICY, ClusterRequest, ClusterResult, FoundSchedule
 from raftmon.driver.search.messages.scenario_file import format_scenario
 from raftmon.driver.search.messages.steps import DO
@@ -278,11 +277,9 @@ class ScheduleTriage(Triage[Schedule, ScheduleResult]):
 
     def symptoms(self) -> list[Symptoms]:
         """Return the finding's anomaly and steps."""
-        return [symptoms_of_schedule(self.search.request.subject.system, self.search.server, self.finding.result)]
-
-    def signatures(self) -> Iterable[Signature]:
-        """Return the bugs that an order of messages is known to show."""
-        return KNOWN
+        result = self.finding.result
+        system = self.search.request.subject.system
+        return [symptoms_of_schedule(system, self.search.server, result.anomaly, result.steps)]
 
     def _try_variant(self, variant: Schedule) -> Schedule | None:
         assert isinstance(variant, FixedSchedule)
