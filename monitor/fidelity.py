@@ -250,6 +250,8 @@ class Disturbance(NamedTuple):
     spoils: Spoils
     sentence: str
     advice: str
+    subject: str = "counters"
+    """Identifies the problem. It stays the same while the numbers in the sentence grow."""
 
 
 _REDUCE_LOAD = "run it again with less beside it on this machine, fewer --clients or a lower --rate"
@@ -314,57 +316,76 @@ def find_disturbances(
         sentence = "the monitor did not end properly, so its counters are not known"
         return [Disturbance(Spoils.RECORD, sentence, _SEE_LOG)]
 
-    lost = [
-        (sentence.format(counters[name]), advice)
-        for name, (sentence, advice) in _MUST_BE_ZERO.items()
-        if int(counters.get(name) or 0) > 0
-    ]
-    lost += [(f"rule {name} did not return and was taken out", _FIX_RULE) for name in counters.get("rules_hung") or ()]
     return [
-        *(
-            Disturbance(Spoils.RECORD, sentence, advice)
-            for sentence, advice in (*lost, *_describe_decoding_failures(counters))
-        ),
+        *_describe_losses(counters),
+        *_describe_decoding_failures(counters),
         *_describe_stalls(counters, run_ms, zero_ns),
-        *(Disturbance(Spoils.TIMES, sentence, _REDUCE_LOAD) for sentence in _describe_delays(counters)),
+        *(
+            Disturbance(Spoils.TIMES, sentence, _REDUCE_LOAD, subject)
+            for subject, sentence in _describe_delays(counters)
+        ),
     ]
 
 
-def _describe_delays(counters: Mapping[str, Any]) -> Iterator[str]:
+def _describe_losses(counters: Mapping[str, Any]) -> Iterator[Disturbance]:
+    for counter, (template, advice) in _MUST_BE_ZERO.items():
+        if int(counters.get(counter) or 0) > 0:
+            yield Disturbance(Spoils.RECORD, template.format(counters[counter]), advice, subject=counter)
+
+    for rule in counters.get("rules_hung") or ():
+        sentence = f"rule {rule} did not return and was taken out"
+        yield Disturbance(Spoils.RECORD, sentence, _FIX_RULE, subject=f"hung rule {rule}")
+
+
+def _describe_delays(counters: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield (subject, sentence) for each time that exceeds its limit."""
     own_us = counters.get("own_time_us", {})
     late_ms = counters.get("hold_lateness_ms", {})
     passed = counters.get("passed") or 0
     has_percentile = not passed or counters.get("packets", 0) - passed >= _ENOUGH_PACKETS
     if has_percentile and own_us.get("p99", 0) > BOUND_OWN_TIME_P99_US:
-        yield f"the monitor took {own_us['p99']:.0f} us a packet at p99, more than {BOUND_OWN_TIME_P99_US:.0f} us"
+        yield (
+            "own time p99",
+            f"the monitor took {own_us['p99']:.0f} us a packet at p99, more than {BOUND_OWN_TIME_P99_US:.0f} us",
+        )
     elif own_us.get("max", 0) > BOUND_OWN_TIME_MAX_US:
-        yield f"the monitor took {own_us['max'] / 1e6:.1f} s for one packet (bound: 1 s)"
+        yield "own time max", f"the monitor took {own_us['max'] / 1e6:.1f} s for one packet (bound: 1 s)"
 
     if late_ms.get("p99", 0) > BOUND_HOLD_LATENESS_P99_MS:
-        yield f"held packets left {late_ms['p99']:.1f} ms late at p99, more than {BOUND_HOLD_LATENESS_P99_MS:.0f} ms"
+        yield (
+            "lateness p99",
+            f"held packets left {late_ms['p99']:.1f} ms late at p99, more than {BOUND_HOLD_LATENESS_P99_MS:.0f} ms",
+        )
     elif late_ms.get("max", 0) > BOUND_HOLD_LATENESS_MAX_MS:
-        yield f"a held packet left {late_ms['max'] / 1000:.1f} s late (bound: 1 s)"
+        yield "lateness max", f"a held packet left {late_ms['max'] / 1000:.1f} s late (bound: 1 s)"
 
     lag_s = (counters.get("recorder") or {}).get("lag_ms", {}).get("max", 0) / 1000
     if lag_s > BOUND_RECORDER_LAG_MAX_S:
-        yield f"the recorder fell {lag_s:.1f} s behind, more than {BOUND_RECORDER_LAG_MAX_S:.0f} s"
+        yield "recorder lag", f"the recorder fell {lag_s:.1f} s behind, more than {BOUND_RECORDER_LAG_MAX_S:.0f} s"
 
 
-def _describe_decoding_failures(counters: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def _describe_decoding_failures(counters: Mapping[str, Any]) -> Iterator[Disturbance]:
     messages = counters.get("messages") or {}
     recorder = counters.get("recorder") or {}
     if count := int(messages.get("codec_failures") or 0):
         times = "once" if count == 1 else f"{count:,} times"
         first = messages.get("codec_failure")
         sentence = f"the codec failed {times} where rules on messages were to act; first {first}"
-        yield sentence, "fix the codec, and run again"
+        yield Disturbance(Spoils.RECORD, sentence, "fix the codec, and run again", subject="codec in rules")
 
     if counters.get("record") and not recorder.get("finished"):
-        yield "the recorder did not finish its files", _SEE_LOG
+        yield Disturbance(Spoils.RECORD, "the recorder did not finish its files", _SEE_LOG, subject="unfinished files")
     for sentence in codec_failures((recorder.get("sinks") or {}).get("messages") or {}):
-        yield sentence, "mend the codec, and have the packets read again: raftmon decode"
+        yield Disturbance(
+            Spoils.RECORD,
+            sentence,
+            "mend the codec, and have the packets read again: raftmon decode",
+            subject="codec in recorder",
+        )
     if recorder.get("errors"):
-        yield f"the recorder failed: {recorder['errors'][0]}", _SEE_LOG
+        yield Disturbance(
+            Spoils.RECORD, f"the recorder failed: {recorder['errors'][0]}", _SEE_LOG, subject="recorder errors"
+        )
 
 
 def codec_failures(counters: Mapping[str, Any]) -> list[str]:
@@ -412,4 +433,4 @@ def _describe_stalls(counters: Mapping[str, Any], run_ms: float | None, zero_ns:
 
         when = "" if began_ns is None or zero_ns is None else f" from {(began_ns - zero_ns) / 1e9:.1f} s on"
         sentence = f"the {name} stood still for {ms / 1000:.1f} s{when}, and {_STALL_EFFECTS[name]} (bound: {bound})"
-        yield Disturbance(spoils, sentence, _REDUCE_LOAD)
+        yield Disturbance(spoils, sentence, _REDUCE_LOAD, subject=f"stalled {name}")

@@ -379,10 +379,8 @@ CODEC = Codec(
     },
     ordered=frozenset({"peer"}),
     stale_senders=True,
-    deviations=(
-        "votes are refused while a leader is known, unless leadership is transferred",
-        "no pre-vote before 1.7",
-    ),
+    deviations=("votes are refused while a leader is known, unless leadership is transferred",),
+    without_pre_vote="no pre-vote before 1.7",
     variant=Variant(
         acks_match=True,
         heartbeats_commit=True,

@@ -342,6 +342,6 @@ CODEC = Codec(
     rewriter=UnitRewriter(_WRITABLE, _write_fields),
     forge=forge,
     forges=frozenset((*FORGED, "MsgVoteResp")),
-    deviations=("no pre-vote before Open vSwitch 3.2",),
+    without_pre_vote="no pre-vote before Open vSwitch 3.2",
     variant=Variant(acks_match=True, heartbeats_commit=True, change_types=frozenset({1}), asks_voters=True),
 )

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
@@ -25,8 +24,6 @@ from raftmon.setup.errors import InputError
 
 _Line = tuple[int, str, str]
 _LINES_PER_TOPIC = 20
-_DETAIL_PATTERN = re.compile(r"^wire: \S+ is (in term|the leader|a follower|a candidate)|^status: .* reports ")
-"""What other lines say too: a new leader, an election."""
 _BECAME = {
     SUPERSEDED: "is superseded: another node leads a newer term",
     PRE_CANDIDATE: "is a pre-candidate: it asks for pre-votes, and stays in its term",
@@ -43,29 +40,23 @@ def build_timeline(
     node_ends = [
         (event["time_ns"] + offset_ns, event.get("node")) for event in events if event.get("event") in NODE_ENDS
     ]
-    lines = [*_list_raft_events(source, node_ends), *_list_milestones(source, verbose=verbose)]
+    lines = [*_list_raft_events(source, node_ends, verbose=verbose), *_list_milestones(source, verbose=verbose)]
 
     if source.folder is not None:
         folder = RunFolder(source.folder)
         began_ns = None if source.began_ns is None else source.began_ns - offset_ns
         run_lines = [
-            *_list_events(events),
+            *_list_events(events, verbose=verbose),
             *_list_monitor_events(folder.read("monitor.json")),
             *list_application_lines(folder.path, verbose=verbose),
             *_list_outages(folder, began_ns, outage_ms, warn),
         ]
         lines += [(time_ns + offset_ns, origin, text) for time_ns, origin, text in run_lines]
 
-    if not verbose:
-        lines = [
-            (time_ns, origin, text)
-            for time_ns, origin, text in lines
-            if not _DETAIL_PATTERN.search(f"{origin}: {text}")
-        ]
     return sorted(lines, key=lambda line: line[0])
 
 
-def _list_raft_events(source: MessageSource, ends: Sequence[tuple[int, Any]]) -> Iterator[_Line]:
+def _list_raft_events(source: MessageSource, ends: Sequence[tuple[int, Any]], *, verbose: bool) -> Iterator[_Line]:
     """Yield changes of term and role, elections and violations. ``ends`` has the time and node of each process exit."""
     connection = source.connection
     roles: dict[tuple[str, str], tuple[str, int]] = {}
@@ -73,9 +64,11 @@ def _list_raft_events(source: MessageSource, ends: Sequence[tuple[int, Any]]) ->
     for row in connection.execute("SELECT * FROM changes ORDER BY rowid"):
         group = f" ({row['grp']})" if row["grp"] else ""
         packet = f"  [packet {row['packet']}]"
+        is_detail = False  # whether the lines of elections and of new leaders imply it
         match row["what"]:
             case "term":
                 text = f"{row['node']} is in term {row['value']}"
+                is_detail = True
             case "leader":
                 text = f"{row['node']} LEADS term {row['value']}"
                 leaders[row["grp"], row["value"]] = row["node"]
@@ -88,13 +81,16 @@ def _list_raft_events(source: MessageSource, ends: Sequence[tuple[int, Any]]) ->
                 article = "the" if row["value"] == "leader" else "a"
                 change = _BECAME.get(row["value"], f"is {article} {row['value']}")
                 text = f"{row['node']} {change}"
+                is_detail = row["value"] in ("leader", "follower", "candidate")
                 if was_leader and row["value"] == "follower":
                     cause = connection.execute(_DEPOSED, (row["packet"], row["node"])).fetchone()
                     why = f": {cause['kind']} of term {cause['term']} from {cause['source']}" if cause else ""
                     text = f"{row['node']} steps down{why}"
+                    is_detail = False
             case _:
                 continue
-        yield row["time_ns"], "wire", text + group + packet
+        if verbose or not is_detail:
+            yield row["time_ns"], "wire", text + group + packet
 
     for row in connection.execute("SELECT * FROM elections ORDER BY start_ns"):
         group = f" ({row['grp']})" if row["grp"] else ""
@@ -122,14 +118,15 @@ def _list_milestones(source: MessageSource, *, verbose: bool) -> Iterator[_Line]
             yield milestone.time_ns, "wire", f"further lines about {milestone.topic} are left out; -v prints all"
 
 
-def _list_events(events: Iterable[dict[str, Any]]) -> Iterator[_Line]:
+def _list_events(events: Iterable[dict[str, Any]], *, verbose: bool) -> Iterator[_Line]:
     for event in events:
         name = str(event.get("event", ""))
         if name == "status":
             facts = ", ".join(f"{key} {event[key]}" for key in ("term", "role", "leader", "commit") if key in event)
-            silent = event.get("role") == "silent"
-            text = f"{event.get('node')} does not respond" if silent else f"{event.get('node')} reports {facts}"
-            yield event["time_ns"], "status", text
+            if event.get("role") == "silent":
+                yield event["time_ns"], "status", f"{event.get('node')} does not respond"
+            elif verbose:
+                yield event["time_ns"], "status", f"{event.get('node')} reports {facts}"
         elif name == "health after fault":
             answers = "answers" if event.get("healthy") else "does not answer"
             yield event["time_ns"], "fault", f"a quorum {answers} after {event.get('fault')}"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Iterator
 
 from raftmon.driver.analysis.results.rule_outcomes import (
@@ -20,8 +19,6 @@ NO_PACKETS = "no packet between the nodes reached the monitor: check the address
 
 PATIENCE_S = 10.0
 """How long packets, messages or a rule's matches may be absent before that is reported."""
-
-_NUMBER = re.compile(r"\b\d[\d,.]*")
 
 
 class LiveWarnings:
@@ -57,7 +54,7 @@ def _find_problems(counters: Counters) -> Iterator[tuple[str, str]]:
     # Unfinished files are a disturbance only after the end.
     as_if_ended = {**counters, "finished": True, "recorder": {**(counters.get("recorder") or {}), "finished": True}}
     for disturbance in find_disturbances(as_if_ended, math.inf):
-        yield _NUMBER.sub("", disturbance.sentence), disturbance.sentence
+        yield disturbance.subject, disturbance.sentence
 
 
 def _find_absences(counters: Counters) -> Iterator[tuple[str, str]]:

@@ -365,11 +365,16 @@ def rules_not_asked(connection: sqlite3.Connection) -> str:
 def _deviations(connection: sqlite3.Connection) -> list[str]:
     """Return what the recorded protocols may do although Raft as published does not. This is not a violation."""
     spoken = {row[0] for row in connection.execute("SELECT DISTINCT system FROM channels")}
-    found = [f"{codec.name}: {one}" for codec in BUILT_IN if codec.name in spoken for one in codec.deviations]
-    older = [one for one in found if ": no pre-vote before" in one]
-    if older and connection.execute("SELECT 1 FROM messages WHERE kind = 'MsgPreVote' LIMIT 1").fetchone():
-        return [one for one in found if one not in older]
-    return found
+    any_pre_vote = "SELECT 1 FROM messages WHERE kind = 'MsgPreVote' LIMIT 1"
+
+    deviations = []
+    for codec in BUILT_IN:
+        if codec.name not in spoken:
+            continue
+        deviations += [f"{codec.name}: {sentence}" for sentence in codec.deviations]
+        if codec.without_pre_vote and connection.execute(any_pre_vote).fetchone() is None:
+            deviations.append(f"{codec.name}: {codec.without_pre_vote}")
+    return deviations
 
 
 def unread_wire(counters: Mapping[str, Any] | None, system: str) -> str | None:

@@ -238,6 +238,11 @@ class ProgramRun:
         if deferred is not None:
             self._inject(deferred)
 
+    def explain_missing_object(self) -> str | None:
+        """Return why one of the objects may not exist, or None if all do."""
+        reasons = (program_object.why_missing for program_object in self._objects)
+        return next(filter(None, reasons), None)
+
     def clean(self) -> None:
         """Delete the objects, and close their clients."""
         with ThreadPoolExecutor(len(self._objects)) as pool:
@@ -320,7 +325,7 @@ class ProgramRun:
         data_is_right = all(failure.kind.harmless for failure in self.result.failures)
         if self._observer is not None and data_is_right:
             for text in self._observer.wrong():
-                self._add_failure(Failure.from_text(FindingKind.HISTORY, text))
+                self._add_failure(Failure.from_observer(text))
 
     def _await_recovery(self) -> bool:
         """Whether all nodes serve again in time, without a crash or an alarm. Otherwise, add the findings."""

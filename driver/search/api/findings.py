@@ -101,14 +101,9 @@ class Failure:
         return FailureSignature(self.kind, self.detail)
 
     @classmethod
-    def from_text(cls, kind: FindingKind, text: str) -> Failure:
-        """Return a failure of which only the description is known, as from a scenario file or a system's observer."""
-        if kind is FindingKind.DIFFER and text.startswith("1 "):
-            return cls(kind, text, detail=SINGLE_CELL)
-        if kind.harmless:
-            request, _, response = text.partition(" returned ")
-            return cls(kind, text, detail=response_detail(request, response))
-        return cls(kind, text)
+    def from_observer(cls, text: str) -> Failure:
+        """Return a failure that a system's ``Observer`` reports. Those with the same first word count as the same."""
+        return cls(FindingKind.HISTORY, text, detail=response_detail(text, ""))
 
     def __str__(self) -> str:
         return f"{self.kind}: {self.text}"

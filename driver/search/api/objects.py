@@ -59,6 +59,7 @@ class ProgramObject:
         self.shape = target.shape
         self.states = PossibleStates(nodes.api, nodes.api.begin(target.shape))
         self.made = False
+        self.why_missing = ""
 
         self._api = nodes.api
         self._nodes = nodes
@@ -141,7 +142,8 @@ class ProgramObject:
                 self._rest()
                 return
 
-        self._note(f"{self.name} could not be created: {type(last_error).__name__}: {last_error}")
+        self.why_missing = f"{self.name} could not be created: {type(last_error).__name__}: {last_error}"
+        self._note(self.why_missing)
 
     def remove(self) -> None:
         """Delete the object if possible, and close the client."""
@@ -183,7 +185,8 @@ class ProgramObject:
         except Exception as error:
             self.made = False  # the old object, the new one or none may exist
             self.leave()
-            self._note(f"{self.name} {RECREATE} -> unknown: {type(error).__name__}: {short(error)}")
+            self.why_missing = f"{self.name} {RECREATE} -> unknown: {type(error).__name__}: {short(error)}"
+            self._note(self.why_missing)
             return
 
         self.states = PossibleStates(self._api, self._api.begin(self.target.shape))
@@ -208,7 +211,10 @@ class ProgramObject:
         request, arguments = calls[0]
         repetitions = f" x {step.times}" if step.times > 1 else ""
         sent = f"{request} {short(dict(arguments))}{repetitions}"
-        self._note(f"{self.name} {sent} -> {exchange.summary} ({time.time() - began_s:.2f} s, {self._node})")
+        line = f"{self.name} {sent} -> {exchange.summary} ({time.time() - began_s:.2f} s, {self._node})"
+        self._note(line)
+        if not self.made:
+            self.why_missing = line
 
     def _send_with_retries(self, calls: Sequence[Call]) -> _Exchange:
         """Send requests in order. After an error, continue with a new client only if the request had no effect."""

@@ -15,11 +15,12 @@ from raftmon.driver.scenarios.loader import LoadedScenario, load_scenario, scena
 from raftmon.driver.search.api import markdown
 from raftmon.driver.search.api.causes import KnownFault, earlier_faults, known_faults, remember
 from raftmon.driver.search.api.config import ApiSearchConfig
-from raftmon.driver.search.api.findings import Failure, FindingKind
+from raftmon.driver.search.api.findings import FindingKind
 from raftmon.driver.search.api.known_bugs import KnownBugs
 from raftmon.driver.search.api.program import program_of
 from raftmon.driver.search.api.records import ApiSearchResult, FoundProgram
 from raftmon.driver.search.api.report import write_report
+from raftmon.driver.search.api.scenario_file import read_stored_failure
 from raftmon.driver.search.api.search import ApiSearch
 from raftmon.driver.search.api.session import ApiSession
 from raftmon.driver.search.api.spec_loader import declared_api
@@ -101,7 +102,7 @@ def shrink_scenario(
         output=output,
         origin=f"Shrunk from {source}.",
     )
-    failure = Failure.from_text(FindingKind(kind), scenario.seen)
+    failure = read_stored_failure(FindingKind(kind), scenario.seen)
     return _run_session(config, api, listener, lambda session: session.shrink(program, failure))
 
 

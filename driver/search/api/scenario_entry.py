@@ -40,7 +40,7 @@ def play_program(stage: Stage, program: Mapping[str, Any], control: Mapping[str,
     (stage.inner.folder.path / "trace.txt").write_text("\n".join(result.trace))
 
     if not result.made and not result.failures:
-        reason = next((line for line in result.trace if "created" in line or "-> unknown" in line), "nothing happened")
+        reason = run.explain_missing_object() or "nothing happened"
         raise CouldNotSetUp(f"no object is certainly there: {reason.strip()}")
 
     wanted_kind = FindingKind(program["finding"]) if "finding" in program else None

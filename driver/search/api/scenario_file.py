@@ -1,4 +1,4 @@
-"""Writes a short program as the text of a scenario file."""
+"""Writes a short program as the text of a scenario file, and reads its failure back."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.driver.scenarios.scenario import as_name, in_short, scenario_source
+from raftmon.driver.search.api.findings import SINGLE_CELL, Failure, FindingKind, response_detail
 from raftmon.driver.search.api.program import Program
 from raftmon.driver.search.api.records import FoundProgram
 
@@ -42,3 +43,15 @@ def program_source(program: Program, finding: str) -> str:
     lines += [f"    {name!r}: {value!r}," for name, value in entries.items() if value]
     lines += ["    'steps': [", *(f"        {step!r}," for step in steps), "    ],", "}"]
     return "\n".join(lines)
+
+
+def read_stored_failure(kind: FindingKind, seen: str) -> Failure:
+    """Return the failure of a scenario file. The released format has a failure's detail only in the text ``seen``."""
+    if kind is FindingKind.DIFFER and seen.startswith("1 "):
+        return Failure(kind, seen, detail=SINGLE_CELL)
+    if kind is FindingKind.RESPONSE:
+        request, _, response = seen.partition(" returned ")
+        return Failure(kind, seen, detail=response_detail(request, response))
+    if kind is FindingKind.HISTORY:
+        return Failure.from_observer(seen)
+    return Failure(kind, seen)

@@ -121,6 +121,7 @@ class Codec:
       previous term may thus follow the node's request for votes
     - ``deviations``: sentences about what the protocol may do in contrast to Raft as published, so that it is not
       reported as a violation
+    - ``without_pre_vote``: one more such sentence, for recordings that have no pre-vote
     - ``variant``: how the protocol implements Raft, so that more rules on single nodes are checked (docs/raft.md,
       "Conformance of a node")
 
@@ -177,6 +178,7 @@ class Codec:
     rewriter: UnitRewriter | None = None
     settings: str = ""
     calls: Callable[[], ChooseEditor] | None = None
+    without_pre_vote: str = ""
 
     @property
     def takes_rules(self) -> bool:

@@ -43,10 +43,14 @@ class Token:
         return "the end of the line" if self.kind == "end" else repr(self.text + self.unit)
 
 
+class ColumnError(InputError):
+    """An error whose message points at a column of a filter or a rule."""
+
+
 def complain(line: str, column: int, message: str, width: int = 1) -> InputError:
     """Return an error that shows the line and points at the column, which counts from 0 here and from 1 in its text."""
     flat = re.sub(r"\s", " ", line)
-    return InputError(f"column {column + 1}: {message}\n    {flat}\n    {' ' * column}{'^' * max(1, width)}")
+    return ColumnError(f"column {column + 1}: {message}\n    {flat}\n    {' ' * column}{'^' * max(1, width)}")
 
 
 def tokenize(line: str) -> list[Token]:

@@ -15,7 +15,7 @@ from typing import Any, Generic, TypeVar
 
 from raftmon.monitor.raft.filters.fields import BYTES, TC_BYTES
 from raftmon.monitor.raft.filters.parser import FilterParser
-from raftmon.monitor.raft.filters.tokens import NAME, Token, complain, unescape
+from raftmon.monitor.raft.filters.tokens import NAME, ColumnError, Token, complain, unescape
 from raftmon.monitor.rules.conditions import ROLES, Match
 from raftmon.setup.errors import InputError
 
@@ -148,9 +148,9 @@ class Cursor(FilterParser[Match]):
         """Return ``make()``. If it raises InputError without a column, add the column of ``token``."""
         try:
             return make()
+        except ColumnError:
+            raise
         except InputError as error:
-            if str(error).startswith("column "):
-                raise
             raise complain(self.line, token.column, str(error), token.width) from error
 
 

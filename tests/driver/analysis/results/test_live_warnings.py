@@ -30,3 +30,14 @@ def test_silence_points_to_the_addresses():
     warnings = LiveWarnings()
     assert warnings.find_new({"packets": 0}, 0) == []
     assert "--node" in warnings.find_new({"packets": 0}, PATIENCE_S)[0]
+
+
+def test_a_problem_is_reported_once_although_its_wording_changes():
+    warnings = LiveWarnings()
+    (warning,) = warnings.find_new({**HEALTHY, "messages": {"codec_failures": 1}}, 0)
+    assert "failed once" in warning
+    assert warnings.find_new({**HEALTHY, "messages": {"codec_failures": 2}}, 1) == []
+
+
+def test_problems_whose_sentences_differ_only_in_a_number_are_both_reported():
+    assert len(LiveWarnings().find_new({**HEALTHY, "rules_hung": ["slow-1", "slow-2"]}, 0)) == 2

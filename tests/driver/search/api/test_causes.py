@@ -13,6 +13,7 @@ from raftmon.driver.search.api.causes import Recurrence, cause_of, known_faults,
 from raftmon.driver.search.api.findings import Failure, FailureSignature, FindingKind
 from raftmon.driver.search.api.generator import ProgramGenerator
 from raftmon.driver.search.api.program import FaultStep, Program, RequestStep, program_of
+from raftmon.driver.search.api.scenario_file import read_stored_failure
 from raftmon.driver.search.api.spec_loader import declared_api
 from tests.driver.search.api.lossy import LossyApi, LossyCluster
 
@@ -112,7 +113,7 @@ def test_every_known_program_names_what_its_control_lacks() -> None:
 
 def test_another_wrong_response_is_another_finding() -> None:
     def response(text: str) -> Failure:
-        return Failure.from_text(FindingKind.RESPONSE, f"put {{'key': 'a'}} returned {text}; documented is []")
+        return read_stored_failure(FindingKind.RESPONSE, f"put {{'key': 'a'}} returned {text}; documented is []")
 
     lease = response("['no', 'requested lease not found']")
     old, older = response("[223, [['a', '3.']]]"), response("[7, []]")
@@ -120,10 +121,10 @@ def test_another_wrong_response_is_another_finding() -> None:
     assert not old.signature.fits(lease)
     assert FailureSignature(FindingKind.RESPONSE).fits(lease)
     one, lost = (
-        Failure.from_text(FindingKind.DIFFER, "1 cell differs on n1 and n2"),
+        read_stored_failure(FindingKind.DIFFER, "1 cell differs on n1 and n2"),
         Failure(FindingKind.LOST, "1 of 2 cells"),
     )
-    several = Failure.from_text(FindingKind.DIFFER, "3 cells differ on n1 and n2")
+    several = read_stored_failure(FindingKind.DIFFER, "3 cells differ on n1 and n2")
     assert (several.signature.fits(lost), several.signature.fits(one)) == (True, True)
     assert (one.signature.fits(lost), one.signature.fits(several)) == (False, False)
 
