@@ -15,6 +15,7 @@ from raftmon.driver.releases.atlas_page import html, markdown
 from raftmon.driver.releases.tables import AtlasCell, AtlasRow, AtlasTable, merge_tables
 from raftmon.driver.scenarios.loader import by_any_name
 from raftmon.driver.trials.matrix import Matrix
+from raftmon.driver.trials.single_run import RunRow
 from raftmon.setup.errors import RaftmonError
 from tests.browsing import browser, serious  # noqa: F401
 
@@ -112,7 +113,7 @@ class _Pool:
                 (store / "run").mkdir()
                 (store / "run" / "results.json").write_text(json.dumps(RESULTS))
                 path = str(store / "run")
-            yield cell, {**row, "outage_ms": 1500.0 * (cell.fault == "halves"), "seconds": 10.0, "path": path}
+            yield cell, RunRow(**row, outage_ms=1500.0 * (cell.fault == "halves"), seconds=10.0, path=path)
 
     def close(self):
         pass
