@@ -55,6 +55,7 @@ def _create_authority(authority: TlsIdentity) -> None:
 
 
 def _create_leaf(identity: TlsIdentity, authority: TlsIdentity, addresses: Sequence[str]) -> None:
+    """Write a key, and a certificate signed by the authority. With ``addresses``, a server can use it too."""
     builder = _begin_certificate(_make_name(identity.name), _create_key(identity.key))
 
     usages = [ExtendedKeyUsageOID.CLIENT_AUTH]

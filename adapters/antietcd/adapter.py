@@ -51,9 +51,8 @@ class AntietcdClient(HttpClient):
         if expected is None:
             comparison = {"key": encoded_key, "target": "VERSION", "version": 0}
         put = {"request_put": {"key": encoded_key, "value": _encode_base64(orjson.dumps(new))}}
-        if not self.ask("POST", "/v3/kv/txn", {"compare": [comparison], "success": [put], "failure": []}).get(
-            "succeeded"
-        ):
+        response = self.ask("POST", "/v3/kv/txn", {"compare": [comparison], "success": [put], "failure": []})
+        if not response.get("succeeded"):
             raise Definite(f"{key} was not {expected!r}")
 
 

@@ -50,6 +50,7 @@ class LineClient(RequestClient):
         return orjson.dumps(request) + b"\n"
 
     def _next(self) -> dict[str, Any] | None:
+        """Remove the first complete line from the buffer, and return its JSON. None if there is none yet."""
         line, newline, rest = self._buffer.partition(b"\n")
         if not newline:
             return None

@@ -44,17 +44,17 @@ class SqlTables(Api):
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
         """Apply a statement to the state, and return the documented response."""
-        rows = state["rows"]
+        rows = state["rows"]  # id -> [value, counter]
         row = str(arguments.get("row"))
         if request == "select":
             return rows
-        if request == "count":
+        if request == "count":  # increments the counter of every row
             rows.update({name: [value, counter + 1] for name, (value, counter) in rows.items()})
             return len(rows)
         if request == "truncate":
             rows.clear()
         if "row" not in arguments:
-            return ANY
+            return ANY  # the response to a statement on the whole table is not checked
 
         old_row = rows.get(row)
         if request == "delete":
@@ -64,9 +64,12 @@ class SqlTables(Api):
         if request == "update" and old_row is None:
             return 0
 
-        count = 0 if old_row is None else old_row[1] + (request == "put")
-        rows[row] = [arguments["value"], count]
-        return self.replaced if request == "put" and old_row is not None else 1
+        counter = 0 if old_row is None else old_row[1]
+        if request == "put" and old_row is not None:
+            rows[row] = [arguments["value"], counter + 1]
+            return self.replaced
+        rows[row] = [arguments["value"], counter]
+        return 1
 
     def shown(self, state: dict[str, Any]) -> dict[str, Any]:
         """Return the rows."""

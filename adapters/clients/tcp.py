@@ -76,6 +76,7 @@ class RequestClient(ABC):
                     self._buffer += receive_bytes(self._socket, deadline)
                 if message.get("id") == self._last_id:
                     return message
+                # The server sent this message by itself, and may expect a reply.
                 if reply := self._unasked(message):
                     self._socket.sendall(reply)
         except (OSError, ValueError) as error:

@@ -94,9 +94,10 @@ class ConsulClient(HttpClient):
             entry = entries.get(key)
             if (current := _decode_value(entry)) != value:
                 raise Definite(f"{key} was {current!r}, not {value!r}")
-            condition = (
-                {"Verb": "check-index", "Index": entry["ModifyIndex"]} if entry else {"Verb": "check-not-exists"}
-            )
+            if entry:
+                condition = {"Verb": "check-index", "Index": entry["ModifyIndex"]}
+            else:
+                condition = {"Verb": "check-not-exists"}
             checks.append({"KV": {**condition, "Key": key}})
 
         sets = [{"KV": {"Verb": "set", "Key": key, "Value": encode_value(value)}} for key, value in writes.items()]

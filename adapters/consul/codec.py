@@ -30,7 +30,10 @@ _EFFECTS = {
 
 
 def _parse_change(content: dict[bytes, Any], verb: bytes, *, alone: bool) -> LoggedOperation:
-    """Return the change of one key; in a transaction it takes place only if all conditions hold."""
+    """Return the operation in a request on one key. ``verb`` is the name of the field that says what is done.
+
+    ``alone`` is false inside a transaction, where every change depends on the transaction's conditions.
+    """
     entry = content[b"DirEnt"]
     name = content[verb].decode()
     effect = _EFFECTS.get(name, "none")
@@ -50,7 +53,7 @@ def operations(kind: int, data: bytes) -> Sequence[LoggedOperation] | None:
     if message_type not in (_KEYS, _TRANSACTION):
         return [LoggedOperation(_OTHERS.get(message_type, f"consul_{message_type}"), effect="none")]
 
-    content, _ = load(data, 1)
+    content, _ = load(data, 1)  # MessagePack, after the byte with the type
     if message_type == _KEYS:
         return [_parse_change(content, b"Op", alone=True)]
     return [

@@ -75,7 +75,11 @@ _Row = Callable[[_Command, Any], Iterator[Effect]]
 
 
 def _get(command: _Command, response: Any) -> Iterator[Effect]:
-    """Only ``consistent`` reads ask a majority: https://developer.hashicorp.com/consul/api-docs/features/consistency."""
+    """Yield a read for each key in a response: a raw value, a list of entries, or [] if there is no such key.
+
+    Reads may be stale unless they are ``consistent``:
+    https://developer.hashicorp.com/consul/api-docs/features/consistency
+    """
     late = "consistent" not in command.given
     if isinstance(response, bytes):
         yield ObservedEffect(READ, command.key, text(response), may_be_late=late)
@@ -106,17 +110,23 @@ def _proof_of(entry: Any) -> Proof:
 
 
 def _put(command: _Command, response: Any) -> Iterator[Effect]:
-    """Set a key. With ``cas``, only if its ModifyIndex is that one, or if there is no such key (0)."""
+    """Yield the effects of setting a key.
+
+    With the parameter ``cas``, Consul writes only if the key has that ModifyIndex (0: if there is no such key).
+    """
     new = text(command.value)
     index = command.given.get("cas")
     if "acquire" in command.given:  # the end of the session may delete the key
         yield BroadEffect(Impact.EXPIRES, command.key)
     if "acquire" in command.given or "release" in command.given:
-        index = None
+        index = None  # a request on a lock is treated as a plain write
 
     version = int(response["ModifyIndex"]) if isinstance(response, dict) else 0
     # The request is a cas only if the value at its index is known. Index 0 expects no value.
-    known_index, expected = command.known.get(command.key, (0, None)) if int(index or 0) else (0, None)
+    known_index = 0
+    expected = None
+    if int(index or 0):
+        known_index, expected = command.known.get(command.key, (0, None))
     if index is not None and known_index == int(index):
         yield ObservedEffect(CAS, command.key, [expected, new], version=version)
     else:
@@ -161,22 +171,29 @@ class ConsulConversation(HttpConversation):
         return _START.match(payload) is not None
 
     def exchange(self, exchange: Exchange) -> None:
+        """Record the effects of one request and its response on the keys."""
         is_read = exchange.method in ("GET", "HEAD")
-        is_understood = exchange.parameters.keys() <= _KNOWN_PARAMETERS.get(exchange.method, set())
-        is_understood &= exchange.path.startswith(_KEYS) or exchange.path == _TRANSACTIONS
+        has_known_parameters = exchange.parameters.keys() <= _KNOWN_PARAMETERS.get(exchange.method, set())
+        has_known_path = exchange.path.startswith(_KEYS) or exchange.path == _TRANSACTIONS
+        is_understood = has_known_parameters and has_known_path
         if exchange.method == "HEAD" or (is_read and not is_understood) or _HARMLESS.match(exchange.path):
             return
 
         self.use_space(_space_of(exchange))
         outcome = _outcome_of(exchange)
-        effects: Iterable[Effect] = [ANY_EFFECT._replace(impact=Impact.RENUMBERS)]  # as a restored snapshot does
+        effects: Iterable[Effect]
         if is_understood:
             effects = self._read_effects(exchange, outcome)
-        name = f"{exchange.method} {'/'.join(exchange.path.split('/')[:3])}"
+        else:  # it may have changed any key, and even the indexes, as restoring a snapshot does
+            effects = [ANY_EFFECT._replace(impact=Impact.RENUMBERS)]
+        endpoint = "/".join(exchange.path.split("/")[:3])  # such as /v1/kv
+        name = f"{exchange.method} {endpoint}"
         self.record(name, effects, exchange.call_ns, exchange.end_ns, outcome)
 
     def _read_effects(self, exchange: Exchange, outcome: int) -> Iterator[Effect]:
+        """Yield the effects of a request on keys, and remember the newest (ModifyIndex, value) of each key."""
         data_set = (self.observed.cluster_of(self.server), _space_of(exchange))
+        # All connections to the same cluster and namespace share what is known.
         known = self.capture.shared.setdefault(self.name, {}).setdefault(data_set, {})
         response = _parse_response(exchange) if outcome == OK else None
         if exchange.path == _TRANSACTIONS:
@@ -187,8 +204,11 @@ class ConsulConversation(HttpConversation):
 
         for find_effects, command, result in commands:
             for effect in find_effects(command, result):
-                if isinstance(effect, ObservedEffect) and effect.version > known.get(effect.key, (0,))[0]:
-                    known[effect.key] = (effect.version, effect.value[1] if effect.f == CAS else effect.value)
+                if isinstance(effect, ObservedEffect):
+                    known_index, _ = known.get(effect.key, (0, None))
+                    if effect.version > known_index:
+                        value = effect.value[1] if effect.f == CAS else effect.value  # a cas has [expected, new]
+                        known[effect.key] = (effect.version, value)
                 yield effect
 
 
@@ -200,11 +220,14 @@ def _space_of(exchange: Exchange) -> str:
 
 
 def _outcome_of(exchange: Exchange) -> int:
+    """Return OK, FAIL if the request certainly had no effect, or INFO if that is unknown."""
     if exchange.method == "GET":
         return OK if exchange.status in (HTTPStatus.OK, HTTPStatus.NOT_FOUND) else FAIL
     if exchange.status == HTTPStatus.OK:
         return FAIL if exchange.response.strip() == b"false" else OK  # a condition did not hold
-    error = judge(_ERRORS, str(exchange.status)[0], exchange.response.decode(errors="replace"))
+
+    status_class = str(exchange.status)[0]  # "4" for 4xx
+    error = judge(_ERRORS, status_class, exchange.response.decode(errors="replace"))
     return FAIL if exchange.status and error is not None and error.definite else INFO
 
 
@@ -230,12 +253,15 @@ def _key_operations(body: bytes) -> Iterator[dict[str, Any]]:
 def _parse_transaction(
     exchange: Exchange, response: Any, known: dict[str, tuple[int, str | None]]
 ) -> list[tuple[_Row, _Command, Any]]:
-    """Return the operations of a transaction, with the result of each. Deletes have none."""
+    """Return (function that yields its effects, command, result) for each operation of a transaction."""
     operations = list(_key_operations(exchange.body))
     key_counts = Counter(operation["Key"] for operation in operations)
-    results = {
-        result["KV"]["Key"]: result["KV"] for result in (response or {}).get("Results") or () if result.get("KV")
-    }
+    results = {}
+    for result in (response or {}).get("Results") or ():
+        if result.get("KV"):
+            results[result["KV"]["Key"]] = result["KV"]
+
+    # A transaction with writes goes through the log, so its reads are consistent, too.
     has_writes = any(_VERBS[operation["Verb"]] in (_put, _delete) for operation in operations)
     common_parameters = {"consistent": ""} if has_writes or "consistent" in exchange.parameters else {}
     if any(operation["Verb"] == "get-tree" for operation in operations):

@@ -96,6 +96,7 @@ class Relay:
         return responses_left is None or responses_left > 0
 
     def _accept(self) -> None:
+        """Connect each new client to the node, with one copying thread per direction, until the listener is closed."""
         while True:
             try:
                 client_side, _ = self._listener.accept()
@@ -119,17 +120,18 @@ class Relay:
                 ).start()
 
     def _pump(self, source: socket.socket, sink: socket.socket, client_side: socket.socket) -> None:
-        """Copy one direction of a connection until it ends."""
+        """Copy one direction of a connection until it ends. Requests are recorded, and muted responses are dropped."""
+        is_from_client = source is client_side
         with contextlib.suppress(OSError):
             while data := source.recv(_CHUNK):
-                if source is client_side and len(self.asked) < _RECORDED_BYTES:
+                if is_from_client and len(self.asked) < _RECORDED_BYTES:
                     self.asked += data
-                if source is client_side or self._forwards_response(client_side):
+                if is_from_client or self._forwards_response(client_side):
                     sink.sendall(data)
 
         with self._lock:
             self._open.pop(client_side, None)
-            if source is not client_side:
+            if not is_from_client:
                 self._muted.pop(client_side, None)
         for end in (source, sink):
             with contextlib.suppress(OSError):
@@ -215,8 +217,8 @@ def cas_sets_what_it_expects_and_nothing_else(context: Context) -> None:
         client.write("contract-cas", 1)
         client.cas("contract-cas", 1, 2)
         expect(client.read("contract-cas"), 2, "a read after cas(1 -> 2)")
-        _expect_failed_cas(client, "contract-cas", 1, 3, 2)
-        _expect_failed_cas(client, "contract-cas", "2", 3, 2)
+        _expect_failed_cas(client, "contract-cas", expected=1, new=3, current=2)
+        _expect_failed_cas(client, "contract-cas", expected="2", new=3, current=2)
         client.cas("contract-cas", 2, 2)
         expect(client.read("contract-cas"), 2, "a read after cas(2 -> 2)")
 
@@ -224,10 +226,10 @@ def cas_sets_what_it_expects_and_nothing_else(context: Context) -> None:
 def cas_from_none_creates(context: Context) -> None:
     """A cas that expects None sets a key that was never written, and no other."""
     with context.client() as client:
-        _expect_failed_cas(client, "contract-create", 1, 2, None)
+        _expect_failed_cas(client, "contract-create", expected=1, new=2, current=None)
         client.cas("contract-create", None, 3)
         expect(client.read("contract-create"), 3, "a read after cas(None -> 3)")
-        _expect_failed_cas(client, "contract-create", None, 4, 3)
+        _expect_failed_cas(client, "contract-create", expected=None, new=4, current=3)
 
 
 def cas_is_atomic(context: Context) -> None:
@@ -241,6 +243,7 @@ def cas_is_atomic(context: Context) -> None:
     last_success_s = time.monotonic()
 
     def count(node: Host) -> None:
+        """Increment the counter through one node, repeating each refused cas. Failures are added to ``errors``."""
         nonlocal last_success_s
         try:
             with context.client(node) as client:
@@ -276,13 +279,16 @@ def lost_answer_is_unknown(context: Context) -> None:
     port = hooks(context.adapter).client_port
     if port is None:
         raise Skipped("the adapter has no client_port, so nothing can be put between client and node")
+
+    # A cas may need several round trips. Let more and more responses through, until the one to its write is lost.
     for forwarded_responses in _FORWARDED_RESPONSES:
         outcome, passed_relay, value = _lose_an_answer(context, port, forwarded_responses)
-        if value == 2:  # the cas took effect
+        took_effect = value == 2  # the cas changes 1 to 2
+        if took_effect:
             break
 
-    if not passed_relay or value != 2:
-        reason = "found another way to the leader, past the relay" if value == 2 else "never sent its cas"
+    if not passed_relay or not took_effect:
+        reason = "found another way to the leader, past the relay" if took_effect else "never sent its cas"
         raise Skipped(f"its client {reason}")
 
     error = outcome.exception()
@@ -313,12 +319,14 @@ def _lose_an_answer(context: Context, port: int, forwarded_responses: int) -> tu
             is_plaintext = _LOST_KEY.encode() in relay.asked
             cas_offset = len(relay.asked)
             relay.mute(forwarded_responses)
+            # Once a direct client sees the new value, cut the connection on which the cas waits for its response.
             with ThreadPoolExecutor(1) as pool:
                 outcome = pool.submit(client.cas, _LOST_KEY, 1, 2)
                 while not outcome.done() and witness.read(_LOST_KEY) != 2:
                     continue
                 relay.cut()
 
+        # If the protocol does not show keys as text, any bytes from the client count as the cas.
         cas_bytes = relay.asked[cas_offset:]
         passed_relay = _LOST_KEY.encode() in cas_bytes if is_plaintext else bool(cas_bytes)
         return outcome, passed_relay, witness.read(_LOST_KEY)

@@ -70,7 +70,7 @@ def nodes_tell_the_time(context: Context) -> None:
 
 
 def _keeps_every_key(context: Context, kind: type, operate: Callable[[Any, Host], str]) -> None:
-    """Write, have each node do the operation, and read: nothing is lost by it."""
+    """Check that ``operate``, an operation of the capability ``kind``, loses no key when each node runs it."""
     system = _require_capability(context, kind)
     name = kind.__name__.lower()
     with context.client() as client:
@@ -163,6 +163,7 @@ def member_leaves_and_joins(context: Context) -> None:
             return True
         raise Broken(f"the members are {', '.join(sorted(current))}")
 
+    # Remove the member, and write a key that it does not receive.
     _until(try_remove, f"{staying.name} removes {leaving.name}")
     context.cluster.kill(leaving)
     with context.client(staying) as client:
@@ -173,6 +174,7 @@ def member_leaves_and_joins(context: Context) -> None:
 
         _until(try_write, "the others serve a write")
 
+    # Add it again. Some systems add only a node that runs, and others must add it before it starts.
     if hooks(system).joins_running:
         context.cluster.start_empty(leaving)
         _until(try_add, f"{staying.name} adds {leaving.name}, which runs already")
@@ -193,9 +195,11 @@ def cut_off_node_acknowledges_nothing(context: Context) -> None:
     if promised is False:
         raise Skipped("the adapter says that a node acknowledges writes which no majority has (needs_majority = False)")
 
-    node = (
-        _await_single_leader(context, context.adapter) if isinstance(context.adapter, Leader) else context.serving()[0]
-    )
+    if isinstance(context.adapter, Leader):
+        node = _await_single_leader(context, context.adapter)
+    else:
+        node = context.serving()[0]
+
     with context.cluster.cut_off(node), context.client(node) as client:
         try:
             client.write("contract-cut-off", node.name)
@@ -246,24 +250,33 @@ def dead_or_stopped_node_fails_in_time(context: Context) -> None:
     kill = (context.cluster.kill, context.cluster.start)
     pause = (context.cluster.pause, context.cluster.resume)
     for state, (inject, heal) in {"dead": kill, "stopped": pause}.items():
-        with context.client(node) as client, context.client() as server:
-            _write_until_acknowledged(server, "contract-dead", state, context.timeout_s)
+        with context.client(node) as client, context.client() as writer:
+            _write_until_acknowledged(writer, "contract-dead", state, context.timeout_s)
             with contextlib.suppress(Definite):  # it is connected now, as far as the node serves
                 client.read("contract-dead")
 
             inject(node)
             try:
-                if Readiness(context.adapter, context.cluster.topology).ask(node, min(context.timeout_s, 1.0)):
-                    raise Broken(f"ready said that a {state} node serves")
-                for f, call, value in (
-                    ("read", lambda client=client: client.read("contract-dead"), state),
-                    ("write", lambda client=client: client.write("contract-dead", "x"), "x"),
-                    ("cas", lambda client=client: client.cas("contract-dead", "x", "y"), "y"),
-                ):
-                    if _done_in_time(f"{f} on a {state} node", call, context.timeout_s):
-                        expect_elsewhere(context, node, "contract-dead", value, f"a {f} on a {state} node")
+                _check_unavailable_node(context, node, client, state)
             finally:
                 heal(node)
+
+
+def _check_unavailable_node(context: Context, node: Host, client: Client, state: str) -> None:
+    """Check that a node is not ready, and that each operation of its client fails in time or succeeds elsewhere.
+
+    ``state`` is "dead" or "stopped". It is also the current value of the key.
+    """
+    if Readiness(context.adapter, context.cluster.topology).ask(node, min(context.timeout_s, 1.0)):
+        raise Broken(f"ready said that a {state} node serves")
+
+    for name, call, value_afterwards in (
+        ("read", lambda: client.read("contract-dead"), state),
+        ("write", lambda: client.write("contract-dead", "x"), "x"),
+        ("cas", lambda: client.cas("contract-dead", "x", "y"), "y"),
+    ):
+        if _done_in_time(f"{name} on a {state} node", call, context.timeout_s):
+            expect_elsewhere(context, node, "contract-dead", value_afterwards, f"a {name} on a {state} node")
 
 
 def _done_in_time(what: str, call: Callable[[], Any], timeout_s: float) -> bool:
@@ -280,7 +293,10 @@ def _done_in_time(what: str, call: Callable[[], Any], timeout_s: float) -> bool:
 
 
 def expect_elsewhere(context: Context, node: Host, key: str, value: Any, what: str) -> None:
-    """Raise Broken unless another node has the value, because the client may have used that node."""
+    """Check an operation that succeeded although ``node`` was unavailable. ``what`` describes it.
+
+    That is correct only if the client used another node. Raises Broken unless another node reads ``value``.
+    """
     if len(context.nodes) < 2:
         raise Broken(f"{what} came back as done")
     with context.client(context.serving(but=node)[0]) as witness:

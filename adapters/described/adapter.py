@@ -63,8 +63,10 @@ class DescribedAdapter:
         self._protocol = ClientProtocol(requests, self.description.patterns, only_leader_answers)
 
     def _parse_request(self, template: str) -> Request:
+        """Return the request of a template: ``METHOD http://…``, ``tcp://…``, ``grpc://…``, or else a command line."""
         parts = _URL_REQUEST.fullmatch(template)
-        if parts is None and not re.match(r"[A-Z]+\s", template):
+        begins_with_http_method = re.match(r"[A-Z]+\s", template)
+        if parts is None and not begins_with_http_method:
             return CommandRequest(parse_command(template, self._here, self._server))
 
         if parts is not None:
@@ -88,11 +90,15 @@ class DescribedAdapter:
         return describe_members(topology.nodes, self._values.get("peer", "{name}={host}"), self._separator, self._here)
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
+        """Return the node's command and its configuration files, with all placeholders filled in."""
         words = {**self._describe_members(topology)[node], "data": folder.absolute() / "data"}
         argv = []
         for template in self._argv:
             argument = fill(template, words)
-            argv += argument.split() if template in _LISTS and self._separator == " " else [argument]
+            if template in _LISTS and self._separator == " ":  # each member of the list is an argument
+                argv += argument.split()
+            else:
+                argv.append(argument)
 
         files = {fill(name, words): fill(text, words) for name, text in self._values.get("files", {}).items()}
         return start_in_data_folder([*argv, *self._flags], folder, files)

@@ -55,6 +55,7 @@ class DescribedClient:
         except Indefinite as error:
             raise Definite(str(error)) from error
 
+        # Each value is written with a mark that names its key, so it can be found in a response of any format.
         marks = find_marked(response.text.encode()) if self._is_success(response) else []
         for marked_key, value in marks:
             if marked_key == key.encode():
@@ -96,6 +97,7 @@ class DescribedClient:
             raise Indefinite(f"{self._quote(operation, response)}, which does not match not_leader")
 
     def _request(self, operation: str, **data: str) -> Response:
+        """Send an operation. ``data`` fills its placeholders: ``key`` gives ``{key}`` and ``{key_base64}``."""
         encoded = {f"{name}_base64": base64.b64encode(text.encode()).decode() for name, text in data.items()}
         words = {**data, **encoded, "client": self._id, "seq": next(self._sequence)}
         if self._protocol.only_leader_answers:
@@ -109,7 +111,7 @@ class DescribedClient:
     def _ask_in_turn(self, operation: str, words: Words) -> Response:
         """Return the first response that is not a refusal. The client's own node is always asked first."""
         deadline_s = time.monotonic() + self._timeout_s
-        # A random order keeps a paused node from blocking every client.
+        # Own node, last leader, then the others. Their random order keeps a paused node from blocking every client.
         candidates = secrets.SystemRandom().sample(list(self._members), len(self._members))
         candidates.sort(key=lambda node: (node != self._node, node != self._leader))
         self._leader = None
@@ -130,6 +132,7 @@ class DescribedClient:
             refusal = self._quote(operation, response)
             if operation != "get" and time.monotonic() - sent_s > _PROMPT_REFUSAL_S:
                 raise Indefinite(f"{refusal}, but so late that it may have appended the write")
+            # If the refusal redirects to a node, ask that one next.
             hint = response.redirect
             candidates.sort(key=lambda other: hint not in (other.address, other.name))
 
@@ -139,12 +142,12 @@ class DescribedClient:
     def _ask_leader(self, operation: str, words: Words) -> Response:
         """Ask only a node that has acknowledged a write. Its refusal leaves the outcome unknown."""
         direct = replace(self._protocol, only_leader_answers=False)
-        leader = self._leader or find_writable_node(
-            list(self._members),
-            lambda node: DescribedClient(direct, node, {node: self._members[node]}, self._timeout_s),
-        )
 
-        self._leader = None
+        def connect_directly(node: Host) -> DescribedClient:
+            return DescribedClient(direct, node, {node: self._members[node]}, self._timeout_s)
+
+        leader = self._leader or find_writable_node(list(self._members), connect_directly)
+        self._leader = None  # if this request fails, the next one searches again
         response = self._send(operation, leader, words, self._timeout_s)
         if self._is_refusal(response):
             raise Indefinite(self._quote(operation, response))

@@ -110,6 +110,7 @@ class Description:
         try:
             yield
         except InputError as error:
+            # TOML defines a key as ``key = …``, ``key.sub = …`` or ``[key]``, with or without quotes.
             definition = re.compile(rf"""\s*\[*["']?{re.escape(key)}["']?\s*[=.\]]""")
             number = next((number for number, line in enumerate(self._lines, 1) if definition.match(line)), 1)
             raise InputError(f"{self.path}, line {number}, {key}: {error}") from error
@@ -123,6 +124,7 @@ class Description:
             return dataclasses.replace(defaults, **traits)
 
     def _check_type(self, key: str, value: Any) -> None:
+        """Raise InputError if a key of the file is unknown, or its value has the wrong type."""
         if key not in KEYS:
             raise InputError(f"unknown key; {suggestion(key, KEYS)}(available: {', '.join(KEYS)})")
         if key in _NOT_WITH_MAELSTROM and "maelstrom" in self.values:
@@ -140,10 +142,11 @@ class Description:
             raise InputError(f"{value!r} has the wrong form: write it like {key} = {example}")
 
     def _check_value(self, key: str, value: Any) -> None:
+        """Raise InputError if a key's value, which has the right type, is invalid."""
         if key in _PLACEHOLDERS:
             templates.check_placeholders(value, *_PLACEHOLDERS[key])
         elif key in ("fields", "messages", "first_index"):
-            raft_by_names(**{key: value})
+            raft_by_names(**{key: value})  # the codec checks its own options
         elif key == "reads":
             _check_choice(value, READS)
         elif key == "peers_speak":
@@ -157,6 +160,7 @@ class Description:
             self._check_table(key, value)
 
     def _check_table(self, key: str, value: dict[str, Any]) -> None:
+        """Raise InputError for an invalid entry in the table ``traits``, ``headers`` or ``files``."""
         if key == "traits":
             for name, setting in value.items():
                 _check_choice(name, _TRAIT_TYPES)
@@ -183,11 +187,13 @@ class Description:
         return here / templates.fill(templates.expand_variables(name), {"here": here})
 
     def _read_descriptor(self) -> bytes:
+        """Return the protobuf descriptor set that the key ``proto`` or ``descriptor`` names. Empty without either."""
         if names := self.values.get("proto"):
             with self.locating("proto"):
                 if "descriptor" in self.values:
                     raise InputError("descriptor is given too: remove one of them")
-                return compile_proto(*map(self._resolve, [names] if isinstance(names, str) else names))
+                proto_files = [names] if isinstance(names, str) else names
+                return compile_proto(*map(self._resolve, proto_files))
         if "descriptor" not in self.values:
             return b""
 
@@ -201,5 +207,5 @@ class Description:
                 descriptor = path.read_bytes()
             except OSError as error:
                 raise InputError(f"{path} cannot be read ({error.strerror}): check the path") from error
-            list_methods(descriptor)
+            list_methods(descriptor)  # raises InputError if it is invalid
             return descriptor

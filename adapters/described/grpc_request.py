@@ -52,6 +52,7 @@ class GrpcRequest:
     """``grpc://{host}:PORT/Method JSON``. The response is the status, and the message as JSON."""
 
     def __init__(self, url: str, body: str, descriptor: bytes) -> None:
+        """Find the URL's method in the descriptor set, and check that the body fits it. Raises InputError."""
         if not descriptor:
             raise InputError('a gRPC call needs its types: add proto = "FILE.proto"')
         name = check_url(url).path.lstrip("/")
@@ -79,6 +80,7 @@ class GrpcRequest:
         return json_format.ParseDict(content, self._request_class()).SerializeToString()
 
     def send(self, words: Words, timeout_s: float, channels: dict[str, Any]) -> Response:
+        """Call the method once, with ``words`` for the placeholders. ``channels`` caches connections by address."""
         address = urlsplit(fill_url(self._url, words)).netloc
         if address not in channels:
             channels[address] = grpc.insecure_channel(f"ipv4:{address}", _CHANNEL_OPTIONS)

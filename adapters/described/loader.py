@@ -47,6 +47,7 @@ def load_system(name: str) -> SystemKind:
 
 @functools.lru_cache(maxsize=16)
 def _make_system(path: Path, text: str) -> SystemKind:
+    """Return the system of a TOML file. Its adapter is a new subclass with the description as class attributes."""
     description = Description(path, text)
     base = DescribedMaelstromAdapter if "maelstrom" in description.values else DescribedAdapter
     traits = description.apply_traits(base.raft_traits)

@@ -74,8 +74,9 @@ def expand_variables(text: str) -> str:
     """Replace ``$NAME`` from the environment, and ``$$`` by ``$``. Raises InputError if a variable is not set."""
 
     def look_up(match: re.Match[str]) -> str:
-        name = match[1] or match[2]
-        if name is None:
+        plain_name, name_in_braces = match.groups()
+        name = plain_name or name_in_braces
+        if name is None:  # the match is $$
             return "$"
         if not os.environ.get(name):
             advice = "give --server PROGRAM" if name == "SERVER" else "export it, or write $$ for a dollar sign"
@@ -97,13 +98,17 @@ def parse_command(template: str, here: Path, server: str | None) -> list[str]:
 
 
 def describe_members(nodes: Sequence[Host], peer: str, separator: str, here: Path) -> dict[Host, Words]:
-    """Return the ``CLUSTER_WORDS`` of each node. ``peer`` is the template of a member in lists."""
+    """Return the values of each node's placeholders, such as ``{name}``, ``{all}`` and ``{others}``.
+
+    ``peer`` is the template of one member in the last two. ``i`` counts the nodes from 1, and ``i0`` from 0.
+    """
     members: dict[Host, Words] = {
         node: {"name": node.name, "host": node.address, "i": index + 1, "i0": index} for index, node in enumerate(nodes)
     }
     peers = {node: fill(peer, words) for node, words in members.items()}
     shared = {"all": separator.join(peers.values()), "n": len(nodes), "here": here}
-    return {
-        node: {**words, **shared, "others": separator.join(peers[other] for other in nodes if other != node)}
-        for node, words in members.items()
-    }
+
+    for node in nodes:
+        others = separator.join(peers[other] for other in nodes if other != node)
+        members[node] = {**members[node], **shared, "others": others}
+    return members

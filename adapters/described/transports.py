@@ -111,6 +111,7 @@ class HttpRequest:
         return Response(False, text, redirect=target.hostname or "")
 
     def _exchange(self, url: SplitResult, words: Words, timeout_s: float) -> tuple[int, str, str]:
+        """Send the request once, with ``words`` for its placeholders. Return (status, body, Location header)."""
         path = url._replace(scheme="", netloc="").geturl()
         body = self._fill_body(self._body, words).encode()
         headers = {name: fill_url(value, words) for name, value in self._headers.items()}
@@ -163,6 +164,7 @@ class CommandRequest:
         self._argv = argv
 
     def send(self, words: Words, timeout_s: float, channels: dict[str, Any]) -> Response:
+        """Run the command with ``words`` for its placeholders. After the timeout, kill it with all its children."""
         argv = ["env", *(fill_text(word, words) for word in self._argv)]
         with subprocess.Popen(
             argv,

@@ -70,9 +70,10 @@ class DqliteAdapter:
             str(data),
             "--verbose",
         ]
-        join_targets = (
-            [peer for peer in topology.nodes if peer != node] if topology.established else [topology.nodes[0]]
-        )
+        if topology.established:
+            join_targets = [peer for peer in topology.nodes if peer != node]
+        else:
+            join_targets = [topology.nodes[0]]
         if node not in join_targets:
             command += ["--join", ",".join(f"{peer.address}:{PEER_PORT}" for peer in join_targets)]
         return NodeCommand(tuple(command), data)

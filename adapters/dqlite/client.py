@@ -94,7 +94,8 @@ class DqliteConnection:
     def open(self, deadline: float) -> int:
         """Return the number of the database. The first call opens it."""
         if self.database is None:
-            kind, body = self.ask(_OPEN, text(DATABASE) + struct.pack("<Q", 0) + text("volatile"), deadline)
+            request = text(DATABASE) + struct.pack("<Q", 0) + text("volatile")  # name, flags, SQLite's VFS
+            kind, body = self.ask(_OPEN, request, deadline)
             if kind == _FAILURE:
                 code, reason = failure(body)
                 raise Definite(f"cannot open the database at {self.address[0]}: {code} {reason}")
@@ -139,7 +140,7 @@ class DqliteClient:
         deadline = time.monotonic() + self._timeout_s
         try:
             if not self._leader_reads:
-                self.fence(deadline)
+                self.fence(deadline)  # a write that proves that the node still leads
             return self._select(key, deadline)
         except Indefinite as error:
             raise Definite(str(error)) from error  # a failed read changed only the counter
@@ -204,6 +205,7 @@ class DqliteClient:
     def _send_statement(
         self, request: int, sql: str, values: tuple[str, ...], deadline: float, *, read: bool
     ) -> tuple[int, bytes]:
+        """Send SQL to the leader, and return the type and body of its response. Raises Definite or Indefinite."""
         connection = self._connect_to_leader(deadline)
         try:
             database = connection.open(deadline)
@@ -214,9 +216,11 @@ class DqliteClient:
             self.close()
             raise
 
-        body = struct.pack("<Q", database) + text(sql) + (_encode_parameters(values) if values else bytes(8))
+        parameters = _encode_parameters(values) if values else bytes(_WORD_BYTES)
+        body = struct.pack("<Q", database) + text(sql) + parameters
         try:
             kind, response = connection.ask(request, body, deadline)
+            # SQLITE_BUSY means that nothing was executed, so the statement may be sent again.
             while kind == _FAILURE and failure(response)[0] == _BUSY and time.monotonic() + _BUSY_PAUSE_S < deadline:
                 time.sleep(_BUSY_PAUSE_S)
                 kind, response = connection.ask(request, body, deadline)
@@ -370,6 +374,7 @@ def _read_text(body: bytes, offset: int) -> tuple[str, int]:
 
 
 def _ask(address: Address, kind: int, body: bytes, expected_type: int, timeout_s: float) -> bytes:
+    """Send one request on a new connection, and return the body of a response of the expected type."""
     deadline = time.monotonic() + timeout_s
     connection = DqliteConnection(address, deadline)
     try:

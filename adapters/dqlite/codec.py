@@ -51,11 +51,15 @@ _ENTRY_NAMES = {1: "command", 2: "barrier", 3: "conf_change"}
 
 
 def _begins(start: bytes, from_start: bool) -> bool | None:
-    """Whether a connection begins with the protocol's version, and the header of a request or a node's own address."""
+    """Whether a connection begins with the protocol's version, and the header of a request or a node's own address.
+
+    Returns None if more bytes are needed.
+    """
     if not from_start or start[:8] != _VERSION:
         return False
     if len(start) < _SHORTEST_HELLO:
-        return None if len(start) < 16 or not _is_request(start) else True
+        has_request_header = len(start) >= _PREAMBLE_BYTES and _is_request(start)
+        return True if has_request_header else None
     return _is_request(start) or _hello_size(start) > 0
 
 
@@ -65,7 +69,10 @@ def _is_request(start: bytes) -> bool:
 
 
 def _hello_size(data: bytes | bytearray, offset: int = 0) -> int:
-    """Return the size of the beginning in libraft's own transport: version, id, size of the address, address; or 0."""
+    """Return the size of the greeting with which libraft's own transport begins, or 0 if there is none.
+
+    It has three words of 8 bytes (version, node id, size of the address), then the address, padded to words.
+    """
     if len(data) - offset < _SHORTEST_HELLO or data[offset : offset + 8] != _VERSION:
         return 0
     size = int.from_bytes(data[offset + 16 : offset + 24], "little")
@@ -77,7 +84,9 @@ def _hello_size(data: bytes | bytearray, offset: int = 0) -> int:
 def _read_preamble(data: bytes | bytearray, offset: int = 0) -> tuple[int, int]:
     """Return the type of the message at ``offset``, and the size of its header. Raises Malformed."""
     kind, size = struct.unpack_from("<QQ", data, offset)
-    smallest, largest = _HEADERS.get(kind, (1, 0))
+    if kind not in _HEADERS:
+        raise Malformed("no message of libraft")
+    smallest, largest = _HEADERS[kind]
     if not smallest <= size <= largest or size % 8:
         raise Malformed("no message of libraft")
     return kind, size
@@ -116,17 +125,23 @@ def _snapshot_size(data: bytes | bytearray) -> int:
 
 
 def _unit(data: bytes | bytearray) -> int | None:
-    """See ``Codec.unit``. A unit is a message with its payload, or the beginning of a connection between nodes."""
+    """Return the size of the handshake, or the message with its payload, that ``data`` begins with.
+
+    Returns None if more bytes are needed. See ``Codec.unit``.
+    """
     if len(data) < _PREAMBLE_BYTES:
         return None
     if (hello_size := _hello_size(data)) > 0:
         return hello_size
 
     kind, size = struct.unpack_from("<QQ", data)
-    if kind == 1 and size >= 1 << 32:  # the version, then the header of a request: its size in words and its type
-        if data[12] != _CONNECT:
+    # The protocol's version is 1, like the type of an append. But the header of a request follows it, and that is
+    # much too large to be a size.
+    if kind == 1 and size >= 1 << 32:
+        body_words, request_type = struct.unpack_from("<IB", data, len(_VERSION))
+        if request_type != _CONNECT:
             raise Malformed("a client's connection")
-        return 16 + 8 * int.from_bytes(data[8:12], "little")
+        return _PREAMBLE_BYTES + 8 * int(body_words)
 
     message_size = _message_size(data)
     if kind != _SNAPSHOT or message_size is None:
@@ -150,6 +165,7 @@ def _forge(kind: str, fields: Mapping[str, int], _like: bytes) -> bytes:
     message_type, names = _FORGED[kind]
     values = {**fields, "grant": not fields["reject"]}
     words = [int(values.get(name, 0)) for name in names]
+    # All parts are words of 8 bytes: the type, the size of the header, and the header.
     return struct.pack(f"<{2 + len(words)}Q", message_type, 8 * len(words), *words)
 
 
@@ -190,6 +206,7 @@ class DqliteTap(FramedTap):
         return -1
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
+        """Return the end of the handshake or message at offset ``place``, or MORE if it is incomplete."""
         available = len(data) - place
         if available < _PREAMBLE_BYTES:
             return MORE
@@ -215,12 +232,16 @@ class DqliteTap(FramedTap):
         return end if end <= len(data) else MORE
 
     def take(self, raw: bytes, first: int, mark: int) -> int:
+        """Report a complete message, which packets ``first`` to ``mark`` carried. Return the size of its snapshot."""
         if not self._has_handshake:
             self._read_handshake(raw)
             return 0
 
-        kind, size = struct.unpack_from("<QQ", raw)
-        words = (*struct.unpack_from(f"<{min(size // 8, 8)}Q", raw, 16), 0, 0, 0)  # older versions lack the last ones
+        kind, header_size = struct.unpack_from("<QQ", raw)
+        word_count = min(header_size // 8, 8)  # no later word is needed
+        words = struct.unpack_from(f"<{word_count}Q", raw, _PREAMBLE_BYTES)
+        words += (0, 0, 0)  # older versions lack the last ones
+
         fields = _read_append(words, raw) if kind == _APPEND else _READERS[kind](words)
         message = made_message(self.out, self.channel, fields.pop("kind"), raw, first, mark, term=words[0], **fields)
         self._infer_rejection(kind, message)
@@ -236,13 +257,19 @@ class DqliteTap(FramedTap):
         if kind in (_APPEND, _SNAPSHOT) and len(self._terms) < _MAX_LINKS:
             self._terms[message.source, message.target] = message.term
         elif kind == _APPEND_RESULT and not message.reject:
-            message.reject = message.term > self._terms.get((message.target, message.source), message.term)
+            leader_term = self._terms.get((message.target, message.source), message.term)
+            message.reject = message.term > leader_term
 
     def _read_handshake(self, raw: bytes) -> None:
-        """Process the dialer's id and address, which CONNECT may hold, or a client's first request."""
+        """Learn the dialing node's name and id from a connection's first bytes, or mark it as a client's.
+
+        A node begins with libraft's hello or with dqlite's request CONNECT. Both consist of words of 8 bytes.
+        """
         self._has_handshake = True
         hello = _hello_size(raw)
-        if not hello and (raw[12] != _CONNECT or len(raw) < 32):
+        request_type = raw[12]
+        is_connect = request_type == _CONNECT and len(raw) >= _SHORTEST_HELLO
+        if not hello and not is_connect:
             self._foreign = self.peer._foreign = True
             self.out.taps.foreign += len(raw)
             return
@@ -255,6 +282,7 @@ class DqliteTap(FramedTap):
 
 
 def _read_append(words: tuple[int, ...], raw: bytes) -> dict[str, Any]:
+    """Return the fields of RaftMessage for the append ``raw``, whose header begins with the numbers in ``words``."""
     _, index, log_term, commit, count = words[:5]
     offset = _PREAMBLE_BYTES + int.from_bytes(raw[8:_PREAMBLE_BYTES], "little")  # the entries' data follow the header
     entries = []
@@ -267,26 +295,44 @@ def _read_append(words: tuple[int, ...], raw: bytes) -> dict[str, Any]:
     return {"kind": kind, "index": index, "log_term": log_term, "commit": commit, "entries": entries}
 
 
+def _read_append_result(words: tuple[int, ...]) -> dict[str, Any]:
+    _term, rejected_index, last_index = words[:3]
+    if rejected_index:
+        return {"kind": "MsgAppResp", "reject": True, "index": rejected_index, "reject_hint": last_index}
+    return {"kind": "MsgAppResp", "reject": False, "index": last_index, "reject_hint": 0}
+
+
+def _read_vote(words: tuple[int, ...]) -> dict[str, Any]:
+    """Return the fields of RaftMessage for the header of a vote request."""
+    _term, _candidate, last_index, last_term, flags = words[:5]
+    is_transfer = flags & 1
+    is_pre_vote = flags & 2
+    return {
+        "kind": "MsgPreVote" if is_pre_vote else "MsgVote",
+        "index": last_index,
+        "log_term": last_term,
+        "context": b"CampaignTransfer" if is_transfer else b"",
+    }
+
+
+def _read_vote_result(words: tuple[int, ...]) -> dict[str, Any]:
+    """Return the fields of RaftMessage for the header of a vote response."""
+    _term, granted, flags = words[:3]
+    is_pre_vote = flags & 1
+    return {
+        "kind": "MsgPreVoteResp" if is_pre_vote else "MsgVoteResp",
+        "reject": granted != 1,
+        # A pre-vote, granted or not, repeats the term of the request, not the voter's own.
+        "extra": {"request_term": True} if is_pre_vote else None,
+    }
+
+
 _READERS: dict[int, Callable[[tuple[int, ...]], dict[str, Any]]] = {
-    _APPEND_RESULT: lambda of: {  # the index that was refused, or 0, then that of the last entry
-        "kind": "MsgAppResp",
-        "reject": of[1] > 0,
-        "index": of[1] or of[2],
-        "reject_hint": of[2] if of[1] else 0,
-    },
-    _VOTE: lambda of: {
-        "kind": "MsgPreVote" if of[4] & 2 else "MsgVote",
-        "index": of[2],
-        "log_term": of[3],
-        "context": b"CampaignTransfer" if of[4] & 1 else b"",
-    },
-    _VOTE_RESULT: lambda of: {  # a pre-vote, granted or not, repeats the term of the request, not the voter's own
-        "kind": "MsgPreVoteResp" if of[2] & 1 else "MsgVoteResp",
-        "reject": of[1] != 1,
-        "extra": {"request_term": True} if of[2] & 1 else None,
-    },
-    _SNAPSHOT: lambda of: {"kind": "MsgSnap", "snapshot_index": of[1], "snapshot_term": of[2]},
-    _TIMEOUT_NOW: lambda of: {"kind": "MsgTimeoutNow", "index": of[1], "log_term": of[2]},
+    _APPEND_RESULT: _read_append_result,
+    _VOTE: _read_vote,
+    _VOTE_RESULT: _read_vote_result,
+    _SNAPSHOT: lambda words: {"kind": "MsgSnap", "snapshot_index": words[1], "snapshot_term": words[2]},
+    _TIMEOUT_NOW: lambda words: {"kind": "MsgTimeoutNow", "index": words[1], "log_term": words[2]},
 }
 """By the type of a message: the fields of RaftMessage, given the words of its header."""
 

@@ -56,7 +56,8 @@ class DqliteRequests:
             statement = _STATEMENTS[request].format(self._table)
             return self._client.execute(statement, values[: statement.count("?")], deadline)
         except (Definite, Indefinite) as error:
-            if (code := str(error.__cause__)) not in _REFUSED or "no such table" in str(error):
+            code = str(error.__cause__)  # the client passes SQLite's error code as the cause
+            if code not in _REFUSED or "no such table" in str(error):
                 raise  # a node that has just started may not know the table yet
             return ["no", code]
 
@@ -109,12 +110,19 @@ class DqliteDeclaration(SqlTables):
 
 
 def _read_cells(database: sqlite3.Connection, name: str) -> dict[str, tuple[Any, Any]]:
+    """Return a table's rows by id, each as (what the model predicts, what only has to be equal on all nodes).
+
+    The cell ``columns`` has the columns' names, and the size of the companion table for large data.
+    """
     cursor = database.execute(f"SELECT * FROM {name}")
     columns = sorted(column[0] for column in cursor.description)
     size = database.execute(f"SELECT count(*), sum(length(data)) FROM {name}more").fetchone()
-    return {str(row): ([value, counter], other_columns) for row, value, counter, *other_columns in cursor} | {
-        "columns": (columns, list(size))
-    }
+
+    cells: dict[str, tuple[Any, Any]] = {}
+    for row_id, value, counter, *other_columns in cursor:
+        cells[str(row_id)] = ([value, counter], other_columns)
+    cells["columns"] = (columns, list(size))
+    return cells
 
 
 API = DqliteDeclaration()

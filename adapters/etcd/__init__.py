@@ -24,6 +24,7 @@ _SEARCHED = SearchedSystem(
 
 
 def _etcd(summary: str, searched: SearchedSystem | None = None, **fixed: bool) -> SystemKind:
+    """Return the registry's entry for a variant of etcd. ``fixed`` are keyword arguments for its adapter."""
     return SystemKind(
         "raftmon.adapters.etcd.adapter:EtcdAdapter",
         summary,

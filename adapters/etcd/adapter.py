@@ -114,7 +114,7 @@ class EtcdAdapter:
         given = Options("etcd", options)
         self._server = given.text("server", None)
         self._flags = given.words("server_flags")
-        self._known_flags = bool(given.flag("known_flags", False))
+        self._omits_unknown_flags = bool(given.flag("known_flags", False))
         self._pre_vote = given.flag("pre_vote", pre_vote)
         self._heartbeat_ms = given.number("heartbeat_ms", 100, least=1)
         self._election_ms = given.number("election_ms", 1000, least=1)
@@ -130,7 +130,7 @@ class EtcdAdapter:
         self.tls = EtcdTls(given.choice("tls", *MODES))
         self.peers_use_tls = self.tls.of_peers
         self.clients_use_tls = self.tls.of_clients
-        given.words(environment.OPTION)
+        given.words(environment.OPTION)  # marks the option as known; the next line uses it
         self._variables = environment.choose_variables(ENVIRONMENT_PREFIX, options or {})
         given.done()
 
@@ -146,14 +146,16 @@ class EtcdAdapter:
     def raft_traits(self) -> RaftTraits:
         """See ``RaftTraits``. Older versions always keep 5,000 entries for slow followers, too many for a test."""
         binary = shutil.which(self._server or "etcd")
-        compacts_early = binary is not None and _has_flag(
-            binary, *translate_flags([_SHORT_LOG], version_numbers(binary))
-        )
+        compacts_early = False
+        if binary is not None:
+            (short_log_flag,) = translate_flags([_SHORT_LOG], version_numbers(binary))
+            compacts_early = _has_flag(binary, short_log_flag)
 
         # etcd refuses timers that do not fit each other, so both stay if the user has set one.
         flags = " ".join(self._flags)
-        election_ms = [self._election_ms, *map(int, re.findall(r"-election-timeout[= ](\d+)", flags))][-1]
-        has_default_timers = (election_ms, self._heartbeat_ms) == (1000, 100) and "-heartbeat-interval" not in flags
+        timeouts_in_flags = re.findall(r"-election-timeout[= ](\d+)", flags)
+        election_ms = int(timeouts_in_flags[-1]) if timeouts_in_flags else self._election_ms
+        has_default_timers = election_ms == 1000 and self._heartbeat_ms == 100 and "-heartbeat-interval" not in flags
         return RaftTraits(
             election_timeout_s=timeouts_from(election_ms),
             check_quorum=True,
@@ -201,11 +203,13 @@ class EtcdAdapter:
         return f"{self.tls.peer_scheme}://{node.presented}:{PEER_PORT}"
 
     def _flags_of(self, binary: str) -> tuple[str, ...]:
-        has_old_names = any(
-            flag.startswith("--experimental-") for flag in self._flags
-        )  # else the version is not needed
-        flags = translate_flags(self._flags, version_numbers(binary)) if has_old_names else tuple(self._flags)
-        return tuple(flag for flag in flags if not self._known_flags or _has_flag(binary, flag))
+        """Return the user's further flags, as the version of this binary takes them."""
+        flags = tuple(self._flags)
+        if any(flag.startswith(_EXPERIMENTAL) for flag in flags):  # else the version is not needed
+            flags = translate_flags(flags, version_numbers(binary))
+        if self._omits_unknown_flags:
+            return tuple(flag for flag in flags if _has_flag(binary, flag))
+        return flags
 
     def flag(self, name: str) -> str | None:
         """Return the value of one of ``server_flags``, by its name in this version. None if it is not set."""
@@ -242,12 +246,12 @@ class EtcdAdapter:
     def enable_downgrade(self, through: Host, version: str, timeout_s: float) -> str:
         """See ``Downgrade``. This is ``etcdctl downgrade enable``, by HTTP: raftmon's gRPC stubs lack the call."""
         for action in ("VALIDATE", "ENABLE"):
-            self._ask(through)("maintenance/downgrade", {"action": action, "version": version}, timeout_s)
+            self._gateway(through)("maintenance/downgrade", {"action": action, "version": version}, timeout_s)
         return f"{through.name} has members rewrite their data for {version}"
 
     def cancel_downgrade(self, through: Host, timeout_s: float) -> str:
         """See ``Downgrade``. This is ``etcdctl downgrade cancel``."""
-        self._ask(through)("maintenance/downgrade", {"action": "CANCEL"}, timeout_s)
+        self._gateway(through)("maintenance/downgrade", {"action": "CANCEL"}, timeout_s)
         return f"{through.name} cancelled the downgrade"
 
     def data_version(self, node: Host, timeout_s: float) -> str | None:
@@ -261,7 +265,7 @@ class EtcdAdapter:
     def _status(self, node: Host, timeout_s: float) -> dict[str, Any] | None:
         """Return the node's own view (``Maintenance.Status``), or None if it does not answer."""
         try:
-            return self._ask(node)("maintenance/status", {}, timeout_s)
+            return self._gateway(node)("maintenance/status", {}, timeout_s)
         except (Indefinite, Definite):
             return None
 
@@ -271,10 +275,12 @@ class EtcdAdapter:
     def _make_login(self, node: Host) -> EtcdLogin:
         return EtcdLogin(f"{node.address}:{CLIENT_PORT}", self._user, self.tls.for_client_port)
 
-    def _ask(self, node: Host) -> Callable[[str, Mapping[str, Any], float], dict[str, Any]]:
+    def _gateway(self, node: Host) -> Callable[[str, Mapping[str, Any], float], dict[str, Any]]:
+        """Return a function that calls the node's JSON gateway with (method, body, timeout)."""
         return self._login(node).call
 
     def _api(self, node: Host, timeout_s: float) -> AbstractContextManager[Any]:
+        """Return the node's gRPC API, logged in if there is a user. It is closed at the end of a ``with`` block."""
         from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused  # gRPC's stubs take some time to import
 
         api = EtcdApi(f"{node.address}:{CLIENT_PORT}", timeout_s, tls=self.tls.for_client_port)
@@ -336,7 +342,7 @@ class EtcdAdapter:
 
     def members(self, through: Host, timeout_s: float) -> dict[str, str]:
         """See ``Members``. A member that was added and never started has its peer URL as its name."""
-        response = self._ask(through)("cluster/member/list", {}, timeout_s)
+        response = self._gateway(through)("cluster/member/list", {}, timeout_s)
         return {member.get("name") or member["peerURLs"][0]: member["ID"] for member in response.get("members", [])}
 
     def add_member(self, through: Host, node: Host, timeout_s: float) -> None:
@@ -345,11 +351,11 @@ class EtcdAdapter:
 
     def _add(self, through: Host, node: Host, timeout_s: float, *, learner: bool) -> None:
         body = {"peerURLs": [self._peer_url(node)], "isLearner": learner}
-        self._ask(through)("cluster/member/add", body, timeout_s)
+        self._gateway(through)("cluster/member/add", body, timeout_s)
 
     def learners(self, through: Host, timeout_s: float) -> list[str]:
         """See ``Learners``. Members without a name are listed by their peer URL."""
-        members = self._ask(through)("cluster/member/list", {}, timeout_s).get("members", [])
+        members = self._gateway(through)("cluster/member/list", {}, timeout_s).get("members", [])
         return [member.get("name") or member["peerURLs"][0] for member in members if member.get("isLearner")]
 
     def add_learner(self, through: Host, node: Host, timeout_s: float) -> None:
@@ -362,7 +368,7 @@ class EtcdAdapter:
         identity = members.get(node.name) or members.get(self._peer_url(node))
         if identity is None:
             raise Definite(f"{node.name} is no member of the cluster as {through.name} knows it")
-        self._ask(through)("cluster/member/promote", {"ID": identity}, timeout_s)
+        self._gateway(through)("cluster/member/promote", {"ID": identity}, timeout_s)
 
     def native(self, node: Host, timeout_s: float) -> CommandLine:
         """See ``Native``. This is ``etcdctl``, with responses in JSON."""
@@ -385,7 +391,7 @@ class EtcdAdapter:
             ("auth/user/grant", {"user": name, "role": "root"}),
             ("auth/enable", {}),
         ):
-            self._ask(through)(method, body, timeout_s)
+            self._gateway(through)(method, body, timeout_s)
         return f"clients have to log in, as {name}"
 
     def remove_member(self, through: Host, node: Host, timeout_s: float) -> None:
@@ -393,7 +399,7 @@ class EtcdAdapter:
         identity = self.members(through, timeout_s).get(node.name)
         if identity is None:
             raise Definite(f"{node.name} is no member of the cluster as {through.name} knows it")
-        self._ask(through)("cluster/member/remove", {"ID": identity}, timeout_s)
+        self._gateway(through)("cluster/member/remove", {"ID": identity}, timeout_s)
 
     def hash_at(self, node: Host, revision: int, timeout_s: float) -> tuple[int, int]:
         """See ``Hash``. This is ``Maintenance.HashKV``, for the node's keys up to ``revision``."""
@@ -415,7 +421,7 @@ class EtcdAdapter:
         begin = base64.b64encode(after.encode() + b"\0").decode()
         body = {"key": begin, "range_end": end, "serializable": True, "limit": str(limit)}
 
-        response = self._ask(node)("kv/range", body, timeout_s)
+        response = self._gateway(node)("kv/range", body, timeout_s)
         return {
             _decode_base64(pair["key"]): [int(pair.get("mod_revision", 0)), _decode_base64(pair.get("value", ""))]
             for pair in response.get("kvs", [])

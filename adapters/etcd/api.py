@@ -53,6 +53,7 @@ def open_channel(target: str, tls: TlsIdentity | None, *more_options: tuple[str,
 
 def range_end(prefix: bytes) -> bytes:
     """Return the first key after all keys with ``prefix``. One zero byte means the end of the store."""
+    # Increment the last byte that can be incremented: b"ab" gives b"ac".
     for index in range(len(prefix) - 1, -1, -1):
         if prefix[index] < 0xFF:
             return prefix[:index] + bytes([prefix[index] + 1])
@@ -62,9 +63,10 @@ def range_end(prefix: bytes) -> bytes:
 def watch_requests(
     creates: Iterable[Any], over: threading.Event, progress_s: float | None = None, *, at_once: bool = False
 ) -> Iterator[Any]:
-    """Yield the requests of watches, then some for their progress, with the first one ``at_once`` or after a pause.
+    """Yield the client's half of a watch stream: a request for each of ``creates``, then requests for progress.
 
-    The stream exists until it is ``over``.
+    Progress is requested immediately with ``at_once``, and every ``progress_s`` (None: never). The generator keeps the
+    stream open until ``over`` is set.
     """
     progress = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest())
     for create in creates:
@@ -172,12 +174,13 @@ class EtcdApi:
         pending: collections.deque[Any] = collections.deque()
         revision = 0
         with _translate_errors():
-            # The additional rounds send nothing. They collect the writes that are still in flight.
-            for number in range(count + at_once):
-                if number < count:
-                    pending.append(self._kv.Put.future(request, timeout=self._timeout_s, metadata=self._token))
-                if pending and (len(pending) == at_once or number >= count):
-                    revision = max(revision, int(pending.popleft().result().header.revision))
+            for _ in range(count):
+                pending.append(self._kv.Put.future(request, timeout=self._timeout_s, metadata=self._token))
+                if len(pending) == at_once:
+                    oldest = pending.popleft()
+                    revision = max(revision, int(oldest.result().header.revision))
+            for future in pending:
+                revision = max(revision, int(future.result().header.revision))
         return revision
 
     def get(self, key: str, revision: int = 0, *, serializable: bool = False) -> str | None:
@@ -199,8 +202,10 @@ class EtcdApi:
         compare = rpc_pb2.Compare(
             result=rpc_pb2.Compare.EQUAL, target=rpc_pb2.Compare.VALUE, key=key.encode(), value=expected.encode()
         )
-        put = rpc_pb2.PutRequest(key=write[0].encode(), value=write[1].encode())
-        get = rpc_pb2.RangeRequest(key=read[0].encode(), revision=read[1])
+        write_key, write_value = write
+        read_key, read_revision = read
+        put = rpc_pb2.PutRequest(key=write_key.encode(), value=write_value.encode())
+        get = rpc_pb2.RangeRequest(key=read_key.encode(), revision=read_revision)
         success = [rpc_pb2.RequestOp(request_put=put), rpc_pb2.RequestOp(request_range=get)]
         return bool(self._call(self._kv.Txn, rpc_pb2.TxnRequest(compare=[compare], success=success)).succeeded)
 
@@ -395,15 +400,17 @@ def watch_slowly(api: EtcdApi, key: str) -> str | None:
         responses.append(next(stream))
         time.sleep(_READ_PAUSE_S)
 
+    # A lost event shows only when a later one arrives, so keep writing.
     stopped = threading.Event()
     writer = threading.Thread(target=_write_until, args=(api, key, stopped))
     writer.start()
     try:
         ended: set[int] = set()
         while len(ended) < _WATCHES:  # each watch sends an event from after the compaction, or is cancelled
-            responses.append(next(stream))
-            if responses[-1].compacted or responses[-1].events[-1].revision > written[-1]:
-                ended.add(responses[-1].watch)
+            response = next(stream)
+            responses.append(response)
+            if response.compacted or response.events[-1].revision > written[-1]:
+                ended.add(response.watch)
     finally:
         stopped.set()
         writer.join()
@@ -424,12 +431,13 @@ def gap(read: Sequence[Watched], written: Sequence[int]) -> str | None:
     for response in read:
         seen[response.watch] += [event.revision for event in response.events]
 
-    lost = {
-        watch: [revision for revision in written if revision < revisions[-1] and revision not in revisions]
-        for watch, revisions in seen.items()
-        if revisions
-    }
-    gaps = {watch: revisions for watch, revisions in lost.items() if revisions}
+    gaps: dict[int, list[int]] = {}
+    for watch, received in seen.items():
+        if not received:
+            continue
+        skipped = [revision for revision in written if revision < received[-1] and revision not in received]
+        if skipped:
+            gaps[watch] = skipped
 
     if not gaps and not any(response.compacted for response in read):
         raise LookupError("no watch was behind the compaction")

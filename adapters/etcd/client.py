@@ -64,6 +64,7 @@ def _parse_step_result(step: Sequence[Any], response: Any) -> Any:
 
 
 def _parse_pair(kv: Any) -> dict[str, Any]:
+    """Return a KeyValue message as a dict, with its value decoded from JSON."""
     return {
         "key": kv.key.decode(errors="replace"),
         "value": orjson.loads(kv.value) if kv.value else None,
@@ -103,7 +104,11 @@ def txn(comparisons: Iterable[Any], then: Iterable[Any], otherwise: Iterable[Any
 
 
 def _build_step(kind: str, key: Any, *operands: Any) -> Any:
-    """Return the RequestOp of a step of a transaction. In a nested ``txn``, ``key`` holds the comparisons."""
+    """Return the RequestOp for one step of a transaction.
+
+    A step is ("get", key), ("get-at", key, revision), ("range", key, end), ("delete", key), ("delete-range", key, end),
+    ("put", key, value[, lease]) or ("txn", comparisons, then, otherwise).
+    """
     if kind == "txn":
         return rpc_pb2.RequestOp(request_txn=txn(key, *operands))
 
@@ -155,6 +160,7 @@ class EtcdClient:
         self._open()
 
     def _open(self) -> None:
+        """Log in if there is a user, and open a new channel."""
         if self._login is not None:
             self._login.renew(self._timeout_s)
         self._channel = open_channel(self._target, self._tls)
@@ -170,12 +176,14 @@ class EtcdClient:
             self._open()
 
     def _raise_outcome(self, error: grpc.RpcError, *, read: bool) -> NoReturn:
+        """Raise Definite or Indefinite for a failed call, and note whether the next call needs a new connection."""
         code = error.code().name
         message = error.details() or ""
         # After a timeout, the connection may be in a long retransmission pause. gRPC continues to use a broken
         # connection until its own threads have noticed, and the next operation would be lost too. A new connection
         # works immediately.
-        self._is_broken = code == "DEADLINE_EXCEEDED" or judge(ETCD, code, message) is BROKEN or wants_user(message)
+        connection_broke = judge(ETCD, code, message) is BROKEN
+        self._is_broken = code == "DEADLINE_EXCEEDED" or connection_broke or wants_user(message)
         raise_outcome(ETCD, code, message, read=read, cause=error)
 
     def _ask(self, method: str, request: Any, *, read: bool = False) -> Any:
@@ -283,6 +291,7 @@ class EtcdClient:
         except Indefinite as error:
             raise Definite(f"no lease, so no lock: {error}") from error
 
+        # One transaction adds this client's key, and reads the oldest key of the lock.
         prefix = f"lock/{name}/"
         key = prefix + secrets.token_hex(8)
         request = txn([], [("put", key, 1, lease), ("range", prefix, range_end(prefix.encode()).decode())])
@@ -311,7 +320,7 @@ class EtcdClient:
         response = self._ask("DeleteRange", rpc_pb2.DeleteRangeRequest(key=key.encode()))
         with contextlib.suppress(Definite, Indefinite):
             self.revoke(lease)
-        self.revision = response.header.revision
+        self.revision = response.header.revision  # that of the deletion, not that of the revocation
         if not response.deleted:
             raise Definite(f"{name} had been lost before it was released: its lease had run out")
 
@@ -335,7 +344,10 @@ class EtcdClient:
         }
 
     def change(self, key: str, expected: int, value: Any, lease: int = 0) -> dict[str, Any]:
-        """See ``Objects``. Raises Definite with the current item if its mod revision differs (0: there is no key)."""
+        """See ``Objects``. Write a key, or delete it if ``value`` is None, provided its mod revision is ``expected``.
+
+        Otherwise raises Definite with the current item. A missing key has the mod revision 0.
+        """
         operation = ("delete", key) if value is None else ("put", key, value, lease)
         request = txn([("mod", key, "=", expected)], [operation], [("get", key)])
         step = request.success[0]
@@ -377,11 +389,12 @@ class EtcdClient:
         create = rpc_pb2.WatchCreateRequest(
             prev_kv=True, progress_notify=True, filters=[_FILTERS[without]] if without else []
         )
-        create.MergeFromString(_FRAGMENT)
-        times = {"total_s": duration_s, "progress_s": duration_s / 5}
+        create.MergeFromString(_FRAGMENT)  # lets etcd split large responses
 
         events: list[dict[str, Any]] = []
-        for response in self._stream_watch(prefix, from_revision, create, **times):
+        for response in self._stream_watch(
+            prefix, from_revision, create, total_s=duration_s, progress_s=duration_s / 5
+        ):
             events += [_parse_event(event) for event in response.events]
             if not is_fragment(response):
                 yield {"revision": response.header.revision, "events": events}
@@ -439,20 +452,31 @@ class EtcdClient:
 
         created = False
         try:
-            while isinstance(response := _take_response(buffer, idle_s), rpc_pb2.WatchResponse):
-                if response.canceled:
-                    compacted = response.compact_revision
-                    reason = response.cancel_reason or f"its start is compacted, up to {compacted}"
-                    raise Definite(f"etcd ended the watch: {reason}", seen=compacted, has_seen=bool(compacted))
-                if response.events or not response.created:
+            while True:
+                response = _take_response(buffer, idle_s)
+                if not isinstance(response, rpc_pb2.WatchResponse):  # an error, or None at the end or a timeout
+                    break
+                _raise_if_cancelled(response)
+                only_confirms_creation = response.created and not response.events
+                if not only_confirms_creation:
                     yield response
                 created = created or response.created
+
             if not created:
-                raise Definite(f"the watch was not created: {getattr(response, 'details', lambda: 'no answer')()}")
+                reason = response.details() if hasattr(response, "details") else "no answer"
+                raise Definite(f"the watch was not created: {reason}")
         finally:
             stopped.set()
             call.cancel()
             reader.join(1.0)
+
+
+def _raise_if_cancelled(response: Any) -> None:
+    """Raise Definite if a WatchResponse ends its watch. The error has the revision of the compaction, if any."""
+    if response.canceled:
+        compacted = response.compact_revision
+        reason = response.cancel_reason or f"its start is compacted, up to {compacted}"
+        raise Definite(f"etcd ended the watch: {reason}", seen=compacted, has_seen=bool(compacted))
 
 
 def _buffer_responses(call: Any, buffer: queue.Queue[Any], stopped: threading.Event, pause_s: float) -> None:

@@ -26,10 +26,11 @@ def writers(stage: Stage, node: str, count: int) -> Iterator[threading.Event]:
             yield enabled
         finally:
             stopped.set()
-            enabled.set()
+            enabled.set()  # wakes the writers, so that they can end
 
 
 def _write_while(api: EtcdApi, writer_id: int, enabled: threading.Event, stopped: threading.Event) -> None:
+    """Write 100 keys in turn whenever ``enabled`` is set, until ``stopped`` is set. Errors are ignored."""
     number = 0
     while not stopped.is_set():
         enabled.wait()

@@ -46,6 +46,7 @@ class EtcdOperation(SocketOperation):
     """
 
     def __init__(self, address: str, f: str, node: str, key: str = "", value: int | None = None) -> None:
+        """Send the request for the operation ``f`` to the JSON gateway at ``address``. ``poll`` gets the result."""
         key_field = {"key": _encode_base64(key)}
         method, body = {
             "write": ("kv/put", {**key_field, "value": _encode_base64(str(value))}),
@@ -64,7 +65,10 @@ class EtcdOperation(SocketOperation):
         super().__init__((address, CLIENT_PORT), header.encode() + data, "read" if f == HELD else f, node, key, value)
 
     def poll(self) -> bool:
-        """The outcome of a refused request is unknown, except for a read, which has failed."""
+        """Return whether the operation has ended, and set its outcome and result if so.
+
+        The outcome of a refused request is unknown, except for a read, which has failed.
+        """
         if self.ended:
             return True
         if not self._closed():
@@ -152,6 +156,10 @@ class EtcdNetwork(ControlledNetwork):
         self._peers.close()
 
     def _new(self) -> list[TakenMessage]:
+        """Return the messages that were taken from the network since the last call.
+
+        Note their highest term, and keep the proposal by which a restarted node publishes its name.
+        """
         messages = self._taken.new()
         self._advance_start_index(messages)
         for message in messages:
@@ -175,6 +183,7 @@ class EtcdNetwork(ControlledNetwork):
         self.give_all(messages)
 
     def stand(self, node: str) -> None:
+        """Make a node start an election, by two forged messages."""
         peer = next(name for name in self.nodes if name != node)
         # A higher term makes the node a follower, and MsgTimeoutNow makes a follower campaign in the term after it.
         self._forge("MsgVoteResp", peer, node, term=self._highest_term + 1, reject=True)
@@ -190,7 +199,8 @@ class EtcdNetwork(ControlledNetwork):
         self._rejoining.pop(node, None)
 
     def revive(self, node: str) -> None:
-        self._rejoining[node] = None
+        """Restart a node, and wait until its peer port listens."""
+        self._rejoining[node] = None  # it has not proposed its name yet
         super().revive(node)
         eventually(
             lambda: self._are_listening([node], _SOON_S), f"that {node} takes messages", self.converge_s, _POLL_S
@@ -201,10 +211,10 @@ class EtcdNetwork(ControlledNetwork):
 
     def change(self, f: str, node: str) -> PendingOperation | None:
         """See ``ControlledNetwork``. A member can be removed only after a node has reported that it was added."""
-        strangers = [stranger for change in self._changes for stranger in change.strangers]
-        if f == REMOVE and not strangers:
+        added_ids = [member_id for change in self._changes for member_id in change.strangers]
+        if f == REMOVE and not added_ids:
             return None
-        member = strangers[0] if f == REMOVE else self._make_unused_url()
+        member = added_ids[0] if f == REMOVE else self._make_unused_url()
         self._changes.append(EtcdOperation(self._addresses[node], f, node, member))
         return self._changes[-1]
 
@@ -214,6 +224,7 @@ class EtcdNetwork(ControlledNetwork):
         return f"http://127.1.{self._added // 250 % 250}.{self._added % 250 + 1}:1"
 
     def converge(self) -> None:
+        """Undo a schedule: restart the stopped nodes, remove the added members, and let the first node lead."""
         self._peers.give_up_proposals()
         self._rejoining.update(dict.fromkeys(self._restart_down_nodes()))
         self._rejoin_restarted_nodes()
@@ -234,6 +245,7 @@ class EtcdNetwork(ControlledNetwork):
             self._deliver_until(lambda: self._are_listening(self.nodes, 1.0), self.converge_s)
             self._elect_first_node()
 
+            # Repeat the proposals, then check by a local read which nodes serve clients.
             self.give_all(proposal for proposal in self._rejoining.values() if proposal is not None)
             reads: list[PendingOperation] = [
                 EtcdOperation(self._addresses[node], HELD, node, _UNUSED_KEY) for node in self._rejoining
@@ -258,11 +270,11 @@ class EtcdNetwork(ControlledNetwork):
             start = self._try_election(node, within_s)
             if start is not None and node == self._first:
                 return start
-            if start is None:
+            if start is None:  # it has lost, so the next node tries, with more time
                 turn += 1
                 within_s *= _TIMEOUT_GROWTH
                 node = (self._first, *others)[turn % len(self.nodes)]
-            else:
+            else:  # all nodes have the winner's log, so the first one can win
                 node = self._first
         raise RaftmonError(
             f"no node of {', '.join(self.nodes)} leads all others {self.converge_s:g} s after a schedule"
@@ -273,6 +285,7 @@ class EtcdNetwork(ControlledNetwork):
         return all(http_date(target, "/version", within_s) is not None for target in targets)
 
     def _remove_added_members(self) -> None:
+        """Remove the members that a schedule added, which never started, until the leader lists none of them."""
         deadline = time.monotonic() + self.converge_s
         address = self._addresses[self._first]
         while time.monotonic() < deadline:
@@ -294,6 +307,7 @@ class EtcdNetwork(ControlledNetwork):
         vote_times: dict[str, float] = {}
 
         def note(message: TakenMessage) -> None:
+            """Follow the election: the candidate's appends once it leads, their acknowledgements, and the votes."""
             nonlocal last_index, leader_term
             if message.kind == "MsgApp" and message.source == node and message.term >= self._highest_term:
                 leader_term = message.term
@@ -304,6 +318,7 @@ class EtcdNetwork(ControlledNetwork):
                 vote_times[message.source] = time.monotonic()
 
         def is_decided() -> bool:
+            """Whether the node has won and all others have its log, or it has lost."""
             if last_index:
                 return all(match_index[other] >= last_index for other in self.nodes if other != node)
             # The node has lost if all others have voted, and it still sends no append.

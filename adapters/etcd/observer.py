@@ -56,6 +56,7 @@ class _MemberWatch:
         self._channel.close()
 
     def _watch(self) -> None:
+        """Record events until ``close``. A broken watch resumes at the revision ``next``, or after a compaction."""
         start = self._prefix
         end = range_end(self._prefix)
         while not self._closed.is_set():
@@ -113,19 +114,30 @@ class EtcdObserver:
         except EtcdRefused:  # without a last event, none is certainly missing
             return []
 
+        # A second watch at each member reads the same events from its history.
         self._watches += [_MemberWatch(host, self._prefix, self._first, f"{host.name} later") for host in hosts]
         deadline = time.monotonic() + _CATCH_UP_S
         while min(watch.next for watch in self._watches) <= last_revision and time.monotonic() < deadline:
             time.sleep(_POLL_S)
 
-        problems = [text for watch in self._watches for text in watch.wrong[:1]]
-        for revision in sorted({revision for watch in self._watches for revision in list(watch.events)}):
-            sent = {
-                watch.name: sorted(watch.events.get(revision, ()))
-                for watch in self._watches
-                if not any(revision in compacted for compacted in watch.skipped)
-            }
-            if len({tuple(events) for events in sent.values()}) > 1:
-                received = "; ".join(f"{name} {', '.join(events) or 'nothing'}" for name, events in sent.items())
-                return [*problems, f"watches of revision {revision} differ: {received}"]
-        return problems
+        problems = [watch.wrong[0] for watch in self._watches if watch.wrong]
+        difference = self._describe_first_difference()
+        return problems if difference is None else [*problems, difference]
+
+    def _describe_first_difference(self) -> str | None:
+        """Describe the first revision for which the watches got different events, or return None."""
+        revisions: set[int] = set()
+        for watch in self._watches:
+            revisions.update(list(watch.events))  # a copy, because the watch's thread still adds events
+
+        for revision in sorted(revisions):
+            events_by_watch = {}
+            for watch in self._watches:
+                was_compacted = any(revision in skipped for skipped in watch.skipped)
+                if not was_compacted:
+                    events_by_watch[watch.name] = tuple(sorted(watch.events.get(revision, ())))
+
+            if len(set(events_by_watch.values())) > 1:
+                received = [f"{name} {', '.join(events) or 'nothing'}" for name, events in events_by_watch.items()]
+                return f"watches of revision {revision} differ: {'; '.join(received)}"
+        return None

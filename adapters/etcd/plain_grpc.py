@@ -60,6 +60,7 @@ def _encode_frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> b
 
 
 def _encode_headers(method: str, timeout_s: float | None) -> bytes:
+    """Return the HTTP/2 header block of a gRPC call."""
     fields = {
         ":method": "POST",
         ":scheme": "http",
@@ -90,22 +91,21 @@ class _Connection:
         self._connection_window = _DEFAULT_WINDOW
         self._stream_window = _DEFAULT_WINDOW
 
+        # Open both receive windows fully at the start, so that they never need an update.
         self._unsent = _PREFACE + _encode_frame(_SETTINGS, 0, 0, _SETTING.pack(_INITIAL_WINDOW_SIZE, _LARGEST_WINDOW))
         self._unsent += _encode_frame(_WINDOW_UPDATE, 0, 0, (_LARGEST_WINDOW - _DEFAULT_WINDOW).to_bytes(4))
 
     def exchange(self, headers: bytes, body: bytes, deadline: float | None) -> Iterator[bytes | dict[str, str]]:
-        """Yield the parts of a response's body, then its last header fields. Without a deadline, it is a stream."""
+        """Send a request. Yield the parts of the response's body, then its trailers.
+
+        A call without a deadline is a stream: the request stays open, until the server announces its end.
+        """
         self._stream_id += 2  # a client's streams have odd numbers
         self._stream_window = self._initial_window
         self._unsent += _encode_frame(_HEADERS, _END_HEADERS, self._stream_id, headers)
-        while deadline is not None or not self.ending:
-            while (size := min(len(body), self._connection_window, self._stream_window, _LARGEST_FRAME)) > 0:
-                is_last = size == len(body) and deadline is not None
-                self._unsent += _encode_frame(_DATA, _END_STREAM if is_last else 0, self._stream_id, body[:size])
-                body = body[size:]
-                self._connection_window -= size
-                self._stream_window -= size
-
+        is_stream = deadline is None
+        while not (is_stream and self.ending):
+            body = self._queue_data(body, ends_request=not is_stream)
             kind, flags, stream, payload = self._next_frame(deadline)
 
             if kind == _HEADERS:
@@ -115,14 +115,29 @@ class _Connection:
                     return
             elif kind == _DATA:
                 yield payload
-            elif stream in (0, self._stream_id):
+            elif stream in (0, self._stream_id):  # stream 0 is the connection itself
                 self._handle_control_frame(kind, flags, stream, payload)
         raise ConnectionError("the server ends")
+
+    def _queue_data(self, body: bytes, *, ends_request: bool) -> bytes:
+        """Queue as much of a request's body as flow control allows, and return the rest."""
+        while (size := min(len(body), self._connection_window, self._stream_window, _LARGEST_FRAME)) > 0:
+            is_last = ends_request and size == len(body)
+            self._unsent += _encode_frame(_DATA, _END_STREAM if is_last else 0, self._stream_id, body[:size])
+            body = body[size:]
+            self._connection_window -= size
+            self._stream_window -= size
+        return body
 
     def _next_frame(self, deadline: float | None) -> tuple[int, int, int, bytes]:
         """Return (type, flags, stream, payload) of the next frame. Unsent bytes are sent before it waits."""
         received = self._received
-        while len(received) < (end := _FRAME_HEADER.size + int.from_bytes(received[:3])):
+        while True:
+            payload_size = int.from_bytes(received[:3])
+            end = _FRAME_HEADER.size + payload_size
+            if len(received) >= end:
+                break
+
             self.socket.settimeout(None if deadline is None else max(deadline - time.monotonic(), 1e-6))
             if self._unsent:
                 self.socket.sendall(self._unsent)
@@ -137,6 +152,7 @@ class _Connection:
         return kind, flags, stream, payload
 
     def _handle_control_frame(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
+        """Acknowledge pings and settings, update the windows of flow control, and note the server's end."""
         if kind == _PING and not flags & _ACK:
             self._unsent += _encode_frame(_PING, _ACK, 0, payload)
         elif kind == _SETTINGS and not flags & _ACK:
@@ -194,6 +210,7 @@ class PlainChannel:
                     trailers = part
                     break
                 buffer += part
+                # Yield the complete messages. Each follows a prefix: one byte of flags, and its length.
                 while len(buffer) >= (end := _PREFIX_BYTES + int.from_bytes(buffer[1:_PREFIX_BYTES])):
                     yield bytes(buffer[_PREFIX_BYTES:end])
                     del buffer[:end]
@@ -205,7 +222,8 @@ class PlainChannel:
                 self.close()
 
         assert trailers is not None
-        if (code := _CODES.get(trailers.get("grpc-status", ""), grpc.StatusCode.UNKNOWN)) is not grpc.StatusCode.OK:
+        code = _CODES.get(trailers.get("grpc-status", ""), grpc.StatusCode.UNKNOWN)
+        if code is not grpc.StatusCode.OK:
             raise CallFailed(code, unquote(trailers.get("grpc-message", "")))
 
     def unary_unary(

@@ -83,7 +83,10 @@ class EtcdRequests(EtcdApi):
         self._prefix = f"{name}/".encode()
 
     def ask(self, request: str, arguments: Mapping[str, Any]) -> Any:
-        """Send a request once."""
+        """Send a request once. Return ``[revision, result]``, or ``["no", reason]`` for a documented refusal.
+
+        Raises NotDone if the request was not sent, and EtcdRefused for any other error.
+        """
         if request in ("write_many", "slow_watch"):
             return self._ask_outside_model(request, arguments)
 
@@ -100,7 +103,10 @@ class EtcdRequests(EtcdApi):
             raise
 
     def _ask_outside_model(self, request: str, arguments: Mapping[str, Any]) -> Any:
-        """Write or watch a key of which the model knows nothing. Raises EtcdRefused."""
+        """Write or watch a key of which the model knows nothing. Raises EtcdRefused.
+
+        Returns ``[revision, "done"]`` for the writes, and ``[0, description of lost events or None]`` for the watch.
+        """
         key = _UNMODELLED_PREFIX + self._prefix.decode()
         with contextlib.closing(EtcdApi(self.target, _SLOW_S)) as api:
             if request == "write_many":
@@ -111,6 +117,7 @@ class EtcdRequests(EtcdApi):
                 return [0, None]
 
     def _range_fields(self, key_range: Sequence[str]) -> dict[str, bytes]:
+        """Return ``key`` and ``range_end`` for [first, end] below the object's prefix. An empty end means one key."""
         first, end = key_range
         end_key = self._prefix + end.encode() if end else b""
         if end == TO_THE_END:
@@ -118,6 +125,7 @@ class EtcdRequests(EtcdApi):
         return {"key": self._prefix + first.encode(), "range_end": end_key}
 
     def _build_request(self, request: str, arguments: Mapping[str, Any]) -> Any:
+        """Return the protobuf message for a request of a program."""
         if request == "put":
             kept = arguments.get("keeps")
             return rpc_pb2.PutRequest(
@@ -142,12 +150,16 @@ class EtcdRequests(EtcdApi):
                 **self._range_fields(arguments["range"]),
             )
         if request in _LEASE_REQUESTS:
-            return _LEASE_REQUESTS[request](
-                ID=arguments["lease"], **({"TTL": arguments["ttl_s"]} if request == "grant" else {})
-            )
+            fields = {"ID": arguments["lease"]}
+            if request == "grant":
+                fields["TTL"] = arguments["ttl_s"]
+            return _LEASE_REQUESTS[request](**fields)
         if request == "compact":
             return rpc_pb2.CompactionRequest(revision=arguments["revision"], physical=arguments.get("physical"))
+        return self._build_transaction(arguments)
 
+    def _build_transaction(self, arguments: Mapping[str, Any]) -> Any:
+        """Return the TxnRequest for ``if``, ``then`` and ``else``. Each condition compares the version of a key."""
         compare = [
             rpc_pb2.Compare(
                 result="EQUAL",
@@ -162,6 +174,7 @@ class EtcdRequests(EtcdApi):
         return rpc_pb2.TxnRequest(compare=compare, success=success, failure=failure)
 
     def _build_branch(self, operations: Sequence[Any]) -> list[Any]:
+        """Return a RequestOp for each (request, arguments) in a branch of a transaction."""
         request_ops = []
         for request, arguments in operations:
             field, _ = _FIELDS[request]
@@ -169,6 +182,7 @@ class EtcdRequests(EtcdApi):
         return request_ops
 
     def _parse_result(self, request: str, response: Any) -> Any:
+        """Return a protobuf response as plain lists, as the model has them. Writes return the previous pairs."""
         if request == "put":
             return [self._parse_pair(response.prev_kv)] if response.HasField("prev_kv") else []
         if request == "delete":
@@ -218,9 +232,11 @@ class EtcdRequests(EtcdApi):
                     if response.compact_revision > revision:
                         return self._watch_until(response.compact_revision, until, at_once=at_once)
                     return ["no", response.cancel_reason]
-                events += [
-                    [event.kv.mod_revision, event.type, *self._parse_pair(event.kv)[:2]] for event in response.events
-                ]
+                for event in response.events:
+                    key, value, *_ = self._parse_pair(event.kv)
+                    events.append([event.kv.mod_revision, event.type, key, value])
+
+                # A response without events reports the watch's progress, unless it confirms its creation.
                 has_progressed = not response.events and not response.created and response.header.revision >= until
                 if has_progressed or (events and events[-1][0] >= until):
                     break

@@ -32,19 +32,28 @@ _WORDS_WITH_VARIABLE = (_LEASE, _LEASE_FLAG)
 def _etcdctl_arguments(request: str, arguments: Mapping[str, Any]) -> list[str] | None:
     """Return the arguments of etcdctl for a request, or None if it has none."""
     if request == "put":
-        kept = arguments.get("keeps")
-        options = [f"--ignore-{kept}"] if kept else []
-        options += [_LEASE_FLAG] if arguments["lease"] and kept != "lease" else []
-        return ["put", f"A/{arguments['key']}", *([] if kept == "value" else [arguments["value"]]), *options]
+        kept = arguments.get("keeps")  # "value" or "lease", if the put leaves that unchanged
+        words = ["put", f"A/{arguments['key']}"]
+        if kept != "value":
+            words.append(arguments["value"])
+        if kept:
+            words.append(f"--ignore-{kept}")
+        if arguments["lease"] and kept != "lease":
+            words.append(_LEASE_FLAG)
+        return words
+
     if request in ("delete", "get"):
         first, end = arguments["range"]
         keys = ["--from-key", f"A/{first}"] if end == TO_THE_END else [f"A/{key}" for key in (first, end) if key]
         return ["del" if request == "delete" else "get", *keys, *_read_flags(arguments)]
-    if request == "grant" and not arguments["negative"]:  # etcdctl does not choose ids
+    if request == "grant" and not arguments["negative"]:  # etcdctl cannot choose an id, such as a negative one
         return ["lease", "grant", str(arguments["ttl_s"])]
     if request == "compact":
-        return ["compact", str(arguments["revision"]), *["--physical"] * arguments.get("physical", False)]
-    return ["lease", "revoke", _LEASE] if request == "revoke" else None
+        flags = ["--physical"] if arguments.get("physical") else []
+        return ["compact", str(arguments["revision"]), *flags]
+    if request == "revoke":
+        return ["lease", "revoke", _LEASE]
+    return None
 
 
 def _read_flags(arguments: Mapping[str, Any]) -> Iterator[str]:
@@ -64,6 +73,7 @@ def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str | None
     words = _etcdctl_arguments(request, arguments)
     if words is None:
         return None
+    # A word with the script's variable ``lease`` becomes an f-string. A grant sets it from "lease ID granted".
     literals = [f"f{word!r}" if word in _WORDS_WITH_VARIABLE else repr(word) for word in words]
     call = f"ctl({', '.join(literals)})"
     return f"lease = {call}.split()[1]" if request == "grant" else call
@@ -263,13 +273,16 @@ class EtcdDeclaration(Api):
             return EtcdObserver(hosts, prefix, member.revision() + 1)
 
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
-        """Return the keys and the revision of one member, without asking the others."""
+        """Return the keys and the revision of one member, without asking the others.
+
+        The result maps each object's keys to ([value, create revision, mod revision, version], lease).
+        """
         objects = {}
         with contextlib.closing(EtcdRequests(host, "", ASK_S)) as client:
             for name in names:
                 client.turn_to(name)
                 revision, pairs = client.own(_EVERYTHING)
-                cells: dict[str, tuple[Any, Any]] = {pair[0]: (pair[1:5], pair[5]) for pair in pairs}
+                cells: dict[str, tuple[Any, Any]] = {key: (fields, lease) for key, *fields, lease in pairs}
                 objects[name] = {**cells, "revision": (revision, None)}
         return objects
 
@@ -282,7 +295,10 @@ class EtcdDeclaration(Api):
         return dict(state)
 
     def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
-        """Choose revisions, leases and values."""
+        """Return a request's arguments with concrete values, taken from the model's state.
+
+        For example, the revision "oldest" becomes a number, and a lease's slot becomes its id.
+        """
         filled = dict(arguments)
         past = [revision for revision, _ in state["past"] if revision != ANY] or [1]
         if "revision" in filled:
@@ -295,7 +311,8 @@ class EtcdDeclaration(Api):
             }
             filled["revision"] = revisions[filled["revision"]]
         if "lease" in filled:
-            filled["lease"] = state["leases"].get(str(filled["lease"]), [0])[0]
+            lease_id, *_ = state["leases"].get(str(filled["lease"]), [0])
+            filled["lease"] = lease_id
 
         if request == "put":
             filled["value"] = f"{number}."
@@ -303,9 +320,10 @@ class EtcdDeclaration(Api):
             filled["count"] = min(filled["count"], self._writes_until_snapshot())
         if request == "grant":
             sign = -1 if filled.get("negative") else 1
-            filled |= {"lease": sign * (time.time_ns() % 2**62), "began_s": time.time()}
+            new_lease_id = sign * (time.time_ns() % 2**62)
+            filled |= {"lease": new_lease_id, "began_s": time.time()}
         if request in ("watch", "progress"):
-            filled["until"] = max((event[0] for event in state["events"] if event[0] != ANY), default=0)
+            filled["until"] = max((revision for revision, *_ in state["events"] if revision != ANY), default=0)
 
         for branch in {"then", "else"} & filled.keys():
             filled[branch] = [[kind, self.fill(state, kind, part, number)] for kind, part in filled[branch]]
@@ -319,18 +337,17 @@ class EtcdDeclaration(Api):
         return int(catchup_entries or _KEPT_ENTRIES) + int(snapshot_count) + _EXTRA_WRITES
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
-        """Apply a request to the state, and return the documented response."""
+        """Apply a request to the state, and return the documented response.
+
+        ``response`` is the actual one: [revision, result], ["no", reason], or empty if there was none. Returning it
+        accepts it. ANY matches every value.
+        """
         refused = bool(response) and response[0] == "no"
         if refused and any(word in response[1] for word in ("compacted", "future", "duplicate key")):
             return response  # all objects share the compactions and the revision
 
         if request == "grant":
-            slot = str(arguments["slot"])
-            leases = dict(state["leases"])
-            if slot in leases:  # the lease that had the slot lives on
-                leases[str(leases[slot][0])] = leases[slot]
-            leases[slot] = [arguments["lease"], arguments["began_s"] + arguments["ttl_s"]]
-            state["leases"] = leases
+            _add_lease(state, arguments)
             return [ANY, "done"]
         if request == "revoke":
             if refused or not arguments["lease"]:
@@ -349,17 +366,24 @@ class EtcdDeclaration(Api):
             return response if refused else [ANY, None]
         if request in ("compact", "write_many"):
             return response
-        return apply_request(state, request, arguments, ANY if refused or not response else response[0])
+
+        revision = ANY if refused or not response else response[0]
+        return apply_request(state, request, arguments, revision)
 
     @staticmethod
     def _expected_watch(state: Mapping[str, Any], response: Any) -> Any:
         """Return the events that a watch must have sent. A response is [first revision, events]."""
         events = state["events"]
         if not response or not state["sure"] or len(events) >= MOST_EVENTS:
-            return ANY
-        expected = [event for event in events if event[0] != ANY and event[0] >= response[0]]
-        has_unknown_revision = any(event[0] == ANY for event in events)  # it may come at any revision
-        return response if has_unknown_revision and all(event in response[1] for event in expected) else [ANY, expected]
+            return ANY  # the model may lack events, so it accepts every response
+
+        # An event begins with its revision. One whose revision is unknown may come anywhere among the others.
+        first_revision = response[0]
+        expected = [event for event in events if event[0] != ANY and event[0] >= first_revision]
+        has_unknown_revision = any(revision == ANY for revision, *_ in events)
+        if has_unknown_revision and all(event in response[1] for event in expected):
+            return response
+        return [ANY, expected]
 
     def drift(
         self,
@@ -370,7 +394,7 @@ class EtcdDeclaration(Api):
         began_s: float,
         ended_s: float,
     ) -> Iterator[dict[str, Any]]:
-        """Yield the state without each subset of the leases whose time may be over."""
+        """Yield the states that time alone may lead to: this one, and one per subset of overdue leases that ended."""
         yield state
 
         overdue = [lease for lease, until_s in state["leases"].values() if ended_s > until_s - _EARLY_S]
@@ -378,7 +402,8 @@ class EtcdDeclaration(Api):
             return
 
         # A response shows a lease's end only if it has keys or the request names it. Others can end at a later request.
-        visible = {pair[4] for pair in state["keys"].values()} | set(_named_leases(arguments))
+        leases_with_keys = {lease for *_, lease in state["keys"].values()}
+        visible = leases_with_keys | set(_named_leases(arguments))
         overdue = [lease for lease in overdue if lease in visible]
         for count in range(1, len(overdue) + 1):
             for expired in itertools.combinations(overdue, count):
@@ -395,6 +420,17 @@ class EtcdDeclaration(Api):
     def shown(self, state: dict[str, Any]) -> dict[str, Any]:
         """Return the cells that a member should have: the revision, and the keys without their leases."""
         return {"revision": ANY, **{key: pair[:4] for key, pair in state["keys"].items()}}
+
+
+def _add_lease(state: dict[str, Any], grant: Mapping[str, Any]) -> None:
+    """Store a new lease as [id, end time] in its slot, which is the name by which a program refers to it."""
+    slot = str(grant["slot"])
+    leases = dict(state["leases"])  # other states share the old dict
+    if slot in leases:  # the lease that had the slot lives on, under its id
+        previous_id, _ = leases[slot]
+        leases[str(previous_id)] = leases[slot]
+    leases[slot] = [grant["lease"], grant["began_s"] + grant["ttl_s"]]
+    state["leases"] = leases
 
 
 def _named_leases(arguments: Mapping[str, Any]) -> Iterator[int]:

@@ -27,13 +27,14 @@ _DELETE_EVENT = 1
 
 def apply_request(state: dict[str, Any], request: str, arguments: Mapping[str, Any], revision: Any) -> Any:
     """Apply a put, delete, get or txn as a whole, or not at all, and return ``[<any>, result]`` or the refusal."""
+    # Work on a copy, because a transaction may be refused halfway.
     trial = {**state, "keys": dict(state["keys"]), "events": list(state["events"])}
     try:
         result = _apply(trial, state["keys"], request, arguments, revision)
     except LookupError as error:
         return ["no", str(error.args[0])]
 
-    if len(trial["events"]) > len(state["events"]):
+    if len(trial["events"]) > len(state["events"]):  # keys have changed: remember them for reads of past revisions
         state["past"] = [*state["past"], [revision, dict(trial["keys"])]][-_MOST_PAST:]
     state |= {"keys": trial["keys"], "events": trial["events"][-MOST_EVENTS:]}
     return [ANY, result]
@@ -53,6 +54,8 @@ def _apply(state: dict[str, Any], before: Keys, request: str, arguments: Mapping
         deleted = [[key, *keys.pop(key)] for key in sorted(keys) if _is_in_range(key, arguments["range"])]
         state["events"] += [[revision, _DELETE_EVENT, pair[0], ""] for pair in deleted]
         return deleted
+
+    # A get. Revision 0 means the current keys.
     if arguments["revision"]:
         keys = _keys_at(state, arguments["revision"])
     return ANY if keys is None else _read(keys, arguments)
@@ -76,11 +79,9 @@ def _put(state: dict[str, Any], arguments: Mapping[str, Any], revision: Any) -> 
     """Write a key, and return what it had. It may keep its value or its lease."""
     keys = state["keys"]
     kept = arguments.get("keeps")
-    if (
-        arguments["lease"]
-        and kept != "lease"
-        and arguments["lease"] not in [granted[0] for granted in state["leases"].values()]
-    ):
+    sets_lease = arguments["lease"] and kept != "lease"
+    live_leases = [lease_id for lease_id, _ in state["leases"].values()]
+    if sets_lease and arguments["lease"] not in live_leases:
         raise LookupError("requested lease not found")
     old = keys.get(arguments["key"])
     if kept and old is None:
@@ -105,11 +106,15 @@ def _read(keys: Keys, arguments: Mapping[str, Any]) -> Any:
         return [[], count, False]
 
     if order:
-        sort_keys = [pair[ORDERS[order]] for pair in pairs]
+        column = ORDERS[order]
+        sort_keys = [pair[column] for pair in pairs]
         if ANY in sort_keys or len(set(sort_keys)) < len(sort_keys):  # a revision is unknown, or keys share one
             return ANY
-        pairs.sort(key=lambda pair: pair[ORDERS[order]], reverse=order == "down")
-    returned = [[pair[0], "", *pair[2:]] if arguments.get("only") == "keys" else pair for pair in pairs[:limit]]
+        pairs.sort(key=lambda pair: pair[column], reverse=order == "down")
+
+    returned = pairs[:limit]
+    if arguments.get("only") == "keys":
+        returned = [[key, "", *metadata] for key, _value, *metadata in returned]
     return [returned, count, limit < count]
 
 
@@ -125,5 +130,5 @@ def end_lease(state: dict[str, Any], lease: int) -> None:
     deleted = [key for key, pair in state["keys"].items() if pair[_LEASE] == lease]
     state["keys"] = {key: pair for key, pair in state["keys"].items() if key not in deleted}
     state["leases"] = {slot: granted for slot, granted in state["leases"].items() if granted[0] != lease}
-    if deleted:
+    if deleted:  # from here on, the model can predict neither watches nor reads of earlier revisions
         state |= {"sure": False, "past": []}

@@ -68,6 +68,7 @@ def check_settings(flags: Sequence[str], variables: Sequence[str], tls: EtcdTls)
 
 
 def _find_url_problem(setting: Setting, tls: EtcdTls) -> str | None:
+    """Return why a setting conflicts with raftmon's URLs, as the end of a sentence about the setting. Else None."""
     if setting.name == "config-file":
         return "makes etcd ignore all flags, also those that form the cluster: give each setting as --server-flag"
 
@@ -80,6 +81,7 @@ def _find_url_problem(setting: Setting, tls: EtcdTls) -> str | None:
 
 
 def _find_tls_problem(setting: Setting, tls: EtcdTls) -> str | None:
+    """Return why a setting of TLS would have no effect, as the end of a sentence about the setting. Else None."""
     name = setting.name.removeprefix("experimental-")
     if setting.value.lower() in _FALSE:
         return None

@@ -22,21 +22,21 @@ class SteppedEtcd(SteppedNetwork, EtcdNetwork):
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
-        self._given: set[int] = set()
+        self._delivered_ids: set[int] = set()
 
     def give(self, message: TakenMessage) -> None:
         """See ``ControlledNetwork``. A message that is delivered again is posted directly, to a running node."""
-        if message.message == self._early:
+        if message.message == self._early:  # ``give_early`` has delivered the message with this id
             self._early = 0
             return
-        if message.message in self._given:
+        if message.message in self._delivered_ids:
             super().give(message)
             return
-        self._given.add(message.message)
+        self._delivered_ids.add(message.message)
         self._monitor.give(message.message)
 
     def give_all(self, messages: Iterable[TakenMessage]) -> None:
-        message_ids = [taken.message for taken in messages if taken.message not in self._given]
-        self._given.update(message_ids)
+        message_ids = [taken.message for taken in messages if taken.message not in self._delivered_ids]
+        self._delivered_ids.update(message_ids)
         if message_ids:
             self._monitor.give(*message_ids)

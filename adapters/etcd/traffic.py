@@ -135,7 +135,7 @@ class _CallRecorder:
         outcome = OK if response is not None else _outcome_of(call.error)
 
         find_effects = METHODS.get(method)
-        if find_effects is None:
+        if find_effects is None:  # not a known call on keys: it concerns a lease, is harmless, or may do anything
             if method == GRANT and response is not None:
                 # LeaseGrantResponse: 2 ID, 3 TTL
                 self.state.leases.grant(last_field(response, 2), last_field(response, 3), call_ns)
@@ -148,8 +148,11 @@ class _CallRecorder:
         if response is None and call.error is None:
             conversation.unanswered()
         effects = find_effects(self._revisions, request, response)
-        conversation.record(method, map(_without_result, effects) if may_be_copy else effects, call_ns, end_ns, outcome)
+        if may_be_copy:
+            effects = map(_without_result, effects)
+        conversation.record(method, effects, call_ns, end_ns, outcome)
 
+        # Each key that this call wrote with a lease may vanish when the lease ends.
         while self._revisions.leased:
             key, lease_id = self._revisions.leased.pop()
             expiry = BroadEffect(Impact.EXPIRES, key)
@@ -159,10 +162,13 @@ class _CallRecorder:
             self._identify_puts(response)
 
     def _identify_puts(self, response: Message) -> None:
-        """Identify the calls whose key, value and revision a read has returned."""
+        """Identify earlier calls of unknown method as puts, if this read returns their key, value and revision."""
         # RangeResponse: 2 kvs. KeyValue: 1 key, 3 mod_revision, 5 value.
         for pair in map(message, response.get(2, ())):
-            written = (last_field(pair, 1), text(last_field(pair, 5, b"")), last_field(pair, 3))
+            key = last_field(pair, 1)
+            value = text(last_field(pair, 5, b""))
+            revision = last_field(pair, 3)
+            written = (key, value, revision)
             if written in self.state.possible_puts:
                 conversation, reference = self.state.possible_puts.pop(written)
                 conversation.identify(reference, KV + "Put")
@@ -190,10 +196,12 @@ class _CallDirection:
         self.lose = conversation.lose
 
     def headers(self, stream: int, found: dict[str, str]) -> None:
+        """Begin a call at the client's header fields, or note its end and status at the server's."""
         calls = self._conversation.calls
         if self._is_client:
             # A field that was defined before the capture began has a name with "?". It then represents the method.
-            calls[stream] = _Call(found.get(":path") or next((name for name in found if name[:1] == "?"), "?"))
+            lost_fields = (name for name in found if name.startswith("?"))
+            calls[stream] = _Call(found.get(":path") or next(lost_fields, "?"))
         elif (call := calls.get(stream)) is not None:
             call.end_ns = call.end_ns or self._conversation.now_ns()
             if "grpc-status" in found:
@@ -201,7 +209,7 @@ class _CallDirection:
                 call.reason = found.get("grpc-message", "")
 
     def body(self, stream: int, data: bytes, mark: Any) -> None:
-        """See ``Http2Streams``. A message follows its length, in five bytes."""
+        """Collect the bytes of a request or response, and finish the call when a response message is complete."""
         if (call := self._conversation.calls.get(stream)) is None:
             return
         if self._is_client:
@@ -210,6 +218,7 @@ class _CallDirection:
             return
 
         call.response = _append_bytes(call.response, data) if call.response else data
+        # The prefix of a message is one byte of flags, and its length.
         message_end = _PREFIX_BYTES + int.from_bytes(call.response[1:_PREFIX_BYTES], "big")
         if len(call.response) > _PREFIX_BYTES and len(call.response) >= message_end:
             self._conversation.finish(stream)
@@ -252,10 +261,11 @@ class EtcdClientConversation(TappedConversation):
 
     @staticmethod
     def recognises(payload: bytes, *, from_start: bool) -> bool:
-        """See ``Conversation``. In the middle: HEADERS that have ``:method: POST`` among the first fields."""
+        """Whether a client's payload looks like gRPC: HTTP/2's preface or, in mid-connection, the HEADERS of a POST."""
         if from_start:
             return PREFACE.startswith(payload[: len(PREFACE)])
 
+        # Skip other frames. A frame begins with three bytes of length, its type and its flags.
         offset = 0
         while offset + _FRAME_HEADER_BYTES < len(payload) and payload[offset + 3] in _OTHER_FRAMES:
             offset += _FRAME_HEADER_BYTES + int.from_bytes(payload[offset : offset + 3], "big")
@@ -288,9 +298,10 @@ class EtcdClientConversation(TappedConversation):
         if call is None:
             return
         method = call.method
+        is_unnamed = method.startswith("?")  # its name was sent before the capture began
         if method.startswith(_SERVICES):
-            self.confirm()
-        elif not method.startswith("?"):
+            self.confirm()  # the server is etcd
+        elif not is_unnamed:
             self.capture.counts["other services"] += 1
             return
         if call.request[:1] == b"\1" or call.response[:1] == b"\1":
@@ -304,31 +315,41 @@ class EtcdClientConversation(TappedConversation):
         parsed = _ParsedCall(request, _first_message(call.response), call.call_ns, call.end_ns, error)
         if self._is_local:
             self._recorder.state.local_call_ns = max(call.call_ns, self._recorder.state.local_call_ns)
-        if method[0] == "?":
+        if is_unnamed:
             self._record_unnamed(f"{self._gaps}{method}", parsed)
         else:
             self._recorder.record(method, parsed)
 
     def identify(self, reference: str, method: str) -> None:
-        """Note the method of all calls with a reference to one lost header field, and record those that were held."""
+        """Note which method a ``reference`` means, and record the calls that were waiting for that.
+
+        HTTP/2 sends a method's name once, and then refers to it by a number. The capture may lack that first time.
+        """
         if reference.endswith("?"):  # these calls have no field in common
             return
         if self._methods.setdefault(reference, method) != method:
-            self._methods[reference] = ""
+            self._methods[reference] = ""  # its calls contradict each other
             return
         for call, effects in self._unidentified.pop(reference, ()):
             self.observed.retract_unknown(_UNNAMED, effects)
             self._recorder.record(method, call)
 
     def _record_unnamed(self, reference: str, call: _ParsedCall) -> None:
+        """Record a call whose method is only a ``reference`` to a name that the capture lacks.
+
+        The method follows from the call's messages, or from earlier calls with that reference. Else the call is held.
+        """
         if call.response is not None and has_etcd_header(call.response):
             self.confirm()
-        if method := identify_method(call.request, call.response):
+        method = identify_method(call.request, call.response)
+        if method:
             self.identify(reference, method)
+        else:
+            method = self._methods.get(reference, "")
 
-        if method := method or self._methods.get(reference, ""):
+        if method:
             self._recorder.record(method, call)
-        elif reaches := possible_reach(call.request, call.response):
+        elif reaches := possible_reach(call.request, call.response):  # the keys that it may have changed
             self._hold(reference, call, reaches)
         else:
             self._recorder.record(REVOKE, call)  # the only call without a key that removes keys
@@ -341,14 +362,19 @@ class EtcdClientConversation(TappedConversation):
         held = self._unidentified.setdefault(reference, [])
         if len(held) < _MOST_HELD:
             held.append((call, effects))
+        self._note_possible_put(reference, call)
 
-        # If the call is a put (1 key, 2 value), a later read of that value at that revision identifies it.
+    def _note_possible_put(self, reference: str, call: _ParsedCall) -> None:
+        """Remember what a call has written if it is a put. A read of that value at that revision proves it."""
+        key = last_field(call.request, 1)  # the field numbers of PutRequest
         value = last_field(call.request, 2, b"")
         if call.response is not None and has_etcd_header(call.response) and value and isinstance(value, bytes):
             puts = self._recorder.state.possible_puts
-            puts.setdefault((last_field(call.request, 1), text(value), revision_of(call.response)), (self, reference))
+            written = (key, text(value), revision_of(call.response))
+            puts.setdefault(written, (self, reference))
             if len(puts) > _MOST_HELD:
-                del puts[next(iter(puts))]
+                oldest = next(iter(puts))
+                del puts[oldest]
 
 
 _VERSION = re.compile(r"^/v3(?:alpha|beta)?/")
@@ -406,6 +432,7 @@ class EtcdGatewayConversation(HttpConversation):
         return _START.match(payload) is not None
 
     def exchange(self, exchange: Exchange) -> None:
+        """Record a JSON request and its response as the gRPC call that they represent."""
         path = _VERSION.sub("", exchange.path)
         if exchange.method in ("GET", "HEAD") or (path not in _GATEWAY_METHODS and path.startswith(_HARMLESS_PATHS)):
             return
@@ -417,7 +444,7 @@ class EtcdGatewayConversation(HttpConversation):
             name = method.rpartition("/")[2]
             request = _from_json(exchange.body, f"{name}Request", skips_unknown=False)
             response = _from_json(exchange.response, f"{name}Response", skips_unknown=True) if succeeded else None
-        except (KeyError, ValueError):
+        except (KeyError, ValueError):  # an unknown path or message may have changed anything, unless it is a read
             effects = [] if path == "kv/range" else [ANY_EFFECT]
             self.record(path, effects, exchange.call_ns, exchange.end_ns, OK if succeeded else _outcome_of(error))
             return

@@ -36,10 +36,25 @@ _RANGE = 1
 _PUT = 2
 _DELETE_RANGE = 3
 _TXN = 4
-_SUCCESS = 2
-_FAILURE = 3
+# Other fields
+_HEADER = 1  # of every response
+_COMPARE, _SUCCESS, _FAILURE = range(1, 4)  # TxnRequest
+_SUCCEEDED, _RESPONSES = range(2, 4)  # TxnResponse
+_RANGE_END = 2  # RangeRequest and DeleteRangeRequest
+_SERIALIZABLE = 7  # RangeRequest
+_KVS, _MORE = range(2, 4)  # RangeResponse
+_DELETED = 2  # DeleteRangeResponse
+_KV_MOD_REVISION = 3
+_KV_VALUE = 5
+_KV_LEASE = 6
+_PUT_VALUE = 2
+_PUT_LEASE = 3
+_PUT_IGNORE_LEASE = 6
+_COMPARE_RESULT, _COMPARE_TARGET, _COMPARE_KEY, _FIRST_OPERAND = range(1, 5)
+# The targets of a Compare, in the order of their operands' fields
+_TARGET_VERSION, _TARGET_CREATE, _TARGET_MOD, _TARGET_VALUE = range(4)
 _HAS_LEASE = Proof.VALUE
-_RENEWS = Proof.NO_EARLIER_EXPIRY
+_HAS_NO_LEASE = Proof.NO_EARLIER_EXPIRY
 
 
 def last_field(fields: Message, number: int, default: Any = 0) -> Any:
@@ -79,7 +94,8 @@ class KnownRevisions:
         """Note that a key had a value at a revision."""
         if len(self.newest) >= _MOST_KEYS:
             self.newest.clear()  # what a condition on a revision requires is unknown then
-        if revision >= self.newest.get(key, (1,))[0]:
+        newest_revision, _ = self.newest.get(key, (1, None))  # revisions begin at 1, and 0 means unknown
+        if revision >= newest_revision:
             self.newest[key] = (revision, value)
 
 
@@ -88,63 +104,72 @@ Row = Callable[[KnownRevisions, Message, Message | None], Iterator[Effect]]
 
 
 def _range(revisions: KnownRevisions, request: Message, response: Message | None) -> Iterator[Effect]:
-    """RangeRequest: 1 key, 2 range_end, 7 serializable. RangeResponse: 2 kvs, 3 more."""
+    """Yield a read for each key that a Range call returned, and what the call proves about absent keys."""
     if response is None or not _has_only(request, _FILTERED_RANGE):
         return
-    is_serializable = 7 in request and bool(request[7][-1])
+
+    is_serializable = _SERIALIZABLE in request and bool(request[_SERIALIZABLE][-1])
     listed = []
-    for raw in response.get(2, ()):
-        pair = message(raw)  # 1 key, 3 mod_revision, 5 value, 6 lease
+    for raw in response.get(_KVS, ()):
+        pair = message(raw)
         key = key_field(pair)
-        value = text(last_field(pair, 5, b""))
-        revision = last_field(pair, 3)
+        value = text(last_field(pair, _KV_VALUE, b""))
+        revision = last_field(pair, _KV_MOD_REVISION)
         revisions.note(key, revision, value)
         listed.append(key)
-        yield ObservedEffect(READ, key, value, None, revision, is_serializable, _HAS_LEASE if 6 in pair else _RENEWS)
+        proof = _HAS_LEASE if _KV_LEASE in pair else _HAS_NO_LEASE
+        yield ObservedEffect(READ, key, value, None, revision, is_serializable, proof)
 
-    if 2 not in request:
+    # A key that was not returned is absent only if no filter and no limit can have hidden it.
+    if _RANGE_END not in request:
         if not listed and _has_only(request, _PLAIN_RANGE):
             yield ObservedEffect(READ, key_field(request), may_be_late=is_serializable)
-    elif not is_serializable and not last_field(response, 3) and _has_only(request, _PLAIN_RANGE):
+    elif not is_serializable and not last_field(response, _MORE) and _has_only(request, _PLAIN_RANGE):
         yield BroadEffect(Impact.LISTS, range_of(request), listed=frozenset(listed))
 
 
 def _put(revisions: KnownRevisions, request: Message, response: Message | None) -> Iterator[Effect]:
-    """PutRequest: 1 key, 2 value, 3 lease, 4 prev_kv, 6 ignore_lease."""
+    """Yield the write of a Put call. With an option that is not modelled, its effect on the key is unknown."""
     key = key_field(request)
     if not _has_only(request, _PUT_FIELDS):
         yield BroadEffect(Impact.UNKNOWN, key)
         return
 
-    if lease := last_field(request, 3):
+    if lease := last_field(request, _PUT_LEASE):
         revisions.leased.append((key, lease))
-    value = text(last_field(request, 2, b""))
+    value = text(last_field(request, _PUT_VALUE, b""))
     revision = 0 if response is None else revision_of(response)
     revisions.note(key, revision, value)
-    yield ObservedEffect(WRITE, key, value, version=revision, proof=_HAS_LEASE if last_field(request, 6) else _RENEWS)
+
+    # A put detaches the key from its earlier lease, unless it asks to keep it.
+    proof = Proof.VALUE if last_field(request, _PUT_IGNORE_LEASE) else Proof.NO_EARLIER_EXPIRY
+    yield ObservedEffect(WRITE, key, value, version=revision, proof=proof)
 
 
 def _delete_range(_: KnownRevisions, request: Message, response: Message | None) -> Iterator[Effect]:
-    """DeleteRangeRequest: 1 key, 2 range_end, 3 prev_kv. DeleteRangeResponse: 2 deleted."""
+    """Yield the effect of a DeleteRange call, on a range or a single key. Raises NotUnderstood for unknown fields."""
     if not _has_only(request, _THREE_FIELDS):
         raise NotUnderstood
-    if last_field(request, 2):
+    if last_field(request, _RANGE_END):
         yield BroadEffect(Impact.REMOVES, range_of(request))
-    elif 2 in request:  # an empty end may mean one key, or all from it on
+    elif _RANGE_END in request:  # an empty end may mean one key, or all from it on
         yield BroadEffect(Impact.MAY_REMOVE, (key_field(request), AFTER_ALL_KEYS))
     else:
-        existed = None if response is None else bool(last_field(response, 2))
+        existed = None if response is None else bool(last_field(response, _DELETED))
         yield ObservedEffect(DELETE, key_field(request), found=existed)
 
 
 def _txn(revisions: KnownRevisions, request: Message, response: Message | None) -> Iterator[Effect]:
-    """TxnRequest: 1 compare, 2 success, 3 failure. TxnResponse: 2 succeeded, 3 responses."""
+    """Yield the effects of the branch that a transaction took, or of both if it has no response.
+
+    A condition that held becomes a compare-and-set if the branch writes its key, and a read otherwise.
+    """
     if not _has_only(request, _THREE_FIELDS):
         raise NotUnderstood
     if response is None:
         yield from _branch(revisions, request.get(_SUCCESS, []) + request.get(_FAILURE, []), None)
         return
-    if not last_field(response, 2):
+    if not last_field(response, _SUCCEEDED):
         yield from _branch(revisions, request.get(_FAILURE, []), response)
         return
 
@@ -166,42 +191,45 @@ def _txn(revisions: KnownRevisions, request: Message, response: Message | None) 
 def _is_serializable(request: Message) -> bool:
     """Whether a member answers a transaction from its own data: if all its operations are serializable reads."""
     operations = map(message, request.get(_SUCCESS, []) + request.get(_FAILURE, []))
-    return all(last_field(message(last_field(operation, _RANGE, b"")), 7) for operation in operations)
+    return all(last_field(message(last_field(operation, _RANGE, b"")), _SERIALIZABLE) for operation in operations)
 
 
 def _branch(revisions: KnownRevisions, operations: list[bytes], response: Message | None) -> Iterator[Effect]:
-    """Yield the effects of one branch of a transaction. TxnResponse: 1 header, 3 responses."""
-    results = [None] * len(operations) if response is None else response.get(3, [])
+    """Yield the effects of the encoded ``operations`` of one branch. ``response`` is that of the whole transaction."""
+    results = [None] * len(operations) if response is None else response.get(_RESPONSES, [])
     for raw, result in zip(operations, results, strict=True):
+        # An operation has one field, whose number is its kind. Its result is in a field of the same number.
         for kind, (body,) in message(raw).items():
             inner_response = None
             if response is not None and result is not None:
                 inner_response = message(last_field(message(result), kind, b""))
-                inner_response[1] = response[1]  # the outer header has the revision of all changes
+                inner_response[_HEADER] = response[_HEADER]  # the outer header has the revision of all changes
             request = message(body)
             if kind == _TXN:
-                request.pop(1, None)  # these conditions were evaluated before the outer operations
+                request.pop(_COMPARE, None)  # these conditions were evaluated before the outer operations
             yield from _OPERATIONS[kind](revisions, request, inner_response)
 
 
 def _expected(revisions: KnownRevisions, request: Message) -> dict[str, str | None]:
-    """Return the values that a transaction's conditions require, by key.
-
-    Compare: 1 result (0: equal), 2 target (0 version, 1 create, 2 mod, 3 value), 3 key, 4 to 7 the expected values.
-    """
+    """Return the values that a transaction's conditions require, by key. None means that the key is absent."""
     expected: dict[str, str | None] = {}
-    for raw in request.get(1, ()):
+    for raw in request.get(_COMPARE, ()):
         compare = message(raw)
-        key = key_field(compare, 3)
-        target = last_field(compare, 2)
-        if last_field(compare, 1) or not _COMPARE_FIELDS.issuperset(compare):
+        key = key_field(compare, _COMPARE_KEY)
+        target = last_field(compare, _COMPARE_TARGET)
+        tests_equality = not last_field(compare, _COMPARE_RESULT)
+        if not tests_equality or not _COMPARE_FIELDS.issuperset(compare):
             continue
-        if target == 3:
-            expected[key] = text(last_field(compare, 7, b""))
-        elif target in (0, 1, 2) and not last_field(compare, 4 + target):
-            expected[key] = None
-        elif target == 2 and revisions.newest.get(key, (0,))[0] == last_field(compare, 6):
-            expected[key] = revisions.newest[key][1]
+
+        if target == _TARGET_VALUE:
+            expected[key] = text(last_field(compare, _FIRST_OPERAND + target, b""))
+        elif target in (_TARGET_VERSION, _TARGET_CREATE, _TARGET_MOD):
+            operand = last_field(compare, _FIRST_OPERAND + target)
+            known_revision, known_value = revisions.newest.get(key, (0, None))
+            if not operand:  # only an absent key has version or revision 0
+                expected[key] = None
+            elif target == _TARGET_MOD and operand == known_revision:
+                expected[key] = known_value
     return expected
 
 

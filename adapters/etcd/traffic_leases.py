@@ -44,10 +44,11 @@ class CapturedLeases:
                 _set_due(expiry, call_ns)
 
     def _make_room(self) -> None:
+        """Count one more lease or key. Beyond the limit, forget all leases, whose keys may then vanish at any time."""
         self._remembered += 1
         if self._remembered > _MOST_REMEMBERED:
             for lease_id in self._leases:
-                self.revoke(lease_id, 0)
+                self.revoke(lease_id, call_ns=0)
             self._leases.clear()
             self._remembered = 0
 

@@ -44,37 +44,46 @@ def _is_transaction(request: Message) -> bool:
     if not request or not set(request) <= {1, 2, 3}:
         return False
 
-    compares = map(_parse, request.get(1, []))
-    if not all(_has_bytes(compare, 3) and set(compare) <= _COMPARE_FIELDS for compare in compares):
-        return False
+    for compare in map(_parse, request.get(1, [])):
+        has_key = _has_bytes(compare, 3)
+        if not has_key or not set(compare) <= _COMPARE_FIELDS:
+            return False
 
     # A RequestOp is exactly one of 1 range, 2 put, 3 delete, 4 txn.
-    operations = map(_parse, request.get(2, []) + request.get(3, []))
-    return all(
-        len(operation) == 1 and any(_has_bytes(operation, kind) for kind in (1, 2, 3, 4)) for operation in operations
-    )
+    for operation in map(_parse, request.get(2, []) + request.get(3, [])):
+        has_known_kind = any(_has_bytes(operation, kind) for kind in (1, 2, 3, 4))
+        if len(operation) != 1 or not has_known_kind:
+            return False
+    return True
 
 
 def identify_method(request: Message, response: Message | None) -> str:
-    """Return the only method that has such messages, or an empty text."""
+    """Infer a call's method from the numbers and types of its protobuf fields. Return "" if it is ambiguous."""
     if response is not None and not has_etcd_header(response):
         return ""
     if _is_transaction(request):
         return KV + "Txn"
-    if not _has_bytes(request, 1):
+    has_key = _has_bytes(request, 1)
+    if not has_key:
         return ""
-    if max(request) > _LAST_PUT_FIELD:
+    if max(request) > _LAST_PUT_FIELD:  # only a RangeRequest has that many fields
         return KV + "Range"
     if response is None:
         return ""
 
     # RangeResponse: 2 kvs, 4 count. PutResponse: 2 prev_kv. DeleteRangeResponse: 2 deleted, 3 prev_kvs.
     pair = _parse(last_field(response, 2))
-    if _has_bytes(pair, 1) and _has_number(response, 4):
+    has_pair_and_count = _has_bytes(pair, 1) and _has_number(response, 4)
+    if has_pair_and_count:
         return KV + "Range"
-    if last_field(pair, 1) == last_field(request, 1) and _has_number(pair, 3) and _has_number(request, 4):
-        return KV + "Put"  # with the previous value
-    if _has_number(response, 2) and not _has_number(response, 3) and set(response) <= {1, 2, 3}:
+
+    asks_for_previous = _has_number(request, 4)
+    returns_same_key = last_field(pair, 1) == last_field(request, 1) and _has_number(pair, 3)
+    if asks_for_previous and returns_same_key:
+        return KV + "Put"
+
+    has_deleted_count = _has_number(response, 2)
+    if has_deleted_count and not _has_number(response, 3) and set(response) <= {1, 2, 3}:
         return KV + "DeleteRange"
     return ""
 
@@ -86,11 +95,13 @@ def possible_reach(request: Message, response: Message | None) -> list[Reach]:
         return []
     key = key_field(request)
     reaches: list[Reach] = [key]
-    if response is None or 2 in response:  # a lock or a campaign
+    may_be_lock_or_campaign = response is None or 2 in response  # these return the key that they created
+    if may_be_lock_or_campaign:
         reaches.append(keys_under(key + "/"))
-    if response is None and _has_bytes(request, 2):
+    may_delete_range = response is None and _has_bytes(request, 2)  # the end of the range
+    if may_delete_range:
         reaches.append(range_of(request))
     leader = _parse(last_field(request, 1))
-    if _has_bytes(leader, 2):
+    if _has_bytes(leader, 2):  # Proclaim and Resign change the leader's key
         reaches.append(key_field(leader, 2))
     return reaches

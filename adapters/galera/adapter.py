@@ -87,6 +87,7 @@ class GaleraAdapter:
 
         self._sync_wait = _ALL_STATEMENTS if wait is None else int(wait)
         self._has_default_sync_wait = wait is None
+        # Unless reads wait for the other nodes' commits, weaker checkers apply.
         self.promises = {} if wait else _PROMISES
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
@@ -98,6 +99,7 @@ class GaleraAdapter:
             raise InputError(f"galera needs the launcher that `raftmon servers install galera` makes: {problem}")
 
         data = folder / "data"
+        # A new node starts as if it recovered from a power cut, with the same data and members as all others.
         if not (data / "grastate.dat").exists():
             shutil.copytree(root / "template", data, dirs_exist_ok=True)
             (data / "grastate.dat").write_text(_STATE)

@@ -87,8 +87,12 @@ class GaleraClient:
             return cursor.fetchone()
 
         row = self._run_with_cursor(work, read=True)
-        self.key_version = 0 if row is None else int(row[1])
-        return None if row is None else orjson.loads(row[0])
+        if row is None:
+            self.key_version = 0
+            return None
+        value, version = row
+        self.key_version = int(version)
+        return orjson.loads(value)
 
     def write(self, key: str, value: Any) -> None:
         """See ``Client``. Insert the row, or update it."""
@@ -98,6 +102,7 @@ class GaleraClient:
         """See ``Client``. This is an ``UPDATE`` that depends on the value, or an ``INSERT`` if None is expected."""
 
         def work(cursor: Cursor) -> bool:
+            """Return whether the row was changed. LAST_INSERT_ID puts its new version into the response."""
             if expected is not None:
                 query = f"UPDATE {_TABLE} SET v = %s, n = LAST_INSERT_ID(n + 1) WHERE k = %s AND v = %s"
                 return self._execute_change(cursor, query, (_encode(new), key, _encode(expected)))
@@ -125,6 +130,7 @@ class GaleraClient:
         """See ``Transactions``. Lock and compare the rows, write, and commit."""
 
         def work(cursor: Cursor) -> str:
+            """Run the transaction. Return the first key that lacks its expected value, or "" after the commit."""
             try:
                 cursor.execute("BEGIN")
                 current = _select_values(cursor, sorted({*expected, *writes}), " FOR UPDATE")

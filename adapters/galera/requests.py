@@ -68,9 +68,11 @@ class GaleraRequests:
     def ask(self, request: str, arguments: Mapping[str, Any]) -> Any:
         """Return the rows of a select, else the number of changed rows, or ``["no", error]`` if it was refused."""
         if request == "select":
-            return {str(row): [value, n] for row, value, n in self.run(_STATEMENTS[request])[1]}
+            _, rows = self.run(_STATEMENTS[request])
+            return {str(row_id): [value, counter] for row_id, value, counter in rows}
         try:
-            return self.run(_statement(request, arguments), arguments)[0]
+            changed_rows, _ = self.run(_statement(request, arguments), arguments)
+            return changed_rows
         except pymysql.MySQLError as error:
             if error.args[0] not in _REFUSED:
                 raise
@@ -78,12 +80,27 @@ class GaleraRequests:
 
 
 def _statement(request: str, arguments: Mapping[str, Any]) -> str:
+    """Return the SQL of a request. A new column gets its type, and with ``key`` joins the primary key."""
     statement = _STATEMENTS[request]
     if request == "add_column":
         statement += arguments["column"]
         if arguments["key"]:
             statement += _IN_KEY
     return statement
+
+
+def _read_cells(client: GaleraRequests) -> dict[str, tuple[Any, Any]]:
+    """Return a table's rows by id, each as (what the model predicts, what only has to be equal on all nodes)."""
+    _, columns = client.run("SHOW COLUMNS FROM {}")  # the client puts in its table's name
+    _, definitions = client.run("SHOW CREATE TABLE {}")
+    has_versions = "SYSTEM VERSIONING" in definitions[0][1]
+    _, rows = client.run("SELECT *, ROW_START FROM {}" if has_versions else "SELECT * FROM {}")
+
+    cells: dict[str, tuple[Any, Any]] = {}
+    for row_id, value, counter, *other_columns in rows:
+        cells[str(row_id)] = ([value, counter], str(other_columns))
+    cells["columns"] = (sorted(name for name, *_ in columns), None)
+    return cells
 
 
 def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str:
@@ -133,28 +150,24 @@ class GaleraDeclaration(SqlTables):
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]] | None]:
         """Return the rows and the columns of one node's tables."""
         with contextlib.closing(GaleraRequests(host, "", sync_wait=0)) as client:
-            existing = {row[0] for row in client.run(f"SHOW TABLES IN {_DATABASE}")[1]}
+            _, table_rows = client.run(f"SHOW TABLES IN {_DATABASE}")
+            existing = {row[0] for row in table_rows}
             tables: dict[str, dict[str, tuple[Any, Any]] | None] = dict.fromkeys(names)
             for name in existing & set(names):
                 client.table = f"{_DATABASE}.{name}"
-                columns = [row[0] for row in client.run("SHOW COLUMNS FROM {}")[1]]
-                with_versions = "SYSTEM VERSIONING" in client.run("SHOW CREATE TABLE {}")[1][0][1]
-                rows = client.run(f"SELECT *{', ROW_START' * with_versions} FROM {{}}")[1]
-                cells = {
-                    str(row): ([value, counter], str(other_columns)) for row, value, counter, *other_columns in rows
-                }
-                tables[name] = {**cells, "columns": (sorted(columns), None)}
+                tables[name] = _read_cells(client)
             return tables
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
         """Apply a statement to the state, and return the documented response."""
-        if request == "add_versions":
+        if request == "add_versions":  # from here on, the table keeps old versions of its rows (SYSTEM VERSIONING)
             state["versions"] = True
         if request == "truncate" and "versions" in state:
             return ["no", _NOT_TRUNCATED]
         documented = super().model(state, request, arguments, response)
-        if request == "put" and documented == self.replaced:
-            return ANY if "versions" in state else documented  # versions count as rows, too
+        replaces_row = request == "put" and documented == self.replaced
+        if replaces_row and "versions" in state:
+            return ANY  # versions count as changed rows, too
         return documented
 
 

@@ -51,9 +51,12 @@ def _is_request(unit: bytes | bytearray) -> bool:
 
 @ResumableUnit
 def unit_at(data: bytes | bytearray, progress: UnitProgress) -> int | None:
-    """See ``Codec.unit``. A unit is a request with its snapshot, or a response."""
+    """Return the size of the request (with its snapshot) or response that ``data`` begins with.
+
+    Returns None if more bytes are needed. ``progress`` keeps the parser for the next call. See ``Codec.unit``.
+    """
     if _is_request(data):
-        prefix_size = protocol_prefix_size(data, 0)
+        prefix_size = protocol_prefix_size(data, 0)  # then follow one byte for the type, and a map
         if prefix_size is None:
             return None
         if data[prefix_size] > PRE_VOTE:
@@ -61,13 +64,16 @@ def unit_at(data: bytes | bytearray, progress: UnitProgress) -> int | None:
 
         progress.resume = progress.resume or MsgpackEnd(skip=1 + prefix_size)
         end: int = progress.resume.feed(data, 0)
-        if end < 0 or data[prefix_size] != SNAPSHOT:
-            return None if end < 0 else end
+        if end < 0:
+            return None
+        if data[prefix_size] != SNAPSHOT:
+            return end
         content, _ = load(bytes(data[:end]), 1 + prefix_size)
         return end + (number_of(content, b"Size") if isinstance(content, dict) else 0)
 
-    # A response begins with its error, a string of MessagePack.
-    if not 0xA0 <= data[0] <= 0xBF and data[0] not in (0xD9, 0xDA):
+    # A response is two values of MessagePack: its error as a string, and a map.
+    begins_with_string = 0xA0 <= data[0] <= 0xBF or data[0] in (0xD9, 0xDA)
+    if not begins_with_string:
         raise Malformed("neither a request nor an answer of hashicorp/raft")
     end = MsgpackEnd(values=2).feed(data, 0)
     return None if end < 0 else end
@@ -84,7 +90,7 @@ def instead_of(unit: bytes) -> bytes | None:
     failed call. A mere refusal would show a leader that its follower is alive, and in which term.
     """
     is_request = _is_request(unit)
-    if is_request and protocol_prefix_size(unit, 0):
+    if is_request and protocol_prefix_size(unit, 0):  # keep the byte that selects the protocol
         return unit[:1] + (instead_of(unit[1:]) or b"")
     if not is_request:
         _, error_end = load(unit)
@@ -99,7 +105,9 @@ def instead_of(unit: bytes) -> bytes | None:
     if is_request and unit[0] == TIMEOUT_NOW:  # it has no term; read as an append, it has term 0
         replacement[0] = APPEND
 
-    for _ in range(unit[map_start] - _SMALL_MAP.start):
+    # Copy the MessagePack map. A request gets term 0, and a response also false for Granted and Success.
+    key_count = unit[map_start] - _SMALL_MAP.start
+    for _ in range(key_count):
         key, value_start = load(unit, offset)
         if not isinstance(key, bytes):
             raise Malformed("a map whose keys are no texts")
@@ -128,20 +136,23 @@ def _begins(start: bytes, _from_start: bool) -> bool | None:
     """Whether a connection begins with a request of hashicorp/raft: its type, and the first key of its map."""
     if _START.match(start):
         return True
-    cut = _CUT.fullmatch(start)
-    return None if cut and any(key.startswith(cut[1]) for key in _KEYS.split(b"|")) else False
+    truncated = _CUT.fullmatch(start)
+    if truncated:
+        partial_key = truncated[1]
+        if any(key.startswith(partial_key) for key in _KEYS.split(b"|")):
+            return None  # more bytes are needed
+    return False
 
 
 def _read_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     """Return what an entry does. Of commands, those of raftmon's own server (``setup/raftkv``) are read."""
     name = _ENTRY_NAMES.get(kind, f"entry_{kind}")
-    if kind == 0 and data.startswith(b'{"op":'):
+    if name == "command" and data.startswith(b'{"op":'):
         with contextlib.suppress(orjson.JSONDecodeError, KeyError, AttributeError):
             request = orjson.loads(data)
-            written = [orjson.dumps(request[field]) for field in ("new", "value") if field in request]
-            return (
-                LoggedOperation(name, request["key"].encode(), b"".join(written[:1]), 0, request["op"], CONDITIONAL),
-            )
+            value_field = "new" if "new" in request else "value"  # of a cas, or of a write
+            value = orjson.dumps(request[value_field]) if value_field in request else b""
+            return (LoggedOperation(name, request["key"].encode(), value, detail=request["op"], effect=CONDITIONAL),)
     return (LoggedOperation(name, value=data),)
 
 
@@ -163,7 +174,7 @@ class HashicorpTap(FramedTap):
             side.waiting.clear()
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
-        """See ``FramedTap``. In the middle of a connection, the bytes show which side sends requests."""
+        """Return the offset of the first request or response from ``place`` on, or -1. It joins a connection."""
         request = _REQUEST_START.search(data, place)
         response = _RESPONSE_START.search(data, place)
         if request is not None and (response is None or request.start() <= response.start()):
@@ -175,6 +186,8 @@ class HashicorpTap(FramedTap):
         else:
             return -1
 
+        # If the start of the connection was missed, this message shows the roles: the side that responds is the
+        # listener, whose address and port identify its node.
         if not self.channel.source:
             self.asks = asks
             self.peer.asks = not asks
@@ -184,6 +197,10 @@ class HashicorpTap(FramedTap):
         return match.start()
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
+        """Return the end of the message at ``place``, or MORE. ``resume`` keeps the parser between calls.
+
+        A request is one byte for its type, and a MessagePack map. A response is two values: an error and a map.
+        """
         if not isinstance(self.resume, MsgpackEnd):
             prefix_size = protocol_prefix_size(data, place) if self._first_request else 0
             if prefix_size is None:
@@ -194,14 +211,17 @@ class HashicorpTap(FramedTap):
         return self.resume.feed(data, place)
 
     def take(self, raw: bytes, first: int, mark: int) -> int:
+        """Report a complete message, which packets ``first`` to ``mark`` carried. Return the size of its snapshot."""
         if not self.asks:
             self._read_response(raw, first, mark)
             return 0
 
-        prefix_size = (protocol_prefix_size(raw, 0) or 0) if self._first_request else 0
-        if self._first_request:  # Consul and Nomad may share hosts
+        prefix_size = 0
+        if self._first_request:
+            # A byte for the service may precede the first request. It distinguishes Consul and Nomad on one host.
+            prefix_size = protocol_prefix_size(raw, 0) or 0
             self.channel.cluster = self.peer.channel.cluster = f"service {raw[0]}" if prefix_size else "raft"
-        self._first_request = False
+            self._first_request = False
 
         content, _ = load(raw, 1 + prefix_size)
         if not isinstance(content, dict):
@@ -213,6 +233,8 @@ class HashicorpTap(FramedTap):
         self._learn_sender(content)
         fields = {"term": number_of(content, b"Term"), **_REQUESTS[kind](content)}
         message = made_message(self.out, self.channel, fields.pop("kind"), raw, first, mark, **fields)
+
+        # A response has neither a type nor an index, so remember those of its request.
         if len(self.waiting) < _MAX_WAITING and self.paired:
             last_index = message.entries[-1].index if message.entries else message.index
             if kind == APPEND and message.kind == "MsgHeartbeat":
@@ -222,6 +244,7 @@ class HashicorpTap(FramedTap):
         return number_of(content, b"Size") if kind == SNAPSHOT else 0
 
     def _learn_sender(self, content: dict[bytes, Any]) -> None:
+        """Name the sender of this connection by the address in a request, and note its server id if it has one."""
         raw_address = content.get(b"Leader") or content.get(b"Candidate") or content.get(b"Addr")
         if isinstance(raw_address, bytes) and raw_address:
             address = raw_address[:200].decode("utf-8", "replace")
@@ -231,6 +254,7 @@ class HashicorpTap(FramedTap):
                 self.out.directory.incarnations.identify(name, server_id, self.channel.opened_ns)
 
     def _read_response(self, raw: bytes, first: int, mark: int) -> None:
+        """Report a response, which is an error text and a map. Its type and index are those of the oldest request."""
         error, offset = load(raw)
         content, _ = load(raw, offset)
         request = self.peer.waiting.popleft() if self.peer.waiting else None
@@ -241,7 +265,7 @@ class HashicorpTap(FramedTap):
 
         message = self.message("", number_of(content, b"Term"), first, mark, raw)
         message.context = error
-        kind = request[0] if request is not None else _guess_request_type(content)
+        kind, request_index = request if request is not None else (_guess_request_type(content), None)
         if kind in (VOTE, PRE_VOTE):
             message.kind = "MsgVoteResp" if kind == VOTE else "MsgPreVoteResp"
             message.reject = not content.get(b"Granted")
@@ -254,10 +278,10 @@ class HashicorpTap(FramedTap):
             message.kind = "MsgAppResp"
             message.reject = not content.get(b"Success")
             message.reject_hint = number_of(content, b"LastLog") if message.reject else 0
-            if request is not None and request[1] == _HEARTBEAT_INDEX:
+            if request_index == _HEARTBEAT_INDEX:
                 message.kind = "MsgHeartbeatResp"
-            elif request is not None:
-                message.index = request[1]
+            elif request_index is not None:
+                message.index = request_index
         self.out.message(message)
 
 
@@ -268,11 +292,12 @@ def _guess_request_type(content: dict[bytes, Any]) -> int:
 
 
 def _read_entry(fields: Any) -> Entry:
+    """Return the entry that a decoded map describes. Raises Malformed."""
     if not isinstance(fields, dict) or not isinstance(data := fields.get(b"Data") or b"", bytes):
         raise Malformed("an entry that is no map, or whose data are no bytes")
-    return Entry(
-        number_of(fields, b"Term"), number_of(fields, b"Index"), data, number_of(fields, b"Type"), _read_operations
-    )
+    term = number_of(fields, b"Term")
+    index = number_of(fields, b"Index")
+    return Entry(term, index, data, number_of(fields, b"Type"), _read_operations)
 
 
 def _read_append(request: dict[bytes, Any]) -> dict[str, Any]:
@@ -339,15 +364,19 @@ def _pack_scalar(value: int) -> bytes:
 
 
 def _write_fields(unit: bytes, values: Mapping[bytes, int]) -> bytes:
-    """See ``UnitRewriter.write``. The other values of the map keep their bytes."""
-    start = 1 + (protocol_prefix_size(unit, 0) or 0) if _is_request(unit) else load(unit)[1]
+    """Return a message with new ``values`` for some keys of its MessagePack map. All other bytes stay."""
+    if _is_request(unit):
+        start = 1 + (protocol_prefix_size(unit, 0) or 0)  # the map follows the request's type
+    else:
+        _error, start = load(unit)
     if unit[start] not in _SMALL_MAP:
         raise Malformed("it is an error without fields")
 
     remaining = dict(values)
     offset = start + 1
     parts = [unit[:offset]]
-    for _ in range(unit[start] - _SMALL_MAP.start):
+    key_count = unit[start] - _SMALL_MAP.start
+    for _ in range(key_count):
         key, value_start = load(unit, offset)
         _, end = load(unit, value_start)
         parts.append(unit[offset:value_start])

@@ -71,8 +71,11 @@ def ask_node(
 
 def log_state(address: str, port: int, log: str, timeout_s: float) -> LogState:
     """Return the state of partition 0 of ``log``, as known to this node. Raises OSError or ValueError."""
-    body = compact_list([compact_text(log.encode()) + b"\0"]) + bytes(3) + b"\0"  # three flags
-    for topic in ask_node(address, port, _METADATA, 9, body, METADATA, timeout_s)["topics"]:
+    # Each structure ends with a zero byte, for no tagged fields.
+    topics = compact_list([compact_text(log.encode()) + b"\0"])
+    body = topics + bytes(3) + b"\0"  # three flags that are false
+    response = ask_node(address, port, _METADATA, version=9, body=body, layout=METADATA, timeout_s=timeout_s)
+    for topic in response["topics"]:
         for part in topic["parts"]:
             return LogState(part["leader"], part["epoch"], tuple(part["isr"]))
     raise ValueError(f"the node knows no log {log}")
@@ -84,9 +87,10 @@ def gives_producer_ids(address: str, port: int, timeout_s: float) -> bool:
     A node gets a block of ids from the controller at the first request. From then on it needs no controller for them.
     Raises OSError or ValueError if it does not answer.
     """
-    body = b"\0" + struct.pack(">i", 60_000) + b"\0"  # no transactional id
+    body = b"\0" + struct.pack(">i", 60_000) + b"\0"  # no transactional id, a timeout, no tagged fields
     layout = "throttle:i error:h producer:q epoch:h"
-    return not ask_node(address, port, _INIT_PRODUCER_ID, 2, body, layout, timeout_s)["error"]
+    response = ask_node(address, port, _INIT_PRODUCER_ID, version=2, body=body, layout=layout, timeout_s=timeout_s)
+    return not response["error"]
 
 
 def quorum_leader(address: str, port: int, timeout_s: float) -> tuple[int, int]:
@@ -163,8 +167,9 @@ class Quorum:
 
     def __init__(self, controller: Controller, timeout_s: float) -> None:
         self._timeout_s = timeout_s
-        self._leader = controller
-        cluster = self._ask(_DESCRIBE_CLUSTER, 1, b"\0\x02\0", _CLUSTER)  # 2: its controllers
+        self._leader = controller  # gets the first request, which finds the actual leader
+        list_controllers = b"\0\x02\0"  # no authorized operations, endpoint type 2, no tagged fields
+        cluster = self._ask(_DESCRIBE_CLUSTER, version=1, body=list_controllers, layout=_CLUSTER)
         leaders = [
             (node["host"].decode(), node["port"]) for node in cluster["nodes"] if node["node"] == cluster["leader"]
         ]
@@ -182,7 +187,7 @@ class Quorum:
 
     def replicas(self) -> tuple[dict[int, bytes], dict[int, bytes]]:
         """Return the voters, and the nodes that only copy the log: number -> id of the directory with the log."""
-        response = self._ask(DESCRIBE_QUORUM, 2, METADATA_LOG, QUORUM)
+        response = self._ask(DESCRIBE_QUORUM, version=2, body=METADATA_LOG, layout=QUORUM)
         partition = response["topics"][0]["parts"][0]
         _raise_if_error(partition)
         voters = {replica["node"]: replica["directory"] for replica in partition["voters"]}
@@ -199,7 +204,7 @@ class Quorum:
         host, port = controller
         listener = compact_text(b"CONTROLLER") + compact_text(host.encode()) + struct.pack(">Hx", port)
         voter = struct.pack(">ii", round(self._timeout_s * 1000), number) + directory + compact_list([listener])
-        self._ask(_ADD_VOTER, 0, b"\0" + voter + b"\0")  # \0: no cluster's id
+        self._ask(_ADD_VOTER, version=0, body=b"\0" + voter + b"\0")  # no cluster id before it, no tags after it
 
     def remove(self, number: int) -> None:
         """Take the vote of a node."""
@@ -207,15 +212,16 @@ class Quorum:
         directory = voters.get(number)
         if directory is None:
             raise RaftmonError(f"node {number} has no vote")
-        self._ask(_REMOVE_VOTER, 0, b"\0" + struct.pack(">i", number) + directory + b"\0")
+        voter = struct.pack(">i", number) + directory
+        self._ask(_REMOVE_VOTER, version=0, body=b"\0" + voter + b"\0")  # no cluster id before it, no tags after it
 
     def _enable_voter_changes(self) -> tuple[dict[int, bytes], dict[int, bytes]]:
-        """Return ``replicas`` of a quorum that can change. One that was formatted with fixed voters is upgraded."""
+        """Upgrade the feature ``kraft.version``, so that voters can change. Return (voters, observers) after that."""
         update = compact_text(_FEATURE) + struct.pack(">hb", _DYNAMIC, _UPGRADE) + b"\0"
         body = struct.pack(">i", round(self._timeout_s * 1000)) + compact_list([update]) + b"\0\0"
-        for feature in self._ask(_UPDATE_FEATURES, 1, body, f"{_STATUS_LAYOUT} results:[ name:s error:h message:s ]")[
-            "results"
-        ]:
+        layout = f"{_STATUS_LAYOUT} results:[ name:s error:h message:s ]"
+        response = self._ask(_UPDATE_FEATURES, version=1, body=body, layout=layout)
+        for feature in response["results"]:
             _raise_if_error(feature)
 
         voters, observers = self.replicas()
@@ -389,6 +395,7 @@ class KafkaAdapter:
         replicas = [host.index for host in topology.nodes]
 
         def serves(left_s: float) -> bool:
+            """Whether all brokers are known, and each log has a leader and enough replicas. Creates missing logs."""
             try:
                 metadata = admin.list_topics(timeout=min(left_s, _LONGEST_CALL_S))
                 if len(metadata.brokers) < len(replicas):
@@ -398,14 +405,16 @@ class KafkaAdapter:
                     topics = [kafka.admin.NewTopic(name, 1, replica_assignment=[replicas]) for name in missing]
                     for creation in admin.create_topics(topics).values():
                         creation.exception(_LONGEST_CALL_S)  # only wait: another node may have created the topic
-                logs = [metadata.topics[name].partitions.get(0) for name in names if name not in missing]
+                    return False
+                logs = [metadata.topics[name].partitions.get(0) for name in names]
             except (kafka.KafkaException, TimeoutError):
                 return False
 
             min_in_sync = min(self._min_isr or 1, len(replicas))
-            if missing or any(log is None or log.leader <= 0 or len(log.isrs) < min_in_sync for log in logs):
+            if any(log is None or log.leader <= 0 or len(log.isrs) < min_in_sync for log in logs):
                 return False
-            with contextlib.suppress(OSError, ValueError):  # later, the controller may be away
+            # This makes the broker fetch its producer ids now, because later a fault may take the controller away.
+            with contextlib.suppress(OSError, ValueError):
                 return gives_producer_ids(node.address, CLIENT_PORT, _LONGEST_CALL_S)
             return False
 
@@ -473,8 +482,12 @@ def _format_storage(data: Path, release: Path, number: int, joins: bool, *, furt
     encoded_id = base64.urlsafe_b64encode(directory_id).decode().rstrip("=")
     meta = f"version=1\ncluster.id={CLUSTER}\nnode.id={number}\ndirectory.id={encoded_id}\n"
 
-    files = {path.relative_to(template): path.read_bytes() for path in template.rglob("*") if path.is_file()}
-    for name, content in {**({} if further else files), Path("meta.properties"): meta.encode()}.items():
+    files: dict[Path, bytes] = {}
+    if not further:
+        files = {path.relative_to(template): path.read_bytes() for path in template.rglob("*") if path.is_file()}
+    files[Path("meta.properties")] = meta.encode()
+
+    for name, content in files.items():
         (data / name).parent.mkdir(parents=True, exist_ok=True)
         with (data / name).open("wb") as file:  # synced: the power may be cut
             file.write(content)

@@ -89,38 +89,41 @@ class Metadata:
         """Return a partition's name, such as ``k0-0``. It has the topic's id if the topic's creation was not seen."""
         return f"{self.names.get(topic, topic.hex())}-{number}"
 
-    def take(self, entries: Sequence[Entry], commit: int) -> dict[str, Any] | None:
-        """Apply a message of the metadata log. Return the changes of partitions for its ``extra``, or None.
-
-        Only what is committed counts, once and in order. ``gap`` says that entries before were not seen, ``pending``
-        names the partitions of which later entries speak.
-        """
+    def _add_waiting(self, entries: Sequence[Entry]) -> None:
+        """Keep new entries until they are committed. A conflicting one replaces the log from its index on."""
         for entry in entries:
             if entry.index > self.applied:
                 known = self.waiting.get(entry.index)
-                if known is not None and known.term != entry.term:  # it and all behind it were never committed
+                if known is not None and known.term != entry.term:
                     self.waiting = {index: kept for index, kept in self.waiting.items() if index < entry.index}
                 self.waiting[entry.index] = entry
 
+    def take(self, entries: Sequence[Entry], commit: int) -> dict[str, Any] | None:
+        """Apply an append to the metadata log. Return the newly committed changes of partitions, or None.
+
+        In the result, ``gap`` is whether committed entries were missed. ``pending`` names the partitions that have
+        uncommitted changes.
+        """
+        self._add_waiting(entries)
         if not self.waiting or commit <= self.applied:
             return None
         committed = [self.waiting.pop(index) for index in sorted(self.waiting) if index <= commit]
         if not committed:
             return None
 
-        gap = committed[0].index != self.applied + 1 or committed[-1].index - committed[0].index + 1 != len(committed)
-        self.applied = committed[-1].index
-        changes = [change for entry in committed if (change := self._read_partition_change(entry)) is not None]
-        if not (changes or gap or self.asked):
+        last_index = committed[-1].index
+        gap = last_index - self.applied != len(committed)
+        self.applied = last_index
+        changes = self._read_partition_changes(committed)
+        if not (changes or gap or self.asked):  # ``asked`` requests a result even without changes
             return None
 
         self.asked = False
-        pending = [
-            change["partition"]
-            for entry in self.waiting.values()
-            if (change := self._read_partition_change(entry)) is not None
-        ]
+        pending = [change["partition"] for change in self._read_partition_changes(list(self.waiting.values()))]
         return {"partitions": changes, "gap": gap, "pending": pending}
+
+    def _read_partition_changes(self, entries: Sequence[Entry]) -> list[dict[str, Any]]:
+        return [change for change in map(self._read_partition_change, entries) if change is not None]
 
     def _read_partition_change(self, entry: Entry) -> dict[str, Any] | None:
         """Return the change of a partition in an entry, or None. The name of a new topic is remembered."""
@@ -130,16 +133,18 @@ class Metadata:
             reader = Reader(entry.data)
             record_type = _read_record_type(reader)
             if record_type == _TOPIC:
-                name = reader.take(reader.varint() - 1).decode()
+                name = reader.take(reader.varint() - 1).decode()  # the size of a compact string is stored plus one
                 if len(self.names) < _MOST_NAMES:
-                    self.names[reader.take(16)] = name
-            return (
-                self._read_partition(reader, record_type, entry.index) if record_type in (_PARTITION, _CHANGE) else None
-            )
+                    topic_id = reader.take(16)
+                    self.names[topic_id] = name
+            if record_type in (_PARTITION, _CHANGE):
+                return self._read_partition(reader, record_type, entry.index)
+            return None
         except (IndexError, struct.error, ValueError):
             return None
 
     def _read_partition(self, reader: Reader, record_type: int, index: int) -> dict[str, Any]:
+        """Return leader and replicas from a PartitionRecord or a PartitionChangeRecord. None marks an absent field."""
         partition = reader.number(">i")
         topic = reader.take(16)
         if record_type == _PARTITION:
@@ -179,7 +184,8 @@ def _read_record_type(reader: Reader) -> int:
 
 
 def _metadata_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
-    if kind:
+    """Return an entry of the metadata log as one operation, named by its record's type. A topic's name is the key."""
+    if kind:  # a control record
         return (LoggedOperation("noop" if kind == _NEW_LEADER else "control", value=data),)
     try:
         reader = Reader(data)
@@ -205,8 +211,11 @@ def entries_of(data: bytes, *, metadata: bool) -> list[Entry]:
             entries.append(Entry(term, batch.end, batch.raw))
             continue
         for offset, key, value in records_in(Reader(batch.raw, BATCH_HEAD), batch):
-            is_control = batch.attributes & _CONTROL and key is not None and len(key) >= 4
-            kind = _CONTROLS + struct.unpack_from(">h", key or b"", 2)[0] if is_control else 0
+            kind = 0
+            if batch.attributes & _CONTROL and key is not None and len(key) >= 4:
+                _version, control_type = struct.unpack_from(">hh", key)
+                kind = _CONTROLS + control_type
+            # Kafka's offsets begin at 0, and Raft's indexes at 1.
             entries.append(Entry(term, offset + 1, value or b"", kind, read_operations))
     return entries
 
@@ -265,7 +274,8 @@ class KafkaTap(LengthPrefixedTap):
 
     def read(self, content: bytes, raw: bytes, first: int, mark: int) -> None:
         """See ``CodecTap``. Responses to requests that do not replicate anything are skipped."""
-        if int.from_bytes(content[:4], "big") in self.peer.asked:
+        is_response = int.from_bytes(content[:_INT_BYTES], "big") in self.peer.asked  # by its correlation id
+        if is_response:
             self._read_response(Reader(content), raw, first, mark)
         elif len(raw) >= _REQUEST_HEADER_BYTES and begins_request(raw[:_REQUEST_HEADER_BYTES]):
             self._read_request(Reader(content), raw, first, mark)
@@ -277,24 +287,24 @@ class KafkaTap(LengthPrefixedTap):
                 yield "" if topic["topic"] in _LOG else self._metadata.name(topic["topic"], part["part"]), part
 
     def _read_request(self, reader: Reader, raw: bytes, first: int, mark: int) -> None:
+        """Report a replication request of a node as Raft messages, and remember it for decoding its response."""
         api, version, correlation_id = struct.unpack_from(">hhi", reader.data)
-        if api not in LAYOUTS or version < LAYOUTS[api][0]:
+        if api not in LAYOUTS:
+            return
+        oldest_version, request_layout, _ = LAYOUTS[api]
+        if version < oldest_version:
             return
 
-        reader.place = 8
+        reader.place = 8  # after the three numbers above
         reader.take(max(0, reader.number(">h")))  # the client's name
         reader.tags()
-        body = reader.read(LAYOUTS[api][1], version)
+        body = reader.read(request_layout, version)
         parts = dict(self._groups(body))
 
         node_id = _sender(api, body, parts)
         if node_id < 0:
             return  # a consumer's
-        self.speaks(f"{self.flow.source}:{self.flow.target_port}")  # who dials listens on the same port
-        # Without names, a node has one address as a broker and another as a controller. It keeps the first.
-        known_as = self._metadata.nodes.get(node_id)
-        if self.channel.source is not None and not same_host(known_as, self.channel.source):
-            self._metadata.nodes[node_id] = self.channel.source
+        self._learn_sender(node_id)
 
         for group, part in parts.items():
             self._emit_request(api, group, part, raw, first, mark)
@@ -304,7 +314,16 @@ class KafkaTap(LengthPrefixedTap):
         while len(self.asked) > _MOST_WAITING:
             self.asked.popitem(last=False)
 
+    def _learn_sender(self, node_id: int) -> None:
+        """Name the sender of this connection, and remember that name for Kafka's id of the node."""
+        self.speaks(f"{self.flow.source}:{self.flow.target_port}")  # the dialer listens on the port that it dials
+        # Without names, a node has one address as a broker and another as a controller. It keeps the first.
+        known_as = self._metadata.nodes.get(node_id)
+        if self.channel.source is not None and not same_host(known_as, self.channel.source):
+            self._metadata.nodes[node_id] = self.channel.source
+
     def _emit_request(self, api: int, group: str, part: dict[str, Any], raw: bytes, first: int, mark: int) -> None:
+        """Report one partition's ``part`` of a request as a Raft message. ``group`` is empty for the metadata log."""
         term = max(0, part["epoch"] + bool(group))  # a partition's term is its epoch plus one
         if api == VOTE:
             kind = "MsgPreVote" if part.get("pre") else "MsgVote"
@@ -330,9 +349,14 @@ class KafkaTap(LengthPrefixedTap):
         return dict(self.session)
 
     def _read_response(self, reader: Reader, raw: bytes, first: int, mark: int) -> None:
-        api, version, requests = self.peer.asked.pop(reader.number(">i"))
+        """Report each partition's part of a response as a Raft message, completed from the matching request."""
+        correlation_id = reader.number(">i")
+        api, version, requests = self.peer.asked.pop(correlation_id)
+        _, _, response_layout = LAYOUTS[api]
         reader.tags()
-        for group, part in self._groups(reader.read(LAYOUTS[api][2], version)):
+        body = reader.read(response_layout, version)
+
+        for group, part in self._groups(body):
             request = requests.get(group)
             if request is None:
                 if api == FETCH and group and not part["error"]:
@@ -361,7 +385,10 @@ class KafkaTap(LengthPrefixedTap):
     def _emit_fetch_response(
         self, group: str, request: dict[str, Any], part: dict[str, Any], raw: bytes, first: int, mark: int
     ) -> None:
-        """Emit the response to a follower's fetch as a truncation, an append or a heartbeat."""
+        """Emit the response to a follower's fetch as a truncation, an append or a heartbeat.
+
+        ``group`` is empty for the metadata log. ``part["high"]``, the high watermark, is the commit index.
+        """
         term_offset = 1 if group else 0  # a partition's epochs begin at 0
         fields: dict[str, Any] = {"term": max(0, request["epoch"] + term_offset), "group": group}
         if _DIVERGES in part["tags"]:
@@ -373,10 +400,11 @@ class KafkaTap(LengthPrefixedTap):
         entries = entries_of(part["records"], metadata=not group)
         if not group and (changes := self._metadata.take(entries, part["high"])) is not None:
             fields["extra"] = changes
-        elif group and request["offset"] < part["high"]:
+        elif group and request["offset"] < part["high"]:  # the follower lacks committed records
             fields["extra"] = {"lacks": request["offset"] + 1}
-            self._metadata.asked = True  # they may say that the follower had left the in-sync set
+            self._metadata.asked = True  # the next metadata may show that it had left the in-sync set
 
+        # The logs do not diverge, so the follower's next fetch counts as an acknowledgement up to this index.
         self.peer.agreed[group] = (fields["term"], entries[-1].index if entries else request["offset"])
         self.emit(
             "MsgApp" if entries else "MsgHeartbeat",
@@ -394,7 +422,8 @@ class KafkaTap(LengthPrefixedTap):
 def _sender(api: int, body: dict[str, Any], parts: _Parts) -> int:
     """Return the id of the node that sent a request, or -1 for a consumer."""
     if api == FETCH:
-        return int.from_bytes(body["tags"].get(_REPLICA, b"\xff")[:4], "big", signed=True)
+        replica_state = body["tags"].get(_REPLICA, b"\xff")  # begins with the id; the default reads as -1
+        return int.from_bytes(replica_state[:_INT_BYTES], "big", signed=True)
     if api == FETCH_SNAPSHOT:
         return int(body["replica"])
     name = "candidate" if api == VOTE else "leader"
@@ -402,7 +431,10 @@ def _sender(api: int, body: dict[str, Any], parts: _Parts) -> int:
 
 
 def _begins(start: bytes, from_start: bool) -> bool | None:
-    """Whether this is a request's header with the client's name, which must be text."""
+    """Whether this is a request's header with the client's name, which must be text.
+
+    Returns None if more bytes are needed. The header ends with the size of the name, in two bytes.
+    """
     name_size = int.from_bytes(start[_REQUEST_HEADER_BYTES - 2 : _REQUEST_HEADER_BYTES], "big")
     name = start[_REQUEST_HEADER_BYTES : _REQUEST_HEADER_BYTES + name_size]
     header = start[:_REQUEST_HEADER_BYTES] + _SAMPLE_HEADER[len(start) :]  # missing bytes are assumed to be valid
@@ -426,9 +458,10 @@ def _unit(data: bytes | bytearray) -> int | None:
 
 def _unit_begins(segment: bytes) -> bool:
     """Whether a segment begins with a request, or is an answer as a whole."""
-    return (len(segment) >= _REQUEST_HEADER_BYTES and begins_request(segment[:_REQUEST_HEADER_BYTES])) or (
-        len(segment) > 2 * _INT_BYTES and int.from_bytes(segment[:_INT_BYTES], "big") == len(segment) - _INT_BYTES
-    )
+    if len(segment) >= _REQUEST_HEADER_BYTES and begins_request(segment[:_REQUEST_HEADER_BYTES]):
+        return True
+    announced_size = int.from_bytes(segment[:_INT_BYTES], "big")
+    return len(segment) > 2 * _INT_BYTES and announced_size == len(segment) - _INT_BYTES
 
 
 def _taps(output: Output) -> PairTaps:

@@ -94,6 +94,7 @@ def _parse_layout(text: str) -> tuple[_Field, ...]:
     words = text.split()
 
     def parse_structure() -> tuple[_Field, ...]:
+        """Consume words up to the closing bracket. ``id:u/10-12`` is the field id of type u in versions 10 to 12."""
         fields: list[_Field] = []
         while words:
             word = words.pop(0)
@@ -167,13 +168,14 @@ class Reader:
         return self._read_structure(_parse_layout(layout), version)
 
     def _read_structure(self, fields: tuple[_Field, ...], version: int) -> dict[str, Any]:
+        """Read the fields that this version of a structure has, and its tagged fields as ``tags``."""
         values: dict[str, Any] = {}
         for name, kind, since, until, inner in fields:
             if not since <= version <= until:
                 continue
-            if kind == "[":
+            if kind == "[":  # a list of structures
                 values[name] = [self._read_structure(inner, version) for _ in range(self.size(">i"))]
-            elif kind == "{":
+            elif kind == "{":  # one structure
                 values[name] = self._read_structure(inner, version)
             elif kind == "u":  # a UUID
                 values[name] = self.take(16)
@@ -222,11 +224,12 @@ def _read_nullable_bytes(reader: Reader) -> bytes | None:
 def records_in(reader: Reader, batch: Batch) -> Iterator[tuple[int, bytes | None, bytes | None]]:
     """Yield (offset, key, value) of the records of a batch."""
     for _ in range(batch.records):
-        record_end = reader.signed() + reader.place
+        record_size = reader.signed()
+        record_end = reader.place + record_size
         reader.take(1)  # attributes
         reader.signed()  # time
         offset = batch.base + reader.signed()
         key = _read_nullable_bytes(reader)
         value = _read_nullable_bytes(reader)
         yield offset, key, value
-        reader.place = record_end
+        reader.place = record_end  # skips the record's headers

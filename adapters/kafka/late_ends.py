@@ -41,6 +41,8 @@ class LateCommits:
 
 def _is_commit(payload: bytes) -> bool:
     """Whether a packet is a whole request that ends a transaction, and commits it."""
-    if payload[4:7] != _END_TXN:
+    if payload[4:7] != _END_TXN:  # after four bytes of size
         return False
-    return payload[-2 if payload[7] >= _FLEXIBLE else -1] == 1
+    version = payload[7]
+    commit_flag = payload[-2] if version >= _FLEXIBLE else payload[-1]  # newer versions end with a count of tags
+    return commit_flag == 1

@@ -129,7 +129,10 @@ class Librdkafka:
         return self._transactional
 
     def fetch(self, log: str, offset: int, timeout_s: float) -> tuple[list[tuple[int, bytes]], bool]:
-        """See ``Library``. If the time was too short, there are neither records nor an end. Raises Definite."""
+        """Return the next (offset, value) from ``offset`` on, and whether the log ends after them. Raises Definite.
+
+        If the time was too short, there are neither records nor an end.
+        """
         records: list[tuple[int, bytes]] = []
         at_end = False
         deadline = time.monotonic() + timeout_s
@@ -142,7 +145,8 @@ class Librdkafka:
                     continue
                 for message in [first, *consumer.consume(_MAX_BATCH, 0)]:
                     error = message.error()
-                    at_end = error is not None  # records may follow an end, if they came just now
+                    # The end of the log arrives as the error PARTITION_EOF. New records may follow it.
+                    at_end = error is not None
                     self._reported_end = message.offset() if at_end else None
                     if error is None:
                         records.append((message.offset(), message.value()))
@@ -159,6 +163,7 @@ class Librdkafka:
         return records, at_end
 
     def _position_consumer(self, log: str, offset: int) -> Any:
+        """Return the consumer, which is created at the first use, ready to read ``log`` from ``offset``."""
         if self._consumer is None:
             self._consumer = self._create_client(
                 self._kafka.Consumer,
@@ -179,12 +184,14 @@ class Librdkafka:
         return self._consumer
 
     def end(self, log: str) -> int:
-        """See ``Library``. Raises Definite."""
+        """Return the offset after the log's last committed record. Raises Definite."""
+        # If the consumer is reading this log, it keeps its position, which is (log, offset).
         offset = self._position[1] if self._position is not None and self._position[0] == log else 0
         try:
             consumer = self._position_consumer(log, offset)
             partition = self._kafka.TopicPartition(log, 0)
-            return int(consumer.get_watermark_offsets(partition, timeout=self._timeout_s, cached=False)[1])
+            _low, high = consumer.get_watermark_offsets(partition, timeout=self._timeout_s, cached=False)
+            return int(high)
         except self._kafka.KafkaException as error:
             raise Definite(str(error)) from error
 

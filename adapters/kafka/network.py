@@ -32,5 +32,6 @@ class KafkaNetwork(InOrderNetwork):
             with contextlib.closing(self._begin_operation(self.nodes[0], self.nodes[0], "write", MARK, 0)) as write:
                 self._deliver_until(write.poll, self.ask_again_s, note)
 
+        # From here on, take only the messages of that group from the network.
         self._taken.close()
         self._taken = TakenMessages(cluster.folder.control_socket, "search", groups.pop(), in_order=True)

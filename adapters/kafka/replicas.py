@@ -77,24 +77,25 @@ class Broker:
     def in_sync(self) -> dict[str, bool]:
         """Return the topics of which the broker has a replica, and whether each replica is in sync with a leader."""
         broker_id = self._host.index
-        return {
-            topic["topic"].decode(): broker_id in part["isr"] and part["leader"] > 0
-            for topic in self._ask(_METADATA, 9, bytes(4), METADATA)["topics"]  # all topics, and no flags
-            for part in topic["parts"]
-            if broker_id in part["replicas"]
-        }
+        metadata = self._ask(_METADATA, version=9, body=bytes(4), layout=METADATA)  # all topics, and no flags
+        is_in_sync = {}
+        for topic in metadata["topics"]:
+            for partition in topic["parts"]:
+                if broker_id in partition["replicas"]:
+                    is_in_sync[topic["topic"].decode()] = broker_id in partition["isr"] and partition["leader"] > 0
+        return is_in_sync
 
     def settings(self, topics: Iterable[str]) -> dict[str, dict[str, str]]:
         """Return the settings that the topics have instead of the broker's."""
+        # The zero bytes request all settings of each topic, without their synonyms and documentation.
         resources = compact_list([bytes([_TOPIC]) + compact_text(topic.encode()) + b"\0\0" for topic in topics])
-        return {
-            topic["topic"].decode(): {
-                setting["name"].decode(): setting["value"].decode()
-                for setting in topic["settings"]
-                if setting["source"] == _OF_TOPIC
-            }
-            for topic in self._ask(_DESCRIBE_CONFIGS, 4, resources + b"\0\0", _SETTINGS)["topics"]
-        }
+        response = self._ask(_DESCRIBE_CONFIGS, version=4, body=resources + b"\0\0", layout=_SETTINGS)
+
+        by_topic = {}
+        for topic in response["topics"]:
+            own = [setting for setting in topic["settings"] if setting["source"] == _OF_TOPIC]
+            by_topic[topic["topic"].decode()] = {setting["name"].decode(): setting["value"].decode() for setting in own}
+        return by_topic
 
     def records(self, topics: Sequence[str]) -> dict[str, list[tuple[int, str]]]:
         """Return (offset, value) of the records that a ``read_committed`` consumer gets from the broker's replicas.
@@ -106,24 +107,13 @@ class Broker:
         ends = self._list_offsets(topics, _END)
         records: dict[str, list[tuple[int, str]]] = {topic: [] for topic in topics}
 
-        # The fields are: replica, longest wait, fewest bytes, most bytes, isolation, session, the session's epoch.
-        fetch_header = struct.pack(">iiiibii", _CONSUMER, 0, 0, _MAX_FETCH_BYTES * len(topics), _READ_COMMITTED, 0, -1)
         while unfinished := {topic: offset for topic, offset in offsets.items() if offset < ends[topic]}:
-            parts = {
-                topic: struct.pack(">iqiqi", -1, offset, -1, -1, _MAX_FETCH_BYTES)
-                for topic, offset in unfinished.items()
-            }
-            body = (
-                fetch_header + _encode_topics(parts) + compact_list([]) + compact_text(b"")
-            )  # nothing to forget, and no rack
-
-            for topic, part in _partitions_of(self._ask(_FETCH, 12, body, FETCHED)):
-                records[topic] += [
-                    record
-                    for record in read_committed(part["records"], part["aborted"])
-                    if record[0] >= unfinished[topic]
-                ]
-                offsets[topic] = max((batch.end for batch in batches(part["records"])), default=unfinished[topic])
+            response = self._fetch(unfinished, max_bytes=_MAX_FETCH_BYTES * len(topics))
+            for topic, part in _partitions_of(response):
+                start = unfinished[topic]  # the first batch may begin earlier
+                committed = read_committed(part["records"], part["aborted"])
+                records[topic] += [(offset, value) for offset, value in committed if offset >= start]
+                offsets[topic] = max((batch.end for batch in batches(part["records"])), default=start)
                 if part["high"] < ends[topic]:
                     del records[topic], offsets[topic]
                 elif part["stable"] < ends[topic]:
@@ -132,11 +122,26 @@ class Broker:
                 raise ValueError(f"no records follow these offsets, though the logs do not end there: {unfinished}")
         return records
 
+    def _fetch(self, offsets: Mapping[str, int], max_bytes: int) -> dict[str, Any]:
+        """Fetch each topic from its offset as a ``read_committed`` consumer, and return the response."""
+        # The fields are: replica, longest wait, fewest bytes, most bytes, isolation, session, the session's epoch.
+        header = struct.pack(">iiiibii", _CONSUMER, 0, 0, max_bytes, _READ_COMMITTED, 0, -1)
+        # Those of a partition: leader's epoch, offset, last epoch, start of the log, most bytes. -1 is unknown.
+        parts = {
+            topic: struct.pack(">iqiqi", -1, offset, -1, -1, _MAX_FETCH_BYTES) for topic, offset in offsets.items()
+        }
+        forgotten_topics = compact_list([])
+        rack = compact_text(b"")
+        body = header + _encode_topics(parts) + forgotten_topics + rack
+        return self._ask(_FETCH, version=12, body=body, layout=FETCHED)
+
     def _list_offsets(self, topics: Iterable[str], which: int) -> dict[str, int]:
-        body = struct.pack(">ib", _ANY_REPLICA, 0) + _encode_topics(
-            dict.fromkeys(topics, struct.pack(">iq", -1, which))
-        )
-        return {topic: part["offset"] for topic, part in _partitions_of(self._ask(_LIST_OFFSETS, 6, body, _OFFSETS))}
+        """Return the first offset (``_FIRST``) or the end (``_END``) of the broker's replica of each topic."""
+        header = struct.pack(">ib", _ANY_REPLICA, 0)  # 0: read_uncommitted
+        query = struct.pack(">iq", -1, which)  # -1: any epoch of the leader
+        body = header + _encode_topics(dict.fromkeys(topics, query))
+        response = self._ask(_LIST_OFFSETS, version=6, body=body, layout=_OFFSETS)
+        return {topic: part["offset"] for topic, part in _partitions_of(response)}
 
     def group_offsets(self, topics: Iterable[str]) -> dict[str, int]:
         """Return the offset that the group of each topic's name has committed, if it has one.
@@ -147,19 +152,19 @@ class Broker:
         offsets: dict[str, int] = {}
         for topic in topics:
             name = compact_text(topic.encode())
-            coordinator = _require_success(
-                topic, self._ask(_FIND_COORDINATOR, 3, name + b"\0", _COORDINATOR)
-            )  # of a group
+            group_key = name + b"\0"  # the key's type 0 is a group
+            coordinator = self._ask(_FIND_COORDINATOR, version=3, body=group_key, layout=_COORDINATOR)
+            _require_success(topic, coordinator)
 
-            body = name + compact_list([name + _PARTITION + b"\0"]) + b"\1\0"  # not while a transaction changes it
+            # The request has the group, its topics, and a flag that refuses offsets which a transaction is changing.
+            body = name + compact_list([name + _PARTITION + b"\0"]) + b"\1\0"
             address = coordinator["host"].decode()
             port = coordinator["port"]
             response = ask_node(address, port, _OFFSET_FETCH, 7, body, _GROUP_OFFSETS, self._timeout_s)
-            offsets |= {
-                group: part["offset"]
-                for group, part in _partitions_of(_require_success(topic, response))
-                if part["offset"] >= 0
-            }
+            _require_success(topic, response)
+            for group, part in _partitions_of(response):
+                if part["offset"] >= 0:
+                    offsets[group] = part["offset"]
         return offsets
 
     def reassign(self, topic: str, brokers: Sequence[int]) -> int:
@@ -172,24 +177,28 @@ class Broker:
     def move(self, topic: str) -> int:
         """Begin to move the broker's replica of a topic to another log directory. Return Kafka's error code."""
         partitions = compact_list([compact_text(topic.encode()) + _PARTITION + b"\0"])
-        folders = self._ask(_DESCRIBE_LOG_DIRS, 2, partitions, _LOG_DIRS)["folders"]
+        folders = self._ask(_DESCRIBE_LOG_DIRS, version=2, body=partitions, layout=_LOG_DIRS)["folders"]
 
         def has_replica(folder: dict[str, Any]) -> bool:
+            # A "future" replica is the unfinished copy of a move.
             return any(not part["future"] for stored in folder["topics"] for part in stored["parts"])
 
-        destination = min(folders, key=has_replica)
-        response = self._ask(_MOVE, 2, compact_list([compact_text(destination["path"]) + partitions + b"\0"]), _MOVED)
+        destination = min(folders, key=has_replica)  # the first one without the replica, if there is any
+        body = compact_list([compact_text(destination["path"]) + partitions + b"\0"])
+        response = self._ask(_MOVE, version=2, body=body, layout=_MOVED)
         return int(response["topics"][0]["parts"][0]["error"])
 
 
 def read_committed(data: bytes, aborted: Iterable[Mapping[str, int]]) -> Iterator[tuple[int, str]]:
     """Yield (offset, value) of uncompressed batches, without control records and the ``aborted`` transactions."""
+    # An aborted transaction covers its producer's batches from its first offset up to the next control batch.
     aborted_starts = sorted((transaction["first"], transaction["producer"]) for transaction in aborted)
     aborting_producers: set[int] = set()
     for batch in batches(data):
         (producer,) = struct.unpack_from(">q", batch.raw, _PRODUCER_AT)
         while aborted_starts and aborted_starts[0][0] < batch.end:
-            aborting_producers.add(aborted_starts.pop(0)[1])
+            _first_offset, aborting_producer = aborted_starts.pop(0)
+            aborting_producers.add(aborting_producer)
         if batch.attributes & CONTROL:
             aborting_producers.discard(producer)
         elif producer not in aborting_producers:

@@ -65,13 +65,16 @@ class KafkaRequests:
 
     def ask_many(self, calls: Sequence[Call]) -> Iterator[Any]:
         """Send several records at once, and yield their offsets; other requests follow one after the other."""
-        if calls[0][0] == "send":
+        first_request, _ = calls[0]
+        if first_request == "send":
             yield from self._send_records(self._producer, [arguments["value"] for _, arguments in calls])
             return
         for request, arguments in calls:
             try:
-                yield getattr(self, f"_{request}")(arguments)
+                send_request = getattr(self, f"_{request}")  # each request has a method of its name
+                yield send_request(arguments)
             except Exception:
+                # The request may still take effect later. The model must know, unless it concerns only the replicas.
                 if request not in ("elect", "reassign", "move"):
                     self._report_event("late")
                 raise
@@ -97,8 +100,11 @@ class KafkaRequests:
             raise TimeoutError("not every record was acknowledged in time")
 
     def _transaction(self, arguments: Mapping[str, Any]) -> list[int | None]:
-        """Return the offsets of the records. Control records follow them, the last ones after the response."""
-        self._report_event("marked")
+        """Send records, and optionally the group's offset, in one transaction. Return the records' offsets.
+
+        ``arguments["end"]`` is "commit", "abort", or "leave" for a transaction that stays open.
+        """
+        self._report_event("marked")  # tells the model that transaction markers take offsets, too
         if self._transactional is None:
             producer = self._native.producer(
                 transactional_id=self._topic, linger_ms=0, transaction_timeout_ms=_OPEN_MS, message_timeout_ms=_OPEN_MS
@@ -137,13 +143,15 @@ class KafkaRequests:
         return [self._kafka.TopicPartition(self._topic, 0, arguments["offset"])]
 
     def _retain(self, arguments: Mapping[str, Any]) -> str:
+        """Set the topic's ``retention.ms``, or remove the setting if the argument is None."""
         kafka = self._kafka.admin
         retention_ms = arguments["retention_ms"]
         operation = kafka.AlterConfigOpType.DELETE if retention_ms is None else kafka.AlterConfigOpType.SET
         value = None if retention_ms is None else str(retention_ms)
         entry = kafka.ConfigEntry("retention.ms", value, incremental_operation=operation)
         resource = kafka.ConfigResource(kafka.ResourceType.TOPIC, self._topic, incremental_configs=[entry])
-        next(iter(self._admin.incremental_alter_configs([resource]).values())).result(_CHANGE_S)
+        futures = self._admin.incremental_alter_configs([resource])
+        next(iter(futures.values())).result(_CHANGE_S)
         return "done"
 
     def _delete_records(self, arguments: Mapping[str, Any]) -> Any:
@@ -172,10 +180,10 @@ class KafkaRequests:
 
     def create(self, config: Mapping[str, str], brokers: Sequence[int]) -> None:
         """Create the topic, once an older one of this name is gone."""
-        if self._kept.get("late"):
+        if self._kept.get("late"):  # a change of the old topic got no response
             raise RuntimeError("an earlier change may still be carried out, on the new topic")
-        if self._kept.get("marked"):
-            self._report_event("marked")  # the old topic's last control records may get there, too
+        if self._kept.get("marked"):  # the old topic had transactions, whose last markers may reach the new one
+            self._report_event("marked")
 
         new = self._kafka.admin.NewTopic(self._topic, 1, replica_assignment=[list(brokers)], config=dict(config))
         deadline = time.monotonic() + _CREATE_S
@@ -326,6 +334,7 @@ class KafkaDeclaration(Api):
             contents[name][_SETTINGS] = settings
             if name in offsets:
                 contents[name][_GROUP] = offsets[name]
+        # A cell's second part is for data that are only compared between nodes. Kafka has none.
         return {name: {cell: (value, None) for cell, value in cells.items()} for name, cells in contents.items()}
 
     def begin(self, shape: Mapping[str, Any]) -> dict[str, Any]:
@@ -350,22 +359,28 @@ class KafkaDeclaration(Api):
         if request in ("transaction", "commit"):
             filled["offset"] = number
         if request == "delete_records":
-            offsets = [*range(state["deleted"], state["next"]), state["next"]]
-            choices = {"middle": offsets[len(offsets) // 2], "last": offsets[-2:][0], "end": offsets[-1]}
+            offsets = [*range(state["deleted"], state["next"]), state["next"]]  # the remaining records, and the end
+            last_record = offsets[-2] if len(offsets) > 1 else offsets[-1]
+            choices = {"middle": offsets[len(offsets) // 2], "last": last_record, "end": offsets[-1]}
             filled["offset"] = choices[filled["before"]]
         return filled
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
-        """Apply a request to the state, and return the documented response."""
+        """Apply a request to the state, and return the documented response.
+
+        ``response`` is the actual one, or None if there was none. ANY matches every value.
+        """
         if request == "send":
             state["records"][arguments["value"]] = offset = _assign_offset(state, response)
             return ANY if response is None else offset
         if request == "transaction":
             return _apply_transaction(state, arguments, response)
-        if request == "delete_records" and not isinstance(response, list):  # else there is no such offset
+        was_refused = isinstance(response, list)  # ["no", error]
+        if request == "delete_records" and not was_refused:
             state["deleted"] = max(state["deleted"], arguments["offset"])
             return ANY if response is None else max(response, arguments["offset"])
         if request == "retain":
+            # Once a short retention was in force, any record may be gone.
             state["short"] = state["short"] or arguments["retention_ms"] is not None
             if state["settings"] != ANY:
                 state["settings"] = _settings({**state["settings"], "retention.ms": arguments["retention_ms"]})
@@ -373,7 +388,7 @@ class KafkaDeclaration(Api):
             state["settings"] = ANY
         if request == "commit":
             state["group"] = {_GROUP: arguments["offset"]}
-        if request == "marked":
+        if request == "marked":  # transaction markers take offsets, so the model cannot predict them any more
             state["exact"] = False
         return ANY
 
@@ -381,7 +396,9 @@ class KafkaDeclaration(Api):
         """Return the records that were deleted, or all if a short retention may have removed them."""
 
         def may_be_deleted(offset: Any) -> bool:
-            return bool(state["deleted"] if offset == ANY else offset < state["deleted"])
+            if offset == ANY:  # the offset is unknown, so any deletion may have included it
+                return bool(state["deleted"])
+            return bool(offset < state["deleted"])
 
         return [value for value, offset in state["records"].items() if state["short"] or may_be_deleted(offset)]
 
@@ -393,7 +410,8 @@ class KafkaDeclaration(Api):
 def _apply_transaction(state: dict[str, Any], arguments: Mapping[str, Any], response: Any) -> list[Any]:
     """Apply a transaction to the state, and return the offsets of its records."""
     state["exact"] = False  # control records take offsets, too
-    offsets = [_assign_offset(state, offset) for offset in response or [None] * arguments["count"]]
+    reported_offsets = response or [None] * arguments["count"]
+    offsets = [_assign_offset(state, offset) for offset in reported_offsets]
     if arguments["end"] == "commit":
         state["records"].update(zip(arguments["values"], offsets, strict=True))
         if arguments["group"]:
@@ -402,10 +420,15 @@ def _apply_transaction(state: dict[str, Any], arguments: Mapping[str, Any], resp
 
 
 def _assign_offset(state: dict[str, Any], offset: int | None) -> Any:
-    """Return the offset that a new record must have; ``ANY`` if neither the model nor the response has it."""
-    if offset is None and not state["exact"]:
-        return ANY
-    expected: int = state["next"] if offset is None or state["exact"] else max(offset, state["next"])
+    """Return the offset that a new record must have, and advance the state. ``offset`` is the reported one, or None.
+
+    While the state is ``exact``, offsets are consecutive. After a transaction, they only have to increase.
+    """
+    expected: int = state["next"]
+    if not state["exact"]:
+        if offset is None:
+            return ANY
+        expected = max(offset, expected)
     state["next"] = expected + 1
     return expected
 

@@ -79,6 +79,7 @@ def kafka_release(folder: Path, name: str, version: str, java: Path, main: str) 
     for requirement in _WHEELS:
         wheel(libraries, requirement)
 
+    # Format a storage once. Nodes copy its metadata, so that they need no JVM for formatting.
     with temporary_folder(".build-", folder) as work:
         data = work / "data"
         settings = work / "server.properties"
@@ -111,7 +112,10 @@ def _free_ports(count: int) -> list[int]:
 
 
 def _archive_classes(launcher: Path, settings: Path, log: Path) -> None:
-    """Have one server on loopback write down the classes that it loaded (JEP 350); else starts are only slower."""
+    """Start and stop one server, whose JVM archives its loaded classes on exit (JEP 350) for faster starts.
+
+    Raises RaftmonError if the server does not start. A missing archive is not an error.
+    """
     environment = {**os.environ, "JVMFLAGS": f"-XX:ArchiveClassesAtExit={_ARCHIVE} -XX:TieredStopAtLevel=1"}
     with log.open("wb") as out:
         server = subprocess.Popen(

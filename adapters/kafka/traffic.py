@@ -141,13 +141,11 @@ class KafkaConversation(SizedConversation):
             return False
         size, api, _version, _number, name_size = struct.unpack_from(">ihhih", payload)
         client_name = payload[_HEADER_BYTES : _HEADER_BYTES + name_size]
-        return (
-            (from_start or api in COMMANDS)
-            and len(client_name) == name_size
-            and client_name.isascii()
-            and client_name.decode().isprintable()
-            and (size + 4 == len(payload) or api in COMMANDS)
-        )
+        has_text_name = len(client_name) == name_size and client_name.isascii() and client_name.decode().isprintable()
+
+        # A request of another kind than those that are decoded needs more evidence.
+        is_whole_first_packet = from_start and size + 4 == len(payload)
+        return has_text_name and (api in COMMANDS or is_whole_first_packet)
 
     def resumes(self, side: int, payload: bytes) -> bool:
         if side == CLIENT:
@@ -155,6 +153,7 @@ class KafkaConversation(SizedConversation):
         return len(payload) >= 8 and int.from_bytes(payload[4:8], "big") in self._waiting
 
     def take(self, side: int, message: Any, first: Any, last: Any) -> None:
+        """Process a complete request or response. ``first`` and ``last`` identify its first and last packet."""
         if side == CLIENT:
             self._read_request(message, self.capture.time_ns(last))
         else:
@@ -173,6 +172,7 @@ class KafkaConversation(SizedConversation):
         return request
 
     def _read_request(self, data: bytes, call_ns: int) -> None:
+        """Decode a request, and keep it until its response. Beyond the memory limit, the oldest are given up."""
         api, version, correlation_id, name_size = struct.unpack_from(">hhih", data)
         body_offset = _CLIENT_NAME_OFFSET + max(0, name_size)
         if api == _DELETE_TOPICS:
@@ -201,7 +201,7 @@ class KafkaConversation(SizedConversation):
             self._record_unacknowledged(self._pop_request(oldest_id))
 
     def _record_deletion(self, version: int, data: bytes, offset: int, call_ns: int) -> None:
-        """Note which topics are deleted, or that it may be any."""
+        """Note the topics that a DeleteTopics request deletes. If it cannot be read, note "", which means any topic."""
         command = COMMANDS[_DELETE_TOPICS]
         if version > command.newest:
             self._logs.delete("", call_ns)
@@ -218,7 +218,7 @@ class KafkaConversation(SizedConversation):
 
     def _read_response(self, request: _Request, data: bytes, end_ns: int) -> None:
         command = COMMANDS[request.api]
-        reader = Reader(data, 4, compact=request.version >= command.compact)
+        reader = Reader(data, 4, compact=request.version >= command.compact)  # after the correlation id
         reader.tags()
         content = reader.read(command.response, request.version)
         if request.api == _METADATA:
@@ -229,7 +229,10 @@ class KafkaConversation(SizedConversation):
             self._record_fetch(request, content, end_ns)
 
     def _learn_cluster(self, metadata: dict[str, Any]) -> None:
-        """Note the brokers and the topics' ids of a Metadata response."""
+        """Note the brokers and the topics' ids of a Metadata response.
+
+        A cluster is named by the address of the first of its brokers that reported the cluster's id.
+        """
         clusters = self._logs.clusters
         cluster = clusters.get(self.server, self.server)
         if cluster_id := metadata.get("cluster"):
@@ -248,6 +251,7 @@ class KafkaConversation(SizedConversation):
     def _partitions_of(self, content: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
         """Yield the partitions of a message, each with the name of its log."""
         for topic in content.get("topics", ()):
+            # Newer versions name a topic by its id, which also shows to which cluster this broker belongs.
             name = topic["topic"].decode() if "topic" in topic else TOPIC_ID + topic["id"].hex()
             if topic.get("id") in self._cluster_by_id:
                 self._logs.clusters.setdefault(self.server, self._cluster_by_id[topic["id"]])
@@ -266,17 +270,20 @@ class KafkaConversation(SizedConversation):
                 self._logs.sent(self.client, log, records, request.call_ns)
 
     def _record_produce(self, request: _Request, content: dict[str, Any], end_ns: int) -> None:
+        """Note the records of a Produce request as sent, with their offsets if the response acknowledges them."""
         results = dict(self._partitions_of(content))
         for log, records in self._records_of(request):
             result = results.get(log)
             # Only ``acks=all`` promises that a record stays. After an error, it may be there all the same.
-            if result is None or result["error"] or result["offset"] < 0 or request.content["acks"] != -1:
+            acks_all = request.content["acks"] == -1
+            if result is None or result["error"] or result["offset"] < 0 or not acks_all:
                 self._logs.sent(self.client, log, records, request.call_ns)
             else:
                 placed = [record._replace(offset=result["offset"] + index) for index, record in enumerate(records)]
                 self._logs.sent(self.client, log, placed, request.call_ns, end_ns)
 
     def _record_fetch(self, request: _Request, content: dict[str, Any], end_ns: int) -> None:
+        """Note the records that a consumer's Fetch returned, and the range of offsets that they cover completely."""
         if request.content.get("replica", -1) >= 0 or _REPLICA_STATE_TAG in request.content["tags"]:
             return  # another broker, which also gets records that are not committed
 
@@ -287,6 +294,7 @@ class KafkaConversation(SizedConversation):
             if part["error"] or not batches.next_offset:
                 continue
 
+            # A batch may begin before the requested offset, which is unknown if the capture missed that request.
             begin = self._offsets.get(log)
             records = [record for record in batches.records if begin is None or record.offset >= begin]
             complete_from = None if batches.unread else begin

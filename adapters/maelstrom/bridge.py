@@ -65,6 +65,7 @@ class Bridge:
         except (ValueError, KeyError, TypeError) as error:
             raise ProtocolError(f"{line[:_SHOWN_BYTES]!r} is not a Maelstrom message: log to stderr") from error
 
+        # ``home`` is the node whose bridge delivers the message. A client's number encodes it.
         home = destination
         if re.fullmatch(r"c\d+", destination):
             home = self._names[int(destination[1:]) % len(self._names)]
@@ -121,6 +122,7 @@ class Bridge:
                 await self._node_input.drain()
 
     async def _serve_client(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Pass a client's requests to the node, and return the first reply to each, until the client disconnects."""
         awaited_id: int | None = None
 
         def receive(body: dict[str, Any]) -> None:

@@ -51,6 +51,7 @@ class MaelstromClient:
             bridge.close()
 
     def _request(self, body: dict[str, Any]) -> dict[str, Any]:
+        """Return the successful reply to a request, or {} for a missing key. Raises Definite or Indefinite."""
         is_read = body["type"] == "read"
         reply = self._ask_in_turn(body)
         if reply.get("type") == f"{body['type']}_ok":
@@ -65,12 +66,14 @@ class MaelstromClient:
         raise Indefinite(message)
 
     def _list_candidates(self) -> list[Host]:
+        """Return the nodes to ask: only the leader, or else the own node, the last leader, and the others at random."""
         nodes = random.sample(list(self._bridges), len(self._bridges))
         if self._only_leader_answers:
             return [self._leader or find_writable_node(nodes, lambda node: MaelstromClient(node, (), self._timeout_s))]
         return sorted(nodes, key=lambda node: (node != self._node, node != self._leader))
 
     def _ask_in_turn(self, body: dict[str, Any]) -> dict[str, Any]:
+        """Ask one node after another until one is available, and return the last reply."""
         candidates = self._list_candidates()
         self._leader = None
         reply: dict[str, Any] = {}
@@ -78,7 +81,8 @@ class MaelstromClient:
         for node in candidates:
             self.served_by = node.name
             reply = self._bridges[node].ask({"body": body}, read=body["type"] == "read")["body"]
-            if reply.get("type") != "error" or reply.get("code") in (_NO_KEY, _MISMATCH):
+            was_executed = reply.get("type") != "error" or reply.get("code") in (_NO_KEY, _MISMATCH)
+            if was_executed:
                 self._leader = node
             if reply.get("code") != _UNAVAILABLE:
                 break

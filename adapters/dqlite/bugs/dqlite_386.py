@@ -46,20 +46,22 @@ def _hand_over_twice(stage: Stage) -> str | None:
     first, second = stage.cluster.others(leader)
     last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
 
+    # The first transfer does not reach its target yet. "term > 0" selects the Raft messages.
     hold_transfer = stage.monitor.add(f"{leader}->{first} term > 0 hold")
     _hand_over(stage, leader, first)  # the leader aborts this transfer after its election timeout
 
+    # The second target campaigns, but no node receives its request for votes yet.
     hold_votes = stage.monitor.add(f"{second}->{leader} term > 0 hold")
     partition = stage.monitor.add(f"{first}<->{second} term > 0 drop")
     second_transfer = threading.Thread(target=_hand_over, args=(stage, leader, second))
     second_transfer.start()
-    held = stage.monitor.held
-    stage.until(
-        lambda: (hold_votes, "MsgVote") in [(message["rule"], message["kind"]) for message in held()],
-        f"{second} standing",
-        5.0,
-    )
 
+    def is_vote_request_held() -> bool:
+        return any(message["rule"] == hold_votes and message["kind"] == "MsgVote" for message in stage.monitor.held())
+
+    stage.until(is_vote_request_held, f"{second} standing", 5.0)
+
+    # The first target wins with the old leader's vote. With the bug, the second one then gets that vote, too.
     stage.monitor.remove(hold_transfer)
     leads = stage.until_wire(lambda: stage.ask_wire(LEADS, first, last_message_id), 2.0)
     stage.monitor.remove(hold_votes)

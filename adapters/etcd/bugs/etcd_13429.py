@@ -39,7 +39,7 @@ def play(stage: Stage) -> str | None:
         return False
 
     stage.until(fill_until_refused, "that the quota is reached")
-    ctl("del", "nothing")
+    ctl("del", "nothing")  # a plain delete is still accepted
     try:
         ctl("txn", input=DELETE)
     except CommandFailed as error:

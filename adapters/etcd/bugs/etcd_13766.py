@@ -48,6 +48,7 @@ def _kill_as_it_catches_up(stage: Stage, victim: str) -> None:
     stage.cluster.kill(victim)
     stage.wait(0.8)
 
+    # The trigger fires when the messages show that the member is catching up.
     trigger = stage.inner.arm(f"{victim} is catching up by {BEHIND}")
     stage.cluster.start(victim)
     deadline = time.monotonic() + 5.0

@@ -44,7 +44,7 @@ def play(stage: Stage) -> str | None:
         "auth enable",
     ):
         _etcdctl(stage, leader, *words.split())
-    _log_in(leader, ANN).put("a", "1")
+    _log_in(leader, ANN).put("a", "1")  # each member caches Ann's permissions
 
     # newer versions need a login for a member's status; each login is a log entry, so there is one per member
     members = {node: _log_in(stage.etcd(node), ROOT) for node in stage.nodes}
@@ -54,12 +54,14 @@ def play(stage: Stage) -> str | None:
 
     stage.until(caught_up, "n3 having applied a write of Ann's")
 
+    # n3 misses the new permission, and so many writes that it needs a snapshot.
     with stage.monitor.rule("*->n3 MsgApp drop"):
         _etcdctl(stage, leader, "--user=root:secret", "role", "grant-permission", "writer", "readwrite", "b")
         _log_in(leader, ROOT).put_many("missed", "x", MISSED)
     stage.until(caught_up, "n3 restored")
     needs_snapshot(stage, "n3")
 
+    # With the bug, n3 still uses its cached permissions, and skips this write.
     _log_in(leader, ANN).put("b", "granted")
     if (values := reads_differ({node: member.get("b") for node, member in members.items()})) is None:
         return None

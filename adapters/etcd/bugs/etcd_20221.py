@@ -33,6 +33,7 @@ EVERY_S = 0.05
 def play(stage: Stage) -> str | None:
     """Watch n3, which is behind, from a future revision. Restore it from a snapshot, and write until an event comes."""
     leader = stage.etcd("n1", 30.0)
+    # n3 misses so many writes that it needs a snapshot. Its watch starts at a revision after all of them.
     with stage.monitor.rule("*->n3 MsgApp drop"):
         start = leader.put_many("k", "x", MISSED) + LATER
         stream = stage.etcd("n3", 30.0).watches("k", 1, start)

@@ -41,6 +41,7 @@ def play(stage: Stage) -> str | None:
     stage.until(lambda: member.local_revision() == filled, "n3 having everything")
 
     with ThreadPoolExecutor() as pool:
+        # n3 misses so many writes that it needs a snapshot. An unfinished backup keeps its defragmentation open.
         with stage.monitor.rule("*->n3 MsgApp drop"):
             written = leader.put_many("missed", "x", MISSED)
             backup = member.snapshot_parts()
@@ -48,9 +49,10 @@ def play(stage: Stage) -> str | None:
             defragmentation = pool.submit(member.defragment)
             stage.until(lambda: list(snap_folder.glob("db.tmp.*")), "n3 defragmenting", 10.0)
             old_inode = (snap_folder / "db").stat().st_ino
-        stage.until_wire(
-            lambda: (snap_folder / "db").stat().st_ino != old_inode, TAKEN_S
-        )  # a fixed version delays the snapshot
+
+        # Wait until the snapshot has replaced the database file. A fixed version delays that.
+        stage.until_wire(lambda: (snap_folder / "db").stat().st_ino != old_inode, TAKEN_S)
+        # With the bug, the defragmentation ends by renaming the old data over the new file.
         backup.close()
         defragmentation.result()
 

@@ -40,10 +40,12 @@ def play(stage: Stage) -> str | None:
     """Hold append responses, revoke the lease, renew it, deliver the revocation's responses, then the others."""
     leader = stage.etcd("n1")
     lease = leader.grant(TTL_S)
+    # The renewal of a lease that has a checkpoint goes through the log, as another checkpoint.
     propose_checkpoint(stage, "n1", lease, TTL_S // 2)
     renewals = sent(stage, "n1", "lease_checkpoint")
     revocations = sent(stage, "n1", "lease_revoke")
 
+    # Nothing is committed, so the renewal still finds the lease, and enters the log after the revocation.
     hold_responses = stage.monitor.add("*->n1 MsgAppResp hold")
     with ThreadPoolExecutor() as pool:
         revocation = pool.submit(leader.revoke, lease)
@@ -51,6 +53,7 @@ def play(stage: Stage) -> str | None:
         renewal = pool.submit(stage.etcd("n1").keep_alive, lease)
         stage.until(lambda: sent(stage, "n1", "lease_checkpoint") > renewals, "the renewal in the log", 5.0)
 
+        # Complete the revocation first. The renewal should then report that the lease is gone.
         stage.monitor.release(hold_responses)
         revocation.result()
         if renewal.done():
@@ -67,7 +70,10 @@ def play(stage: Stage) -> str | None:
 
 
 def propose_checkpoint(stage: Stage, leader: str, lease: int, remaining_s: int) -> None:
-    """Have a lease's remaining time logged and applied. Raises CouldNotSetUp if the leader sends no such entry."""
+    """Forge a follower's proposal that checkpoints a lease's remaining time, and wait until it is applied.
+
+    Raises CouldNotSetUp if the leader sends no such entry.
+    """
     data = checkpoint(lease, remaining_s)
     peer = stage.cluster.others(leader)[0]
 

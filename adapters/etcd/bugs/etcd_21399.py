@@ -35,6 +35,9 @@ def play(stage: Stage) -> str | None:
         return any(message["kind"] == kind for message in stage.monitor.held())
 
     stage.client("n1").write("x", 1)
+
+    # Keep two messages of one read for later: n3's confirmation that n1 leads, and the retry that n2 sends because its
+    # response is late.
     hold_confirmation = stage.monitor.add('n3->n1 (MsgHeartbeatResp and not context = "") hold')
     hold_response = stage.monitor.add("n1->n2 MsgReadIndexResp hold")
     with ThreadPoolExecutor() as pool:
@@ -47,12 +50,14 @@ def play(stage: Stage) -> str | None:
         stage.monitor.remove(hold_response)
         first_read.result()
 
+        # Replace n1 without its knowledge, and overwrite x.
         stage.cluster.isolate("n1")
         stage.monitor.add("n1->n3 forge MsgTimeoutNow")
         successor = stage.etcd("n3")
         stage.until(lambda: successor.status()["leader"] == successor.status()["member"], "n3 leading", 5.0)
         stage.client("n3").write("x", 2)
 
+        # With the bug, n1 takes the two old messages for a new confirmation, and answers this read with 1.
         reading = pool.submit(stage.client("n1", 3.0).read, "x")
         stage.wait(0.3)  # the read is pending at n1 by then
         before = stage.delivered()

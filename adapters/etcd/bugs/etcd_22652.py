@@ -34,18 +34,21 @@ LATE_MS = 700
 
 
 def play(stage: Stage) -> str | None:
-    """Let n1 remove itself and only n2 learn that this is committed, write at n2, and read at n1 before it exits."""
+    """Try to get a stale read from n1, a leader that has removed itself from a cluster of two and will soon exit."""
     old_client = stage.client("n1", timeout_s=2.0)
     new_client = stage.client("n2", timeout_s=2.0)
     stage.write("n1", "x", 1)
     old_client.read("x")
     new_client.read("x")  # both clients are connected by now
-    stage.wait(CONNECTED_S)
+    stage.wait(CONNECTED_S)  # etcd changes its members only after all were connected for a while
     successor = stage.etcd("n2")
-    successor.status()
+    successor.status()  # connects now, because time is short later
     index = stage.etcd("n1").status()["index"]
 
+    # Delayed responses of n2 keep arriving after the link is cut, so that n1 does not step down.
     _ramp_up_delay(stage)
+
+    # n1 removes itself. Hold back the news that this is committed, so that n2 does not take over yet.
     stage.monitor.add(f"n1->n2 MsgApp commit > {index} drop")  # the next entry is the removal
     removal = stage.monitor.add(f"n1->n2 MsgHeartbeat commit > {index} hold")
     old_leader = stage.inner.topology.host("n1")
@@ -53,11 +56,13 @@ def play(stage: Stage) -> str | None:
     stage.inner.adapter.remove_member(old_leader, old_leader, 5.0)  # type: ignore[attr-defined]
     stage.until(stage.monitor.held, "n1 telling that its removal is committed", 5.0)
 
+    # Behind a cut link, n2 learns that it is the only member, becomes the leader, and overwrites x.
     stage.cluster.cut("n1", "n2")
     stage.monitor.release(removal)  # released messages arrive although the link is cut
     stage.until(lambda: successor.status()["leader"] == successor.status()["member"], "n2 leading alone", 5.0)
     new_client.write("x", 2)
 
+    # With the bug, n1 answers without a quorum, and returns the old value.
     elapsed_s = time.monotonic() - began
     with contextlib.suppress(Definite, Indefinite):  # no answer, as it should be
         old_client.read("x")

@@ -33,16 +33,20 @@ def play(stage: Stage) -> str | None:
     leader = stage.leader(60.0)
     reader, successor = stage.cluster.others(leader)
     stage.client(leader).write("x", 1)
+
+    # The monitor remembers a read's request and its confirmation, and repeats both when the key "go" is written.
     read_messages = f'{reader}->{leader} MsgReadIndex or {successor}->{leader} (MsgHeartbeatResp and not context = "")'
     stage.monitor.add(f'{read_messages} replay when key has "go"')
     stage.client(reader).read("x")
 
+    # Replace the leader without its knowledge, and overwrite x.
     stage.cluster.isolate(leader)
     stage.monitor.add(f"{leader}->{successor} forge MsgTimeoutNow")
     api = stage.etcd(successor)
     stage.until(lambda: api.status()["leader"] == api.status()["member"], f"{successor} leading", 5.0)
     stage.client(successor).write("x", 2)
 
+    # With the bug, the old leader takes the copies for a new confirmation, and answers this read with 1.
     with ThreadPoolExecutor() as pool:
         reading = pool.submit(stage.client(leader, 6.0).read, "x")
         stage.wait(WAITS_S)

@@ -40,6 +40,7 @@ def play(stage: Stage) -> str | None:
             return None
 
     second_token = stage.until(try_acquire, "the lock's lease ran out", 30.0)
+    # Each ``add`` writes the set as its client has read it, plus one element. So the second one loses the 2.
     other.add("set0", 2, other.read("set0"))
     paused.add("set0", 1, seen)  # this client does not know that it lost the lock
     other.release("lock0", second_token)

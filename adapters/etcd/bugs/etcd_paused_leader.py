@@ -53,6 +53,7 @@ def _pause_the_leader(stage: Stage) -> str | None:
     stopped = threading.Event()
 
     def renew(part: int) -> None:
+        """Renew one half of the leases (``part`` 0 or 1) through both followers in turn, until ``stopped`` is set."""
         while not stopped.is_set():
             for number, lease in enumerate(leases[part::2]):
                 try:
@@ -69,6 +70,7 @@ def _pause_the_leader(stage: Stage) -> str | None:
             stopped.wait(1.0)
             with stage.paused(leader):
                 stopped.wait(PAUSE_S)
+            # For the resumed node, all leases have expired. With the bug, it sends revocations to the new leader.
             stage.until_wire(lambda: int(stage.ask_wire(FORWARDED, leader)) > 0, FORWARDED_S)
             stopped.wait(1.0)  # the rest of them, and the renewals that are under way
         finally:

@@ -31,25 +31,26 @@ REFUSED = "SELECT count(*) FROM messages WHERE kind = 'MsgAppResp' AND reject AN
 def play(stage: Stage) -> str | None:
     """Cut the link between the leader and a follower while clients write, heal it, and count the entries sent."""
     leader = stage.leader()
-    cut, other = stage.cluster.others(leader)
+    cut_follower, other = stage.cluster.others(leader)
     with stage.clients.working("register"):
         stage.wait(1.0)
-        stage.cluster.cut(leader, cut)
+        stage.cluster.cut(leader, cut_follower)
         stage.wait(CUT_S)
         stage.cluster.heal()
         stage.wait(AFTER_S)
 
-    log = stage.etcd(leader).status()["index"]
-    to_cut, to_other = (int(stage.ask_wire(SENT, leader, node)) for node in (cut, other))
+    log_length = stage.etcd(leader).status()["index"]
+    to_cut, to_other = (int(stage.ask_wire(SENT, leader, node)) for node in (cut_follower, other))
     if not to_cut:
-        raise CouldNotSetUp(f"{leader} sent {cut} no entries")
+        raise CouldNotSetUp(f"{leader} sent {cut_follower} no entries")
 
+    # Messages in reversed order show as commit indexes that decrease on a stream.
     violation = stage.violation("commit_monotonic")
     refused = int(stage.ask_wire(REFUSED, leader))
     if violation is None:
         return None
     return (
         f"{violation}; followers refused {refused:,} appends; "
-        f"{leader}, with {log:,} entries in its log, sent {to_cut:,} to "
-        f"{cut}, whose link was cut for {CUT_S:g} s, and {to_other:,} to {other}"
+        f"{leader}, with {log_length:,} entries in its log, sent {to_cut:,} to "
+        f"{cut_follower}, whose link was cut for {CUT_S:g} s, and {to_other:,} to {other}"
     )

@@ -48,29 +48,38 @@ _MAX_MEMBERS_BYTES = 1 << 20
 
 
 def message_chunks(data: bytes) -> Iterator[tuple[int, int, int]]:
-    """Yield the complete chunks in a segment, as offsets (of the header, of the first byte, after the last byte)."""
+    """Yield the complete HTTP chunks in a segment, as offsets: (size line, start of payload, end of payload)."""
     for match in _CHUNK_HEADER.finditer(data):
         start = match.end()
-        end = match.end() + int(match.group(1), 16)
-        if end != start and data[end : end + 2] == b"\r\n":
+        size = int(match.group(1), 16)
+        end = start + size
+        if size and data[end : end + 2] == b"\r\n":
             yield match.start(), start, end
 
 
 def identify_stream(data: bytes, start: int, end: int) -> str | None:
-    """Return the stream to which a chunk's payload belongs. None if its first frame is incomplete or invalid."""
+    """Return "message" or "msgapp": the stream to which the chunk ``data[start:end]`` belongs.
+
+    Returns None if the chunk's first frame is incomplete or invalid. A frame of "message" is a size of eight bytes and
+    a message, so it begins with a zero. A frame of "msgapp" begins with its type.
+    """
     if not any(data[start:end]):  # link heartbeats of msgapp, unless there are enough zeros for a size
         return "msgapp" if end - start < 8 else None
 
     frame_type = data[start]
-    framing = _FRAMING_BYTES.get(frame_type, end)
-    if frame_type == _APP_ENTRIES and end - start == framing:
-        has_entries = any(data[start + 1 : start + 9])
-        return None if has_entries else "msgapp"
+    framing = _FRAMING_BYTES.get(frame_type)
+    if framing is None:
+        return None
+    if frame_type == _APP_ENTRIES and end - start == framing:  # only a count of entries, and the commit index
+        entry_count = _U64(data, start + 1)[0]
+        return None if entry_count else "msgapp"
 
     body_start = start + framing
-    if body_start + 3 > end or any(data[start + 1 : start + 4]):  # no size or count needs its highest bytes
+    is_huge = any(data[start + 1 : start + 4])  # no real size or count needs its highest bytes
+    if is_huge or body_start + 3 > end:  # the first three bytes of the body are checked below
         return None
-    body_end = body_start + _U64(data, body_start - 8)[0]
+    body_size = _U64(data, body_start - 8)[0]
+    body_end = body_start + body_size
     if body_end > end:
         return None
 
@@ -142,6 +151,7 @@ class EtcdConversation:
         self._joined: Frames | None = None
 
     def on_request(self, request: Request, flow: Flow, mark: int) -> Body:
+        """Learn the members' addresses from a request's headers, and return the decoder for its body."""
         sender = _parse_hex_id(request.headers.get("x-server-from"))
         if sender:
             self._out.directory.seen(sender, flow.source, None)
@@ -158,6 +168,7 @@ class EtcdConversation:
         return PipelineBody(self._out, channel) if request.path == "/raft" else SnapshotBody(self._out, channel)
 
     def on_response(self, response: Response, flow: Flow, mark: int) -> Body:
+        """Return the decoder for a response's body: a stream of messages, the member list, or a refusal."""
         request = response.request
         if request is None:
             return self._guess_body(response, flow)
@@ -174,16 +185,17 @@ class EtcdConversation:
             return IGNORED
 
         # The receiver of a stream requests it, so its messages go the opposite way of the request.
-        channel = self._out.channel(stream[1], flow, "etcd")
+        stream_kind, requester_id = stream.groups()
+        channel = self._out.channel(stream_kind, flow, "etcd")
         channel.source = labels[_parse_hex_id(request.headers.get("x-raft-to"))]
-        channel.target = labels[_parse_hex_id(stream[2])]
+        channel.target = labels[_parse_hex_id(requester_id)]
         channel.cluster = request.headers.get("x-etcd-cluster-id", "")
         if response.status != 200:
             return _RefusalBody(self._out, channel, response.status, mark)
 
         version = response.headers.get("x-server-version", "?")
         self._out.event("stream opened", channel, f"server version {version}", mark)
-        return MsgAppStream(self._out, channel) if stream[1] == "msgapp" else MessageStream(self._out, channel)
+        return MsgAppStream(self._out, channel) if stream_kind == "msgapp" else MessageStream(self._out, channel)
 
     def _guess_body(self, response: Response, flow: Flow) -> Body:
         """Return the body of a response whose request was not seen. Its first chunk shows its type, as after a gap."""
@@ -196,12 +208,14 @@ class EtcdConversation:
 
     def join(self, data: bytes, body: Body | None, flow: Flow) -> tuple[int, Body] | None:
         """See ``Conversation.join``. A stream can be joined at a complete chunk that begins with a valid frame."""
-        known = body if isinstance(body, MsgAppStream | MessageStream) else self._joined
-        for header, start, end in message_chunks(data):
+        previous = body if isinstance(body, MsgAppStream | MessageStream) else self._joined
+        for chunk_offset, start, end in message_chunks(data):
             kind = identify_stream(data, start, end)
-            if kind is None or (isinstance(known, MsgAppStream | MessageStream) and known.kind != kind):
+            if kind is None:
                 continue
-            return header, self.stream(kind, flow, known)
+            if isinstance(previous, MsgAppStream | MessageStream) and previous.kind != kind:
+                continue  # a stream keeps its kind, so these bytes only look like a frame
+            return chunk_offset, self.stream(kind, flow, previous)
         return None
 
     def stream(self, kind: str, flow: Flow, known: Body | None = None) -> Frames:
@@ -211,7 +225,7 @@ class EtcdConversation:
             channel = known.channel
         else:
             channel = self._out.channel(kind, flow, "etcd")
-            self._out.directory.place(channel)
+            self._out.directory.place(channel)  # names both ends by their addresses
         self._joined = (
             MsgAppStream(self._out, channel, joined=True) if kind == "msgapp" else MessageStream(self._out, channel)
         )
@@ -234,7 +248,10 @@ class _UnidentifiedStream(IgnoredBody):
 
 
 def _begins(start: bytes, from_start: bool) -> bool | None:
-    """Whether a connection begins with one member's request to another, or the response. Other HTTP is rejected."""
+    """Whether a connection begins with one member's request to another, or the response. Other HTTP is rejected.
+
+    Returns None if the bytes in ``start`` do not decide it yet.
+    """
     if _REQUEST(start) or _RESPONSE(start):
         return True
     if from_start and start.startswith(b"HTTP/1."):  # its request decides
@@ -249,6 +266,8 @@ def _joins(segment: bytes) -> bool:
 
 
 def _taps(out: Output) -> PairTaps:
+    """Return a function that creates the HTTP parsers for both directions of a connection."""
+
     def pair(client: Flow, server: Flow, *, joined: bool) -> tuple[Consumer, Consumer]:
         conversation = EtcdConversation(out)
         return (

@@ -52,7 +52,7 @@ cdef inline uint64_t _u64(const uint8_t *at) noexcept nogil:
 
 
 cdef inline int64_t _number(const uint8_t *data, int64_t place, int64_t end, uint8_t tag, uint64_t *value) noexcept nogil:
-    """The varint behind ``tag`` at ``place``, 0 if that field was left out: the place after it, -1 if it does not end."""
+    """Read the varint field ``tag`` into ``value`` (0 if absent). Return the offset after it, or -1 if cut off."""
     cdef int shift
     value[0] = 0
     if place < 0 or place >= end or data[place] != tag:
@@ -69,6 +69,7 @@ cdef inline int64_t _number(const uint8_t *data, int64_t place, int64_t end, uin
 
 
 cdef inline int64_t _empty_snapshot(const uint8_t *data, int64_t place, int64_t end) noexcept:
+    """Return the offset after an empty or absent snapshot field, or -1 for a real snapshot."""
     cdef int64_t size
     if place >= end or data[place] != 0x4A:
         return place
@@ -80,7 +81,7 @@ cdef inline int64_t _empty_snapshot(const uint8_t *data, int64_t place, int64_t 
 
 
 cdef inline bint _members(const uint8_t *data, int64_t size) noexcept nogil:
-    """See ``may_publish``."""
+    """Whether an entry may publish a member's name. It searches for the same bytes as ``may_publish``."""
     cdef int64_t i, last = min(size, 64)
     for i in range(last - 1):
         if data[i] == 0xAA and data[i + 1] == 0x51:
@@ -95,6 +96,7 @@ def read_operations(kind, bytes data):
     cdef const uint8_t *raw = <const uint8_t *> PyBytes_AS_STRING(data)
     cdef int64_t size = PyBytes_GET_SIZE(data), place, stop, key, key_stop, value
     cdef uint64_t ident, request, length
+    # The tags are: 08 ID, 22 put (with 0A key, 12 value), A2 06 header (with 08 ID).
     place = _number(raw, 0, size, 0x08, &ident)
     if kind or place < 0 or place >= size or raw[place] != 0x22:
         return read_entry_data(kind, data)
@@ -130,22 +132,26 @@ cdef class Packets:
         self._halves, self._labels = decoder.streams._halves, decoder.directory.labels
 
     def packet(self, number, time_ns, bytes packet):
+        """Return the messages of an IP packet, or None if the Python decoder has to read it."""
         cdef const uint8_t *raw = <const uint8_t *> PyBytes_AS_STRING(packet)
         cdef int64_t have = PyBytes_GET_SIZE(packet), start, total
         cdef uint32_t seq, expected
         cdef _Half half, peer
         cdef HttpTap tap
         cdef list messages
+        # Only TCP in IPv4 without options or fragments.
         if have < 40 or raw[0] != 0x45 or raw[9] != 6 or raw[6] & 0x3F or raw[7]:
             return None
         start = 20 + (raw[32] >> 2 & 0x3C)
         total = <int64_t> raw[2] << 8 | raw[3]
         if start < 40 or total < start or total > have or raw[33] & 0x17 != 0x10:  # an acknowledgement, none of SYN FIN RST
             return None
+        # The key has both addresses and both ports.
         half = self._halves.get(PyBytes_FromStringAndSize(<const char *> raw + 12, 12))
         if half is None:
             return None
         peer = half.peer
+        # The other direction must have no gap, also none that this acknowledgement reveals.
         if peer.pending:
             return None
         if peer.next_seq is not None:
@@ -155,6 +161,7 @@ cdef class Packets:
         if total == start or half.closed:
             self._streams.segments += 1
             return ()
+        # The segment must be the next one of an HTTP body, and begin with a chunk.
         if half.next_seq is None or half.pending or type(half.consumer) is not _Unsure:
             return None
         seq, expected = _u32(raw + 24), half.next_seq
@@ -176,7 +183,7 @@ cdef class Packets:
         return messages
 
     cdef int64_t _chunk(self, const uint8_t *data, int64_t place, int64_t end, int64_t *size) noexcept nogil:
-        """The size of the chunk whose header is at ``place``, and where its bytes begin; -1 if it is not all there."""
+        """Read an HTTP chunk's hexadecimal size into ``size``. Return its payload's offset, or -1 if incomplete."""
         cdef int digits = 0
         cdef uint8_t byte
         size[0] = 0
@@ -205,6 +212,7 @@ cdef class Packets:
     cdef bint _messages(
         self, MessageStream stream, const uint8_t *data, int64_t place, int64_t end, number, time_ns, list out
     ) except -1:
+        """Add the messages in chunks of the message stream to ``out``. False if anything is incomplete or unusual."""
         cdef int64_t size, stop, heartbeats = 0
         cdef uint64_t length
         cdef Channel channel = stream.channel
@@ -238,6 +246,7 @@ cdef class Packets:
     cdef bint _appends(
         self, MsgAppStream stream, const uint8_t *data, int64_t place, int64_t end, number, time_ns, list out
     ) except -1:
+        """Add the messages in chunks of the msgapp stream to ``out``. False if anything is incomplete or unusual."""
         cdef int64_t size, stop, frame, heartbeats = 0
         cdef uint64_t length, count, term, index, commit
         cdef uint64_t state[2]
@@ -259,6 +268,7 @@ cdef class Packets:
             stop = place + size
             while place < stop:
                 frame = place
+                # The type of a frame is 0 for a link heartbeat, 2 for a full message, and 1 for AppEntries.
                 if data[place] == 0:
                     heartbeats += 1
                     place += 1
@@ -320,7 +330,7 @@ cdef class Packets:
         return True
 
     cdef Entry _entry(self, const uint8_t *data, int64_t place, int64_t end, uint64_t *found, bint *learns):
-        """The raftpb.Entry there, its term and index in ``found``; None if it is none that etcd writes."""
+        """Decode a raftpb.Entry, and put its term and index into ``found``. None for an unusual layout."""
         cdef uint64_t kind, size
         place = _number(data, place, end, 0x08, &kind)
         place = _number(data, place, end, 0x10, &found[0])
@@ -328,6 +338,7 @@ cdef class Packets:
         place = _number(data, place, end, 0x22, &size)
         if place < 0 or kind > 2 or size > MAX_FRAME or place + <int64_t> size != end:
             return None
+        # The entry may contain a member's name, which only the Python decoder learns.
         if kind or _members(data + place, end - place):
             learns[0] = True
         return new_Entry(
@@ -339,7 +350,7 @@ cdef class Packets:
         self, Channel channel, const uint8_t *data, int64_t frame, int64_t place, int64_t end, number, time_ns, list out,
         uint64_t *state,
     ) except -1:
-        """The raftpb.Message in ``data[place:end]``, whose frame begins at ``frame``."""
+        """Add the raftpb.Message in ``data[place:end]`` to ``out``. False leaves the packet to the Python decoder."""
         cdef uint64_t kind, to, sender, term, log_term, index, commit, reject, hint, size, vote
         cdef uint64_t found[2]
         cdef object context = b"", source, target
@@ -356,8 +367,10 @@ cdef class Packets:
         place = _number(data, place, end, 0x30, &index)
         if place < 0 or kind >= KIND_COUNT:
             return False
+        # ``state`` is the (term, last index) of a msgapp stream, from which later frames continue.
         if state != NULL:
             state[0], state[1] = term, index
+        # 3A is the tag of an entry.
         if place < end and data[place] == 0x3A:
             start, listed = place, []
             while place < end and data[place] == 0x3A:

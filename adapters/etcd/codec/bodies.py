@@ -53,8 +53,9 @@ class Frames:
         self._need = 0
 
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
-        first_mark = mark
-        if self._held:
+        """Decode the frames that ``data[start:end]`` completes, and buffer the rest. ``mark`` numbers the packet."""
+        first_mark = mark  # the packet in which the current frame began
+        if self._held:  # an earlier packet ended inside a frame
             self._held += data[start:end]
             self._charge(end - start)
             if len(self._held) < self._need:
@@ -67,7 +68,7 @@ class Frames:
 
         while start < end:
             frame_end = self.frame(data, start, end, first_mark, mark)
-            if frame_end > end:
+            if frame_end > end:  # incomplete: wait until at least this much has arrived
                 if frame_end - start > MAX_FRAME:
                     raise Malformed(f"a frame of {frame_end - start} bytes")
                 self._held += data[start:end]
@@ -83,6 +84,7 @@ class Frames:
         raise NotImplementedError
 
     def _charge(self, size: int) -> None:
+        """Count buffered bytes against the limit that all streams share. Raises Malformed beyond it."""
         budget = self.out.buffers
         budget.used += size
         if budget.used > budget.limit:
@@ -100,7 +102,10 @@ class Frames:
         self._release()
 
     def emit(self, message: Message, data: bytes, start: int, stop: int, first: int, mark: int) -> None:
-        """Report one complete raftpb message whose frame is ``data[start:stop]``."""
+        """Report one complete raftpb message whose frame is ``data[start:stop]``.
+
+        ``first`` and ``mark`` are the numbers of the packets with its first and its last byte.
+        """
         out = self.out
         labels = self.out.directory.labels
         source = labels[message.sender]
@@ -159,22 +164,35 @@ class Frames:
 
 def _learn_member_names(directory: Directory, entries: tuple[Entry, ...]) -> None:
     """Learn members' names from entries: members publish them, and configuration changes have a Member as JSON."""
-    if entries is directory.learnt_from:
+    if entries is directory.learnt_from:  # a repeated append has the same tuple
         return
     directory.learnt_from = entries
 
     for entry in entries:
-        if entry.type or may_publish(entry.data):
+        is_conf_change = entry.type != 0
+        if is_conf_change or may_publish(entry.data):
             for operation in entry.operations:
-                if (named := published_name(operation)) is not None:
-                    directory.name(*named)
-                elif (member := conf_change_member(operation)) is not None and b'"name"' in member[1]:
-                    try:
-                        attributes = orjson.loads(member[1])
-                    except orjson.JSONDecodeError:
-                        continue
-                    if isinstance(attributes, dict) and isinstance(attributes.get("name"), str):
-                        directory.name(member[0], attributes["name"])
+                id_and_name = published_name(operation) or _name_in_conf_change(operation)
+                if id_and_name is not None:
+                    directory.name(*id_and_name)
+
+
+def _name_in_conf_change(operation: LoggedOperation) -> tuple[int, str] | None:
+    """Return (id, name) of the member that a configuration change adds or updates, if it has a name."""
+    member = conf_change_member(operation)
+    if member is None:
+        return None
+    member_id, member_json = member
+    if b'"name"' not in member_json:
+        return None
+
+    try:
+        attributes = orjson.loads(member_json)
+    except orjson.JSONDecodeError:
+        return None
+    if isinstance(attributes, dict) and isinstance(attributes.get("name"), str):
+        return member_id, attributes["name"]
+    return None
 
 
 def _read_id(_kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
@@ -188,6 +206,7 @@ class MessageStream(Frames):
     kind = "message"
 
     def frame(self, data: bytes, start: int, end: int, first: int, mark: int) -> int:
+        """Decode a size and a message, and return the offset after them. An offset beyond ``end`` asks for more."""
         body_start = start + _U64_BYTES
         if body_start > end:
             return body_start
@@ -214,6 +233,7 @@ class MsgAppStream(Frames):
         self.index = 0
 
     def frame(self, data: bytes, start: int, end: int, first: int, mark: int) -> int:
+        """Decode one frame by its type, and return the offset after it. An offset beyond ``end`` asks for more."""
         kind = data[start]
         if kind == _APP_ENTRIES_FRAME:
             return self._read_app_entries(data, start, end, first, mark)
@@ -231,13 +251,17 @@ class MsgAppStream(Frames):
             return stop
 
         message = read_message(data, body_start, stop)
+        # The AppEntries frames that follow omit term and index, and continue from these.
         self.term = message.term
         self.index = message.entries[-1].index if message.entries else message.index
         self.emit(message, data, start, stop, first, mark)
         return stop
 
     def _read_app_entries(self, data: bytes, start: int, end: int, first: int, mark: int) -> int:
-        """See ``frame``. This one has a count, the entries with their sizes, and the commit index."""
+        """Report an AppEntries frame as a MsgApp. Return the offset after it, which is beyond ``end`` if it is cut off.
+
+        The frame has its type, a count, the entries with their sizes, and the commit index.
+        """
         offset = start + _PREFIX_BYTES
         if offset + _U64_BYTES > end:
             return offset + _U64_BYTES
@@ -256,6 +280,7 @@ class MsgAppStream(Frames):
         (commit,) = _U64(data, offset)
         stop = offset + _U64_BYTES
 
+        # The frame omits the term and the previous index. They follow from its entries, or from the stream's state.
         if entries:
             term = entries[0].term
             index = entries[0].index - 1
@@ -307,6 +332,7 @@ class PipelineBody(Frames):
     """The body of ``POST /raft``: one message without framing."""
 
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
+        """Buffer the bytes of packet number ``mark``. The message is decoded when the body ends."""
         if not self._held:
             self._held_mark = mark
         self._held += data[start:end]
@@ -341,6 +367,7 @@ class SnapshotBody(MessageStream):
             super().feed(data, start, end, mark)
 
     def frame(self, data: bytes, start: int, end: int, first: int, mark: int) -> int:
+        """Decode the MsgSnap once it is complete, and count all bytes after it as the database."""
         stop = super().frame(data, start, end, first, mark)
         if stop > end:
             return stop

@@ -20,8 +20,10 @@ _SYN = 2
 _MASK = 0xFFFFFFFF
 _HALF = 0x80000000
 _MAX_FRAME = 64 << 20
-_LEADING = frozenset(number for number, kind in enumerate(KINDS) if kind in LEADER_KINDS)
-_NOT_OWN = frozenset(KINDS.index(kind) for kind in ("MsgPreVote", "MsgPreVoteResp", "MsgProp", "MsgReadIndex"))
+_KINDS_OF_LEADERS = frozenset(number for number, kind in enumerate(KINDS) if kind in LEADER_KINDS)
+_KINDS_WITHOUT_OWN_TERM = frozenset(
+    KINDS.index(kind) for kind in ("MsgPreVote", "MsgPreVoteResp", "MsgProp", "MsgReadIndex")
+)
 _MSG_APP = KINDS.index("MsgApp")
 _KIND_COUNT = len(KINDS)
 _IPV4_WITHOUT_OPTIONS = 0x45
@@ -58,7 +60,10 @@ class HeadScanInPython:
         return [LinkHeads(link.led_term, link.led_ns, link.term, link.heads) for link in self._links]
 
     def feed(self, data: bytes) -> None:
-        """Take a piece of the pipe's stream."""
+        """Scan the packets in the next bytes from the recorder's pipe. An incomplete record is kept for the next call.
+
+        A record has a header, the packet as it arrived, the packet as it was sent on, and a comment.
+        """
         buffer = self._rest + data
         offset = 0
         header_size = FRAME_HEAD.size
@@ -79,7 +84,7 @@ class HeadScanInPython:
         if packet[6] & 0x3F or packet[7]:  # a fragment
             return
         offset = _IP_HEADER_BYTES + (packet[32] >> 2 & 0x3C)  # plus the size of TCP's header
-        total = packet[2] << 8 | packet[3]
+        total = packet[2] << 8 | packet[3]  # IP's total length
         if not _MIN_HEADER_BYTES <= offset < total <= len(packet):
             return
 
@@ -91,7 +96,7 @@ class HeadScanInPython:
                 self._flows.clear()
             flow = self._flows[link, packet[20:24]] = _Flow()
         elif (seq - flow.next_seq) & _MASK > _HALF:
-            return  # sent again
+            return  # the sequence number, which wraps around, is behind the expected one: a retransmission
         flow.next_seq = seq + total - offset
 
         while offset < total:
@@ -111,7 +116,10 @@ class HeadScanInPython:
             offset += size + 2
 
     def _scan_chunk(self, flow: _Flow, link: _Link, time_ns: int, packet: bytes, offset: int, stop: int) -> None:
-        """Read the frames in a chunk, up to AppEntries, whose term is that of the last complete message."""
+        """Record the type and term of each Raft message in the HTTP chunk ``packet[offset:stop]``.
+
+        An AppEntries frame omits its term. It has that of the last full message of the flow.
+        """
         frame_type = packet[offset]
         if frame_type == _APP_ENTRIES:
             if flow.term:
@@ -147,10 +155,11 @@ class HeadScanInPython:
 
 
 def _record_message(link: _Link, time_ns: int, kind: int, term: int) -> None:
+    """Count a message, and update its sender's highest term and the last time at which it acted as a leader."""
     link.heads += 1
-    if kind not in _NOT_OWN and term > link.term:
+    if kind not in _KINDS_WITHOUT_OWN_TERM and term > link.term:
         link.term = term
-    if kind in _LEADING and term and term >= link.led_term:
+    if kind in _KINDS_OF_LEADERS and term and term >= link.led_term:
         link.led_term = term
         link.led_ns = time_ns
 

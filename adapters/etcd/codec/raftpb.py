@@ -34,11 +34,19 @@ _ENTRY = re.compile(
 ).match
 _ENTRIES_TAG = 0x3A
 _MSG_APP = b"\x03"
-_number = Varints()
+_varint_values = Varints()
 _REPEAT_BYTES = (2048, 1 << 20)
-_recent_entries: deque[tuple[bytes, tuple[Entry, ...]]] = deque(
-    maxlen=8
-)  # the entries of large messages, as (bytes, decoded)
+_recent_entries: deque[tuple[bytes, tuple[Entry, ...]]] = deque(maxlen=8)
+"""The entries of large messages, as (bytes, decoded)."""
+
+# The numbers of the fields in raft.proto
+_TYPE, _TO, _FROM, _TERM, _LOG_TERM, _INDEX, _ENTRIES = range(1, 8)
+_COMMIT, _SNAPSHOT, _REJECT, _REJECT_HINT, _CONTEXT, _VOTE_FIELD, _RESPONSES = range(8, 15)
+_ENTRY_TYPE, _ENTRY_TERM, _ENTRY_INDEX, _ENTRY_DATA = range(1, 5)
+_SNAPSHOT_METADATA = 2
+_METADATA_CONF_STATE, _METADATA_INDEX, _METADATA_TERM = range(1, 4)
+_CONF_STATE_VOTERS = 1
+_LAST_ENTRY_TYPE = 2  # EntryConfChangeV2
 
 
 class Message(NamedTuple):
@@ -62,26 +70,29 @@ class Message(NamedTuple):
 
 def read_entry(data: bytes, place: int, end: int) -> Entry:
     """Decode the raftpb.Entry in ``data[place:end]``. Raises Malformed."""
+    # The fast path is a regular expression for the usual order of the fields.
     match = _ENTRY(data, place, end)
     if match is not None:
         kind, term, index, size = match.groups()
         start = match.end()
-        if start + _number[size] == end:
-            return Entry(_number[term], _number[index], data[start:end], kind[0] if kind else 0, read_entry_data)
+        if start + _varint_values[size] == end:
+            return Entry(
+                _varint_values[term], _varint_values[index], data[start:end], kind[0] if kind else 0, read_entry_data
+            )
 
-    # The slow path takes the fields in any order: 1 type, 2 term, 3 index, 4 data.
-    numbers = [0, 0, 0, 0]
+    # The slow path takes the fields in any order.
+    scalars = {_ENTRY_TYPE: 0, _ENTRY_TERM: 0, _ENTRY_INDEX: 0}
     body = b""
     for number, value in fields(data, place, end):
-        if number == 4 and isinstance(value, bytes):
+        if number == _ENTRY_DATA and isinstance(value, bytes):
             body = value
-        elif number in (1, 2, 3) and isinstance(value, int):
-            numbers[number] = value
+        elif number in scalars and isinstance(value, int):
+            scalars[number] = value
         else:
             raise Malformed(f"an entry has no field {number} of this type")
 
-    _, entry_type, entry_term, entry_index = numbers
-    if entry_type > 2:
+    entry_type, entry_term, entry_index = scalars.values()
+    if entry_type > _LAST_ENTRY_TYPE:
         raise Malformed(f"an entry has no type {entry_type}")
     return Entry(entry_term, entry_index, body, entry_type, read_entry_data)
 
@@ -109,15 +120,15 @@ def read_message(data: bytes, place: int, end: int) -> Message:
         return _read_field_by_field(data, place, end)
     return Message(
         kind[0] if kind else 0,
-        _number[to],
-        _number[sender],
-        _number[term],
-        _number[log_term],
-        _number[index],
+        _varint_values[to],
+        _varint_values[sender],
+        _varint_values[term],
+        _varint_values[log_term],
+        _varint_values[index],
         entries,
-        _number[commit],
+        _varint_values[commit],
         reject == b"\x01",
-        _number[hint],
+        _varint_values[hint],
         context_and_vote[0],
         vote=context_and_vote[1],
     )
@@ -126,12 +137,18 @@ def read_message(data: bytes, place: int, end: int) -> Message:
 def _read_context(
     data: bytes, offset: int, end: int, size: bytes | None, vote: bytes | None
 ) -> tuple[bytes, int] | None:
-    """Return the context of ``size`` bytes at ``place``, and the vote that may follow. None if more follows."""
+    """Return (context, vote), the last fields of a message, or None if they do not reach exactly to ``end``.
+
+    ``size`` (of the context at ``offset``) and ``vote`` are varints that were matched already, or None if absent.
+    """
     if size is None:
-        return (b"", _number[vote]) if offset == end else None
-    stop = offset + _number[size]
-    if stop < end and (match := _VOTE(data, stop, end)) is not None and match.end() == end:
-        return data[offset:stop], _number[match.group(1)]
+        return (b"", _varint_values[vote]) if offset == end else None
+
+    stop = offset + _varint_values[size]
+    if stop < end:
+        vote_field = _VOTE(data, stop, end)
+        if vote_field is not None and vote_field.end() == end:
+            return data[offset:stop], _varint_values[vote_field.group(1)]
     return (data[offset:stop], 0) if stop == end else None
 
 
@@ -145,6 +162,7 @@ def _read_entries(data: bytes, start: int, end: int, *, may_repeat: bool) -> tup
     offset = start
     decoded = []
     if may_repeat and end - start > min_bytes:
+        # Reuse the longest recent list of entries with which this one begins.
         for encoded, entries in _recent_entries:
             stop = start + len(encoded)
             if offset < stop < end and data.startswith(encoded, start):
@@ -167,11 +185,11 @@ def _read_entries(data: bytes, start: int, end: int, *, may_repeat: bool) -> tup
     return entries, offset
 
 
-_SCALARS = (1, 2, 3, 4, 5, 6, 8, 10, 11, 13)
+_SCALARS = (_TYPE, _TO, _FROM, _TERM, _LOG_TERM, _INDEX, _COMMIT, _REJECT, _REJECT_HINT, _VOTE_FIELD)
 
 
 def _read_field_by_field(data: bytes, offset: int, end: int) -> Message:
-    """Decode a raftpb.Message in any layout. Its fields with bytes are 7 entries, 9 snapshot and 12 context."""
+    """Decode a raftpb.Message whose fields are in any order. Raises Malformed."""
     scalars = dict.fromkeys(_SCALARS, 0)
     entries: list[Entry] = []
     snapshot = None
@@ -181,15 +199,15 @@ def _read_field_by_field(data: bytes, offset: int, end: int) -> Message:
     for number, value in fields(data, offset, end):
         if number in _SCALARS and isinstance(value, int):
             scalars[number] = value
-        elif number == 7 and isinstance(value, bytes):
+        elif number == _ENTRIES and isinstance(value, bytes):
             entries.append(read_entry(value, 0, len(value)))
-        elif number == 9 and isinstance(value, bytes):
+        elif number == _SNAPSHOT and isinstance(value, bytes):
             snapshot = _read_snapshot(value)
-        elif number == 12 and isinstance(value, bytes):
+        elif number == _CONTEXT and isinstance(value, bytes):
             context = value
-        elif number in _SCALARS or number in (7, 9, 12):
+        elif number in _SCALARS or number in (_ENTRIES, _SNAPSHOT, _CONTEXT):
             raise Malformed(f"field {number} has the wrong wire type")
-        elif number != 14:  # 14 is the response to a local append (3.6), which is not needed to decode the message
+        elif number != _RESPONSES:  # those to a local append (3.6) are known, but not needed
             unknown_bytes += len(value) if isinstance(value, bytes) else 1
 
     kind, to, sender, term, log_term, index, commit, reject, hint, vote = scalars.values()
@@ -212,20 +230,17 @@ def _read_field_by_field(data: bytes, offset: int, end: int) -> Message:
 
 
 def _read_snapshot(data: bytes) -> tuple[int, int, tuple[int, ...]] | None:
-    """Return (index, term, voters) of a raftpb.Snapshot, or None if it is empty.
-
-    Snapshot: 2 metadata. SnapshotMetadata: 1 conf_state (with 1 voters), 2 index, 3 term.
-    """
+    """Return (index, term, voters) of a raftpb.Snapshot, or None if it is empty."""
     for number, value in fields(data):
-        if number == 2 and isinstance(value, bytes):
+        if number == _SNAPSHOT_METADATA and isinstance(value, bytes):
             index = term = 0
             voters: list[int] = []
             for inner, item in fields(value):
-                if inner == 1 and isinstance(item, bytes):
-                    voters = [node for key, node in fields(item) if key == 1 and isinstance(node, int)]
-                elif inner == 2 and isinstance(item, int):
+                if inner == _METADATA_CONF_STATE and isinstance(item, bytes):
+                    voters = [node for key, node in fields(item) if key == _CONF_STATE_VOTERS and isinstance(node, int)]
+                elif inner == _METADATA_INDEX and isinstance(item, int):
                     index = item
-                elif inner == 3 and isinstance(item, int):
+                elif inner == _METADATA_TERM and isinstance(item, int):
                     term = item
             return (index, term, tuple(voters)) if index else None
     return None
@@ -246,24 +261,27 @@ def encode_message(
     entries: Iterable[Entry] = (),
 ) -> bytes:
     """Encode a raftpb.Message as in etcd 3.4. Later versions can decode it."""
-    # The numbers are those of the fields in raft.proto.
     message: list[tuple[int, int | bytes]] = [
-        (1, kind),
-        (2, receiver),
-        (3, sender),
-        (4, term),
-        (5, log_term),
-        (6, index),
+        (_TYPE, kind),
+        (_TO, receiver),
+        (_FROM, sender),
+        (_TERM, term),
+        (_LOG_TERM, log_term),
+        (_INDEX, index),
     ]
-    message += [(7, _encode_entry(entry)) for entry in entries]
-    message += [(8, commit), (9, _EMPTY_SNAPSHOT), (10, int(reject)), (11, hint)]
+    message += [(_ENTRIES, _encode_entry(entry)) for entry in entries]
+    message += [(_COMMIT, commit), (_SNAPSHOT, _EMPTY_SNAPSHOT), (_REJECT, int(reject)), (_REJECT_HINT, hint)]
     if context:
-        message.append((12, context))
+        message.append((_CONTEXT, context))
     return write_fields(message)
 
 
 def _encode_entry(entry: Entry) -> bytes:
-    entry_fields: list[tuple[int, int | bytes]] = [(1, entry.type), (2, entry.term), (3, entry.index)]
+    entry_fields: list[tuple[int, int | bytes]] = [
+        (_ENTRY_TYPE, entry.type),
+        (_ENTRY_TERM, entry.term),
+        (_ENTRY_INDEX, entry.index),
+    ]
     if entry.data:
-        entry_fields.append((4, entry.data))
+        entry_fields.append((_ENTRY_DATA, entry.data))
     return write_fields(entry_fields)

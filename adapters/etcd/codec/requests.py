@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints, fields
 from raftmon.monitor.raft.message import LoggedOperation, text_of
 
-_NAMES = {
+_OPERATION_NAMES = {
     3: "range", 4: "put", 5: "delete_range", 6: "txn", 7: "compaction", 8: "lease_grant", 9: "lease_revoke",
     10: "alarm", 11: "lease_checkpoint", 1000: "auth_enable", 1011: "auth_disable", 1012: "authenticate",
     1013: "auth_status", 1100: "user_add", 1101: "user_delete", 1102: "user_get", 1103: "user_change_password",
@@ -26,6 +26,18 @@ _TXN_OPERATIONS = {1: "range", 2: "put", 3: "delete_range", 4: "txn"}  # the fie
 _REQUEST_ID = 1
 _REQUEST_HEADER = 100
 _PUT_VALUE_TAG = 0x12
+# The Request of the v2 store
+_V2_ID, _V2_METHOD, _V2_PATH, _V2_VALUE = range(1, 5)
+# The requests of rpc.proto
+_KEY = 1
+_RANGE_END = 2
+_PUT_VALUE = 2
+_PUT_LEASE = 3
+_GRANT_TTL = 1
+_GRANT_ID = 2
+_REVOKE_ID = 1
+_COMPACTION_REVISION = 1
+_TXN_COMPARE, _TXN_SUCCESS, _TXN_FAILURE = range(1, 4)
 # ClusterMemberAttrSetRequest of membership.proto
 _MEMBER_ID = 1
 _MEMBER_ATTRIBUTES = 2
@@ -52,13 +64,13 @@ _PUT = re.compile(rb"(?:\x08" + VARINT + rb")?\x22" + _SIZE + rb"\x0a" + _SIZE, 
 _HEADER = re.compile(rb"\xa2\x06([\x00-\x7f])\x08" + VARINT, re.DOTALL).match
 _ATTRIBUTES = re.compile(r"^/0/members/([0-9a-f]+)/attributes$")
 _NOOP = (LoggedOperation("noop"),)
-_number = Varints()
+_varint_values = Varints()
 
 
 def read_entry_data(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     """Return the operations of an entry of this type. Undecodable bytes become one ``opaque`` operation."""
     try:
-        if kind:
+        if kind:  # 0 is a normal entry
             return _parse_conf_change(kind, data)
         if not data:
             return _NOOP
@@ -68,14 +80,18 @@ def read_entry_data(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
 
 
 def _parse_plain_put(data: bytes) -> tuple[LoggedOperation, ...] | None:
-    """Return the operation of an entry that has only a put without a lease, and a header. None for any other."""
+    """Return the operation of an entry that has only a put without a lease, and a header. None for any other.
+
+    This is a fast path for the layout: [ID], put (size, key, value), header (size, ID).
+    """
     match = _PUT(data)
     if match is None:
         return None
 
     outer_id, put_size, key_size = match.groups()
-    put_end = match.start(3) - 1 + _number[put_size]
-    key_end = match.end() + _number[key_size]
+    put_start = match.end(2)  # after the put's size
+    put_end = put_start + _varint_values[put_size]
+    key_end = match.end() + _varint_values[key_size]
     if key_end >= put_end or put_end > len(data) or data[key_end] != _PUT_VALUE_TAG:
         return None
 
@@ -93,43 +109,53 @@ def _parse_plain_put(data: bytes) -> tuple[LoggedOperation, ...] | None:
         return None
 
     header = _HEADER(data, put_end)
-    if header is None or header.end(1) + header.group(1)[0] != len(data):
+    if header is None:
         return None
-    request_id = _number[header.group(2)] or (_number[outer_id] if outer_id else 0)
+    header_size, header_id = header.groups()
+    if header.end(1) + header_size[0] != len(data):  # further fields follow the header
+        return None
+    request_id = _varint_values[header_id] or (_varint_values[outer_id] if outer_id else 0)
     return (LoggedOperation("put", data[match.end() : key_end], data[offset:put_end], request_id),)
 
 
-def _parse_request(data: bytes) -> tuple[LoggedOperation, ...]:
-    message = dict(fields(data))
-    # A request to the v2 store has 1 ID, 2 method, 3 path, 4 value.
-    method = message.get(2)
-    if isinstance(method, bytes) and method in _V2_METHODS:
-        path = message.get(3, b"")
-        value = message.get(4, b"")
-        id_field = message.get(1, 0)
-        if not isinstance(path, bytes) or not isinstance(value, bytes) or not isinstance(id_field, int):
-            raise Malformed("a v2 request has a field of the wrong type")
-        return (LoggedOperation("v2_" + method.decode().lower(), path, value, id_field),)
+def _parse_v2_request(message: dict[int, int | bytes], method: bytes) -> LoggedOperation:
+    """Return the operation of a request to the old v2 store, such as ``v2_put``. Raises Malformed."""
+    path = message.get(_V2_PATH, b"")
+    value = message.get(_V2_VALUE, b"")
+    request_id = message.get(_V2_ID, 0)
+    if not isinstance(path, bytes) or not isinstance(value, bytes) or not isinstance(request_id, int):
+        raise Malformed("a v2 request has a field of the wrong type")
+    return LoggedOperation("v2_" + method.decode().lower(), path, value, request_id)
 
-    request_id = 0
+
+def _read_request_id(message: dict[int, int | bytes]) -> int:
+    """Return the ID in a request's header or, without a header, in the request itself. 0 if there is none."""
     header = message.get(_REQUEST_HEADER)
-    if isinstance(header, bytes):
-        id_field = dict(fields(header)).get(_REQUEST_ID, 0)
-        request_id = id_field if isinstance(id_field, int) else 0
-    elif isinstance(outer_id := message.get(_REQUEST_ID), int):
-        request_id = outer_id
+    fields_with_id = dict(fields(header)) if isinstance(header, bytes) else message
+    request_id = fields_with_id.get(_REQUEST_ID, 0)
+    return request_id if isinstance(request_id, int) else 0
 
+
+def _parse_request(data: bytes) -> tuple[LoggedOperation, ...]:
+    """Return the operations in the data of a normal entry. Raises Malformed."""
+    message = dict(fields(data))
+    method = message.get(_V2_METHOD)
+    if isinstance(method, bytes) and method in _V2_METHODS:
+        return (_parse_v2_request(message, method),)
+
+    # An InternalRaftRequest has one field for each kind of operation.
+    request_id = _read_request_id(message)
     operations: list[LoggedOperation] = []
     for number, body in message.items():
-        if number in _NAMES and isinstance(body, bytes):
-            operations += _parse_operation(_NAMES[number], body, request_id)
+        if number in _OPERATION_NAMES and isinstance(body, bytes):
+            operations += _parse_operation(_OPERATION_NAMES[number], body, request_id)
         elif number not in (_REQUEST_ID, _REQUEST_HEADER):
             raise Malformed(f"a request has no field {number}")
     return tuple(operations) or (LoggedOperation("empty", request_id=request_id),)
 
 
 def _parse_operation(name: str, body: bytes, request_id: int, depth: int = 0) -> Iterator[LoggedOperation]:
-    """Yield the operations of the request ``name``. Field numbers are those of its message in rpc.proto."""
+    """Yield the operations of the encoded request ``name``. ``depth`` counts the transactions around it."""
     message = dict(fields(body)) if name != "txn" else {}
 
     def bytes_field(number: int) -> bytes:
@@ -137,25 +163,25 @@ def _parse_operation(name: str, body: bytes, request_id: int, depth: int = 0) ->
         return value if isinstance(value, bytes) else b""
 
     if name == "put":
-        lease = message.get(3, 0)
+        lease = message.get(_PUT_LEASE, 0)
         detail = f"lease {lease:x}" if isinstance(lease, int) and lease else ""
-        yield LoggedOperation(name, bytes_field(1), bytes_field(2), request_id, detail)
+        yield LoggedOperation(name, bytes_field(_KEY), bytes_field(_PUT_VALUE), request_id, detail)
     elif name in ("range", "delete_range"):
-        yield LoggedOperation(name, bytes_field(1), b"", request_id, _describe_range_end(bytes_field(2)))
+        detail = _describe_range_end(bytes_field(_RANGE_END))
+        yield LoggedOperation(name, bytes_field(_KEY), request_id=request_id, detail=detail)
     elif name == "txn":
         if depth > 8:
             raise Malformed("transactions nest deeper than 8")
         yield from _parse_transaction(body, request_id, depth)
     elif name == "lease_grant":
-        yield LoggedOperation(
-            name, b"", b"", request_id, f"ttl {message.get(1, 0)!r} s, lease {_hex(message.get(2, 0))}"
-        )
+        detail = f"ttl {message.get(_GRANT_TTL, 0)!r} s, lease {_hex(message.get(_GRANT_ID, 0))}"
+        yield LoggedOperation(name, request_id=request_id, detail=detail)
     elif name == "lease_revoke":
-        yield LoggedOperation(name, b"", b"", request_id, f"lease {_hex(message.get(1, 0))}")
+        yield LoggedOperation(name, request_id=request_id, detail=f"lease {_hex(message.get(_REVOKE_ID, 0))}")
     elif name == "compaction":
-        yield LoggedOperation(name, b"", b"", request_id, f"revision {message.get(1, 0)!r}")
+        yield LoggedOperation(name, request_id=request_id, detail=f"revision {message.get(_COMPACTION_REVISION, 0)!r}")
     else:
-        yield LoggedOperation(name, b"", body, request_id)
+        yield LoggedOperation(name, value=body, request_id=request_id)
 
 
 def _hex(value: int | bytes) -> str:
@@ -166,27 +192,30 @@ def _parse_transaction(body: bytes, request_id: int, depth: int) -> Iterator[Log
     """Yield the txn itself, then the operations of both branches: the log does not show which one was executed."""
     comparisons: list[bytes] = []
     inner: list[LoggedOperation] = []
-    # TxnRequest: 1 compare, 2 success, 3 failure.
     for number, part in fields(body):
-        if number == 1 and isinstance(part, bytes):
+        if number == _TXN_COMPARE and isinstance(part, bytes):
             comparisons.append(part)
-        elif number in (2, 3) and isinstance(part, bytes):
-            branch = "then" if number == 2 else "else"
-            for kind, nested in fields(part):
-                name = _TXN_OPERATIONS.get(kind)
-                if name is None or not isinstance(nested, bytes):
-                    raise Malformed(f"a transaction has no operation {kind}")
-                prefix = "" if name == "txn" else "txn_"
-                for operation in _parse_operation(name, nested, request_id, depth + 1):
-                    detail = f"{branch}, {operation.detail}" if operation.detail else branch
-                    inner.append(
-                        LoggedOperation(prefix + operation.name, operation.key, operation.value, request_id, detail)
-                    )
+        elif number in (_TXN_SUCCESS, _TXN_FAILURE) and isinstance(part, bytes):
+            branch = "then" if number == _TXN_SUCCESS else "else"
+            inner += _parse_transaction_step(part, branch, request_id, depth)
         else:
             raise Malformed(f"a transaction has no field {number}")
 
     yield LoggedOperation("txn", b"", b"", request_id, _describe_condition(comparisons))
     yield from inner
+
+
+def _parse_transaction_step(step: bytes, branch: str, request_id: int, depth: int) -> Iterator[LoggedOperation]:
+    """Yield the operations of one RequestOp. A put becomes ``txn_put``, with its branch as the detail."""
+    for kind, request in fields(step):
+        name = _TXN_OPERATIONS.get(kind)
+        if name is None or not isinstance(request, bytes):
+            raise Malformed(f"a transaction has no operation {kind}")
+
+        prefix = "" if name == "txn" else "txn_"  # the steps of an inner transaction have the prefix already
+        for operation in _parse_operation(name, request, request_id, depth + 1):
+            detail = f"{branch}, {operation.detail}" if operation.detail else branch
+            yield LoggedOperation(prefix + operation.name, operation.key, operation.value, request_id, detail)
 
 
 def _describe_condition(comparisons: list[bytes]) -> str:
@@ -201,6 +230,7 @@ def _describe_condition(comparisons: list[bytes]) -> str:
 
 
 def _describe_comparison(comparison: bytes) -> str:
+    """Return an encoded Compare message as text, such as ``mod(k1) = 7``."""
     try:
         message = dict(fields(comparison))
         sign = _COMPARE_SIGNS[message.get(_COMPARE_RESULT, 0)]
@@ -228,13 +258,18 @@ def _describe_range_end(range_end: int | bytes) -> str:
 def _format_field(value: int | bytes, limit: int) -> str:
     """Return a field of type int64 as a number, and one of type bytes as the text of its first ``limit`` bytes."""
     if isinstance(value, int):
-        return str(value - (1 << 64) if value >> 63 else value)
+        is_negative = value >> 63  # two's complement
+        return str(value - (1 << 64) if is_negative else value)
     if len(value) > limit:
         return text_of(value[:limit]) + "…"
     return text_of(value) or '""'
 
 
 def _parse_conf_change(entry_type: int, data: bytes) -> tuple[LoggedOperation, ...]:
+    """Return one operation for each change of members in an entry.
+
+    Its key is the member's id in hexadecimal, and its detail the kind of change, such as ``add_node``.
+    """
     if entry_type == 1:  # ConfChange: 2 type, 3 node_id, 4 context
         message = dict(fields(data))
         change = message.get(2, 0)
@@ -255,6 +290,7 @@ def _parse_conf_change(entry_type: int, data: bytes) -> tuple[LoggedOperation, .
             if isinstance(change, int) and isinstance(node, int):
                 name = _CONF_CHANGES.get(change, f"change_{change}")
                 changes.append(LoggedOperation("conf_change", f"{node:x}".encode(), b"", 0, name))
+    # A ConfChangeV2 without changes ends the joint configuration.
     return tuple(changes) or (LoggedOperation("conf_change", detail="leave joint"),)
 
 
@@ -271,6 +307,7 @@ def published_name(operation: LoggedOperation) -> tuple[int, str] | None:
     if operation.name != "v2_put":
         return None
 
+    # The key is /0/members/ID/attributes, with the id in hexadecimal. The value is JSON.
     path = _ATTRIBUTES.match(operation.key.decode("utf-8", "replace"))
     name = re.search(rb'"name":"([^"\\]*)"', operation.value)
     if path is None or name is None or len(path[1]) > 16:  # an id has 64 bits

@@ -115,7 +115,7 @@ class EtcdPeers:
             with contextlib.suppress(OSError, ValueError):
                 parts = urlsplit(url)
                 resolved = socket.getaddrinfo(parts.hostname, parts.port, type=socket.SOCK_STREAM)
-                addresses = {ipaddress.ip_address(row[4][0]) for row in resolved}
+                addresses = {ipaddress.ip_address(socket_address[0]) for *_, socket_address in resolved}
                 for node, (address, port) in self._peers.items():
                     if port == parts.port and ipaddress.ip_address(address) in addresses:
                         return node
@@ -133,6 +133,7 @@ class EtcdPeers:
             self._sockets.popitem()[1].close()
 
     def _post(self, target: str, make: bytes | Make, database: SnapshotDatabase | None) -> None:
+        """Build the HTTP request for a message, and send it once. Raises OSError."""
         self.learn(target)
         body = make if isinstance(make, bytes) else make(self.ids)
         if body is None:
@@ -151,11 +152,14 @@ class EtcdPeers:
         request = header + self._headers + b"\r\n" + body
         if body.startswith(_PROPOSAL):
             self._propose(target, request)
-            return
+        else:
+            self._exchange(target, request, blocks, _TIMEOUT_S if database is None else _SNAPSHOT_TIMEOUT_S)
 
+    def _exchange(self, target: str, request: bytes, blocks: list[bytearray], timeout_s: float) -> None:
+        """Send a request and further ``blocks`` of its body. Raises RefusedError unless the node accepts it."""
         connection = self._connection(target)
         try:
-            connection.settimeout(_TIMEOUT_S if database is None else _SNAPSHOT_TIMEOUT_S)
+            connection.settimeout(timeout_s)
             connection.sendall(request)
             for block in blocks:
                 connection.sendall(block)
@@ -168,12 +172,15 @@ class EtcdPeers:
 
         if not response.startswith(_ACCEPTED):  # the rest of the response may still be on its way
             self._sockets.pop(target).close()
-            status, _, rest = response.partition(b"\r\n")
-            reason = (status[9:] + b" " + rest.rpartition(b"\r\n\r\n")[2][:100]).decode("utf-8", "replace").strip()
+            status_line, _, rest = response.partition(b"\r\n")
+            status = status_line[len("HTTP/1.1 ") :]
+            _, _, response_body = rest.rpartition(b"\r\n\r\n")
+            reason = (status + b" " + response_body[:100]).decode("utf-8", "replace").strip()
             raise RefusedError(f"the node answered {reason}")
 
     def _propose(self, target: str, request: bytes) -> None:
         """Send a proposal on a separate connection, because the node does not respond until it knows a leader."""
+        # Close the connections of earlier proposals that have their response by now.
         answered, _, _ = select.select(self._proposals, [], [], 0)
         for finished in answered:
             self._proposals.remove(finished)
@@ -194,6 +201,8 @@ class EtcdPeers:
 
 
 def _message_factory(source: str, target: str, kind: str, **fields: Any) -> Make:
+    """Return a function that encodes this message from the nodes' ids by name, or returns None if one is missing."""
+
     def make(ids: Mapping[str, int]) -> bytes | None:
         if source not in ids or target not in ids:
             return None
@@ -315,6 +324,7 @@ class _Sender:
         self._thread.start()
 
     def post(self, job: _Job) -> None:
+        """Queue a job, or report its failure if the queue is full. Jobs with equal due times keep their order."""
         with self._wake:
             if len(self._jobs) >= _MAX_WAITING:
                 self.overrun += 1
@@ -332,6 +342,7 @@ class _Sender:
         self._thread.join(timeout=_END_S)
 
     def _run(self) -> None:
+        """Send each job when it is due, until the sender is closed. The first job of the heap is the earliest."""
         cpu.unpin()  # the loop's thread, which started this one, may be pinned to a CPU
         while True:
             with self._wake:
@@ -345,6 +356,7 @@ class _Sender:
             del job  # frees a snapshot's database
 
     def _send(self, job: _Job) -> None:
+        """Deliver a job's message, and count the result. The last ten errors are kept."""
         try:
             self._peers.post(self._target, job.make, job.database)
         except OSError as error:

@@ -24,13 +24,13 @@ _ENTRIES = 7
 
 
 def find_frame_end(carrier: str, data: bytes | bytearray, start: int) -> int:
-    """Return the end of the frame at ``start``. Raises Malformed.
+    """Return the end of the frame at ``start`` in the stream ``carrier`` ("message" or "msgapp"). Raises Malformed.
 
     If the frame is incomplete, the result is beyond the data, and the frame is at least that long.
     """
     frame_type = FULL_MESSAGE
     end = start + _U64.size
-    if carrier == "msgapp":
+    if carrier == "msgapp":  # its frames begin with a byte for their type
         frame_type = data[start]
         if frame_type == LINK_HEARTBEAT:
             return start + 1
@@ -45,11 +45,12 @@ def find_frame_end(carrier: str, data: bytes | bytearray, start: int) -> int:
     if frame_type == FULL_MESSAGE:
         end += number
     else:
-        while number and end + _U64.size <= len(data):
+        remaining_entries = number
+        while remaining_entries and end + _U64.size <= len(data):
             entry_size: int = _U64.unpack_from(data, end)[0]
             end += _U64.size + entry_size
-            number -= 1
-        end += _U64.size * (number + 1)  # the sizes of the missing entries, and the commit index
+            remaining_entries -= 1
+        end += _U64.size * (remaining_entries + 1)  # their sizes, and the commit index
 
     if end - start > MAX_FRAME:
         raise Malformed(f"a frame of {end - start} bytes")
@@ -58,11 +59,11 @@ def find_frame_end(carrier: str, data: bytes | bytearray, start: int) -> int:
 
 def split_chunk(carrier: str, data: bytes, start: int = 0) -> list[tuple[int, int]]:
     """Return (start, end) of each frame, if the data from ``start`` on are one chunk of complete frames. Else none."""
-    chunk = _CHUNK(data, start)
-    if chunk is None or not carrier:
+    size_line = _CHUNK(data, start)
+    if size_line is None or not carrier:
         return []
-    offset = chunk.end()
-    chunk_end = offset + int(chunk[1], 16)
+    offset = size_line.end()
+    chunk_end = offset + int(size_line[1], 16)
     if data[chunk_end:] != b"\r\n":
         return []
 

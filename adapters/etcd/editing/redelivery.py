@@ -49,6 +49,7 @@ class Redelivery:
             head.term = self._leader_terms.get(link.source)
             return
         self._leader_terms[link.source] = head.term
+        # These messages were waiting until their sender's term is known.
         for message, due_ns in self._without_term.pop(link.source, ()):
             self.deliver(message, due_ns)
 
@@ -60,7 +61,7 @@ class Redelivery:
         raw = head.raw
         assert raw is not None
 
-        if head.index is None:
+        if head.index is None:  # an append without entries, whose frame has only the commit index
             term = head.term or self._leader_terms.get(link.source)
             if term is None:  # the leader's next heartbeat has it
                 self._without_term[link.source].append((message, due_ns))
@@ -75,7 +76,7 @@ class Redelivery:
             raw = replace_fields(raw, position)
 
         body: bytes | Make = raw
-        if not head.sender or not head.receiver:
+        if not head.sender or not head.receiver:  # the agent fills in the ids from its list of members
             body = partial(_add_member_ids, raw, link)
         self._agent.post(link.target, body, due_ns, database=database, on_failure=message.report_failure)
 

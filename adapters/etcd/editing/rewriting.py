@@ -37,14 +37,14 @@ class MessageRewriter:
     def __init__(self, kind: str, values: Mapping[str, int | bytes], selects: SelectsWrite) -> None:
         self.changes: list[FieldChange] = []
         self._is_read = kind in _READ_KINDS
-        self._values = values
+        self._new_values = values
         self._selects = selects
         self._selected: list[bool] = []  # for the remaining writes of the current entry
 
     def rewrite(self, raw: bytes) -> bytes:
         """Return the changed message. Raises Malformed."""
         numbers = dict(_MESSAGE_FIELDS)
-        if self._is_read:
+        if self._is_read:  # its context is in an entry, and is changed there
             del numbers["context"]
 
         rewritten = []
@@ -55,9 +55,10 @@ class MessageRewriter:
         return write_fields(rewritten)
 
     def _set_fields(self, message: bytes, numbers: Mapping[str, int]) -> bytes:
+        """Return the message with the new values, and record each change. ``numbers`` are its field numbers by name."""
         present = dict(fields(message))
         replacements: dict[int, int | bytes] = {}
-        for name, new in self._values.items():
+        for name, new in self._new_values.items():
             if name not in numbers:
                 continue
             old = present.get(numbers[name], b"" if isinstance(new, bytes) else 0)
@@ -67,13 +68,15 @@ class MessageRewriter:
         return replace_fields(message, replacements) if replacements else message
 
     def _rewrite_entry(self, encoded: bytes) -> bytes:
+        """Return an entry with the new key and value in the selected writes, or with the new context of a read."""
         if self._is_read:
             return self._set_fields(encoded, {"context": _ENTRY_DATA})
-        if "key" not in self._values and "value" not in self._values:
+        if "key" not in self._new_values and "value" not in self._new_values:
             return encoded
 
         entry = read_entry(encoded, 0, len(encoded))
         operations = entry.operations
+        # A rule may select a write by its transaction, which is the first operation of the entry.
         transaction = [operations[0]] if operations[0].name == "txn" else []
         self._selected = [self._selects([*transaction, write]) for write in operations if write.name in _WRITES]
         if not any(self._selected):
@@ -81,7 +84,10 @@ class MessageRewriter:
         return replace_fields(encoded, {_ENTRY_DATA: self._rewrite_request(entry.data, "request")})
 
     def _rewrite_request(self, message: bytes, message_type: str) -> bytes:
-        """Change the selected writes. They are met in the order in which ``Entry.operations`` lists them."""
+        """Return a request with its selected writes changed, also those inside transactions.
+
+        ``_selected`` has one flag per write, in the order in which this recursion meets them.
+        """
         if message_type in _WRITE_FIELDS:
             selected = bool(self._selected) and self._selected.pop(0)
             return self._set_fields(message, _WRITE_FIELDS[message_type]) if selected else message

@@ -86,8 +86,8 @@ class EditedRules(MessageRules):
         self._agent = agent
         self._redelivery = Redelivery(agent)
         self._snapshots = SnapshotMemory()
-        self._stream: StreamEditor | None = None  # of the packet at hand
-        self._splicing: SplicedStream | None = None  # of the packet at hand
+        self._stream: StreamEditor | None = None  # the editor of the current packet, if it is edited in place
+        self._splicing: SplicedStream | None = None  # the stream of the current packet, if it is spliced
         self._spliced: dict[Connection, SplicedStream] = {}
         self._spliced_ports: set[bytes] = set()  # as in the TCP headers of both directions
         self._ruleset = RuleSet()
@@ -120,17 +120,21 @@ class EditedRules(MessageRules):
         return self._interests[link]
 
     def _may_splice(self, link: Link) -> bool:
-        """Whether a splicer may need the link's packets. It translates acknowledgements, too."""
+        """Whether either direction of a link is spliced, or has a rule that needs complete messages.
+
+        A splicer changes the length of a stream, so it must also translate the acknowledgements that come back.
+        """
         directions = (link, Link(link.target, link.source))
         if any(self._interest(direction).complete for direction in directions):
             return True
         return any(stream.link in directions for stream in self._spliced.values())
 
     def skimmer(self, link: Link) -> Callable[[bytes], bool] | None:
-        """See ``MessageRules.skimmer``."""
+        """Return a cheap test of whether a packet on this link concerns no rule. See ``MessageRules.skimmer``."""
         interest = self._interest(link)
-        may_arm = any(isinstance(rule.action, MessageCall) for rule in self._ruleset)  # by returning ``replay``
-        if self.watch.waiting or self.table.open or may_arm:
+        may_replay = any(isinstance(rule.action, MessageCall) for rule in self._ruleset)  # a function can ask for it
+        needs_every_message = self.watch.waiting or self.table.open or may_replay
+        if needs_every_message:
             interest = RuleInterest(matched=frozenset(KINDS), detailed=frozenset(KINDS))
         tests = [bound.test for bound in self._rules[link]]
         skimmer = Skimmer(self._streams[link], interest, tests, self.reach[link], self._bypass)
@@ -172,6 +176,7 @@ class EditedRules(MessageRules):
 
     @property
     def due_ns(self) -> int | None:
+        """The next time at which ``tick`` has something to do, or None."""
         times = [due_ns for stream in self._spliced.values() if (due_ns := stream.splicer.due_ns) is not None]
         if self._to_forge:
             times.append(self._last_tick_ns + _FORGE_POLL_NS)
@@ -193,13 +198,16 @@ class EditedRules(MessageRules):
         return head.carrier != "snapshot"
 
     def _when_whole(self, link: Link, head: MessageHead, callback: Callable[[KeptMessage], None]) -> None:
+        """Call ``callback`` with the message once all of it has arrived, for a snapshot with its database."""
         gate = self._acting
         database = None
-        if head.carrier == "snapshot" and self._stream is not None and (scanner := self._stream.scanner) is not None:
+        scanner = None if self._stream is None else self._stream.scanner
+        if head.carrier == "snapshot" and scanner is not None:
             database = scanner.database or self._snapshots.allocate()
-            scanner.database = database
+            scanner.database = database  # the scanner fills it
 
         def keep(head: MessageHead) -> None:
+            """Pass the complete message to the callback, or report that it was too large to keep."""
             message = KeptMessage(self._packet.now_ns, link, head, database, gate=gate)
             if head.raw is None or (database is not None and database.too_large):
                 self.undeliverable += 1
@@ -207,9 +215,10 @@ class EditedRules(MessageRules):
             else:
                 callback(message)
 
-        head.wanted += (keep,)
+        head.wanted += (keep,)  # the scanner calls these at the end of the message
 
     def _effect(self, link: Link) -> ActionEffect | None:
+        """Return the function that applies the rules to a link's packets, or None if nothing needs its messages."""
         # Retransmissions must get the same edits, so a link with earlier edits remains observed.
         if (
             self._rules[link]
@@ -231,7 +240,7 @@ class EditedRules(MessageRules):
         if self._spliced and (connection := view.connection) in self._spliced:
             if not flags & SYN:
                 return self._splice(link, self._spliced[connection], decision)
-            del self._spliced[connection]
+            del self._spliced[connection]  # a new connection has the same ports
 
         if flags & SYN:
             self._open(link, flow, joined=False).start((view.seq or 0) + 1)
@@ -241,11 +250,14 @@ class EditedRules(MessageRules):
             return False
 
         payload = decision.payload()
-        if not payload or (decision.data is not None and len(decision.data) != view.end):
+        was_resized = decision.data is not None and len(decision.data) != view.end  # by a rule on packets
+        if not payload or was_resized:
             return False
         stream = self._streams[link].get(flow) or self._open(link, flow, joined=True)
         seq = view.seq or 0
         if stream.skipped:
+            # Segments have passed unread, so the editor has lost its position. Retransmissions and the rest of a
+            # snapshot's database pass too. At any other segment, a new editor joins the stream.
             in_database = stream.scanner is not None and stream.scanner.passes_database
             if stream.bytes_behind(seq) or (in_database and not payload.startswith(HTTP_STARTS)):
                 return False
@@ -263,8 +275,11 @@ class EditedRules(MessageRules):
 
         carrier = "" if stream.scanner is None else stream.scanner.carrier
         if not carrier and not payload.startswith(HTTP_STARTS):
-            _, carrier = next(iter(find_frames(payload)), (0, ""))
-        kinds = interest.rewritten if split_chunk(carrier, payload) else interest.complete
+            _, carrier = next(iter(find_frames(payload)), (0, ""))  # the first frame shows which stream this is
+
+        # Messages that fit into one segment are complete anyway. They need a splicer only to change their length.
+        has_complete_frames = bool(split_chunk(carrier, payload))
+        kinds = interest.rewritten if has_complete_frames else interest.complete
         if carrier == "msgapp":
             return "MsgApp" in kinds
         return carrier == "message" and bool(kinds - {"MsgApp", "MsgSnap"})
@@ -280,12 +295,15 @@ class EditedRules(MessageRules):
             del self._spliced[min(earlier, key=lambda connection: self._spliced[connection].last_packet_ns)]
         self._spliced[view.connection] = stream
 
+        # The skimmers share this set, by which they recognize the packets of spliced connections.
         self._spliced_ports.clear()
         for (_, port), (_, other_port) in self._spliced:
             self._spliced_ports.update((_PORTS.pack(port, other_port), _PORTS.pack(other_port, port)))
         return stream
 
     def _splice(self, link: Link, stream: SplicedStream, decision: Decision) -> bool:
+        """Pass a packet through its splicer, and put the result into ``decision``. Return whether anything happened."""
+        # The splicer calls the rules for each message, and they note their actions in ``_packet``.
         self._stream = None
         self._splicing = stream
         packet = self._packet = PacketAtHand(decision.now_ns)
@@ -309,7 +327,9 @@ class EditedRules(MessageRules):
         return bool(decision.data or outcome.extra or packet.comments or packet.acted)
 
     def _edit_in_place(self, stream: StreamEditor, reach: Reach, decision: Decision, payload: bytes) -> bool:
+        """Pass a segment through its editor, and put the result into ``decision``. Return whether anything happened."""
         view = decision.view
+        # The editor calls the rules for each message, and they note their actions in ``_packet``.
         self._stream = stream
         self._splicing = None
         packet = self._packet = PacketAtHand(decision.now_ns)
@@ -318,16 +338,14 @@ class EditedRules(MessageRules):
         read_before = reach.read
         unread_before = stream.unread
         edited = stream.segment(view.seq or 0, payload, decision.now_ns, view.data)
+        # Unread bytes count as missed messages only on a connection that is known to carry messages.
         stream.carries = stream.carries or reach.read > read_before
         if stream.unread > unread_before:
             reach.passed(stream.unread - unread_before, known=stream.carries)
 
         decision.rules += packet.acted
-        if edited.released:
-            decision.inject = (
-                *decision.inject,
-                *(self._rebuild_released_packet(token, new) for token, new in edited.released),
-            )
+        for held_packet, new_payload in edited.released:
+            decision.inject = (*decision.inject, self._rebuild_released_packet(held_packet, new_payload))
         if not edited.keep:
             decision.lose(", ".join([*packet.comments, edited.comment]))
             return True
@@ -343,6 +361,7 @@ class EditedRules(MessageRules):
         return self._present(token if payload is None else with_payload(token, payload))
 
     def _open(self, link: Link, flow: bytes, *, joined: bool) -> StreamEditor:
+        """Create the editor of a flow, and evict the oldest if there are too many. ``joined``: its start was missed."""
         streams = self._streams[link]
         if len(streams) >= _MAX_STREAMS:
             del streams[next(iter(streams))]
@@ -357,6 +376,7 @@ class EditedRules(MessageRules):
         if is_complete or head.carrier == "snapshot" or head.kind not in self._interest(link).complete:
             return self._evaluate(link, head)
 
+        # A rule needs the complete message. Take it out of the stream, and decide when the rest has arrived.
         self._acting = None
         self._when_whole(link, head, self._decide_complete)
         self._packet.comments.append(HELD)
@@ -375,6 +395,7 @@ class EditedRules(MessageRules):
         report_complete(head)
 
     def _evaluate(self, link: Link, head: MessageHead) -> bool:
+        """Find the rule for a message, and arrange its action. Return whether to remove the message from the stream."""
         # Equal messages in one packet are distinguished by their ordinal.
         identity = (head.kind, head.term, head.index)
         self._occurrences[identity] += 1
@@ -383,6 +404,7 @@ class EditedRules(MessageRules):
             return False
 
         bound, action = match
+        # These actions need the message's bytes, so they run when all have arrived.
         if bound is not None and isinstance(action, RewriteMessage):
             if head.carrier == "snapshot":  # the comment follows with the end of its database
                 self._packet.comments.append(HELD)
@@ -399,6 +421,7 @@ class EditedRules(MessageRules):
         assert head.raw is not None
 
         def selects(operations: list[LoggedOperation]) -> bool:
+            """Whether the rule would match the message if it had only this write, which is the last operation."""
             names = [operation.name for operation in operations]
             return bound.test(replace(head, logged=operations, operations=names, keys=[operations[-1].key]))
 
@@ -411,11 +434,16 @@ class EditedRules(MessageRules):
             self.deliver_kept(replace(message, head=replace(head, raw=raw)))
 
     def _carry_out(self, bound: BoundRule, action: Action, due_ns: int, message: KeptMessage) -> None:
+        """Hold a message, or have it or its copies delivered from ``due_ns`` on.
+
+        A message to hold is delivered too, if its rule was removed meanwhile or holds too many.
+        """
         if isinstance(action, Hold) and bound in self._rules[message.link]:
             if len(bound.held) < _MAX_HELD:
                 bound.held.append(message)
                 return
             message.report_failure(HOLDS_TOO_MANY)
+
         copies, gap_ms = (action.copies, action.gap_ms) if isinstance(action, Duplicate) else (1, 0)
         for number in range(1, copies + 1):
             self._redelivery.deliver(message, due_ns + number * int(gap_ms * 1e6))

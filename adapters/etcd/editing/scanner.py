@@ -48,6 +48,9 @@ _ENTRIES_FIELD = 7
 _REJECT_FIELD = 10
 _CONTEXT_FIELD = 12
 _MSG_BEAT = b"\x01"  # a local type, which Raft ignores in messages from the network
+_WIRE_TYPE_MASK = 7  # a protobuf tag is the field's number, followed by three bits for its wire type
+_VARINT_OR_BYTES = (0, 2)  # wire types
+_NORMAL_ENTRY = 0
 
 Patch = tuple[int, bytes]
 """(stream offset, the new bytes at this offset)."""
@@ -89,7 +92,7 @@ class MessageScanner:
         self._decide = decide
         self._size = size
         self._buffer = bytearray()
-        self._runs: list[tuple[int, int]] = []  # where the buffer's bytes are in the stream: (offset, size)
+        self._buffer_spans: list[tuple[int, int]] = []  # where the buffer's bytes are in the stream: (offset, size)
         self._patches: list[Patch] = []
         self._collected: bytearray | None = None
         self._steps = self._scan()
@@ -97,7 +100,7 @@ class MessageScanner:
     @property
     def undecided(self) -> int | None:
         """The stream offset of the first byte that must not pass yet, or None if all bytes may."""
-        return self._runs[0][0] if self._buffer and self.carrier else None
+        return self._buffer_spans[0][0] if self._buffer and self.carrier else None
 
     @property
     def passes_database(self) -> bool:
@@ -107,7 +110,7 @@ class MessageScanner:
     def feed(self, data: bytes, place: int) -> list[Patch]:
         """Return the edits for the next bytes of the body, which are at stream offset ``place``. Raises Malformed."""
         self._patches = []
-        self._runs.append((place, len(data)))
+        self._buffer_spans.append((place, len(data)))
         self._buffer += data
         next(self._steps, None)  # until it needs more bytes
         return self._patches
@@ -119,11 +122,12 @@ class MessageScanner:
         self.database = None
 
     def _pass_database(self) -> Iterator[None]:
+        """Consume all further bytes, and add them to ``database`` if a rule keeps the snapshot."""
         while True:
             if self.database is not None:
                 self.database.append(self._buffer)
             self._buffer.clear()
-            self._runs.clear()
+            self._buffer_spans.clear()
             yield
 
     def _wait(self, size: int) -> Iterator[None]:
@@ -132,7 +136,7 @@ class MessageScanner:
             yield
 
     def _pass(self, size: int) -> Iterator[None]:
-        """Let the next ``size`` bytes pass, as they arrive."""
+        """Consume the next ``size`` bytes, and collect them if a rule wants the message. Yields to wait for more."""
         while True:
             passing = min(size, len(self._buffer))
             if self._collected is not None:
@@ -142,24 +146,30 @@ class MessageScanner:
 
             del self._buffer[:passing]
             size -= passing
+            # Forget the stream offsets of the consumed bytes.
             while passing:
-                offset, length = self._runs.pop(0)
+                offset, length = self._buffer_spans.pop(0)
                 if length > passing:
-                    self._runs.insert(0, (offset + passing, length - passing))
+                    self._buffer_spans.insert(0, (offset + passing, length - passing))
                 passing -= min(passing, length)
             if not size:
                 return
             yield
 
     def _patch(self, start: int, new: bytes) -> None:
-        """Add the edits that put ``new`` at offset ``start`` of the buffer, at the corresponding stream offsets."""
-        for stream_offset, length in self._runs:
+        """Add the edits that put ``new`` at offset ``start`` of the buffer, at the corresponding stream offsets.
+
+        The buffer is not contiguous in the stream, because HTTP's chunk headers lie between its spans.
+        """
+        for stream_offset, length in self._buffer_spans:
             if start < length and new:
                 self._patches.append((stream_offset + start, new[: length - start]))
                 new = new[length - start :]
             start = max(0, start - length)
 
     def _should_remove(self, head: MessageHead) -> bool:
+        """Return whether the rules remove this message. Begin to collect its bytes if a rule wants them."""
+        # AppEntries frames omit sender and receiver, so the stream remembers them from other messages.
         if head.sender is None:
             head.sender, head.receiver = self.ends
         elif head.sender:
@@ -175,27 +185,36 @@ class MessageScanner:
         if collected is not None:
             head.raw = read(bytes(collected))
         if self.carrier == "snapshot":
-            self._snapshot = head
+            self._snapshot = head  # it is reported after its database
         elif head.wanted:
             report_complete(head)
+
+    def _detect_carrier(self) -> Iterator[None]:
+        """Set ``carrier`` from the first bytes of a stream. Yields to wait for more."""
+        yield from self._wait(1)
+        # Zeros are link heartbeats of msgapp, or the size of a message: neither is ever edited.
+        while self._buffer[0] == 0 and len(self._buffer) <= _U64_BYTES:
+            self.between_frames = not any(self._buffer)
+            yield
+        has_size_and_message = self._buffer[0] == 0 and self._buffer[_U64_BYTES] == _TYPE_TAG
+        self.carrier = "message" if has_size_and_message else "msgapp"
 
     def _scan(self) -> Iterator[None]:
         """Decide one frame after another. Like the other generators here, it yields when it needs more bytes."""
         if not self.carrier:
-            yield from self._wait(1)
-            # Zeros are link heartbeats of msgapp, or the size of a message: neither is ever edited.
-            while self._buffer[0] == 0 and len(self._buffer) <= _U64_BYTES:
-                self.between_frames = not any(self._buffer)
-                yield
-            self.carrier = "message" if self._buffer[0] == 0 and self._buffer[_U64_BYTES] == _TYPE_TAG else "msgapp"
+            yield from self._detect_carrier()
+        if self.carrier == "pipeline":  # its body is a single message
+            yield from self._scan_full_message(framing=0)
+            return
 
-        while self.carrier != "pipeline":
+        while True:
             self.between_frames = self.carrier != "snapshot"
             yield from self._wait(1)
             self.between_frames = False
             kind = self._buffer[0] if self.carrier == "msgapp" else FULL_MESSAGE
             if kind == LINK_HEARTBEAT:
-                yield from self._pass(len(self._buffer) - len(self._buffer.lstrip(b"\0")))
+                leading_zeros = len(self._buffer) - len(self._buffer.lstrip(b"\0"))  # each is one heartbeat
+                yield from self._pass(leading_zeros)
             elif kind == APP_ENTRIES:
                 yield from self._scan_app_entries()
             elif kind == FULL_MESSAGE:
@@ -204,7 +223,6 @@ class MessageScanner:
                 raise Malformed(f"msgappv2 has no frame type {kind}")
             if self.carrier == "snapshot":
                 yield from self._pass_database()
-        yield from self._scan_full_message(0)
 
     def _scan_full_message(self, framing: int) -> Iterator[None]:
         """Decide a complete raftpb.Message, after ``framing`` bytes that end with its size."""
@@ -219,21 +237,29 @@ class MessageScanner:
             raise Malformed("a message does not begin with its type")
         head = peek(data, self.carrier, whole=len(data) == size)
         head.size = framing + size
-        if self.carrier == "msgapp":
+        if self.carrier == "msgapp":  # later frames continue from this message's term and last index
             self.state = None
             if len(data) == size:  # else its last entry has not arrived yet
                 message = read_message(data, 0, size)
-                self.state = message.term, message.entries[-1].index if message.entries else message.index
+                last_index = message.entries[-1].index if message.entries else message.index
+                self.state = (message.term, last_index)
 
         is_raft = head.kind != "MsgHeartbeat" or bool(head.sender)  # else it is a link heartbeat
         if is_raft and self._should_remove(head):
-            if self.database is not None and (term := _UP_TO_TERM(data)):
-                self._patch(framing + term.start(3), write_varint(_OLD_TERM, len(term[3])))
-            else:
-                self._patch(framing + 1, _MSG_BEAT)
+            self._neutralize_message(data, framing)
 
         yield from self._pass(framing + size)
         self._finish_message(head, lambda frame: frame[framing:])
+
+    def _neutralize_message(self, message: bytes, start: int) -> None:
+        """Edit the message at offset ``start`` of the buffer so that its receiver ignores it. Its length stays."""
+        first_fields = _UP_TO_TERM(message) if self.database is not None else None
+        if first_fields:
+            # A snapshot that a rule keeps gets an old term, so that the receiver still reads the whole database.
+            term_start, term_end = first_fields.span(3)  # after the groups of receiver and sender
+            self._patch(start + term_start, write_varint(_OLD_TERM, term_end - term_start))
+        else:
+            self._patch(start + 1, _MSG_BEAT)  # replaces the type, which follows its tag
 
     def _scan_app_entries(self) -> Iterator[None]:
         """Decide AppEntries: ``1, u64 count``, the entries with their sizes, ``u64 commit``."""
@@ -241,7 +267,15 @@ class MessageScanner:
         (count,) = _U64.unpack_from(self._buffer, 1)
         term, index = self.state if self.state is not None else (None, None)
         head = MessageHead(
-            "MsgApp", "msgapp", None, None, term, term, index, count, reject=False, reject_hint=0, system="etcd"
+            "MsgApp",
+            "msgapp",
+            term=term,
+            log_term=term,
+            index=index,
+            entries=count,
+            reject=False,
+            reject_hint=0,
+            system="etcd",
         )
         if not count:
             (head.commit,) = _U64.unpack_from(self._buffer, _PREFIX_BYTES)
@@ -263,14 +297,14 @@ class MessageScanner:
         match = ENTRY_HEAD(bytes(self._buffer[_FIRST_ENTRY_OFFSET : _FIRST_ENTRY_OFFSET + size]))
         if match is None:
             raise Malformed("an entry does not begin with its type, term and index")
-        index = value_of(match.group(2))
+        term, index = map(value_of, match.groups())
         if not index:
             raise Malformed("an entry has index 0")
 
         head.index = index - 1
         head.first_index = index
         head.last_index = head.index + count
-        head.term = head.log_term = value_of(match.group(1))
+        head.term = head.log_term = term
         # The sizes of further entries are not known yet.
         head.size = _FIRST_ENTRY_OFFSET + size + _U64_BYTES if count == 1 else None
         self._add_buffered_entries(head, count)
@@ -280,7 +314,13 @@ class MessageScanner:
             self._patch(0, bytes(_PREFIX_BYTES))
         self.state = (head.term, head.index + count)
         yield from self._pass(_PREFIX_BYTES)
+        yield from self._pass_entries(count)
 
+    def _pass_entries(self, count: int) -> Iterator[None]:
+        """Consume the entries and the commit index of an append. Yields to wait for more bytes.
+
+        If the append is being removed (``cutting``), overwrite them with frames that the receiver ignores.
+        """
         for _ in range(count):
             yield from self._wait(_U64_BYTES)
             (size,) = _U64.unpack_from(self._buffer)
@@ -326,9 +366,9 @@ def peek(data: bytes, carrier: str, *, whole: bool) -> MessageHead:
     head = MessageHead("", carrier, system="etcd")
     offset = entry_count = highest_field = 0
     with contextlib.suppress(Malformed):  # it continues in the next segment
-        while offset < len(data) and data[offset] & 5 == 0:  # a varint, or a size and as many bytes
+        while offset < len(data) and data[offset] & _WIRE_TYPE_MASK in _VARINT_OR_BYTES:
             number = data[offset] >> 3
-            has_size = data[offset] & 7
+            has_size = data[offset] & _WIRE_TYPE_MASK
             highest_field = max(highest_field, number)
             value, offset = read_varint(data, offset + 1, len(data))
             if not has_size:
@@ -344,22 +384,32 @@ def peek(data: bytes, carrier: str, *, whole: bool) -> MessageHead:
 
     head.kind = head.kind or KINDS[0]
     if whole and offset <= len(data):
-        head.entries = entry_count
-        head.reject = bool(head.reject)
-        if head.kind == "MsgApp" and entry_count:
-            head.first_index = (head.index or 0) + 1
-            head.last_index = (head.index or 0) + entry_count
-        elif head.kind == "MsgSnap" and (snapshot := read_message(data, 0, len(data)).snapshot):
-            head.snapshot_index = snapshot[0]
+        _complete_head(head, data, entry_count)
         highest_field = max(*_SCALARS, highest_field) + 1
 
-    for number, name in _SCALARS.items():  # fields are in the order of their numbers; etcd 3.7 omits zeros
+    # Fields come in the order of their numbers, and etcd 3.7 omits zeros. So a field that was skipped is 0.
+    for number, name in _SCALARS.items():
         if number < highest_field and getattr(head, name) is None:
             setattr(head, name, 0)
     return head
 
 
+def _complete_head(head: MessageHead, message: bytes, entry_count: int) -> None:
+    """Set the fields of a header that are known only when the whole message has arrived."""
+    head.entries = entry_count
+    head.reject = bool(head.reject)
+    if head.kind == "MsgApp" and entry_count:
+        previous_index = head.index or 0
+        head.first_index = previous_index + 1
+        head.last_index = previous_index + entry_count
+    elif head.kind == "MsgSnap":
+        snapshot = read_message(message, 0, len(message)).snapshot
+        if snapshot:
+            head.snapshot_index, _term, _voters = snapshot
+
+
 def _add_entry(head: MessageHead, entry: bytes) -> None:
+    """Add the contents of an entry to the header: its operations and keys, or the id of a read."""
     if head.kind != "MsgApp":  # the entry is not in a log, which a recording shows as index 0
         head.first_index = head.last_index = 0
     if head.kind not in ("MsgReadIndex", "MsgReadIndexResp"):
@@ -379,20 +429,26 @@ def _set_scalar(head: MessageHead, number: int, value: int) -> None:
         setattr(head, _SCALARS[number], value)
 
 
+def _read_operations(entry: bytes) -> tuple[LoggedOperation, ...]:
+    """Return the operations of an encoded entry. If it is truncated, return those that are visible so far."""
+    fields_before_data = _ENTRY_DATA(entry)
+    if fields_before_data is None:  # the entry has no data, or is cut off before it
+        term_and_index = ENTRY_HEAD(entry)
+        is_empty = term_and_index is not None and term_and_index.end() == len(entry)
+        return read_entry_data(_NORMAL_ENTRY, b"") if is_empty else ()
+
+    type_byte, _term, _index, data_size = fields_before_data.groups()
+    data = entry[fields_before_data.end() :]
+    if len(data) < value_of(data_size):
+        data = _close_truncated(data, "request")
+        if not data:
+            return ()
+    return read_entry_data(type_byte[0] if type_byte else _NORMAL_ENTRY, data)
+
+
 def add_key(head: MessageHead, entry: bytes) -> None:
     """Add the operations of an entry, which may be truncated, and the keys that it writes, to the header."""
-    match = _ENTRY_DATA(entry)
-    if match is None:  # the entry has no data, or is cut off before it
-        empty = ENTRY_HEAD(entry)
-        if empty is None or empty.end() < len(entry):
-            return
-        operations = read_entry_data(0, b"")
-    else:
-        data = entry[match.end() :]
-        if len(data) < value_of(match[4]) and not (data := _close_truncated(data, "request")):
-            return
-        operations = read_entry_data((match[1] or b"\0")[0], data)
-
+    operations = _read_operations(entry)
     head.logged += operations
     head.operations += [operation.name for operation in operations]
     head.keys += [operation.key for operation in operations if operation.key]
@@ -400,20 +456,24 @@ def add_key(head: MessageHead, entry: bytes) -> None:
 
 def _close_truncated(data: bytes, message_type: str, depth: int = 0) -> bytes:
     """Return the beginning of a request as a valid one. A key or value that is cut off is left out."""
-    complete = 0
+    complete = 0  # the end of the last complete field
     with contextlib.suppress(Malformed):
         while complete < len(data):
             tag, offset = read_varint(data, complete, len(data))
             value, offset = read_varint(data, offset, len(data))
-            end = offset + value if tag & 7 else offset
+            has_size = tag & _WIRE_TYPE_MASK
+            end = offset + value if has_size else offset
             if end <= len(data):
                 complete = end
                 continue
 
-            nested_type = NESTED_REQUESTS.get(message_type, {}).get(tag >> 3)
+            # This field is cut off. If it is a nested request, keep the complete fields of that one.
+            number = tag >> 3
+            nested_type = NESTED_REQUESTS.get(message_type, {}).get(number)
             if nested_type is None or depth >= _MAX_NESTING:
                 break
-            return data[:complete] + write_fields([(tag >> 3, _close_truncated(data[offset:], nested_type, depth + 1))])
+            nested = _close_truncated(data[offset:], nested_type, depth + 1)
+            return data[:complete] + write_fields([(number, nested)])
     return data[:complete]
 
 
@@ -435,7 +495,7 @@ def disguised_entry(size: int, entry: bytes) -> bytes:
     index_field = b"\x30" + index
     context_tag = b"\x62"
 
-    # The rest of the entry becomes the message's context.
+    # The context fills the remaining bytes. Its size is a varint of ``width`` bytes, each of which holds seven bits.
     prefix = type_field + term_tag + term + index_field + context_tag
     for width in (5, 4, 3, 2, 1):
         context_size = message_size - len(prefix) - width

@@ -35,14 +35,14 @@ _FIRST_FIELDS = re.compile(
     rb"\x08.\x10%b\x18%b(?:\x20%b)?(?:\x28%b)?(?:\x30%b)?" % (_ID, _ID, VARINT, VARINT, VARINT), re.DOTALL
 ).match
 _SIZE_BYTES = 8
-_numbers = Varints()
+_varint_values = Varints()
 
 
 def _compile_key_search(key_parts: Collection[bytes]) -> re.Pattern[bytes]:
     """Return a pattern that occurs in the bytes of every message that has one of these parts in a key."""
     # The key of a change of members is the member's id in hexadecimal, which the message has as a number.
     if any(re.fullmatch(rb"[0-9a-f]*", part) for part in key_parts):
-        return re.compile(b"")
+        return re.compile(b"")  # matches every message
     return re.compile(b"|".join(map(re.escape, key_parts)))
 
 
@@ -85,8 +85,8 @@ class Skimmer:
         if self.spliced_ports and ports in self.spliced_ports:
             return False
 
-        start = _IP_HEADER_BYTES + (words >> 4) * 4
-        if start == len(packet):
+        start = _IP_HEADER_BYTES + (words >> 4) * 4  # of the payload; TCP counts its header in words of four bytes
+        if start == len(packet):  # a bare acknowledgement
             self._acknowledgements += 1
             if not self._acknowledgements % PACKETS_BEFORE_BYPASS:
                 self._bypass_acknowledgements(addresses, ports)
@@ -95,6 +95,7 @@ class Skimmer:
         stream = self._streams.get(addresses + _PROTOCOL + ports)
         if stream is None or (scanner := stream.scanner) is None:
             return False
+        # No rule concerns these streams. They pass unread, and the kernel is asked now and then to forward them.
         is_ignored = scanner.passes_database or (scanner.carrier == "msgapp" and "MsgApp" not in self._matched)
         if is_ignored and stream.is_untouched and not packet.startswith(HTTP_STARTS, start):
             stream.skipped += 1
@@ -124,30 +125,37 @@ class Skimmer:
         if not frames:
             return False
 
-        state = scanner.state
+        state = scanner.state  # (term, index) of a msgapp stream; it is stored only if all frames pass
         for offset, end in frames:
             if scanner.carrier == "message":
                 if not self._skim_message(packet, offset + _SIZE_BYTES, end):
                     return False
-            elif (state := self._skim_append(packet, offset, state)) is None:
-                return False
+            else:
+                state = self._skim_append(packet, offset, state)
+                if state is None:
+                    return False
 
         scanner.state = state
         self._reach.read += len(frames)
         return True
 
     def _skim_message(self, packet: bytes, start: int, end: int) -> bool:
+        """Whether the first fields of the message ``packet[start:end]`` show that no rule matches it."""
         fields = _FIRST_FIELDS(packet, start, end)
-        if fields is None or packet[start + 1] >= len(KINDS):
+        if fields is None:
             return False
-        kind = KINDS[packet[start + 1]]
+        type_number = packet[start + 1]
+        if type_number >= len(KINDS):
+            return False
+
+        kind = KINDS[type_number]
         # Heartbeats are always read: they have the ids and the term that appends leave out.
         if kind == "MsgHeartbeat" or self._needs_details(kind, packet, start):
             return False
         if kind not in self._matched:
             return True
         term, log_term, index = fields.groups()
-        return not self._matches(kind, _numbers[term], _numbers[log_term], _numbers[index])
+        return not self._matches(kind, _varint_values[term], _varint_values[log_term], _varint_values[index])
 
     def _skim_append(self, packet: bytes, start: int, state: tuple[int, int] | None) -> tuple[int, int] | None:
         """Return the stream's (term, index) after an append that matches no rule, or None for any other frame."""
@@ -156,12 +164,14 @@ class Skimmer:
         term, index = state
         if self._matches("MsgApp", term, term, index):
             return None
-        return term, index + int.from_bytes(packet[start + 1 : start + 1 + _SIZE_BYTES], "big")
+        entry_count = int.from_bytes(packet[start + 1 : start + 1 + _SIZE_BYTES], "big")
+        return term, index + entry_count
 
     def _needs_details(self, kind: str, packet: bytes, start: int) -> bool:
         return kind in self._detailed and self._find_key_part(packet, start) is not None
 
     def _matches(self, kind: str, term: int, log_term: int, index: int) -> bool:
+        """Whether any rule matches a message with these fields. One header object is reused, for speed."""
         head = self._head
         head.kind = kind
         head.term = term

@@ -38,7 +38,7 @@ class _FrameEditor:
         self.changed = False
         self.finished = False
         self.began_frame = False
-        self._needed = 1
+        self._min_frame_bytes = 1
 
     def on_request(self, request: Request, flow: Flow, mark: int) -> Body:
         return IGNORED
@@ -50,19 +50,21 @@ class _FrameEditor:
         return 0, self
 
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
+        """Add bytes to ``undecided``, and move each frame that is complete then to ``decided``, with its edits."""
         self.began_frame |= not self.undecided
         self.undecided += data[start:end]
-        while len(self.undecided) >= self._needed:
-            self._needed = frames.find_frame_end(self.scanner.carrier, self.undecided, 0)
-            if self._needed > len(self.undecided):
+        while len(self.undecided) >= self._min_frame_bytes:
+            self._min_frame_bytes = frames.find_frame_end(self.scanner.carrier, self.undecided, 0)
+            if self._min_frame_bytes > len(self.undecided):
                 return
-            self.decided += self._edit(bytes(self.undecided[: self._needed]))
-            del self.undecided[: self._needed]
-            self._needed = 1
+            self.decided += self._edit(bytes(self.undecided[: self._min_frame_bytes]))
+            del self.undecided[: self._min_frame_bytes]
+            self._min_frame_bytes = 1
             self.began_frame = bool(self.undecided)
 
     def _edit(self, frame: bytes) -> bytes | bytearray:
-        self.replacement = None
+        """Run the rules on a complete frame, and return what the receiver gets instead."""
+        self.replacement = None  # a rule that rewrites the message sets it during ``feed``
         patched = bytearray(frame)
         for offset, patch in self.scanner.feed(frame, 0):
             patched[offset : offset + len(patch)] = patch
@@ -118,7 +120,8 @@ class SplicedStream:
         self._body.began_frame = False
 
         _, acknowledged = self.splicer.through(forth=True)
-        if forth and not acknowledged:  # it may repeat bytes that were edited in place
+        # Until the receiver acknowledges spliced bytes, the sender may repeat earlier ones that were edited in place.
+        if forth and not acknowledged:
             view = PacketView(packet)
             patched = self._editor.repeat_edits(view.seq or 0, view.payload)
             if patched is not None:
@@ -134,15 +137,16 @@ class SplicedStream:
         if body.scanner.carrier == "message":
             body.replacement = frames.write_frame(raw)
         elif body.undecided[0] == frames.APP_ENTRIES and _FIELDS_OF_APP_ENTRIES.issuperset(changed_fields):
+            # The short form of an append is enough, because it has all the changed fields.
             body.replacement = frames.write_app_entries(raw)
         elif head.sender and head.receiver and body.scanner.state is not None:
             body.replacement = frames.write_full_message(raw, *body.scanner.state)
         return body.replacement is not None
 
     def feed(self, data: bytes) -> list[Edit]:
-        """See ``EditPolicy.feed``."""
+        """Return the edits that replace the next bytes by those that may pass now. See ``EditPolicy.feed``."""
         start = 0 if self._tap is not None else self._join(data)
-        if self._tap is None:
+        if self._tap is None:  # no frame was found yet at which to join the stream
             return [Keep(len(data))]
 
         fresh = data[start:]
@@ -175,7 +179,7 @@ class SplicedStream:
     def _take_output(self, tap: HttpTap) -> bytes:
         """Return the bytes that may go to the receiver now."""
         body = self._body
-        if tap.lost or body.finished:
+        if tap.lost or body.finished:  # the stream cannot be followed any further
             self._tap = None
             self.unread += len(body.undecided)
             return self._flush()
@@ -184,6 +188,7 @@ class SplicedStream:
         if len(body.decided) < _MAX_GATHERED:
             return b""
 
+        # Too many decided frames wait for the end of the sender's chunk. Send them as a separate chunk.
         output = _write_chunk(body.decided)
         body.decided.clear()
         self._withheld.clear()

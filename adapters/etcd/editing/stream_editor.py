@@ -67,6 +67,7 @@ class _Patches:
     def apply(self, offset: int, payload: bytes) -> bytes | None:
         """Return the payload at this stream offset with its edits, or None if it has none."""
         end = offset + len(payload)
+        # A patch that begins before the payload may reach into it.
         index = bisect.bisect_left(self._patches, (offset - LONGEST_PATCH, b""))
         edited: bytearray | None = None
         while index < len(self._patches) and self._patches[index][0] < end:
@@ -88,7 +89,8 @@ def find_frames(data: bytes) -> list[tuple[int, str]]:
     # A large frame does not end in this segment, so its first bytes have to identify it.
     for header in _CHUNK_HEADER.finditer(data):
         if message := _MESSAGE_START(data, header.end()):
-            carriers[header.start()] = "msgapp" if message[1] else "message"
+            has_frame_type = message[1] is not None
+            carriers[header.start()] = "msgapp" if has_frame_type else "message"
         elif (append := _APPEND_START(data, header.end())) and ENTRY_HEAD(data, append.end()):
             carriers[header.start()] = "msgapp"
     return sorted((offset, carrier) for offset, carrier in carriers.items() if carrier is not None)
@@ -105,6 +107,7 @@ class _EditingConversation:
         return _ScannedBody(self._editor, MessageScanner(carrier, self._editor.decide, size=size, state=(0, 0)))
 
     def on_request(self, request: Request, flow: Flow, mark: int) -> Body:
+        """Return a scanner for a request's body if it is a snapshot or a Raft message."""
         if request.method == "POST" and request.path == "/raft/snapshot":
             return self._scan_body("snapshot")
         length = request.headers.get("content-length", "")
@@ -118,6 +121,10 @@ class _EditingConversation:
         return self._scan_body("") if is_stream else IGNORED
 
     def join(self, data: bytes, body: Body | None, flow: Flow) -> tuple[int, Body] | None:
+        """Resume after lost bytes, at the first chunk that begins with a frame of the same stream as before.
+
+        Returns the chunk's offset and the body that reads on from there, or None if ``data`` has no such chunk.
+        """
         previous = body.scanner if isinstance(body, _ScannedBody) else None
         for header, carrier in find_frames(data):
             if previous is None or previous.carrier in ("", carrier):
@@ -152,7 +159,7 @@ class StreamEditor:
 
     def __init__(self, decide: Callable[[MessageHead], bool], *, joined: bool = False) -> None:
         self.decide = decide
-        self.carries = False
+        self.carries = False  # whether a Raft message was read on this connection
         self.skipped = 0  # segments that passed without ``segment`` or ``advance``; the position is lost then
         self.patches = _Patches()
         self.scanner: MessageScanner | None = None
@@ -161,7 +168,7 @@ class StreamEditor:
         self.tap = HttpTap(_EditingConversation(self), self._counters, NO_FLOW, joined=joined)
         self._next_seq: int | None = None
         self._next_offset = 0
-        self._held: list[tuple[int, bytes, object]] = []
+        self._held: list[tuple[int, bytes, object]] = []  # segments as (stream offset, payload, token)
         self._held_ns = 0
         self._gap_since_ns = 0
 
@@ -189,7 +196,9 @@ class StreamEditor:
         """Whether another editor can continue with the segment at ``seq``, because no message is under way."""
         if self.scanner is not None:
             return self.is_between_frames(seq)
-        return self._next_seq in (None, seq) and not self._held and (self.tap.lost or self.tap.between_chunks)
+        is_next = self._next_seq is None or self._next_seq == seq
+        is_inside_chunk = not self.tap.lost and not self.tap.between_chunks
+        return is_next and not self._held and not is_inside_chunk
 
     def advance(self, size: int) -> None:
         """Move on by ``size`` bytes of the stream."""
@@ -226,7 +235,8 @@ class StreamEditor:
         if ahead + len(payload) <= 0:
             return self._handle_retransmission(offset, payload, now_ns)
 
-        fresh = payload[-ahead:] if ahead else payload
+        repeated_bytes = -ahead
+        fresh = payload[repeated_bytes:]
         self.tap.data(fresh, self._next_offset)
         if self.tap.lost:
             self.scanner = None
@@ -234,7 +244,7 @@ class StreamEditor:
         return self._hold_if_undecided(offset, payload, now_ns, token) or self._pass_with_held(offset, payload)
 
     def _hold_if_undecided(self, offset: int, payload: bytes, now_ns: int, token: object) -> SegmentVerdict | None:
-        """Hold the segment if it, or an earlier held one, ends inside a header."""
+        """Hold the segment if it ends inside a message's header, which a rule may still edit. None if it can pass."""
         scanner = self.scanner
         undecided = scanner.undecided if scanner is not None else None
         if undecided is None:
@@ -242,8 +252,11 @@ class StreamEditor:
 
         # Decided segments continue. Otherwise a long row of small messages would use up the sender's window.
         edited = SegmentVerdict(keep=False, comment=HELD)
-        while self._held and self._held[0][0] + len(self._held[0][1]) <= undecided:
-            held_offset, held, held_token = self._held.pop(0)
+        while self._held:
+            held_offset, held, held_token = self._held[0]
+            if held_offset + len(held) > undecided:
+                break
+            del self._held[0]
             edited.released.append((held_token, self.patches.apply(held_offset, held)))
 
         if len(self._held) >= _MOST_HELD:
@@ -255,6 +268,7 @@ class StreamEditor:
         return edited
 
     def _pass_with_held(self, offset: int, payload: bytes) -> SegmentVerdict:
+        """Let a segment pass, and release all held segments, each with its edits."""
         edited = SegmentVerdict(payload=self.patches.apply(offset, payload))
         for held_offset, held, token in self._held:
             edited.released.append((token, self.patches.apply(held_offset, held)))
@@ -283,7 +297,7 @@ class StreamEditor:
         """Drop a segment after a gap: it comes again. After ``_RESYNC_NS``, join the stream here instead."""
         if not self._gap_since_ns:
             self._gap_since_ns = now_ns
-        cutting = self.scanner is not None and self.scanner.cutting
+        cutting = self.scanner is not None and self.scanner.cutting  # a half-removed message would break the stream
         if now_ns - self._gap_since_ns < _RESYNC_NS or cutting:
             return SegmentVerdict(keep=False, comment="out of order: comes again in order")
 

@@ -24,7 +24,7 @@ SKEW = "G2-item"
 def play(stage: Stage) -> str | None:
     """Run transactions that read and append to lists at all nodes, and search them for write skew with Elle."""
     with stage.clients.working("append", at_least=1000, clients=10):
-        pass
+        pass  # the block begins after that many successful operations
 
     result = next(candidate for candidate in stage.judge() if candidate.checker == "list-append")
     skews = [example["sentence"] for example in result.details.get("examples", []) if example["name"] == SKEW]

@@ -40,6 +40,7 @@ def play(stage: Stage) -> str | None:
         rules = [stage.monitor.add(f"n1->n2 {kind} hold") for kind in ("MsgHeartbeat", "MsgApp")]
         stage.until(lambda: not stage.leads("n1"), "that n1 steps down", 20.0)
 
+        # The late heartbeats make n2 regard n1 as the leader, just when n1 asks for a pre-vote.
         last_message_id = stage.ask_wire(NEWEST)
         for rule in rules:
             stage.monitor.remove(rule)

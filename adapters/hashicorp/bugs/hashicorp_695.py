@@ -46,7 +46,7 @@ def play(stage: Stage) -> str | None:
     stage.write("n1", "y", 0)
     for number in range(1, ROUNDS + 1):
         _make_leader(stage, "n1")
-        _elect_unheard(stage, number)
+        _elect_behind_leaders_back(stage, number)
         difference = stage.until_wire(lambda: _difference(stage), 3.0)
         if difference is not None:
             break
@@ -62,12 +62,13 @@ def play(stage: Stage) -> str | None:
     return f"{difference}; {anomaly}" if anomaly else difference
 
 
-def _elect_unheard(stage: Stage, number: int) -> None:
+def _elect_behind_leaders_back(stage: Stage, number: int) -> None:
     """Elect n2 while only its heartbeat reaches n1, write through n1, and deliver the late messages."""
     client = stage.client("n1", 1.0)
     client.write("x", 2 * number)
     last_response_id = stage.ask_wire(BEATEN) or 0
 
+    # Keep a transfer's MsgTimeoutNow, to start n2's election later, when all news of it to n1 is held.
     hold_transfer = stage.monitor.add("n1->n2 MsgTimeoutNow hold")
     _hand_over(stage, "n1", "n2")  # n1 aborts this after its election timeout, and still leads
     stalled = [stage.monitor.add(line) for line in ("n1->* MsgApp hold", "n2->n1 MsgVote hold", "n2->n1 MsgApp hold")]
@@ -79,6 +80,7 @@ def _elect_unheard(stage: Stage, number: int) -> None:
         5.0,
     )
 
+    # The heartbeat raises n1's term. With the bug, n1 still accepts a write, and logs it in n2's term.
     stage.monitor.release(hold_heartbeats)
     stage.wait(0.02)  # n1 has handled the heartbeat, but its loop still sleeps
     with contextlib.suppress(Definite, Indefinite):
@@ -112,7 +114,8 @@ def _difference(stage: Stage) -> str | None:
     entries: dict[tuple[int, int], dict[str, str]] = {}
     for node in ("n1", "n2", "n3", "n4"):
         for entry in stage.inner.adapter.log(stage.inner.topology.host(node), NEWEST, 5.0):  # type: ignore[attr-defined]
-            entries.setdefault((entry["index"], entry["term"]), {})[node] = entry["data"] or entry["type"]
+            data_by_node = entries.setdefault((entry["index"], entry["term"]), {})
+            data_by_node[node] = entry["data"] or entry["type"]
 
     for (index, term), data_by_node in sorted(entries.items()):
         if len(set(data_by_node.values())) > 1:

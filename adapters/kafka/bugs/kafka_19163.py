@@ -28,7 +28,7 @@ def play(stage: Stage) -> str | None:
     producer.init_transactions(30)
     producer.begin_transaction()
     producer.send_offsets_to_transaction([partition("k0", 0, 5)], consumer.consumer_group_metadata(), 30)
-    stage.wait(5.0)  # the broker looks every second
+    stage.wait(5.0)  # every second, the broker deletes groups without offsets, and with the bug this one too
     producer.commit_transaction(30)
 
     has_offset = stage.within(lambda: consumer.committed([partition("k0", 0)], 10)[0].offset == 5, 10.0)

@@ -34,6 +34,7 @@ def play(stage: Stage) -> str | None:
     leader = stage.leader()
     others = ",".join(stage.cluster.others(leader))
     with stage.clients.working("log", at_least=40):
+        # Brokers replicate on this port. The controllers stay connected, so the in-sync set can shrink.
         cut = stage.monitor.add(f"{leader}<->{others} port 9092 drop")
 
         def is_alone_in_sync() -> bool:
@@ -41,6 +42,7 @@ def play(stage: Stage) -> str | None:
             return state is not None and [f"n{number}" for number in state.in_sync] == [leader]
 
         stage.until(is_alone_in_sync, f"{leader} alone in sync", SHRINKS_S)
+        # The leader loses its unsynced records. With the bug, it leads again, and the others truncate their logs.
         with stage.cluster.fault("power-cut", node=leader) as effect:
             pass
         stage.monitor.remove(cut)

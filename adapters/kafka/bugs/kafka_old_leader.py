@@ -49,7 +49,7 @@ def play(stage: Stage) -> str | None:
         raise CouldNotSetUp(f"{old_leader} knows that it was replaced")
 
     for _ in range(READS):
-        with contextlib.suppress(Definite):  # a mark cannot be appended there: such a read says nothing, and is right
+        with contextlib.suppress(Definite):  # with reads=log, a read appends a record, which correctly fails here
             stage.client(old_leader, READ_S).read("x")
         if anomaly := stage.anomaly():
             return anomaly
